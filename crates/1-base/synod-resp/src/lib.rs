@@ -8,6 +8,7 @@ pub mod number;
 pub mod partition;
 mod reply;
 mod request;
+pub mod sites;
 pub mod slot;
 pub mod stats;
 

@@ -74,18 +74,27 @@ pub fn format_g(number: f64, digits: usize) -> String {
 #[must_use]
 pub fn decimal_sum(a: &[u8], b: &[u8]) -> Option<String> {
     let rough = Some(float(a)? + float(b)?).filter(|sum| sum.is_finite())?;
-    let Some(sum) = fixed(a).zip(fixed(b)).and_then(|(a, b)| a.checked_add(b)) else {
-        return Some(rough.to_string());
-    };
-    let (sign, size) = (if sum < 0 { "-" } else { "" }, sum.unsigned_abs());
-    let one = 10_u128.pow(DECIMALS as u32);
-    Some(trimmed(&format!("{sign}{}.{:0DECIMALS$}", size / one, size % one)).to_owned())
+    let exact = fixed(a).zip(fixed(b)).and_then(|(a, b)| a.checked_add(b));
+    Some(exact.map_or_else(|| rough.to_string(), fixed_text))
 }
 
-/// In units of the last decimal, if that fits.
-fn fixed(text: &[u8]) -> Option<i128> {
+/// Formats a number in the units of [`fixed`].
+#[must_use]
+pub fn fixed_text(number: i128) -> String {
+    let (sign, size) = (if number < 0 { "-" } else { "" }, number.unsigned_abs());
+    let one = FIXED_ONE.unsigned_abs();
+    trimmed(&format!("{sign}{}.{:0DECIMALS$}", size / one, size % one)).to_owned()
+}
+
+/// The number 1 in the units of [`fixed`].
+pub const FIXED_ONE: i128 = 10_i128.pow(DECIMALS as u32);
+
+/// Parses a float into units of its 17th decimal, if that fits.
+#[must_use]
+pub fn fixed(text: &[u8]) -> Option<i128> {
+    let rough = float(text)?;
     let written = match text.iter().any(|byte| b"eE".contains(byte)) {
-        true => float(text)?.to_string(),
+        true => rough.to_string(),
         false => String::from_utf8_lossy(text).into_owned(),
     };
     let (whole, part) = written.split_once('.').unwrap_or((&written, ""));

@@ -8,6 +8,7 @@ use synod_base::{NodeId, wire};
 
 use crate::Protocol;
 use crate::commands::{self, ALL_PARTITIONS};
+use crate::sites::{SiteRequest, SiteResponse};
 use crate::stats::CommandStats;
 
 /// The `CONFIG` settings that are replicated with the data.
@@ -44,6 +45,8 @@ pub enum Request {
     Stats(Vec<(String, String)>),
     /// Run the batches of several connections, all of [`Mode::Each`].
     Combined(Combined),
+    /// Replication between sites.
+    Site(Box<SiteRequest>),
 }
 
 /// Several batches, or their answers, in one message.
@@ -284,6 +287,7 @@ pub enum Answer {
     Refused(Bytes),
     /// To the first batches of `Combined`. The others have not run.
     Combined(Combined),
+    Site(Box<SiteResponse>),
 }
 
 /// The replies to the executed prefix of a batch.
@@ -314,7 +318,7 @@ pub struct PartitionStats {
 wire!(struct Call { partition, partitions, request });
 wire!(enum Request {
     0 => Run(batch), 1 => More { ticket, from }, 2 => Listen(listen), 3 => Txn(step),
-    4 => Stats(settings), 5 => Combined(batches),
+    4 => Stats(settings), 5 => Combined(batches), 6 => Site(request),
 });
 wire!(struct Combined { count, all });
 wire!(struct Ticket { lane, number });
@@ -337,7 +341,7 @@ wire!(enum Answer {
     3 => NeedsKey(key), 4 => Locked(id),
     5 => Forgotten, 6 => Watching(mark), 7 => Messages { mailbox, up_to, messages }, 8 => Begun(id),
     9 => KeyDumps(dumps), 10 => Stats(reported), 11 => Done, 12 => Refused(words),
-    13 => Combined(answers),
+    13 => Combined(answers), 14 => Site(response),
 });
 wire!(struct Executed { count, replies, has_more });
 wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });

@@ -14,6 +14,9 @@ pub(crate) const KEY: u8 = 0x11;
 pub(crate) const PAGE: u8 = 0x12;
 pub(crate) const CHUNK: u8 = 0x13;
 pub(crate) const RECEIPT: u8 = 0x14;
+pub(crate) const MERGING_KEY: u8 = 0x15;
+pub(crate) const SITE: u8 = 0x16;
+pub(crate) const SITE_POSITION: u8 = 0x17;
 
 /// Partition-wide counters and settings. Every patch ends by writing it.
 #[derive(Clone, Copy, Debug)]

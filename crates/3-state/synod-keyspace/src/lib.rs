@@ -10,13 +10,14 @@
 //!
 //! | modules | role |
 //! |---|---|
-//! | `leader`, `export` | batches, receipts, blocked clients, cross-partition transactions; RDB files |
+//! | `leader`, `export` | batches, receipts, blocked clients, cross-partition transactions, sites; RDB files |
 //! | `commands` | one handler per Redis command |
 //! | `db` | keys with their types, expiry and keyspace events |
+//! | `merging`, `restore` | the CRDT of merging keys, the change index, links; adapting a restored state |
 //! | `long_poll`, `pubsub` | subscriptions and undelivered messages |
 //! | `tree`, `system_trees` | collections, as B+trees of cells |
 //! | `store` | the leader's cached view of the cells, with undo |
-//! | `cells`, `restore` | applying committed patches on every replica; adapting a restored state |
+//! | `cells` | applying committed patches on every replica |
 //! | `kind`, `error`, `hashing`, `patch`, `cell`, `header` | formats and errors |
 
 mod cell;
@@ -30,6 +31,7 @@ mod header;
 mod kind;
 mod leader;
 mod long_poll;
+mod merging;
 mod patch;
 mod pubsub;
 mod restore;

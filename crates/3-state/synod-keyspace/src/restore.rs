@@ -7,7 +7,9 @@ use synod_base::{LogIndex, Wire};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::cells::read;
-use crate::header::{HEADER, Header, RECEIPT};
+use crate::error::corruption;
+use crate::header::{HEADER, Header, RECEIPT, SITE};
+use crate::merging::SiteConfig;
 
 /// Raises new IDs, which are the fencing tokens, to at least `first_id`. Also deletes the receipts: the new
 /// nodes may have the old IDs, and would get old replies to their first commands.
@@ -25,6 +27,12 @@ pub fn adapt_restored(
         batch.delete(Space::Data, Bytes::copy_from_slice(key));
         ControlFlow::Continue(())
     })?;
+    if let Some((cell, _)) = read(engine, &[SITE])? {
+        // The site may have written more under its old ID, or may still be running.
+        let config =
+            SiteConfig { is_restored: true, ..Wire::from_bytes(cell).map_err(corruption)? };
+        batch.put(Space::Data, vec![SITE], [&config.to_bytes()[..], &as_of].concat());
+    }
     header.next_id = header.next_id.max(first_id);
     batch.put(Space::Data, vec![HEADER], [&header.to_bytes()[..], &as_of].concat());
     Ok(())

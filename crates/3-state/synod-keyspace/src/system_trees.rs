@@ -19,3 +19,21 @@ pub(crate) const TXN_RECORDS: Tree = Tree(5);
 
 /// Publications that a node may have yet to fetch, by their numbers.
 pub(crate) const PUBLICATIONS: Tree = Tree(6);
+
+/// The elements of merging keys, by the number of their last change.
+pub(crate) const CHANGES: Tree = Tree(7);
+
+/// The numbers in `CHANGES` whose elements have tombstones.
+pub(crate) const TOMBSTONES: Tree = Tree(8);
+
+/// Merging keys that have expired and are not yet deleted.
+pub(crate) const HIDDEN_KEYS: Tree = Tree(9);
+
+/// The links to other sites.
+pub(crate) const LINKS: Tree = Tree(10);
+
+/// The version vector of the other sites.
+pub(crate) const WRITERS: Tree = Tree(11);
+
+/// The last change number of each earlier leader.
+pub(crate) const EPOCHS: Tree = Tree(12);

@@ -55,6 +55,13 @@ impl Client {
         self.notify.notify_one();
     }
 
+    /// Completes when the client has been killed.
+    pub async fn killed(&self) {
+        while !self.state().is_killed {
+            self.notify.notified().await;
+        }
+    }
+
     /// Queues a message. Disconnects the client if its queue exceeds `MAX_MESSAGE_BYTES`.
     pub fn deliver(&self, message: &Message) {
         let mut state = self.state();

@@ -11,6 +11,7 @@ mod notify;
 mod partition_client;
 mod service;
 mod session;
+pub mod sites;
 mod subscriptions;
 mod topology;
 

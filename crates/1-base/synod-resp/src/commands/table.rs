@@ -116,6 +116,8 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     (SESSION | CONTAINER, NONE, "object:-2 pubsub:-2 script:-2 xgroup:-2 xinfo:-2"),
     (SESSION, NONE, "acl|help:2 client|help:2 cluster|help:2 command|help:2 config|help:2 function|help:2"),
     (SESSION, NONE, "memory|help:2 object|help:2 pubsub|help:2 script|help:2 xgroup|help:2 xinfo|help:2"),
+    // Consistency across sites
+    (SESSION, NONE, "synod.sync:3 synod.seen:1 synod.await:3"),
     // The objects of Synod's SDK
     (SESSION | BLOCKS, NONE, "synod.lock:-3"),
     (SESSION, NONE, "synod.renew:3 synod.unlock:3 synod.id:-1 synod.counter:2 synod.add:-3 synod.replace:4"),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_resp::commands::Spec;
 use synod_resp::{Reply, number};
 
-use crate::db::Db;
+use crate::db::{Db, Refusal};
 use crate::error::{Halt, NO_PERMISSION, NOT_FLOAT, NOT_INT, Result, SYNTAX, ensure};
 use crate::kind::Kind;
 
@@ -41,7 +41,8 @@ impl<'a> Args<'a> {
         let name = self.word()?;
         let may =
             db.caller.permissions.as_ref().is_none_or(|permissions| permissions.write.has(name));
-        ensure(may, NO_PERMISSION).map(|()| name)
+        ensure(may, NO_PERMISSION)?;
+        db.refuse_merging(name, "STORE", Refusal::NoMergeRule).map(|()| name)
     }
 
     pub fn some(&mut self, count: usize) -> Result<&'a [Bytes]> {

@@ -6,6 +6,7 @@ use synod_resp::limits::DATABASES;
 
 use super::args::{Args, Family};
 use super::members::Scan;
+use super::merging::check_database;
 use crate::db::{Db, key_range_of};
 use crate::error::{Halt, Result, ensure};
 use crate::hashing::{SCAN_HASH_BYTES, cursor_of, scan_hash_at};
@@ -116,6 +117,7 @@ fn swap(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 /// Marks every key of the selected database as modified.
 fn touch_all(db: &mut Db) -> Result<()> {
+    check_database(db)?;
     if let Some(holder) = db.lent.values().next() {
         return Err(Halt::Locked(*holder).into());
     }

@@ -9,8 +9,8 @@ use synod_resp::commands::{self, ALL_PARTITIONS, Spec};
 use super::admission::check_writable;
 use super::args::{Args, Family, Handler};
 use super::{
-    bitmaps, databases, dump, expiry, geo, hash_ttl, hashes, hyperloglog, keys, lcs, lists, pubsub,
-    scripts, sets, sort, sorted_sets, streams, strings,
+    bitmaps, databases, dump, expiry, geo, hash_ttl, hashes, hyperloglog, keys, lcs, lists,
+    merging, pubsub, scripts, sets, sort, sorted_sets, streams, strings,
 };
 use crate::db::Db;
 use crate::error::{CommandError, Result, ensure};
@@ -68,7 +68,13 @@ pub(super) fn run_spec(
             db.partitions == 1 || !spec.is(forbidden_flags & ALL_PARTITIONS),
             NEEDS_ALL_PARTITIONS,
         )?;
-        handler(db, &mut Args::new(spec, words))
+        merging::check_command(db, spec, words)?;
+        let reported = db.merging_writes.len();
+        let reply = handler(db, &mut Args::new(spec, words))?;
+        if db.merging_writes.len() > reported {
+            merging::record_writes(db, reported)?;
+        }
+        Ok(reply)
     });
     match done {
         Err(CommandError::Reply(words)) => Ok(Reply::Error(words)),

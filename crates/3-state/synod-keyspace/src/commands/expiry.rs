@@ -7,6 +7,7 @@ use synod_resp::{Reply, number};
 use super::args::{Args, Family};
 use crate::db::{Db, EventClass};
 use crate::error::{CommandError, NOT_INT, Result, ensure};
+use crate::merging::Write;
 
 pub(super) const COMMANDS: Family = &[
     ("expire", |db, args| expire(db, args, Unit::Seconds)),
@@ -100,6 +101,7 @@ pub(super) fn set(db: &mut Db, name: &Bytes, at: i64) -> Result<()> {
     if at <= db.now() as i64 {
         return db.delete(name).map(drop);
     }
+    db.report(name, || Write::Deadline(Some(at as u64)));
     db.signal_modified(name, EventClass::Generic, "expire");
     db.update_object(name, |object| object.expires_at = Some(at as u64))
 }
@@ -108,6 +110,7 @@ pub(super) fn persist(db: &mut Db, name: &Bytes) -> Result<bool> {
     let had_one = db.find(name)?.is_some_and(|object| object.expires_at.is_some());
     if had_one {
         db.update_object(name, |object| object.expires_at = None)?;
+        db.report(name, || Write::Deadline(None));
         db.signal_modified(name, EventClass::Generic, "persist");
     }
     Ok(had_one)

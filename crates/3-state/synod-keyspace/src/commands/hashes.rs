@@ -7,10 +7,12 @@ use synod_resp::{Reply, number};
 use super::args::{Args, Family};
 use super::keys::count;
 use super::members::{self, SMALL_COLLECTION_LEN, key_of, member_of, tree_of};
+use super::merging::decimal_increment;
 use super::strings::{NOT_FINITE, OVERFLOW};
 use crate::db::{Db, EventClass, Object};
 use crate::error::{NOT_FLOAT, Result, ensure};
 use crate::kind::Kind;
+use crate::merging::{Member, Write};
 use crate::patch::{put_varint, take_varint};
 use crate::tree::Item;
 
@@ -110,6 +112,10 @@ fn set(db: &mut Db, args: &mut Args<'_>, replaces: bool) -> Result<Reply> {
         }
         added += i64::from(entry.field.is_none());
         entry.put(db, value, None)?;
+        db.report(name, || Write::SetMember {
+            member: Member::new(Kind::Hash, member),
+            value: value.clone(),
+        });
     }
     db.signal_modified(name, EventClass::Hash, "hset");
     Ok(added.into())
@@ -144,7 +150,13 @@ fn value_of(item: &Item) -> Reply {
 fn delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
     let Some(hash) = db.open(name, Kind::Hash)? else { return Ok(Reply::Int(0)) };
-    let deleted = count(args, |member| FieldEntry::find(db, name, hash, member)?.delete(db))?;
+    let deleted = count(args, |member| {
+        let existed = FieldEntry::find(db, name, hash, member)?.delete(db)?;
+        if existed {
+            db.report(name, || Write::DeleteMember(Member::new(Kind::Hash, member)));
+        }
+        Ok(existed)
+    })?;
     if deleted != Reply::Int(0) {
         db.signal_modified(name, EventClass::Hash, "hdel");
     }
@@ -160,8 +172,15 @@ fn update<T: ToString + Into<Reply>>(
     let name = &args.words[1];
     let hash = db.open_or_create(name, Kind::Hash)?;
     let entry = FieldEntry::find(db, name, hash, &args.words[2])?;
-    let new = change(entry.field.as_ref().map_or(b"0", |field| &field.value))?;
-    entry.put(db, new.to_string().as_bytes(), entry.expires_at())?;
+    let old: &[u8] = entry.field.as_ref().map_or(b"0", |field| &field.value);
+    let new = change(old)?;
+    let text = new.to_string();
+    entry.put(db, text.as_bytes(), entry.expires_at())?;
+    if db.is_merging(name) {
+        let amount = decimal_increment(old, &args.words[3], text.as_bytes())?;
+        let member = Member::new(Kind::Hash, &args.words[2]);
+        db.report(name, || Write::IncrementMember { member, amount });
+    }
     db.signal_modified(name, EventClass::Hash, args.spec.name);
     Ok(new.into())
 }

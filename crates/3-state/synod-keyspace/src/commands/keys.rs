@@ -6,7 +6,7 @@ use synod_resp::limits::MAX_CHANGE_BYTES;
 
 use super::args::{Args, Family};
 use super::databases::database;
-use crate::db::{Db, EventClass, Object};
+use crate::db::{Db, EventClass, Object, Refusal};
 use crate::error::{NO_KEY, Result, ensure};
 use crate::kind::Kind;
 
@@ -115,6 +115,7 @@ fn usage(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 fn fence(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, owner) = (args.word()?, args.word().ok());
     args.end()?;
+    db.refuse_merging(name, "SYNOD.FENCE", Refusal::SingleWinner)?;
     let Some(object) = db.find(name)? else { return Ok(Reply::Nil) };
     ensure(db.borrowed.is_empty(), "CROSSSLOT fencing tokens cannot be read across partitions")?;
     let is_held = match owner {

@@ -16,6 +16,7 @@ mod keys;
 mod lcs;
 mod lists;
 mod members;
+mod merging;
 mod pubsub;
 mod rdb;
 mod scripts;
@@ -27,4 +28,5 @@ mod strings;
 
 pub(crate) use admission::admit_transaction;
 pub(crate) use dispatch::run;
+pub(crate) use merging::{Changed, show};
 pub(crate) use rdb::RdbKey;

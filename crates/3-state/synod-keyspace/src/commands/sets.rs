@@ -9,6 +9,7 @@ use super::members::{self, SMALL_COLLECTION_LEN, key_of, member_of, tree_of};
 use crate::db::{Db, EventClass};
 use crate::error::Result;
 use crate::kind::Kind;
+use crate::merging::{Member, Write};
 use crate::tree::{Item, Tree};
 
 pub(super) const COMMANDS: Family = &[
@@ -36,7 +37,14 @@ type SetOperation = fn(&mut Db, Vec<Tree>, usize) -> Result<Vec<Item>>;
 
 fn add(db: &mut Db, name: &Bytes, members: &Args<'_>) -> Result<Reply> {
     let tree = db.open_or_create(name, Kind::Set)?.tree();
-    let added = count(members, |member| Ok(tree.put(db, &key_of(member), &[])?.is_none()))?;
+    let added = count(members, |member| {
+        // Adding an existing member wins over a concurrent removal too.
+        db.report(name, || Write::SetMember {
+            member: Member::new(Kind::Set, member),
+            value: Bytes::new(),
+        });
+        Ok(tree.put(db, &key_of(member), &[])?.is_none())
+    })?;
     if added != Reply::Int(0) {
         db.signal_modified(name, EventClass::Set, "sadd");
     }
@@ -45,7 +53,13 @@ fn add(db: &mut Db, name: &Bytes, members: &Args<'_>) -> Result<Reply> {
 
 fn remove(db: &mut Db, name: &Bytes, members: &Args<'_>, event: &'static str) -> Result<Reply> {
     let Some(set) = db.open(name, Kind::Set)? else { return Ok(Reply::Int(0)) };
-    let removed = count(members, |member| Ok(set.tree().remove(db, &key_of(member))?.is_some()))?;
+    let removed = count(members, |member| {
+        let existed = set.tree().remove(db, &key_of(member))?.is_some();
+        if existed {
+            db.report(name, || Write::DeleteMember(Member::new(Kind::Set, member)));
+        }
+        Ok(existed)
+    })?;
     if removed != Reply::Int(0) {
         db.signal_modified(name, EventClass::Set, event);
     }

@@ -5,9 +5,11 @@ use synod_resp::{Reply, number};
 
 use super::args::{Args, Family};
 use super::expiry::{self, Unit};
-use crate::db::{Db, EventClass, Object};
+use super::merging::decimal_increment;
+use crate::db::{Db, EventClass, Object, Refusal};
 use crate::error::{NOT_FLOAT, NOT_INT, Result, SYNTAX, ensure};
 use crate::kind::Kind;
+use crate::merging::{Amount, Write};
 
 pub(super) const COMMANDS: Family = &[
     ("get", |db, args| Ok(db.string(args.word()?)?.into())),
@@ -48,6 +50,15 @@ struct Options {
 }
 
 impl Options {
+    /// The form of `SET` that promises a single winner, if this is one.
+    fn single_winner(&self) -> Option<&'static str> {
+        match self {
+            Options { condition: Some("nx"), .. } => Some("SET NX"),
+            Options { gets: true, .. } => Some("SET GET"),
+            _ => self.fence.map(|_| "SET FENCE"),
+        }
+    }
+
     /// The time is returned separately, because `GETEX` rejects an invalid one only if the key exists.
     fn read(
         db: &Db,
@@ -76,6 +87,9 @@ fn set(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, value) = (args.word()?, args.word()?);
     let allowed = ["nx", "px", "ex", "xx", "get", "exat", "pxat", "keepttl", "fence"];
     let (options, time) = Options::read(db, args, &allowed)?;
+    if let Some(command) = options.single_winner() {
+        db.refuse_merging(name, command, Refusal::SingleWinner)?;
+    }
     store(db, name, value, &Options { expires_at: time.transpose()?, ..options })
 }
 
@@ -89,7 +103,7 @@ fn get_and_set(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     store(db, args.word()?, args.word()?, &Options { gets: true, ..Options::default() })
 }
 
-fn store(db: &mut Db, name: &Bytes, value: &[u8], options: &Options) -> Result<Reply> {
+fn store(db: &mut Db, name: &Bytes, value: &Bytes, options: &Options) -> Result<Reply> {
     let was = options.gets.then(|| db.string(name).map(Reply::from)).transpose()?;
     let old = db.find(name)?;
     let highest = old.map_or(0, |old| old.fence);
@@ -103,6 +117,7 @@ fn store(db: &mut Db, name: &Bytes, value: &[u8], options: &Options) -> Result<R
     let new =
         Object { expires_at: options.expires_at.or(kept), fence, ..db.new_object(Kind::String) };
     db.replace_string(name, old, new, value)?;
+    db.report(name, || Write::Set { value: value.clone(), deadline: new.expires_at });
     db.signal_modified(name, EventClass::String, "set");
     if options.expires_at.is_some() {
         db.notify(name, EventClass::Generic, "expire");
@@ -192,6 +207,7 @@ fn add(db: &mut Db, name: &Bytes, more: i64) -> Result<Reply> {
     let (old, text) = number_in(db, name)?;
     let sum = number::int(&text).ok_or(NOT_INT)?.checked_add(more).ok_or(OVERFLOW)?;
     db.update_string(name, old, &number::int_text(sum))?;
+    db.report(name, || Write::Increment(Amount::of_int(more)));
     db.signal_modified(name, EventClass::String, "incrby");
     Ok(sum.into())
 }
@@ -202,6 +218,10 @@ fn add_float(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     number::float(&text).and(number::float(more)).ok_or(NOT_FLOAT)?;
     let sum = number::decimal_sum(&text, more).ok_or(NOT_FINITE)?;
     db.update_string(name, old, sum.as_bytes())?;
+    if db.is_merging(name) {
+        let amount = decimal_increment(&text, more, sum.as_bytes())?;
+        db.report(name, || Write::Increment(amount));
+    }
     db.signal_modified(name, EventClass::String, "incrbyfloat");
     Ok(sum.into())
 }

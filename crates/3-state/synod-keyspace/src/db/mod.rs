@@ -5,6 +5,7 @@
 
 mod events;
 mod field_expiry;
+mod merging;
 mod object;
 mod strings;
 mod sweep;
@@ -13,9 +14,10 @@ mod watches;
 
 pub(crate) use crate::header::key_range_of;
 pub(crate) use events::{EventClass, parse_events, print_events};
+pub(crate) use merging::{KeyRecord, Refusal};
 pub(crate) use object::Object;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
@@ -29,6 +31,7 @@ use crate::error::{Halt, Result, WRONG_TYPE, corruption};
 use crate::hashing::scan_hash_of;
 use crate::header::{Database, KEY};
 use crate::kind::Kind;
+use crate::merging::{Site, Write};
 use crate::patch::put_varint;
 use crate::pubsub::{PubSub, Publication};
 use crate::store::Store;
@@ -47,8 +50,11 @@ pub(crate) struct Db {
     /// The number of followers guaranteed to have every acknowledged write.
     pub synced_replicas: u64,
     pub lent: BTreeMap<DbKey, TxnId>,
-    /// Keys of other partitions that are here for this command.
-    pub borrowed: BTreeSet<DbKey>,
+    /// Keys of other partitions that are here for this command, and whether each is a merging key.
+    pub borrowed: BTreeMap<DbKey, bool>,
+    pub site: Site,
+    /// The writes to merging keys that are not yet recorded.
+    pub merging_writes: Vec<(DbKey, Write)>,
     pub watches: Watches,
     pub pubsub: PubSub,
     /// Taken out while a script runs.
@@ -99,7 +105,9 @@ impl Db {
             synced_replicas: 0,
             stats: CommandStats::default(),
             lent: BTreeMap::new(),
-            borrowed: BTreeSet::new(),
+            borrowed: BTreeMap::new(),
+            site: Site::default(),
+            merging_writes: Vec::new(),
             watches: Watches::default(),
             pubsub,
             lua: None,
@@ -158,6 +166,7 @@ impl Db {
     pub fn delete(&mut self, name: &Bytes) -> Result<bool> {
         let Some(object) = self.find(name)? else { return Ok(false) };
         self.remove(name, object)?;
+        self.report(name, || Write::Delete);
         self.signal_modified(name, EventClass::Generic, "del");
         Ok(true)
     }
@@ -211,7 +220,7 @@ impl Db {
     pub fn atomically<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T>) -> Result<T> {
         let (point, written, published) =
             (self.savepoint(), self.written.len(), self.published.len());
-        let expirations = self.expirations;
+        let (expirations, merging_writes) = (self.expirations, self.merging_writes.len());
         work(self).inspect_err(|_| {
             self.roll_back(&point);
             if self.expirations != expirations {
@@ -219,6 +228,7 @@ impl Db {
                 // time.
                 self.mark_header_changed();
             }
+            self.merging_writes.truncate(merging_writes);
             self.written.truncate(written);
             self.published.truncate(published);
         })
@@ -237,7 +247,7 @@ impl Db {
         }
         let key = (self.caller.db, name.clone());
         if slot::partition_of(name, self.partitions) != self.partition
-            && !self.borrowed.contains(&key)
+            && !self.borrowed.contains_key(&key)
         {
             return Err(Halt::NeedsKey(key).into());
         }
@@ -255,6 +265,8 @@ impl Db {
         self.expirations += 1;
         if object.expires_at.is_none_or(|at| at >= self.now()) {
             return self.expire_fields(name, object, max_count);
+        } else if self.is_merging(name) {
+            self.expire_merging(name)?;
         }
         self.remove(name, object)?;
         self.expired_keys += 1;

@@ -10,7 +10,7 @@ use synod_resp::partition::{Answer, Batch, Combined, Mode, TermSeq, Watched};
 use super::receipts::BatchId;
 use super::{Leader, MALFORMED, failure_answer, fatal};
 use crate::commands;
-use crate::db::{Caller, Db};
+use crate::db::{Caller, Db, Refusal};
 use crate::error::{CommandError, Halt, Result, ensure};
 use crate::store::exceeded;
 
@@ -111,6 +111,9 @@ impl Leader {
     }
 
     fn watch(&mut self, names: &[Bytes]) -> Result<Answer> {
+        names
+            .iter()
+            .try_for_each(|name| self.db.refuse_merging(name, "WATCH", Refusal::SingleWinner))?;
         // Delete expired keys first, so that their deletion does not count as a modification.
         self.db.atomically(|db| names.iter().try_for_each(|name| db.find(name).map(drop)))?;
         self.publish_effects();
@@ -138,6 +141,9 @@ impl Leader {
         let db = &mut self.db;
         db.end_command();
         self.changes += db.written.len() as u64;
+        self.replication
+            .prefix_check
+            .take_if(|check| db.written.iter().any(|key| check.conflicts_with(db, &key.1)));
         for key in db.written.drain(..) {
             db.watches.on_written(&key);
             self.waiters.on_written(key);

@@ -10,6 +10,7 @@ use synod_resp::partition::{Answer, Batch, DbKey, KeyDump, Mode, TxnId, TxnStep,
 
 use super::batches::run_atomically;
 use super::receipts::BatchId;
+use super::sites::loans as merging;
 use super::{Leader, MALFORMED, failure_answer};
 use crate::db::Db;
 use crate::error::{Halt, Result, ensure};
@@ -42,7 +43,9 @@ pub(crate) fn committed_change(db: &mut Db, id: TxnId, key: &DbKey) -> Result<Op
 pub(crate) fn committed_keys(db: &mut Db) -> Result<Vec<(TxnId, Vec<DbKey>)>> {
     let keys = |item: Item| {
         let TxnRecord { id, changed, .. } = TxnRecord::from_bytes(item.value)?;
-        Ok((id, changed.into_iter().flatten().map(|dump| dump.0).collect()))
+        // A merging key has no new contents here, so it is exported as it was lent.
+        let plain = changed.into_iter().flatten().filter(|dump| !merging::is_marked(dump));
+        Ok((id, plain.map(|dump| dump.0).collect()))
     };
     TXN_RECORDS.all(db)?.into_iter().map(keys).collect()
 }
@@ -80,7 +83,7 @@ impl Leader {
                 None => forget(db, id).map(|_| Answer::KeyDumps(Vec::new())),
             },
             TxnStep::Return { id, changed } => {
-                if db.atomically(|db| return_keys(db, id, changed))? {
+                if db.without_limits(|db| db.atomically(|db| return_keys(db, id, changed)))? {
                     db.lent.retain(|_, holder| *holder != id);
                     db.all_keys_touched = true;
                     self.listings.on_returned(id);
@@ -100,7 +103,8 @@ impl Leader {
     ) -> Result<Answer> {
         ensure(keys.iter().all(|key| key.0 < DATABASES), MALFORMED)?;
         if LOANS.get(&mut self.db, &id.to_bytes())?.is_some() {
-            return pack(&mut self.db, &keys).map(Answer::KeyDumps);
+            let dumps = pack(&mut self.db, &keys)?;
+            return Ok(Answer::KeyDumps(merging::mark(&self.db, dumps)));
         } else if self.receipt(batch_id)?.is_some() {
             return Ok(Answer::Forgotten);
         } else if !self.are_unmodified(watched)? {
@@ -115,7 +119,7 @@ impl Leader {
         self.listings.on_lent(id, self.db.now());
         self.waiters.remove_up_to(batch_id, &mut self.answers);
         self.write_receipt(batch_id, &Answer::Done)?;
-        Ok(Answer::KeyDumps(dumps))
+        Ok(Answer::KeyDumps(merging::mark(&self.db, dumps)))
     }
 
     fn run_at_home(
@@ -134,15 +138,21 @@ impl Leader {
         }
         let keys = Vec::from_iter(borrowed.iter().map(|(key, _)| key.clone()));
         ensure(keys.iter().all(|key| key.0 < DATABASES), MALFORMED)?;
-        self.db.borrowed.extend(keys.iter().cloned());
+        self.db
+            .borrowed
+            .extend(borrowed.iter().map(|dump| (dump.0.clone(), merging::is_marked(dump))));
         let reply = self.db.atomically(|db| {
-            borrowed.iter().cloned().try_for_each(|dump| unpack(db, dump))?;
+            borrowed.iter().try_for_each(|dump| unpack(db, merging::unmarked(dump)))?;
             let reply = run_atomically(db, batch)?;
             let written = std::collections::BTreeSet::from_iter(db.written.iter().cloned());
-            let both = pack(db, &keys)?.into_iter().zip(borrowed);
+            let both = pack(db, &keys)?
+                .into_iter()
+                .zip(borrowed)
+                .filter(|(_, old)| !merging::is_marked(old));
             let changed = both.filter(|(new, old)| new != *old || written.contains(&new.0));
-            let decided =
-                TxnRecord { changed: Some(changed.map(|(new, _)| new).collect()), ..open };
+            let mut changed = changed.map(|(new, _)| new).collect();
+            merging::take_writes(db, &mut changed)?;
+            let decided = TxnRecord { changed: Some(changed), ..open };
             TXN_RECORDS.put(db, &id.number.to_be_bytes(), &decided.to_bytes())?;
             keys.into_iter().try_for_each(|key| unpack(db, (key, None)))?;
             Ok(reply)
@@ -179,7 +189,10 @@ fn return_keys(db: &mut Db, id: TxnId, changed: Vec<KeyDump>) -> Result<bool> {
     for dump in changed {
         if db.lent.get(&dump.0) == Some(&id) {
             db.written.push(dump.0.clone());
-            unpack(db, dump)?;
+            match merging::is_marked(&dump) {
+                true => merging::apply_writes(db, &dump)?,
+                false => unpack(db, dump)?,
+            }
         }
     }
     Ok(was_lent)

@@ -10,6 +10,7 @@ pub(crate) mod cross_partition;
 mod listings;
 mod publications;
 mod receipts;
+mod sites;
 mod stats;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -22,12 +23,15 @@ use synod_storage::engine::{Engine, EngineError};
 
 use crate::db::Db;
 use crate::error::{CommandError, Halt, Result, corruption};
+use crate::hashing::Seed;
 use crate::long_poll::{Answers, CALLER_TIMEOUT_MS};
+use crate::merging::Site;
 use crate::pubsub::PubSub;
 use crate::store::Store;
 use blocking::Waiters;
 use listings::Listings;
 use receipts::{Lane, LongReply};
+use sites::Replication;
 
 /// Executes commands speculatively, and turns their effects into patches.
 pub struct Leader {
@@ -39,6 +43,7 @@ pub struct Leader {
     answers: Answers,
     waiters: Waiters,
     listings: Listings,
+    replication: Replication,
     long_replies: BTreeMap<Lane, LongReply>,
     /// A reusable buffer for encoding receipts.
     scratch: Vec<u8>,
@@ -93,6 +98,7 @@ impl Leader {
             answers: Vec::new(),
             waiters: Waiters::default(),
             listings: Listings::default(),
+            replication: Replication::default(),
             long_replies: BTreeMap::new(),
             scratch: Vec::new(),
             swept_at_ms: 0,
@@ -102,6 +108,8 @@ impl Leader {
             changes: 0,
             deliveries: 0,
         };
+        let epoch = Seed(seed).hash(&(node, (term, wall_clock_ms)).to_bytes());
+        leader.db.site = Site::load(&mut leader.db, epoch).map_err(fatal)?;
         leader.load_loans().and_then(|()| leader.load_publications()).map_err(fatal)?;
         leader.cost_limit = leader.db.cost + TURN_BYTES;
         Ok(leader)
@@ -137,6 +145,7 @@ impl Leader {
         now > self.sweep_due_ms.min(self.prune_due_ms)
             || self.db.pubsub.is_due(now)
             || self.waiters.is_due(now)
+            || self.replication.is_due(&self.db, now)
             || self.listings.held().next().is_some()
             || !self.long_replies.is_empty()
     }
@@ -184,6 +193,7 @@ impl Leader {
             (self.swept_at_ms, self.sweep_due_ms) = (now, self.db.sweep().map_err(fatal)?);
             self.wake().map_err(fatal)?;
         }
+        self.maintain_site().map_err(fatal)?;
         self.db.maintain_filter()?;
         self.log_publications().map_err(fatal)?;
         self.waiters.maintain(now, &mut self.answers);
@@ -218,7 +228,7 @@ impl Leader {
     #[must_use]
     pub fn end(self) -> Vec<ProposalId> {
         let queued = self.inbox.iter().map(|call| call.0).chain(self.answers.iter().map(|a| a.0));
-        let queued = queued.chain(self.listings.held());
+        let queued = queued.chain(self.listings.held()).chain(self.replication.held());
         queued.chain(self.waiters.held()).chain(self.db.pubsub.held()).collect()
     }
 
@@ -239,6 +249,7 @@ impl Leader {
                 Ok(Some(self.next_reply_part(id, ticket, from as usize)))
             }
             Request::Txn(step) => self.run_txn_step(id, step).map(Some),
+            Request::Site(request) => self.serve_site(id, *request),
             Request::Stats(settings) => {
                 self.stats(&settings).map(|stats| Some(Answer::Stats(stats)))
             }
@@ -261,7 +272,12 @@ fn advance_time(time: u64, wall_clock_ms: u64) -> u64 {
 }
 
 fn clients_of(answer: &Answer) -> usize {
-    if let Answer::Combined(many) = answer { many.count as usize } else { 1 }
+    match answer {
+        Answer::Combined(many) => many.count as usize,
+        // Another site does not call again soon enough for a patch to wait for it.
+        Answer::Site(_) => 0,
+        _ => 1,
+    }
 }
 
 /// The answer for a command that had no effect.

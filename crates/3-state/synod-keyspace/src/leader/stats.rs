@@ -16,6 +16,7 @@ impl Leader {
         let counts = [
             ("used_memory", db.cache.bytes() as u64),
             ("used_memory_lua", db.lua.as_ref().map_or(0, |lua| lua.scripts.memory_bytes() as u64)),
+            ("is_site", db.site.is_named().into()),
             ("used_disk", db.header.bytes),
             ("expired_keys", db.expired_keys),
             ("rdb_changes_since_last_save", self.changes),

@@ -33,6 +33,8 @@ pub(crate) struct Store {
     pub cost: usize,
     /// `cost` and the patch length when the current command began.
     command_start: (usize, usize),
+    /// Whether the per-command limits apply.
+    pub has_limits: bool,
 }
 
 /// A state within the current command that `roll_back` can restore.
@@ -57,6 +59,7 @@ impl Store {
             undo_starts,
             cost: 0,
             command_start: (0, 0),
+            has_limits: true,
         })
     }
 
@@ -78,7 +81,7 @@ impl Store {
     }
 
     fn edit(&mut self, key: &[u8], edit: Edit<'_>) -> Result<()> {
-        if self.patch.len() - self.command_start.1 > MAX_CHANGE_BYTES {
+        if self.patch.len() - self.command_start.1 > MAX_CHANGE_BYTES && self.has_limits {
             return Err(exceeded("change", MAX_CHANGE_BYTES));
         }
         self.cost += match edit {
@@ -114,7 +117,9 @@ impl Store {
 
     /// Charges work or memory against the per-command limit. Trees and strings charge for what they return.
     pub fn charge(&mut self, bytes: usize) -> Result<()> {
-        if bytes > MAX_READ_BYTES || self.cost - self.command_start.0 + bytes > MAX_READ_BYTES {
+        if (self.cost - self.command_start.0).saturating_add(bytes) > MAX_READ_BYTES
+            && self.has_limits
+        {
             return Err(exceeded("process", MAX_READ_BYTES));
         }
         self.cost += bytes;

@@ -115,7 +115,7 @@ impl PartitionClient {
 
     /// Backs off once. A transaction that holds its lock past `LOCK_TIMEOUT` has lost its client and is
     /// resolved.
-    pub(super) async fn wait_for_lock(
+    pub async fn wait_for_lock(
         &self,
         partition: u32,
         holder: TxnId,

@@ -297,7 +297,7 @@ async fn get_or_create_table(service: &RedisService) -> Result<Arc<Table>, Table
 }
 
 impl LockWait {
-    fn new() -> Self {
+    pub fn new() -> Self {
         LockWait { started_at: Instant::now(), holder: None }
     }
 }

@@ -39,7 +39,14 @@ impl Session<'_> {
             let is_default = (asked.is_empty() || named("default")) && section != "Commandstats";
             is_default || named(section) || named("all") || named("everything")
         };
-        let sections = self.sections(&all, &own, replication);
+        let mut sections = Vec::from(self.sections(&all, &own, replication));
+        let is_site = all
+            .iter()
+            .flat_map(|own| &own.counts)
+            .any(|(name, count)| name == "is_site" && *count > 0);
+        if is_site && is_wanted("Sites") {
+            sections.push(("Sites", self.site_info().await?));
+        }
         let wanted = sections.into_iter().filter(|(name, _)| is_wanted(name));
         let texts = wanted.map(|(name, lines)| format!("# {name}\n{lines}").replace('\n', "\r\n"));
         Ok(Reply::text(Vec::from_iter(texts).join("\r\n")))

@@ -26,6 +26,7 @@ impl Session<'_> {
             }
             _ if sub == "help" => introspection::help(name),
             _ if name.ends_with("subscribe") => return self.subscribe(name, args, out).await,
+            "synod.sync" | "synod.seen" | "synod.await" => self.site_command(name, args).await,
             _ if name == "acl" || name.starts_with("synod.") => self.run_on_host(spec, words).await,
             "command" => introspection::command(sub, args)?,
             "client" => self.client_command(sub, args)?,
@@ -94,16 +95,11 @@ impl Session<'_> {
     }
 
     async fn run_on_host(&mut self, spec: &'static Spec, words: &[Bytes]) -> Reply {
-        let killed = async {
-            while !self.client.state().is_killed {
-                self.client.notify.notified().await;
-            }
-        };
         tokio::select! {
             biased;
             reply = self.host.run(spec, words) => return reply,
             () = self.connection.closed(), if spec.is(BLOCKS) => {}
-            () = killed, if spec.is(BLOCKS) => {}
+            () = self.client.killed(), if spec.is(BLOCKS) => {}
         }
         self.is_closing = true;
         CommandError::Unknown("the connection is closing".into()).into()

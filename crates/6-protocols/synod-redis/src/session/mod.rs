@@ -13,6 +13,7 @@ mod monitor;
 mod pubsub;
 mod rdb_transfer;
 mod routing;
+mod sites;
 mod stats;
 mod subscribe;
 mod transaction;

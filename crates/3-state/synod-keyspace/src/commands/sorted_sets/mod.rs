@@ -21,6 +21,7 @@ use super::members::{self, key_of, member_of, tree_of};
 use crate::db::{Db, EventClass, Object};
 use crate::error::Result;
 use crate::kind::Kind;
+use crate::merging::{Member, Write};
 use crate::tree::{Item, Tree};
 use algebra::SetOperation::{Difference, Intersection, Union};
 use order::Direction::{self, Down, Up};
@@ -77,6 +78,12 @@ pub(super) fn put(db: &mut Db, set: Object, member: &[u8], score: f64) -> Result
     Ok(old)
 }
 
+/// Returns whether the member existed.
+pub(super) fn delete(db: &mut Db, set: Object, member: &[u8]) -> Result<bool> {
+    let Some(old) = set.tree().remove(db, &key_of(member))? else { return Ok(false) };
+    set.second_tree().remove(db, &score_key(score_in(&old), member)).map(|_| true)
+}
+
 /// The lowest first.
 pub(super) fn all(db: &mut Db, set: Object) -> Result<Vec<(Bytes, f64)>> {
     within(db, set, 0..u64::MAX)
@@ -127,6 +134,7 @@ fn cut(
         set.second_tree().remove_ranks(db, ranks)?;
         for (member, _) in &taken {
             set.tree().remove(db, &key_of(member))?;
+            db.report(name, || Write::DeleteMember(Member::new(Kind::SortedSet, member)));
         }
         db.signal_modified(name, EventClass::SortedSet, event);
         db.delete_if_empty(name, set)?;
@@ -143,8 +151,11 @@ fn remove(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
     let Some(set) = db.open(name, Kind::SortedSet)? else { return Ok(Reply::Int(0)) };
     let removed = count(args, |member| {
-        let Some(old) = set.tree().remove(db, &key_of(member))? else { return Ok(false) };
-        set.second_tree().remove(db, &score_key(score_in(&old), member)).map(|_| true)
+        let existed = delete(db, set, member)?;
+        if existed {
+            db.report(name, || Write::DeleteMember(Member::new(Kind::SortedSet, member)));
+        }
+        Ok(existed)
     })?;
     if removed != Reply::Int(0) {
         db.signal_modified(name, EventClass::SortedSet, "zrem");

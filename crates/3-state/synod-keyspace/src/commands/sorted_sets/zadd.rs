@@ -5,9 +5,10 @@ use synod_resp::{Reply, number};
 
 use super::{put, score};
 use crate::commands::args::Args;
-use crate::db::{Db, EventClass, Object};
+use crate::db::{Db, EventClass, Object, Refusal};
 use crate::error::{NOT_FLOAT, Result, SYNTAX, ensure};
 use crate::kind::Kind;
+use crate::merging::{Amount, Member, Write};
 
 #[derive(Default)]
 pub(crate) struct AddOptions {
@@ -37,6 +38,9 @@ impl AddOptions {
 
     /// There must be a member.
     pub fn run(&self, db: &mut Db, name: &Bytes, members: &[(&Bytes, f64)]) -> Result<Reply> {
+        if self.only_new || self.only_higher || self.only_lower {
+            db.refuse_merging(name, "adding with NX, GT or LT", Refusal::SingleWinner)?;
+        }
         let set = match db.open(name, Kind::SortedSet)? {
             Some(set) => set,
             None if self.only_old => return Ok((!self.increments).then_some(0_u64).into()),
@@ -46,6 +50,14 @@ impl AddOptions {
         for (member, given) in members {
             last = self.new_score(db, set, member, *given)?;
             if let Some(new) = last {
+                if self.increments && !new.is_finite() {
+                    db.refuse_merging(
+                        name,
+                        "an increment with an infinite result",
+                        Refusal::NoMergeRule,
+                    )?;
+                }
+                db.report(name, || self.to_write(member, *given));
                 let old = put(db, set, member, new)?;
                 added += i64::from(old.is_none());
                 changed += i64::from(old != last);
@@ -60,6 +72,14 @@ impl AddOptions {
         }
         let count = if self.counts_changed { changed } else { added };
         Ok(if self.increments { last.into() } else { count.into() })
+    }
+
+    fn to_write(&self, member: &[u8], given: f64) -> Write {
+        let member = Member::new(Kind::SortedSet, member);
+        match self.increments {
+            true => Write::IncrementMember { member, amount: Amount::of_score(given) },
+            false => Write::SetMember { member, value: given.to_le_bytes().to_vec().into() },
+        }
     }
 
     /// `None`: the member is left alone.

@@ -1,0 +1,169 @@
+//! [`KeyRecord`]: the replicated state of a merging key, stored beside the visible key.
+
+use bytes::Bytes;
+use synod_resp::number;
+use synod_resp::sites::LinkId;
+
+use crate::db::Db;
+use crate::error::{Result, corruption};
+use crate::header::MERGING_KEY;
+use crate::merging::index::{Entry, Row};
+use crate::merging::{Element, decode_elements, encode_elements};
+use crate::patch::{put_varint, take_varint};
+use crate::system_trees::HIDDEN_KEYS;
+
+/// Members are stored as they change. The rest is stored by [`KeyRecord::save`].
+#[derive(Default)]
+pub(crate) struct KeyRecord {
+    pub name: Bytes,
+    pub value: Element,
+    /// Its values are Unix milliseconds in eight bytes, big-endian, or empty for "never".
+    pub deadline: Element,
+    /// The key has expired, and is not yet deleted.
+    pub is_hidden: bool,
+    was_hidden: bool,
+    /// The winning value is empty here, and stands for the visible string.
+    pub(super) is_value_omitted: bool,
+    /// The ID of the first of the two member trees, or 0.
+    pub(super) trees: u64,
+    entry: Entry,
+    /// `value` or `deadline` has changed. It holds the source of the new row.
+    pub(super) change: Option<LinkId>,
+    pub(super) has_changed_members: bool,
+}
+
+const IS_HIDDEN: u8 = 1;
+const IS_VALUE_OMITTED: u8 = 2;
+
+impl KeyRecord {
+    /// Enough for local writes, which never need the previous string.
+    pub fn load(db: &mut Db, name: &Bytes) -> Result<KeyRecord> {
+        encode_key(db, name);
+        let record = db.store.cell(&db.scratch)?.map_or_else(|| Some(Self::default()), decode);
+        let record = record.ok_or_else(|| corruption("cannot decode a merging key"))?;
+        Ok(KeyRecord { name: name.clone(), ..record })
+    }
+
+    /// The visible key must be unchanged since the record was saved.
+    pub fn load_with_value(db: &mut Db, name: &Bytes) -> Result<KeyRecord> {
+        let mut record = KeyRecord::load(db, name)?;
+        if std::mem::take(&mut record.is_value_omitted) {
+            let both = db.peek(name)?.zip(record.value.winner_mut());
+            let (object, value) =
+                both.ok_or_else(|| corruption("a merging key lacks its value"))?;
+            *value = db.read_string(name, object, 0..u64::MAX)?.into();
+        }
+        Ok(record)
+    }
+
+    /// The visible key must be up to date, unless it is about to be removed.
+    pub fn save(mut self, db: &mut Db) -> Result<()> {
+        self.update_index(db)?;
+        if self.is_hidden != self.was_hidden {
+            let key = [&[db.caller.db as u8], &self.name[..]].concat();
+            match self.is_hidden {
+                true => HIDDEN_KEYS.put(db, &key, &[])?,
+                false => HIDDEN_KEYS.remove(db, &key)?,
+            };
+        }
+        self.release_empty_trees(db)?;
+        encode_key(db, &self.name);
+        if self.entry.number == 0 && self.trees == 0 {
+            return db.store.delete_cell(&db.scratch);
+        }
+        // An increment changes the visible string, so a number must be kept.
+        let may_omit = |value: &&mut Bytes| !self.is_hidden && number::float(value).is_none();
+        if let Some(value) = self.value.winner_mut().filter(may_omit) {
+            (*value, self.is_value_omitted) = (Bytes::new(), true);
+        }
+        let length = db.scratch.len();
+        self.encode(&mut db.scratch);
+        db.site.mark_database(db.caller.db);
+        db.store.put_cell(&db.scratch[..length], &db.scratch[length..])
+    }
+
+    /// Merges another site's value and deadline. Returns whether anything changed.
+    pub fn merge(&mut self, db: &Db, [value, deadline]: &[Element; 2], link: LinkId) -> bool {
+        let seen = |site| db.site.seen(site);
+        let has_changed = self.value.merge(value, seen) | self.deadline.merge(deadline, seen);
+        if has_changed {
+            let is_theirs = self.value == *value && self.deadline == *deadline;
+            self.change = Some(if is_theirs { link } else { 0 });
+        }
+        has_changed
+    }
+
+    /// Of the value and the deadline. Returns whether there were any to drop.
+    pub fn drop_tombstones(&mut self, db: &Db) -> bool {
+        let seen = |site| db.site.seen(site);
+        self.value.drop_tombstones(seen) | self.deadline.drop_tombstones(seen)
+    }
+
+    /// The deadline that applies.
+    pub fn expires_at(&self) -> Option<u64> {
+        let latest = self.deadline.values().map(|(_, value)| deadline_in(value)).max();
+        latest.filter(|at| *at < u64::MAX)
+    }
+
+    /// Whether it is this site's job to delete the key when it expires.
+    pub fn is_deleted_here(&self, db: &Db) -> bool {
+        let (at, mut all) = (self.expires_at(), self.deadline.values());
+        all.any(|(site, value)| Some(deadline_in(value)) == at && db.site.expires_for(site))
+    }
+
+    fn update_index(&mut self, db: &mut Db) -> Result<()> {
+        // A site that had the deadline but not all members would let those members outlive it.
+        if self.change.is_none() && self.has_changed_members && self.deadline.is_live() {
+            self.change = Some(Row::at(db, self.entry.number)?.source);
+        }
+        let has_tombstones = self.value.has_tombstones() || self.deadline.has_tombstones();
+        match self.change {
+            _ if self.value.is_empty() && self.deadline.is_empty() => self.entry.remove(db),
+            Some(source) => {
+                self.entry.remove(db)?;
+                self.entry = Entry { number: db.site.next_write().number, has_tombstones };
+                let row = Row::encode(source, db.caller.db, &self.name, &[]);
+                self.entry.append(db, &row)
+            }
+            None if has_tombstones => Ok(()),
+            None => self.entry.on_tombstones_dropped(db),
+        }
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+        put_varint(out, self.entry.number);
+        out.push(flag(self.is_hidden, IS_HIDDEN) | flag(self.is_value_omitted, IS_VALUE_OMITTED));
+        put_varint(out, self.trees);
+        encode_elements(&[&self.value, &self.deadline], out);
+    }
+}
+
+fn decode(mut cell: &[u8]) -> Option<KeyRecord> {
+    let (number, flags) = (take_varint(&mut cell)?, *cell.split_off_first()?);
+    let (trees, [value, deadline]) = (take_varint(&mut cell)?, decode_elements(cell)?);
+    Some(KeyRecord {
+        entry: Entry {
+            number,
+            has_tombstones: value.has_tombstones() || deadline.has_tombstones(),
+        },
+        value,
+        deadline,
+        is_hidden: flags & IS_HIDDEN != 0,
+        was_hidden: flags & IS_HIDDEN != 0,
+        is_value_omitted: flags & IS_VALUE_OMITTED != 0,
+        trees,
+        ..KeyRecord::default()
+    })
+}
+
+fn encode_key(db: &mut Db, name: &[u8]) {
+    db.scratch.clear();
+    db.scratch.extend_from_slice(&[MERGING_KEY, db.caller.db as u8]);
+    db.scratch.extend_from_slice(name);
+}
+
+/// "Never" is the latest.
+fn deadline_in(value: &[u8]) -> u64 {
+    value.try_into().map_or(u64::MAX, u64::from_be_bytes)
+}

@@ -1,0 +1,125 @@
+//! Records this site's writes and expirations in a key's elements.
+
+use bytes::Bytes;
+
+use super::KeyRecord;
+use crate::db::Db;
+use crate::error::Result;
+use crate::kind::Kind;
+use crate::merging::{Amount, Element, Member, Write, WriteId};
+
+impl KeyRecord {
+    /// Applies writes to the state that their command has seen, after deleting what it could not see.
+    pub fn apply<'a>(
+        &mut self,
+        db: &mut Db,
+        writes: impl Iterator<Item = &'a Write>,
+    ) -> Result<()> {
+        if self.is_hidden {
+            self.delete(db)?;
+        } else if let Some((_, visible)) = self.visible_kind(db)? {
+            while self.delete_member_at(db, visible)? {}
+        }
+        for write in writes {
+            self.apply_one(db, write)?;
+        }
+        Ok(())
+    }
+
+    /// Hides the key if it has expired, and deletes a bounded part of it if that is this site's job.
+    pub fn check_expiry(&mut self, db: &mut Db) -> Result<()> {
+        self.is_hidden = self.expires_at().is_some_and(|at| at < db.now());
+        if self.is_hidden && self.is_deleted_here(db) {
+            let cost_limit = db.cost + EXPIRY_STEP_BYTES;
+            for _ in 0..EXPIRY_STEP_MEMBERS {
+                if !self.delete_member_at(db, 0)? {
+                    return self.delete(db);
+                } else if db.cost > cost_limit {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Cancels all elements.
+    pub fn delete(&mut self, db: &mut Db) -> Result<()> {
+        while self.delete_member_at(db, 0)? {}
+        if self.value.delete() | self.deadline.delete() {
+            self.change = Some(0);
+        }
+        (self.is_hidden, self.is_value_omitted) = (false, false);
+        Ok(())
+    }
+
+    fn apply_one(&mut self, db: &mut Db, write: &Write) -> Result<()> {
+        let (id, now) = (db.site.next_write(), db.now());
+        match write {
+            Write::Delete | Write::Expired => self.delete(db)?,
+            Write::Deadline(at) => self.assign_deadline(id, *at),
+            Write::Set { value, deadline } => {
+                self.delete(db)?;
+                self.value.assign(id, now, value.clone(), Amount::ZERO);
+                self.assign_deadline(id, *deadline);
+            }
+            Write::Increment(amount) => {
+                self.value.increment(id, |sum| sum.plus(*amount, Kind::String));
+                self.change = Some(0);
+                self.renew_deadline(id);
+            }
+            Write::SetMember { member, value } => {
+                let (time_ms, sum) = match member.kind() {
+                    Kind::SortedSet => (now, Amount::of_score_bytes(value)),
+                    Kind::Set => (0, Amount::ZERO),
+                    _ => (now, Amount::ZERO),
+                };
+                self.change_member(db, member, |own| own.assign(id, time_ms, value.clone(), sum))?;
+                self.renew_deadline(id);
+            }
+            Write::IncrementMember { member, amount } => {
+                let add = |sum: Amount| sum.plus(*amount, member.kind());
+                self.change_member(db, member, |own| own.increment(id, add))?;
+                self.renew_deadline(id);
+            }
+            Write::DeleteMember(member) => {
+                self.change_member(db, member, |own| _ = own.delete())?
+            }
+        }
+        Ok(())
+    }
+
+    fn change_member(
+        &mut self,
+        db: &mut Db,
+        member: &Member,
+        change: impl FnOnce(&mut Element),
+    ) -> Result<()> {
+        let mut own = self.member(db, member.clone())?;
+        change(&mut own.element);
+        self.save_member(db, &mut own, 0)
+    }
+
+    /// Returns whether there was a member of this rank.
+    fn delete_member_at(&mut self, db: &mut Db, rank: u64) -> Result<bool> {
+        let Some(mut own) = self.live_member(db, rank)? else { return Ok(false) };
+        own.element.delete();
+        self.save_member(db, &mut own, 0).map(|()| true)
+    }
+
+    /// Otherwise a write that survives a concurrent expiry would never expire.
+    fn renew_deadline(&mut self, id: WriteId) {
+        if let at @ Some(_) = self.expires_at() {
+            self.assign_deadline(id, at);
+        }
+    }
+
+    fn assign_deadline(&mut self, id: WriteId, at: Option<u64>) {
+        let value = at.map_or_else(Bytes::new, |at| Bytes::copy_from_slice(&at.to_be_bytes()));
+        self.deadline.assign(id, 0, value, Amount::ZERO);
+        self.change = Some(0);
+    }
+}
+
+/// Both are well within the limits of a command.
+const EXPIRY_STEP_MEMBERS: usize = 20_000;
+const EXPIRY_STEP_BYTES: usize = 32 * 1024 * 1024;

@@ -1,0 +1,117 @@
+//! Merges a batch from another site. Everything is checked first, and its elements and the cursor then go
+//! into one patch.
+
+use bytes::Bytes;
+use synod_resp::limits::{DATABASES, MAX_KEY_BYTES};
+use synod_resp::sites::{Batch, Change, LinkId, Position, SiteResponse};
+use synod_resp::slot;
+
+use super::{check_history, link_mut};
+use crate::commands::{Changed, show};
+use crate::db::{Db, KeyRecord};
+use crate::error::{Result, ensure};
+use crate::leader::Leader;
+use crate::merging::{Element, Link, Member, decode_elements};
+
+/// A decoded [`Change`].
+enum State {
+    /// The value and the deadline.
+    Key([Element; 2]),
+    Member(Member, Element),
+}
+
+impl Leader {
+    pub(super) fn merge(&mut self, batch: &Batch) -> Result<SiteResponse> {
+        let cursor = link_mut(&mut self.db, batch.link)?.cursor;
+        check_history(&mut self.db, batch.cursor)?;
+        if batch.after != cursor {
+            return Ok(SiteResponse::Cursor(cursor));
+        } else if self.declare(&batch.prefixes, false)? == SiteResponse::Pending {
+            return Ok(SiteResponse::Pending);
+        }
+        let db = &mut self.db;
+        let acknowledged = batch.seen.get(&db.site.config.id).copied().unwrap_or(0);
+        if acknowledged > db.site.position.number {
+            check_history(db, Position { epoch: 0, number: acknowledged })?;
+        }
+        ensure(batch.up_to.number >= cursor.number && batch.seen.len() <= MAX_SITES, INVALID)?;
+        if db.is_full && !batch.changes.is_empty() {
+            return Err(format!("ERR site {} is out of space", db.site.config.name).into());
+        }
+        let states = batch.changes.iter().map(|change| check(db, change));
+        for (state, change) in states.collect::<Result<Vec<_>>>()?.into_iter().zip(&batch.changes) {
+            let merge = |db: &mut Db| merge_state(db, &change.key, state, batch.link);
+            self.db.without_limits(|db| db.with_db(change.db, merge))?;
+            self.publish_effects();
+        }
+        advance(&mut self.db, batch, acknowledged).map(|()| SiteResponse::Cursor(batch.up_to))
+    }
+}
+
+/// Fails with `Locked` if the key is lent.
+fn check(db: &mut Db, change: &Change) -> Result<State> {
+    let is_ours = change.db < DATABASES
+        && change.key.len() <= MAX_KEY_BYTES
+        && db.site.prefix_of(&change.key).is_some()
+        && slot::partition_of(&change.key, db.partitions) == db.partition;
+    ensure(is_ours, INVALID)?;
+    db.with_db(change.db, |db| db.check_key_access(&change.key))?;
+    if change.member.is_empty() {
+        let elements: [Element; 2] = decode_elements(&change.state).ok_or(INVALID)?;
+        // Redis keeps deadlines in 63 bits.
+        let is_time = |at: &[u8]| at.is_empty() || (at.len() == 8 && at[0] < 0x80);
+        ensure(elements[1].values().all(|(_, at)| is_time(at)), INVALID)?;
+        return Ok(State::Key(elements));
+    }
+    let [element] = decode_elements(&change.state).ok_or(INVALID)?;
+    Ok(State::Member(Member::parse(change.member.clone()).ok_or(INVALID)?, element))
+}
+
+fn merge_state(db: &mut Db, name: &Bytes, state: State, link: LinkId) -> Result<()> {
+    // An expiry that is due comes first, as before a command.
+    db.find(name)?;
+    let mut record = KeyRecord::load_with_value(db, name)?;
+    match state {
+        State::Key(theirs) if record.merge(db, &theirs, link) => {
+            show(db, record, Changed::NoMember)
+        }
+        State::Key(_) => Ok(()),
+        State::Member(member, theirs) => {
+            let mut own = record.member(db, member)?;
+            if !own.element.merge(&theirs, |site| db.site.seen(site)) {
+                return Ok(());
+            }
+            let source = if own.element == theirs { link } else { 0 };
+            record.save_member(db, &mut own, source)?;
+            show(db, record, Changed::Member(&own.member, &own.element))
+        }
+    }
+}
+
+/// Moves the cursor, and takes the acknowledgement and the version vector of a complete batch.
+fn advance(db: &mut Db, batch: &Batch, acknowledged: u64) -> Result<()> {
+    let (now, link) = (db.now(), link_mut(db, batch.link)?);
+    let stored_part = |link: &Link| {
+        (link.cursor, link.has_copy, link.acknowledged, link.caught_up_at_ms / LAG_PRECISION_MS)
+    };
+    let before = stored_part(link);
+    (link.cursor, link.clock_offset_ms) = (batch.up_to, batch.time_ms.wrapping_sub(now) as i64);
+    if batch.is_complete {
+        (link.has_copy, link.caught_up_at_ms) = (true, now);
+        link.acknowledged = link.acknowledged.max(acknowledged);
+    }
+    let changed = (stored_part(link) != before).then(|| link.clone());
+    let (site, store) = db.site_and_store();
+    if batch.is_complete {
+        site.merge_version_vector(store, &batch.seen)?;
+    }
+    changed.map_or(Ok(()), |link| site.put_link(store, batch.link, link))
+}
+
+const INVALID: &str = "ERR the other site sent an invalid batch";
+
+/// Includes the sites that no longer exist.
+const MAX_SITES: usize = 32 * 1024;
+
+/// An idle link is stored this often, so a new leader overestimates its lag by at most this much.
+const LAG_PRECISION_MS: u64 = 30_000;
