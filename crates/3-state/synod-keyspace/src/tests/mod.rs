@@ -7,6 +7,7 @@ mod generator;
 mod listings;
 mod partition;
 mod redis;
+mod sites;
 mod standalone;
 
 use bytes::Bytes;
@@ -112,7 +113,11 @@ impl Both<'_> {
             let [ours, theirs] = [&ours, &theirs].map(|text| &text[same.saturating_sub(60)..]);
             Err(format!("{}\n  ours  {ours:.160}\n  Redis {theirs:.160}", shown(command)))
         };
-        let (ours, theirs) = (self.partition.run(command), self.redis.run(command));
+        let ours = self.partition.run(command);
+        if matches!(&ours, Reply::Error(why) if why.starts_with(b"MERGING")) {
+            return Ok(ours);
+        }
+        let theirs = self.redis.run(command);
         if !equivalence::are_equivalent(command, is_mutated, &ours, &theirs) {
             return differs(format!("{ours:?}"), format!("{theirs:?}"));
         }

@@ -1,0 +1,160 @@
+//! Merging keys: against a real Redis, at large sizes, and with invalid input. The simulator covers
+//! concurrent writes.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use synod_resp::partition::{Answer, Request};
+use synod_resp::sites::{Batch, PartitionStatus, SiteRequest, SiteResponse};
+use synod_resp::{Protocol, Reply};
+
+use super::partition::Partition;
+use super::redis::Redis;
+use super::{Both, equivalence, families, words};
+
+const LINK: u64 = 7;
+
+fn try_call(site: &mut Partition, request: SiteRequest) -> Result<SiteResponse, Bytes> {
+    match site.request(Request::Site(Box::new(request))) {
+        Answer::Site(response) => Ok(*response),
+        Answer::Refused(why) => Err(why),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn call(site: &mut Partition, request: SiteRequest) -> SiteResponse {
+    try_call(site, request).unwrap()
+}
+
+fn status(site: &mut Partition) -> PartitionStatus {
+    let SiteResponse::Status(status) = call(site, SiteRequest::Status) else { panic!() };
+    status
+}
+
+/// Two sites at which every key with a name merges.
+fn linked(now: u64) -> [Partition; 2] {
+    let mut sites = [0, 1].map(|index| Partition::new(Protocol::Resp2, now + index));
+    let prefixes = BTreeSet::from_iter((0..=u8::MAX).map(|byte| Bytes::from(vec![byte])));
+    for (site, name) in sites.iter_mut().zip(["a", "b"]) {
+        call(site, SiteRequest::Name(name.into()));
+        call(site, SiteRequest::Declare { prefixes: prefixes.clone(), is_dry_run: false });
+    }
+    for index in [0, 1] {
+        let PartitionStatus { name, site, .. } = status(&mut sites[1 - index]);
+        call(&mut sites[index], SiteRequest::Link { link: LINK, name, site });
+    }
+    sites
+}
+
+fn read(from: &mut Partition, to: &mut Partition) -> Batch {
+    let SiteResponse::Cursor(after) = call(to, SiteRequest::Cursor(LINK)) else { panic!() };
+    let request = SiteRequest::Read { link: LINK, after, version: None };
+    let SiteResponse::Batch(batch) = call(from, request) else { panic!() };
+    batch
+}
+
+fn copy(from: &mut Partition, to: &mut Partition) {
+    loop {
+        let batch = read(from, to);
+        call(to, SiteRequest::Merge(batch.clone()));
+        if batch.is_complete {
+            return;
+        }
+    }
+}
+
+#[test]
+fn merging_keys_answer_as_in_redis_and_reach_the_other_site() {
+    use families::{GEO, HASHES, KEYS, SETS, SORTED_SETS, SORTING, STRINGS};
+    let Some(mut redis) = Redis::start() else { return };
+    for family in [STRINGS, KEYS, SETS, HASHES, SORTED_SETS, GEO, SORTING] {
+        let [partition, mut other] = linked(redis.reset(Protocol::Resp2));
+        let mut both = Both { partition, redis: &mut redis };
+        for seed in 0..3 {
+            both.play(family, seed).unwrap();
+            // The empty name has no prefix.
+            both.run(&words("del "), false).unwrap();
+            copy(&mut both.partition, &mut other);
+            other.events.clear();
+            std::mem::swap(&mut both.partition, &mut other);
+            both.read_all().unwrap();
+            let keys = words("keys *");
+            assert!(equivalence::are_equivalent(
+                &keys,
+                false,
+                &other.run(&keys),
+                &both.partition.run(&keys)
+            ));
+        }
+    }
+}
+
+#[test]
+fn a_large_set_expires_in_steps_and_leaves_nothing_at_either_site() {
+    let [mut a, mut b] = linked(1000);
+    let members = (0..45_000).map(|member| Bytes::from(format!("m{member}")));
+    a.run(&Vec::from_iter(words("sadd large").into_iter().chain(members)));
+    a.run(&words("expire large 10"));
+    copy(&mut a, &mut b);
+    assert_eq!(b.run(&words("scard large")), Reply::Int(45_000));
+
+    a.wall_clock_ms += 20_000;
+    assert_eq!(a.run(&words("scard large")), Reply::Int(0));
+    for _ in 0..3 {
+        a.bytes_at_rest();
+        copy(&mut a, &mut b);
+        copy(&mut b, &mut a);
+    }
+    assert_eq!(b.run(&words("scard large")), Reply::Int(0));
+    for site in [&mut a, &mut b] {
+        assert!(site.bytes_at_rest().0 < 2000);
+        assert_eq!(status(site).elements, 0);
+    }
+}
+
+#[test]
+fn a_damaged_batch_is_refused_or_merged_and_the_site_keeps_working() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    let commands =
+        "set s text ex 100,incr n,hset h f 1,hincrby h f 2,zincrby z 1.5 m,sadd e m,del e";
+    let mut refused = 0;
+    for _ in 0..300 {
+        let [mut a, mut b] = linked(1000);
+        commands.split(',').for_each(|line| drop(a.run(&words(line))));
+        let mut batch = read(&mut a, &mut b);
+        let change = rng.choice(&mut batch.changes).unwrap();
+        let mut state = change.state.to_vec();
+        state[rng.usize(..change.state.len())] ^= 1 << rng.u8(..8);
+        change.state = state.into();
+        if try_call(&mut b, SiteRequest::Merge(batch)).is_err() {
+            refused += 1;
+            assert_eq!(status(&mut b).elements, 0);
+        }
+        commands.split(',').for_each(|line| drop(b.run(&words(line))));
+        b.change_leader();
+        copy(&mut b, &mut a);
+        assert_eq!(b.run(&words("get s")), Reply::from("text"));
+    }
+    assert!((50..250).contains(&refused), "{refused}");
+}
+
+#[test]
+fn a_prefix_is_refused_if_a_matching_key_appears_while_the_keys_are_checked() {
+    let mut site = Partition::new(Protocol::Resp2, 1000);
+    let pairs = (0..40_000).map(|word| Bytes::from(format!("plain{word}")));
+    site.run(&Vec::from_iter(words("mset").into_iter().chain(pairs)));
+    call(&mut site, SiteRequest::Name("a".into()));
+    let declare = |site: &mut Partition, is_dry_run| {
+        let request = SiteRequest::Declare { prefixes: ["cart:".into()].into(), is_dry_run };
+        let mut results = std::iter::repeat_with(|| try_call(site, request.clone()));
+        results.find(|result| *result != Ok(SiteResponse::Pending)).unwrap()
+    };
+    assert_eq!(declare(&mut site, true), Ok(SiteResponse::Done));
+    site.run(&words("rpush cart:1 x"));
+    assert!(declare(&mut site, false).unwrap_err().starts_with(b"ERR site a has the key 'cart:1'"));
+    site.run(&words("del cart:1"));
+    assert_eq!(declare(&mut site, false), Ok(SiteResponse::Done));
+    let refusal = "MERGING RPUSH cannot be merged with the writes of other sites; use a key that \
+        does not start with 'cart:'";
+    assert_eq!(site.run(&words("rpush cart:1 x")), Reply::error(refusal));
+}
