@@ -34,7 +34,8 @@ impl Storage {
     /// Only between two tasks of the replica.
     pub(crate) fn view(&self, prefix: StatePrefix) -> Result<View, EngineError> {
         let files = FileView::new(self.files.clone(), prefix.0, &self.scope(prefix))?;
-        Ok(View { engine: Arc::new(ReadOnlyEngine::new(self.engine.snapshot()?)), prefix, files })
+        let engine = Arc::new(ReadOnlyEngine::new(self.engine.long_snapshot()?));
+        Ok(View { engine, prefix, files })
     }
 
     /// Stores pairs of a view under a new prefix, together with `batch`.

@@ -104,6 +104,10 @@ impl Engine for WatchedEngine {
         self.engine.snapshot()
     }
 
+    fn long_snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError> {
+        self.engine.long_snapshot()
+    }
+
     fn disk_bytes(&self) -> u64 {
         self.engine.disk_bytes()
     }

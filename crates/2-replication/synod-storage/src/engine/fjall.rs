@@ -13,12 +13,13 @@
 //! sync is unknown, and the WAL is authoritative.
 
 mod journal;
+mod long_snapshot;
 mod reclaim;
 mod trees;
 mod usage;
 mod verify;
 
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -28,8 +29,9 @@ use fjall::config::PartitioningPolicy;
 use fjall::{Database, KeyspaceCreateOptions, PersistMode, Readable, Snapshot};
 
 use super::{Engine, EngineError, EngineRead, ReclaimControl, Space, Visit, WriteBatch, WriteOp};
+use long_snapshot::LongSnapshot;
 use reclaim::{Outcome, Reclaim};
-use trees::{Trees, has_own_tree, lower_bound, stored_key, upper_bound};
+use trees::{StoredRange, Trees, has_own_tree, stored_key};
 
 /// How much memory and disk the engine may take.
 #[derive(Clone, Copy, Debug)]
@@ -253,6 +255,10 @@ impl Engine for FjallEngine {
         }))
     }
 
+    fn long_snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError> {
+        Ok(Box::new(LongSnapshot::new(self.read().as_ref().ok_or_else(closed)?)))
+    }
+
     fn disk_bytes(&self) -> u64 {
         let open = self.read();
         open.as_ref().and_then(|open| open.database.disk_space().ok()).unwrap_or(0)
@@ -320,20 +326,9 @@ impl EngineRead for FjallSnapshot {
         to: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
-        // No key lies between two bounds that differ only after the longest possible key.
-        let limit = space.max_key_bytes();
-        if to.is_some_and(|to| to <= from || from.len() > limit && to.starts_with(&from[..limit])) {
-            return Ok(());
-        }
+        let Some(range) = StoredRange::new(space, from, to) else { return Ok(()) };
         let skip = usize::from(!has_own_tree(space));
-        let from = stored_key(space, from);
-        let to = match to {
-            Some(to) => Some(stored_key(space, to).into_owned()),
-            None if has_own_tree(space) => None,
-            None => Some(vec![space.number() + 1]),
-        };
-        let range = (lower_bound(&from), to.as_deref().map_or(Bound::Unbounded, upper_bound));
-        for pair in self.snapshot.range::<&[u8], _>(self.trees.of(space), range) {
+        for pair in self.snapshot.range::<&[u8], _>(self.trees.of(space), range.bounds()) {
             let (key, value) = pair.into_inner().map_err(from_fjall)?;
             if visit(&key[skip..], &value) == ControlFlow::Break(()) {
                 break;

@@ -161,6 +161,12 @@ pub trait Engine: EngineRead + Send + Sync {
     /// A consistent view of all spaces as they are now, unmoved by later writes.
     fn snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError>;
 
+    /// A snapshot that is scanned in chunks for a long time. Writes made meanwhile cost it neither memory
+    /// nor time, but a `get` may be slower.
+    fn long_snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError> {
+        self.snapshot()
+    }
+
     /// Bytes on disk, roughly.
     fn disk_bytes(&self) -> u64;
 

@@ -58,7 +58,11 @@ impl PartitionHost {
                 self.with_view(backup, group, |view, kind| {
                     // The keys include the checksums of the files, which each node verifies itself.
                     let keys = (&from[..], Some(&[u8::MAX][..]));
-                    let chunk = read_chunk(view, keys, target_bytes, kind.replicated_part)?;
+                    let chunk = match read_chunk(view, keys, target_bytes, kind.replicated_part) {
+                        // The file scrub finds this too, and stops the node only if it can be rebuilt.
+                        Err(EngineError::Damaged(_)) => Err(CallError::UnreadableFile),
+                        other => other?,
+                    };
                     Ok(chunk.map(|chunk| {
                         let pairs = crc32c_append(0, &chunk.pairs).to_le_bytes().to_vec().into();
                         Outcome::StateChunk(StateChunk { pairs, ..chunk })

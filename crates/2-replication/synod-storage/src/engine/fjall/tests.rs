@@ -320,3 +320,41 @@ fn wait_until(condition: impl Fn() -> bool) {
         std::thread::yield_now();
     }
 }
+
+#[test]
+fn a_long_snapshot_keeps_its_state_across_compactions_and_no_later_memtable() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(dir.path(), FjallOptions::default()).unwrap();
+    let tree = engine.read().as_ref().unwrap().trees.data.clone();
+    let write = |keys: std::ops::Range<u8>, value: u8| {
+        let mut batch = WriteBatch::default();
+        keys.for_each(|key| batch.put(Space::Data, vec![key], vec![value; 1000]));
+        batch.delete(Space::Data, vec![200 - value]);
+        engine.write(batch).unwrap();
+    };
+    write(0..200, 0);
+    tree.rotate_memtable_and_wait().unwrap();
+    write(0..100, 1);
+    let view = engine.long_snapshot().unwrap();
+
+    let (mut read, mut next) = (Vec::new(), Some(0));
+    while let Some(from) = next.take() {
+        write(0..190, 2);
+        tree.rotate_memtable_and_wait().unwrap();
+        tree.major_compact().unwrap();
+        let mut visit = |key: &[u8], value: &[u8]| {
+            if key[0] >= from + 10 {
+                next = Some(key[0]);
+                return ControlFlow::Break(());
+            }
+            read.push((key[0], value[0]));
+            ControlFlow::Continue(())
+        };
+        view.scan(Space::Data, &[from], None, &mut visit).unwrap();
+    }
+    assert_eq!(read, Vec::from_iter((0..199).map(|key| (key, u8::from(key < 100)))));
+    let get = |key| view.get(Space::Data, &[key]).unwrap().map(|value| value[0]);
+    assert_eq!([5, 198, 199].map(get), [Some(1), Some(0), None]);
+    let versions = fjall::AbstractTree::version_free_list_len(&tree.tree);
+    assert!(versions < 20, "{versions} old versions are kept");
+}
