@@ -54,6 +54,8 @@ pub enum Call {
     Protocols,
     /// Concerns the views of replicas that the node keeps for the backup with this ID.
     Backup { backup: u64, call: BackupCall },
+    /// Reports the groups whose clients would be served best by a particular leader.
+    PreferredLeaders,
 }
 
 /// A step of a backup, or of a comparison of replicas, on one node.
@@ -134,6 +136,7 @@ pub enum Outcome {
     /// The view contains all entries up to here, and no others.
     Captured(LogStart),
     StateChunk(StateChunk),
+    PreferredLeaders(Vec<(GroupId, NodeId)>),
 }
 
 /// Why a call failed. Only after `Unknown` can it have taken effect.
@@ -220,7 +223,7 @@ wire!(struct PartitionKind { 0 });
 wire!(enum Call {
     0 => Leader { group, call }, 1 => CreateUntyped(groups), 2 => Remove(groups), 3 => HostReport,
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
-    7 => Backup { backup, call },
+    7 => Backup { backup, call }, 8 => PreferredLeaders,
 });
 wire!(enum BackupCall {
     0 => Capture(group), 1 => Read { group, from, to }, 2 => Renew, 3 => Release,
@@ -235,6 +238,7 @@ wire!(enum LeaderCall {
 wire!(enum Outcome {
     0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report),
     4 => ClusterView(view), 5 => Protocols(groups), 6 => Captured(position), 7 => StateChunk(chunk),
+    8 => PreferredLeaders(groups),
 });
 wire!(enum CallError {
     0 => NotLeader(leader), 1 => NoReplica, 2 => Unreachable, 3 => Overloaded, 4 => DiskFull,

@@ -262,6 +262,10 @@ impl Core for SwitchingCore {
         self.active.campaign();
     }
 
+    fn suspect_leader(&mut self, delay_ticks: u32) {
+        self.active.suspect_leader(delay_ticks);
+    }
+
     fn transfer_leader(&mut self, to: NodeId) {
         self.active.transfer_leader(to);
     }

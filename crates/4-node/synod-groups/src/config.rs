@@ -26,7 +26,7 @@ pub struct HostConfig {
 }
 
 /// A node's timeouts. The defaults: heartbeats every 100 ms, elections after 0.8 to 1.6 s.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
     /// Length of a consensus tick.
     pub tick: Duration,

@@ -26,6 +26,7 @@ mod restore;
 mod task;
 #[cfg(test)]
 mod tests;
+pub mod tuning;
 mod view;
 
 pub use barrier::Barrier;

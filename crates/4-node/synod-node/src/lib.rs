@@ -32,13 +32,16 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod tuning;
 pub mod watch;
 
 pub use boot::{BootError, LogRetention, NodeConfig, Start, Timing, boot};
 pub use effects::{DeferredRead, Effects, LogBatch, StopReason};
 pub use node::{FrameError, Node};
 pub use rules::Rules;
+pub use synod_groups::tuning::{PlacementReason, TimeoutReason, Tuning};
 pub use synod_groups::{Readers, Storage, Task, run_tasks};
 pub use synod_request::{Identity, Member, member, request, request::*};
 pub use synod_state::kv::PieceSize;
+pub use tuning::TuningStatus;
 pub use watch::{StreamId, WatchDelivery, WatchEvent, WatchKind, WatchRequest, WatchSpec};

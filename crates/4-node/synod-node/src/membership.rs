@@ -466,6 +466,7 @@ impl Node {
         for moved in
             self.consensus.leader_transfers.extract_if(.., |m| m.to == leader).collect::<Vec<_>>()
         {
+            self.on_explicit_leader();
             self.reply(moved.token, Ok((self.header(), Response::Moved)));
         }
     }

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_base::{DecodeError, Instant, LogIndex, NodeId, ProposalId, Term};
 use synod_consensus::{Core, Role, StepError};
+use synod_groups::tuning::Tuning;
 use synod_groups::{Barrier, Duplicates, HOST_FRAME_TAG, Marks, PartitionHost};
 use synod_state::auth::Auth;
 use synod_state::kv::{Command, Kv};
@@ -49,6 +50,7 @@ use crate::request::{Header, NodeStatus, Reply, RequestError, RequestToken, Resp
 use crate::requests::Read;
 use crate::reserved;
 use crate::snapshot::{Incoming, Outgoing};
+use crate::tuning::{Probe, Tuner};
 use crate::watch::{WatchDelivery, WatchHub, WatchRequest};
 
 /// Why a peer's frame was rejected. The node is unaffected, but the connection should be closed.
@@ -91,6 +93,7 @@ pub struct Node {
     /// The original commands of the pending writes that `reserved.rs` has rewritten.
     pub(crate) rewritten: BTreeMap<RequestToken, Command>,
     pub(crate) groups: PartitionHost,
+    pub(crate) tuner: Tuner,
 }
 
 /// The node's view of its executor: time, connections, WAL writes, disk space, and buffered output.
@@ -280,7 +283,8 @@ impl Node {
             ranges: Ranges::default(),
         };
         let (identities, rewritten) = (Identities::default(), BTreeMap::new());
-        Node { config, io, consensus, state, identities, rewritten, groups }
+        let tuner = Tuner::new(Tuning::NONE, now);
+        Node { config, io, consensus, state, identities, rewritten, groups, tuner }
     }
 
     /// A frame from a peer, whose identity the connection has established.
@@ -290,16 +294,24 @@ impl Node {
         }
         self.io.now = now;
         if frame.first() == Some(&HOST_FRAME_TAG) {
+            self.groups.detector.on_frame(from);
             if let Err(reason) = self.groups.on_frame(now, from, frame)? {
                 self.stop(reason);
             }
             return Ok(());
         }
+        let frame = Frame::decode(frame)?;
+        // A probe does not show that the peer takes part in consensus.
+        if let Some(probe) = Probe::from_frame(&frame) {
+            self.on_probe(now, from, probe);
+            return Ok(());
+        }
+        self.groups.detector.on_frame(from);
         self.io.last_contact.insert(from, now);
         if self.is_installing() {
             return Ok(());
         }
-        match Frame::decode(frame)? {
+        match frame {
             Frame::Consensus(body) => self.step(from, body)?,
             Frame::Propose { term, items } => self.on_forwarded(from, term, items),
             Frame::Refuse { items } => {
@@ -367,6 +379,9 @@ impl Node {
     pub fn on_peer_unreachable(&mut self, peer: NodeId) {
         self.consensus.core.report_unreachable(peer);
         self.groups.on_peer_unreachable(peer);
+        self.groups.detector.on_unreachable(peer);
+        // It may return with an older version.
+        self.groups.round_trips.0.remove(&peer);
     }
 
     /// Does all pending work. The executor carries out `effects`, and calls again until they are empty.
@@ -374,6 +389,7 @@ impl Node {
         let earlier_batches = effects.log.len();
         if self.io.stopped.is_none() && self.is_installing() {
             self.io.now = now;
+            self.groups.detector.forget_peers();
             self.retry_install(now);
             self.answer_overdue(now);
         }

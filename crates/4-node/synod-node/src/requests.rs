@@ -104,6 +104,7 @@ impl Node {
         request: Request,
     ) -> Result<(), RequestError> {
         self.authorize_request(token, &request)?;
+        self.count_request(&request);
         match request {
             Request::Write(_)
             | Request::MemberAdd { .. }

@@ -231,6 +231,15 @@ impl Core for PaxosCore {
         }
     }
 
+    fn suspect_leader(&mut self, delay_ticks: u32) {
+        if matches!(self.state, State::Following { .. } | State::Probing(_)) {
+            let remaining = self.timeout_ticks.saturating_sub(self.elapsed_ticks);
+            self.elapsed_ticks = self.ticks.election;
+            self.timeout_ticks =
+                self.ticks.election + remaining.min(delay_ticks).min(self.ticks.election - 1);
+        }
+    }
+
     fn transfer_leader(&mut self, to: NodeId) {
         self.start_transfer(to);
     }

@@ -320,6 +320,12 @@ impl Core for RaftCore {
         }
     }
 
+    fn suspect_leader(&mut self, delay_ticks: u32) {
+        if matches!(self.node.raft.state, StateRole::Follower | StateRole::PreCandidate) {
+            self.timeout.expire_within(&mut self.node, delay_ticks as usize);
+        }
+    }
+
     fn transfer_leader(&mut self, to: NodeId) {
         // A follower of the raft crate would pass the request on; ours go to the leader by the host.
         if self.is_leader() {

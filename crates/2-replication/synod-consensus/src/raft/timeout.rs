@@ -25,6 +25,16 @@ impl ElectionTimeout {
         }
     }
 
+    /// Sets the timer to the shortest timeout, at which the crate starts to grant votes, and leaves at most
+    /// `delay_ticks` until the election.
+    pub(super) fn expire_within<S: Storage>(&mut self, node: &mut RawNode<S>, delay_ticks: usize) {
+        let remaining = self.current_ticks.saturating_sub(node.raft.election_elapsed);
+        node.raft.election_elapsed = self.range.start;
+        self.current_ticks =
+            (self.range.start + remaining.min(delay_ticks)).min(self.range.end - 1);
+        self.apply_to(node);
+    }
+
     /// Puts our timeout in place of the crate's.
     pub(super) fn apply_to<S: Storage>(&mut self, node: &mut RawNode<S>) {
         let now = (node.raft.state, node.raft.term, node.raft.leader_id);

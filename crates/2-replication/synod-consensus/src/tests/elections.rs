@@ -96,6 +96,32 @@ fn election_timeouts_depend_on_the_seed_alone() {
 }
 
 #[test]
+fn a_majority_that_suspects_the_leader_elects_another_before_the_timeout() {
+    for_each_protocol(|protocol| {
+        let mut cluster = Cluster::led_by(protocol, 5, &[1, 2, 3], 1);
+        cluster.isolated.insert(NodeId(1));
+        cluster.host(3).core.suspect_leader(1);
+        cluster.host(2).core.suspect_leader(u32::MAX);
+        cluster.run_ticks(1);
+        assert_eq!(cluster.status(2).leader, NodeId(3));
+    });
+}
+
+#[test]
+fn a_minority_that_suspects_the_leader_does_not_depose_it() {
+    for_each_protocol(|protocol| {
+        let mut cluster = Cluster::led_by(protocol, 5, &[1, 2, 3], 1);
+        let term = cluster.status(1).term;
+        for _ in 0..3 * TICKS.election {
+            cluster.host(1).core.suspect_leader(0);
+            cluster.host(3).core.suspect_leader(0);
+            cluster.run_ticks(1);
+        }
+        assert_eq!((cluster.status(1).role, cluster.status(1).term), (Role::Leader, term));
+    });
+}
+
+#[test]
 fn a_learner_never_campaigns() {
     for_each_protocol(|protocol| {
         let mut cluster = Cluster::led_by(protocol, 5, &[1, 2], 1);

@@ -83,9 +83,14 @@ impl PartitionHost {
         } else if node == self.config.node {
             self.serve(now, id, call)?;
         } else if let Some(start_number) = self.peers.callable(node) {
+            self.count_call(id.node, &call);
             match self.for_version_of(node, call) {
                 Ok(Call::Protocols) if !self.peers.knows_paxos(node) => {
                     self.calls.finish(counter, Ok(Outcome::Protocols(Vec::new())));
+                }
+                // Only a peer that answers probes is certain to know this call.
+                Ok(Call::PreferredLeaders) if !self.round_trips.0.contains_key(&node) => {
+                    self.calls.finish(counter, Ok(Outcome::PreferredLeaders(Vec::new())));
                 }
                 Ok(call) => self.out.send(node, Message::Call { id, start_number, call }),
                 Err(error) => self.calls.finish(counter, Err(error)),
@@ -136,6 +141,7 @@ impl PartitionHost {
         id: ProposalId,
         call: Call,
     ) -> Result<(), StopReason> {
+        self.count_call(id.node, &call);
         let result = match call {
             Call::Leader { group, call } => self.serve_as_leader(now, id, group, call).transpose(),
             Call::Create { kind, protocol, groups } => {
@@ -151,6 +157,7 @@ impl PartitionHost {
                 Some(Ok(Outcome::Protocols(others.collect())))
             }
             Call::Backup { backup, call } => self.serve_backup(now, id, backup, call)?,
+            Call::PreferredLeaders => Some(Ok(self.preferred_leaders())),
             Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.
             Call::ClusterView => Some(Err(CallError::Malformed)),

@@ -14,6 +14,7 @@ mod quiescence;
 mod retention;
 mod snapshots;
 mod tasks;
+mod tuning;
 
 pub(crate) use lifecycle::INITIAL_POSITION;
 pub use lifecycle::{OpenError, term_at};
@@ -34,6 +35,7 @@ use crate::peers::Peers;
 use crate::readers::Readers;
 use crate::record::{StatePrefix, Tombstone};
 use crate::replica::Replica;
+use crate::tuning::{FailureDetector, RoundTrips, Tuning};
 use crate::view::Storage;
 use backups::Backups;
 use calls::Calls;
@@ -54,6 +56,9 @@ pub struct PartitionHost {
     /// The free bytes when the disk became full, and whether half of them have been used since.
     reserve: Option<(u64, bool)>,
     pub full_peers: FullPeers,
+    /// The node updates these two, also while the host is not in use.
+    pub detector: FailureDetector,
+    pub round_trips: RoundTrips,
     /// The node stores more than its quota, so its leaders reject commands that add data.
     pub is_over_quota: bool,
     /// The data of all replicas, as of the last tick.
@@ -108,6 +113,8 @@ impl PartitionHost {
             is_full: false,
             reserve: None,
             full_peers: FullPeers::default(),
+            detector: FailureDetector::new(config.node, config.timing, Tuning::NONE),
+            round_trips: RoundTrips::default(),
             is_over_quota: false,
             stored_bytes: 0,
             wall_clock_ms: 0,

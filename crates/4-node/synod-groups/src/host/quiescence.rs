@@ -28,8 +28,14 @@ impl PartitionHost {
     pub(super) fn tick(&mut self) {
         let timing = self.config.timing;
         self.ticks = self.ticks.wrapping_add(1);
-        for node in self.peers.tick(timing.election_ticks) {
-            self.on_peer_changed(node, timing.election_ticks - 1);
+        // A shorter timeout also ends the calls to a silent peer sooner, so that they reach its successor.
+        let timeout_ticks = timing.election_ticks.min(self.detector.timeout().ticks());
+        for node in self.peers.tick(timeout_ticks) {
+            let silent_ticks = match self.detector.pauses_followers_of(node) {
+                true => self.detector.ticks_before_pause(),
+                false => timeout_ticks - 1,
+            };
+            self.on_peer_changed(node, silent_ticks);
         }
         self.stored_bytes = 0;
         // The timers of a partition also run while its group is quiesced.
@@ -50,7 +56,9 @@ impl PartitionHost {
                 replica.core.progress().iter().for_each(|p| self.out.send(p.node, quiesce.clone()));
                 return false;
             }
-            replica.core.tick();
+            if !self.detector.pauses_followers_of(replica.core.status().leader) {
+                replica.core.tick();
+            }
             if self.ticks.is_multiple_of(timing.heartbeat_ticks) {
                 replica.campaign_if_designated();
             }

@@ -8,6 +8,7 @@ mod capture;
 mod hold;
 mod leader;
 mod linger;
+mod placement;
 mod reconfigure;
 mod tasks;
 mod thrifty;
@@ -35,6 +36,7 @@ use apply_queue::ApplyQueue;
 use capture::Pause;
 use hold::Hold;
 use leader::LeaderState;
+use placement::Placement;
 use thrifty::ThriftyQuorum;
 use writes::Writes;
 
@@ -58,6 +60,7 @@ pub(crate) struct Replica {
     pub is_first_leader: bool,
     pub marks: Marks,
     pub thrifty: ThriftyQuorum,
+    pub placement: Placement,
 
     group: GroupId,
     me: NodeId,
@@ -120,6 +123,7 @@ impl Replica {
             is_first_leader: false,
             marks: Marks::default(),
             thrifty: ThriftyQuorum::default(),
+            placement: Placement::default(),
             group: machine.group,
             me: config.node,
             kind,

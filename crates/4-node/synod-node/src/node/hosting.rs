@@ -12,6 +12,7 @@ impl Node {
     /// Transfers the leadership of this node's partitions before a shutdown. Call it between turns for as
     /// long as it returns true.
     pub fn leave_groups(&mut self) -> bool {
+        self.tuner.placement.is_stopping = true;
         self.groups.is_in_use && self.groups.prepare_stop()
     }
 

@@ -38,6 +38,7 @@ impl Node {
         self.resolve_deferred_removal();
         self.report_disk(now);
         self.transfer_leader_if_full(now);
+        self.tune(now);
         self.propose(now);
         self.start_read_round(now);
         self.send_lease_queries(now);
@@ -65,7 +66,7 @@ impl Node {
             self.io.next_tick = self.io.next_tick + self.config.timing.tick;
             ticks += 1;
             if ticks <= MAX_TICKS_PER_TURN {
-                self.consensus.core.tick();
+                self.tick_consensus();
             } else if ticks > 10 * MAX_TICKS_PER_TURN {
                 // A long pause: count from here.
                 self.io.next_tick = now + self.config.timing.tick;

@@ -5,6 +5,7 @@
 //! safe.
 
 mod planner;
+mod preferred_leaders;
 mod replacement;
 mod scrub;
 
@@ -23,6 +24,7 @@ use crate::error::TableError;
 use crate::overview::Overview;
 use crate::router::Router;
 use planner::{Operation, Planner};
+use preferred_leaders::PreferredLeaders;
 use replacement::DownMembers;
 pub use replacement::REPLACED_PREFIX;
 use scrub::Scrub;
@@ -116,6 +118,7 @@ pub async fn reconcile_with(
 #[derive(Default)]
 struct Reconciler {
     planner: Planner,
+    preferred: PreferredLeaders,
     down: DownMembers,
     scrub: Scrub,
     /// The last input for which rebalancing changed nothing.
@@ -161,13 +164,16 @@ impl Reconciler {
                 }
             }
         }
+        self.preferred.refresh(router, &overview).await;
         let consensus = router.table_consensus(&overview, &protocols).await;
         if let Some((event, repair)) = self.scrub.finish(&overview)
             && repair.is_none_or(|repair| self.begin(router, repair))
         {
             report(event);
         }
-        for operation in self.planner.plan(started_at.elapsed(), &overview, &consensus) {
+        for operation in
+            self.planner.plan(started_at.elapsed(), &overview, &consensus, &self.preferred)
+        {
             self.begin(router, operation);
         }
         Ok(overview)

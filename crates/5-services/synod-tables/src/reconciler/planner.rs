@@ -6,6 +6,7 @@ use std::time::Duration;
 use synod_base::{ConsensusProtocol, GroupId, LogStart, NodeId};
 use synod_request::rows::{Key, Span, TxnId};
 
+use super::preferred_leaders::PreferredLeaders;
 use crate::catalog::MAX_PARTITIONS;
 use crate::consensus::TableConsensus;
 use crate::overview::{GroupStatus, Overview};
@@ -76,6 +77,7 @@ struct RateMeter {
 struct Round<'a> {
     now: Duration,
     overview: &'a Overview,
+    preferred: &'a PreferredLeaders,
     /// The groups that have a leader.
     led: BTreeMap<GroupId, GroupStatus<'a>>,
     old: Planner,
@@ -89,11 +91,13 @@ impl Planner {
         now: Duration,
         overview: &Overview,
         consensus: &[TableConsensus],
+        preferred: &PreferredLeaders,
     ) -> Vec<Operation> {
         let mut led = overview.group_statuses();
         led.retain(|_, status| status.report.leads);
         let old = std::mem::take(self);
-        let mut round = Round { now, overview, led, old, new: self, operations: Vec::new() };
+        let mut round =
+            Round { now, overview, preferred, led, old, new: self, operations: Vec::new() };
         round.plan_removals();
         for table in &overview.catalog.tables {
             for partition in &table.partitions {
@@ -187,7 +191,9 @@ impl Round<'_> {
             voters = has.clone();
             voters.sort_by_key(|node| *node != status.node);
         }
-        let leader = voters.iter().position(is_available)?;
+        let preferred = self.preferred.of(partition.group, status.node).filter(is_available);
+        let leader = voters.iter().position(|node| Some(*node) == preferred);
+        let leader = leader.or_else(|| voters.iter().position(is_available))?;
         voters.swap(0, leader);
         let is_converged = status.members().count() == voters.len()
             && voters.iter().all(|node| has.contains(node))

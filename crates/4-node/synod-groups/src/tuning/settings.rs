@@ -1,0 +1,42 @@
+//! [`Tuning`]: which rules of self-tuning a node follows.
+
+use std::time::Duration;
+
+/// The switches of the rules.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Tuning {
+    /// The election timeout follows the gaps between heartbeats.
+    pub election_timeout: bool,
+    /// An election starts as soon as the leader's peer port refuses connections.
+    pub fast_failover: bool,
+    /// Leaders move to the node at which most calls arrive.
+    pub leader_placement: bool,
+    /// The rules count their observation and cooldown times in these. Only simulations change it.
+    pub window: Duration,
+}
+
+impl Tuning {
+    /// The default of a server.
+    pub const ALL: Tuning = Tuning {
+        election_timeout: true,
+        fast_failover: true,
+        leader_placement: true,
+        ..Tuning::NONE
+    };
+
+    /// Fixed timeouts, and leaders that ignore their clients.
+    pub const NONE: Tuning = Tuning {
+        election_timeout: false,
+        fast_failover: false,
+        leader_placement: false,
+        window: Duration::from_secs(10),
+    };
+
+    /// How long a leader that has moved to its clients stays there at least.
+    #[must_use]
+    pub fn cooldown(&self) -> Duration {
+        self.window * COOLDOWN_WINDOWS
+    }
+}
+
+const COOLDOWN_WINDOWS: u32 = 30;

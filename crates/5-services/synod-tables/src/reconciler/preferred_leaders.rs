@@ -1,0 +1,44 @@
+//! [`PreferredLeaders`]: the leaders that the nodes prefer because of where calls arrive. They override the
+//! catalog's evenly spread leaders, and are not stored.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod_base::{GroupId, NodeId};
+use synod_request::groups::{Call, Outcome};
+use tokio::time::timeout;
+
+use crate::overview::Overview;
+use crate::router::Router;
+
+/// The last response of each node.
+#[derive(Default)]
+pub(super) struct PreferredLeaders(BTreeMap<NodeId, BTreeMap<GroupId, NodeId>>);
+
+impl PreferredLeaders {
+    /// Asks the nodes that are up. If one does not respond, its previous response stays.
+    pub async fn refresh(&mut self, router: &Router, overview: &Overview) {
+        let ask = |node| async move {
+            (node, timeout(TIMEOUT, router.call(node, Call::PreferredLeaders)).await)
+        };
+        let asked: Vec<_> = overview.surveys.iter().map(|(node, _)| ask(*node)).collect();
+        self.0.retain(|node, _| overview.survey(*node).is_some());
+        for (node, response) in join_all(asked).await {
+            if let Ok(Ok(Outcome::PreferredLeaders(groups))) = response {
+                self.0.insert(node, groups.into_iter().collect());
+            }
+        }
+    }
+
+    /// The current leader stays while any node prefers it, as its predecessor does during the cooldown.
+    /// Otherwise its own preference counts.
+    pub fn of(&self, group: GroupId, leader: NodeId) -> Option<NodeId> {
+        if self.0.values().any(|groups| groups.get(&group) == Some(&leader)) {
+            return Some(leader);
+        }
+        self.0.get(&leader)?.get(&group).copied()
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(1);
