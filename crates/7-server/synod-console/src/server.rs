@@ -18,6 +18,7 @@ use synod_client::{Access, NodeHandle};
 use synod_net::auth::logins::{Logins, basic};
 use synod_net::response::{not_found, respond, text};
 use synod_node::{Identity, RequestError};
+use synod_protocol::sites::SiteSource;
 use synod_protocol::sql::SqlSource;
 use synod_protocol::{AlertSource, Context, Protocol, Service, Sockets};
 use synod_registry::View;
@@ -42,12 +43,14 @@ pub(super) struct Console {
     /// Has all permissions, too.
     pub topics: synod_topics::TopicClient,
     pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
+    pub sites: Arc<OnceLock<Arc<dyn SiteSource>>>,
     /// For the client ports of other nodes.
     pub access: Access,
     /// May do everything; pages get one on behalf of their visitor.
     pub node: NodeHandle,
     /// Those that this node advertises.
     pub client_urls: Vec<String>,
+    pub tuning: tokio::sync::watch::Receiver<synod_node::TuningStatus>,
     logins: Logins,
     permits: Arc<Semaphore>,
     max_form_bytes: usize,
@@ -64,9 +67,11 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         tables: context.tables.clone(),
         topics: context.topics.clone(),
         sql: context.sql.clone(),
+        sites: context.sites.clone(),
         access: Access { tls: context.tls.clone(), credentials: None },
         node: context.node.clone(),
         client_urls: context.client_urls.clone(),
+        tuning: context.tuning.clone(),
         logins: Logins::new(context.passwords.clone()),
         permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
         // In a form a byte may take three.

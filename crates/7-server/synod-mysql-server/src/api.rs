@@ -3,18 +3,13 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::{get, post};
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_mysql_wire::SqlError;
-use synod_net::auth::logins::basic;
-use synod_net::origin::is_cross_site;
-use synod_net::response::{JSON, respond};
-use synod_node::RequestError;
+use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::sql::{ACCESS_KEY, SqlSource};
 use synod_state::auth::{Access, AuthQuestion, Permission};
@@ -42,25 +37,25 @@ pub(crate) fn routes(server: Arc<SqlServer>) -> Router {
 
 async fn status(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
     let answer = async {
-        admit(&server, request, may_read()).await?;
+        server.guard.admit(request, may_read()).await?;
         server.status().await
     };
-    to_response(answer.await)
+    json_response(answer.await)
 }
 
 async fn explain(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
     let answer = async {
-        let sql = admit(&server, request, may_read()).await?;
+        let sql = server.guard.admit(request, may_read()).await?;
         let catalog = server.cluster.store.refresh().await.map_err(unavailable)?;
         check_has_shards(&catalog).map_err(rejected)?;
         Ok(Explanation { plan: synod_sql::explain(&sql, &catalog).map_err(rejected)? })
     };
-    to_response(answer.await)
+    json_response(answer.await)
 }
 
 async fn change(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
     let answer = async {
-        let body = admit(&server, request, AuthQuestion::IsRoot).await?;
+        let body = server.guard.admit(request, AuthQuestion::IsRoot).await?;
         let change: Change = serde_json::from_slice(&body)
             .map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
         let cluster = server.cluster.clone();
@@ -72,28 +67,7 @@ async fn change(State(server): State<Arc<SqlServer>>, request: Request) -> Respo
             }
         }
     };
-    to_response(answer.await)
-}
-
-/// Returns the body if the sender has the right that the request `needs`.
-async fn admit(
-    server: &SqlServer,
-    request: Request,
-    needs: AuthQuestion,
-) -> Result<Bytes, ObjectError> {
-    if is_cross_site(&request) {
-        return Err(ObjectError::new(StatusCode::FORBIDDEN, "cross-site requests are not allowed"));
-    }
-    if !server.port.wait_until_ready().await {
-        return Err(RequestError::NoLeader.into());
-    }
-    let (parts, body) = request.into_parts();
-    let who = server.logins.who(&parts.extensions, basic(&parts.headers)).await?;
-    server.node.request_by(who, synod_node::Request::AskAuth(needs)).await?;
-    to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
-        let why = format!("the request exceeds the limit of {MAX_BODY_BYTES} bytes");
-        ObjectError::new(StatusCode::PAYLOAD_TOO_LARGE, why)
-    })
+    json_response(answer.await)
 }
 
 fn may_read() -> AuthQuestion {
@@ -108,12 +82,3 @@ pub(crate) fn unavailable(error: SqlError) -> ObjectError {
 fn rejected(error: SqlError) -> ObjectError {
     ObjectError::conflict(error.message)
 }
-
-fn to_response(answer: Result<impl Serialize, ObjectError>) -> Response {
-    match answer {
-        Ok(answer) => respond(StatusCode::OK, JSON, format!("{}\n", serde_json::json!(answer))),
-        Err(error) => error.into_response(),
-    }
-}
-
-const MAX_BODY_BYTES: usize = 256 * 1024;

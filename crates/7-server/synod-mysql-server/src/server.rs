@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_client::{Embedded, NodeHandle};
+use synod_client::Embedded;
 use synod_mysql::Router;
 use synod_mysql_jobs::run_jobs;
 use synod_mysql_shards::Cluster;
@@ -15,7 +15,7 @@ use synod_net::auth::logins::Logins;
 use synod_net::listen::Bound;
 use synod_net::threads::NetworkThreads;
 use synod_net::tls::Acceptor;
-use synod_protocol::{Context, Service, Sockets, TcpPort};
+use synod_protocol::{ApiGuard, Context, Service, Sockets, TcpPort};
 use synod_sql_store::Store;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -32,7 +32,7 @@ use crate::{api, metrics};
 pub(crate) struct SqlServer {
     pub cluster: Arc<Cluster>,
     pub router: Arc<Router>,
-    pub node: NodeHandle,
+    pub guard: ApiGuard,
     pub logins: Logins,
     pub users: watch::Receiver<AuthSnapshot>,
     pub port: TcpPort,
@@ -47,7 +47,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let server = Arc::new(SqlServer {
         router: Router::new(cluster.clone()),
         cluster,
-        node: context.node.clone(),
+        guard: ApiGuard::new(context),
         logins: Logins::new(context.passwords.clone()),
         users: context.users.clone(),
         port: TcpPort::new("MySQL", context),

@@ -21,6 +21,7 @@ use synod_registry::View;
 use tokio::sync::watch;
 
 use crate::objects::Objects;
+use crate::sites::SiteSource;
 use crate::sql::SqlSource;
 use crate::{Service, Settings};
 
@@ -43,6 +44,8 @@ pub struct Context {
     pub alerts: Arc<dyn AlertSource>,
     /// Set when the MySQL protocol starts.
     pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
+    /// Set when the protocol between sites starts.
+    pub sites: Arc<OnceLock<Arc<dyn SiteSource>>>,
     pub objects: Objects,
     pub peers: Arc<dyn PeerExchange>,
     pub metrics: MetricRegistry,
@@ -62,6 +65,8 @@ pub struct Context {
     /// Whether health checks may run programs.
     pub check_commands: bool,
     pub has_leader: watch::Receiver<bool>,
+    /// Updated once a second.
+    pub tuning: watch::Receiver<synod_node::TuningStatus>,
     /// Becomes true once the node has caught up with its cluster after starting.
     pub is_ready: watch::Receiver<bool>,
     /// Becomes true when the server stops.

@@ -4,15 +4,18 @@
 //! configuration keys, address checks, certificate names and start-up output. It binds the sockets before
 //! the node starts, and then starts the protocol with a [`Context`].
 
+mod api_guard;
 mod context;
 mod listener;
 pub mod objects;
 mod protocol;
 mod settings;
+pub mod sites;
 mod sockets;
 pub mod sql;
 mod tcp_port;
 
+pub use api_guard::{ApiGuard, json_response};
 pub use context::{AlertSource, Context, MetricRegistry, PeerExchange, Topic};
 pub use listener::{DefaultPort, Listener, Security, Transport};
 pub use protocol::{Protocol, Service};

@@ -71,7 +71,7 @@ impl TcpPort {
 
     /// False if the node does not catch up soon. Until then it may not know that clients must authenticate.
     pub async fn wait_until_ready(&self) -> bool {
-        timeout(READY_TIMEOUT, wait_until_true(&self.is_ready)).await == Ok(true)
+        wait_until_ready(&self.is_ready).await
     }
 
     /// Returns when the server begins to stop.
@@ -91,6 +91,10 @@ impl TcpPort {
             tracing::warn!(suppressed, "{} port: {what}", self.name);
         }
     }
+}
+
+pub(crate) async fn wait_until_ready(is_ready: &watch::Receiver<bool>) -> bool {
+    timeout(READY_TIMEOUT, wait_until_true(is_ready)).await == Ok(true)
 }
 
 /// False if it never will be.

@@ -15,5 +15,6 @@ mod rdb_files;
 mod rules;
 mod server;
 
+pub use permissions::access;
 pub use protocol::{LISTENER, PROTOCOL};
 use server::RedisServer;

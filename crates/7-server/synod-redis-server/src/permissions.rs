@@ -14,8 +14,8 @@ pub(super) const PREFIX: &[u8] = b"synod/redis/";
 /// From one name on, and before another or to the end.
 pub(super) type Span = (Bytes, Option<Bytes>);
 
-/// Who is gone, or has another password by now, must log in again.
-pub(super) fn access(known: &AuthSnapshot, who: &Identity) -> Access {
+/// A user's access to Redis keys. One who was deleted or has a new password must log in again.
+pub fn access(known: &AuthSnapshot, who: &Identity) -> Access {
     if !known.enabled {
         return Access::All;
     }

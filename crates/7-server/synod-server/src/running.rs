@@ -236,7 +236,8 @@ impl Startup<'_> {
         };
         let disk = Arc::new(RealDisk::new(folder.path()));
         let is_restart = origin.start == Start::Restart;
-        let (node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
+        let (mut node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
+        node.set_tuning(protocols::tuning::rules(&extra.settings));
         if let Some(wanted) = extra.consensus.filter(|own| is_restart && *own != node.protocol()) {
             tracing::warn!(
                 "--consensus {wanted} has no effect, because it applies only to a new cluster; \
@@ -336,6 +337,7 @@ impl Startup<'_> {
             broker,
             alerts: Arc::new(alerts),
             sql: Arc::default(),
+            sites: Arc::default(),
             objects: Objects::new(handle),
             peers: Arc::new(node.peers.clone()),
             metrics: metrics.registry.clone(),
@@ -360,6 +362,7 @@ impl Startup<'_> {
             max_request_bytes: options.rules.max_request_bytes,
             check_commands: options.check_commands,
             has_leader: node.node_loop.has_leader(),
+            tuning: node.node_loop.tuning(),
             is_ready: self.is_ready.subscribe(),
             stop: self.stop_protocols.subscribe(),
         })

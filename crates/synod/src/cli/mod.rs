@@ -3,6 +3,7 @@
 //! Every command has an example in its help. An error is one line on stderr that says what to do.
 
 mod access;
+mod admin_api;
 mod alerts;
 mod background;
 mod backup;
@@ -42,6 +43,7 @@ mod running_job;
 mod server;
 mod services;
 mod signals;
+mod site;
 mod snapshot;
 mod sql;
 mod status;
@@ -121,6 +123,7 @@ enum Command {
     Table(table::TableCommand),
     Topics(topics::Topics),
     Sql(sql::Sql),
+    Site(site::Site),
     Locate(partitions::Locate),
     Rebalance(partitions::Rebalance),
     Ring(partitions::RingCommand),
@@ -183,6 +186,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Table(command) => command.run(),
         Command::Topics(command) => command.run(),
         Command::Sql(command) => command.run(),
+        Command::Site(command) => command.run(),
         Command::Locate(command) => command.run(),
         Command::Rebalance(command) => command.run(),
         Command::Ring(command) => command.run(),

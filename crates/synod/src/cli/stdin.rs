@@ -24,6 +24,12 @@ pub fn text(bytes: &[u8]) -> Result<&str, Failure> {
     Ok(text.trim_start_matches('\u{feff}'))
 }
 
+/// Reads a password, without the end of its line.
+pub fn password() -> Result<String, Failure> {
+    const MAX_BYTES: usize = 4096;
+    Ok(text(&read("the password", MAX_BYTES)?)?.trim_end_matches(['\r', '\n']).to_owned())
+}
+
 /// The non-blank lines of the input. All are checked before the first is returned. Large input is kept in a
 /// temporary file.
 pub struct Lines {

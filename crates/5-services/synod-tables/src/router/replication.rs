@@ -62,6 +62,26 @@ impl Router {
         if protocol == ConsensusProtocol::Raft || protocol == view.protocol {
             return Ok(());
         }
+        self.probe_members(&format!("table {table} cannot use {protocol}"), protocol, view).await
+    }
+
+    /// Fails, with `refusal` and the reason, unless every member is known to be newer than `26bc4fb`.
+    pub async fn check_versions(&self, refusal: &str) -> Result<(), TableError> {
+        // That is the last release without Paxos.
+        self.probe_members(refusal, ConsensusProtocol::Paxos, &self.roster().await?).await
+    }
+
+    /// Whether this node leads the coordination group, as far as it knows.
+    pub async fn is_coordination_leader(&self) -> Result<bool, TableError> {
+        Ok(self.roster().await?.leads)
+    }
+
+    async fn probe_members(
+        &self,
+        refusal: &str,
+        protocol: ConsensusProtocol,
+        view: &ClusterView,
+    ) -> Result<(), TableError> {
         let check = async |member: &Member| {
             let (name, result) = (&member.name, self.probe(member.id, protocol).await);
             ensure(result.is_ok(), || {
@@ -69,7 +89,7 @@ impl Router {
                     Err(CallError::OutdatedNode(_)) => "runs an older version of Synod. Upgrade it",
                     _ => "is unreachable, so its version is unknown. Start or remove it",
                 };
-                format!("table {table} cannot use {protocol}: member {name} {why}, and try again")
+                format!("{refusal}: member {name} {why}, and try again")
             })
         };
         let started = view.members.iter().filter(|member| !member.name.is_empty());

@@ -9,6 +9,7 @@ pub(super) mod locks;
 pub(super) mod nodes;
 pub(super) mod overview;
 pub(super) mod services;
+pub(super) mod sites;
 pub(super) mod sql;
 mod summary;
 pub(super) mod tables;

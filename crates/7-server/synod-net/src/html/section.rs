@@ -12,6 +12,7 @@ pub enum Section {
     Tables,
     Topics,
     Sql,
+    Sites,
     Services,
     Locks,
     Tasks,
@@ -29,6 +30,7 @@ impl Section {
             Section::Tables => ("Tables", "/console/tables"),
             Section::Topics => ("Topics", "/console/topics"),
             Section::Sql => ("SQL", "/console/sql"),
+            Section::Sites => ("Sites", "/console/sites"),
             Section::Services => ("Services", "/console/services"),
             Section::Locks => ("Locks", "/console/locks"),
             Section::Tasks => ("Tasks", "/console/tasks"),
@@ -40,10 +42,11 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Sql, Tables, Tasks, Topics,
+            Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Sites, Sql, Tables, Tasks, Topics,
         };
-        let all =
-            [Overview, Nodes, Keys, Tables, Topics, Sql, Services, Locks, Tasks, Jobs, Alerts];
+        let all = [
+            Overview, Nodes, Keys, Tables, Topics, Sql, Sites, Services, Locks, Tasks, Jobs, Alerts,
+        ];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();
             let current = html!(" aria-current='page'").only_if(section == self);

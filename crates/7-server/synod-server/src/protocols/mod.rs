@@ -22,6 +22,7 @@ pub(crate) mod released;
 pub(crate) mod services;
 mod tables;
 mod topic_metrics;
+pub(crate) mod tuning;
 
 use synod_protocol::Protocol;
 
@@ -33,11 +34,13 @@ pub const PROTOCOLS: &[Protocol] = &[
     synod_redis_server::PROTOCOL,
     synod_kafka_server::PROTOCOL,
     synod_mysql_server::PROTOCOL,
+    synod_sites_server::PROTOCOL,
     consul::PROTOCOL,
     dns::PROTOCOL,
     coordination::PROTOCOL,
     services::PROTOCOL,
     tables::PROTOCOL,
+    tuning::PROTOCOL,
     reflection::PROTOCOL,
     synod_console::PROTOCOL,
 ];

@@ -1,7 +1,8 @@
-//! `synod doctor`: queries the nodes (`nodes.rs`), the store (`work.rs`), the partitions (`tables.rs`) and
-//! MySQL shards (`sql.rs`), and prints the findings, most of which `synod-alerts` derives. It writes nothing.
+//! `synod doctor`: queries the nodes, the store (`work.rs`), the partitions (`tables.rs`), MySQL shards and
+//! links to other sites, and prints the findings, most of which `synod-alerts` derives. It writes nothing.
 
 mod nodes;
+mod sites;
 mod sql;
 mod tables;
 mod work;
@@ -11,6 +12,8 @@ use std::time::Duration;
 
 use clap::Args;
 use synod::alerts::doctor::{Diagnostics, Finding};
+use synod::client::{Consistency, Kv};
+use synod::kv::{KeyRange, RangeRequest};
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};
@@ -38,15 +41,16 @@ pub struct Doctor {
 
 impl Doctor {
     pub fn run(self) -> Outcome {
-        let (examination, of_tables, of_sql) = block_on(async {
+        let (examination, others) = block_on(async {
             let mut examination = nodes::examine(&self.cluster).await?;
             Box::pin(work::examine(&self.cluster, &mut examination)).await?;
             let of_tables = Box::pin(tables::examine(&self.cluster, &mut examination)).await?;
             let of_sql = Box::pin(sql::examine(&self.cluster, &mut examination)).await?;
-            Ok((examination, of_tables, of_sql))
+            let of_sites = Box::pin(sites::examine(&self.cluster, &mut examination)).await?;
+            Ok((examination, [of_tables, of_sql, of_sites]))
         })?;
         let mut findings = examination.findings();
-        findings.extend(of_tables.into_iter().chain(of_sql));
+        findings.extend(others.into_iter().flatten());
         findings.sort_by_key(|finding| !finding.is_problem);
         let printed = self.print(&examination, &findings);
         // Also if nobody has read to the end.
@@ -76,6 +80,17 @@ impl Doctor {
             problems => writeln!(out, "{problems} problems."),
         }
     }
+}
+
+async fn has_keys(
+    cluster: &Cluster,
+    endpoints: &[String],
+    prefix: &'static str,
+) -> Result<bool, Failure> {
+    let (kv, range) = (cluster.connect_to(endpoints)?, KeyRange::prefix(prefix));
+    let request = RangeRequest { range, count_only: true, ..RangeRequest::default() };
+    let found = within(cluster.timeout, kv.range(request, Consistency::Serializable)).await;
+    Ok(found.is_ok_and(|(_, found)| found.count > 0))
 }
 
 /// The answer, or in words why there is none by then.

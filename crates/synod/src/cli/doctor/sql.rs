@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use synod::alerts::doctor::{Diagnostics, Finding};
-use synod::client::{Consistency, Kv};
-use synod::kv::{KeyRange, RangeRequest};
 use synod::server::protocol::sql::{JobReport, JobState, SqlStatus};
 
-use super::within;
+use super::has_keys;
+use crate::cli::admin_api::Api;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
-use crate::cli::sql::Api;
 
 pub(super) async fn examine(
     cluster: &Cluster,
@@ -27,7 +25,7 @@ pub(super) async fn examine(
     let answers = join_all(endpoints.iter().map(ask)).await;
     // Without shards the call may fail for harmless reasons: the server may be an etcd.
     if let Some(failed) = answers.iter().find(|answer| answer.is_err())
-        && has_records(cluster, &endpoints).await?
+        && has_keys(cluster, &endpoints, "synod/sql/").await?
     {
         all.record_error("MySQL shards", failed.clone());
     }
@@ -35,13 +33,6 @@ pub(super) async fn examine(
     let jobs = statuses.first().map_or(&[][..], |status| &status.jobs);
     let of_jobs = jobs.iter().filter_map(|job| job_finding(job, jobs));
     Ok(shard_findings(&statuses).into_iter().chain(of_jobs).collect())
-}
-
-async fn has_records(cluster: &Cluster, endpoints: &[String]) -> Result<bool, Failure> {
-    let (kv, range) = (cluster.connect_to(endpoints)?, KeyRange::prefix("synod/sql/"));
-    let request = RangeRequest { range, count_only: true, ..RangeRequest::default() };
-    let found = within(cluster.timeout, kv.range(request, Consistency::Serializable)).await;
-    Ok(found.is_ok_and(|(_, found)| found.count > 0))
 }
 
 fn shard_findings(statuses: &[SqlStatus]) -> Vec<Finding> {

@@ -1,118 +1,32 @@
-//! Calls the administration API on the first node that can answer.
-//!
-//! A change goes to another node only if it is known not to have been applied.
+//! The calls of the administration API for shards.
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use hyper::{Method, StatusCode};
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
-use synod::client::Access;
+use hyper::Method;
 use synod::server::protocol::sql::{ACCESS_KEY, SqlStatus};
-use synod_base::address;
 use synod_mysql_server::{API_PATH, Change, Changed, EXPLAIN_PATH, Explanation};
-use synod_net::http_client::{HttpClient, HttpError};
-use tokio::time::timeout;
 
-use crate::cli::connect::Cluster;
+use crate::cli::admin_api::{Api, Resource};
 use crate::cli::failure::Failure;
-use crate::cli::http;
-use crate::cli::output::plain;
-
-pub struct Api {
-    pub endpoints: Vec<String>,
-    pub access: Access,
-    pub timeout: Duration,
-}
 
 impl Api {
-    pub fn new(cluster: &Cluster) -> Result<Api, Failure> {
-        // Validates the endpoints as the other commands do.
-        cluster.connect()?;
-        let endpoints = address::endpoints(&cluster.endpoints);
-        Ok(Api { endpoints, access: cluster.access.read()?, timeout: cluster.timeout })
-    }
-
     pub async fn status(&self) -> Result<SqlStatus, String> {
-        self.call(Method::GET, API_PATH, Bytes::new()).await
+        self.read(&SQL).await
     }
 
     pub async fn explain(&self, statement: String) -> Result<Explanation, Failure> {
-        self.call(Method::POST, EXPLAIN_PATH, statement.into()).await.map_err(Failure::Failed)
+        self.call(&SQL, Method::POST, EXPLAIN_PATH, statement.into()).await.map_err(Failure::Failed)
     }
 
     pub async fn change(&self, change: Change) -> Result<Changed, Failure> {
-        let body = json!(change).to_string().into();
-        self.call(Method::POST, API_PATH, body).await.map_err(Failure::Failed)
-    }
-
-    async fn call<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        body: Bytes,
-    ) -> Result<T, String> {
-        let is_change = method == Method::POST && path == API_PATH;
-        let limit =
-            if is_change { self.timeout.saturating_add(SHARD_TIMEOUT) } else { self.timeout };
-        let (client, mut reason) = (HttpClient::new(&self.access), String::new());
-        for endpoint in &self.endpoints {
-            let request = http::request(endpoint, path, self.access.credentials.as_ref());
-            let request =
-                request.method(&method).body(body.clone()).map_err(|error| error.to_string())?;
-            let response = match timeout(limit, client.fetch(endpoint, request, MAX_BYTES)).await {
-                Ok(Err(HttpError::Connect(error))) => {
-                    reason = format!(
-                        "cannot reach {endpoint}: {error}; start a node with `synod up`, or see --endpoints"
-                    );
-                    continue;
-                }
-                Ok(response) => response.map_err(|error| error.to_string()),
-                Err(_) => Err("request timed out".into()),
-            };
-            match response {
-                Ok(response) => match decode(response.status(), response.body(), is_change) {
-                    Err(why) if response.status() == StatusCode::SERVICE_UNAVAILABLE => {
-                        reason = why
-                    }
-                    answer => return answer,
-                },
-                Err(why) if is_change => {
-                    return Err(format!(
-                        "{endpoint}: {why}; the change may have been applied, see `synod sql status`"
-                    ));
-                }
-                Err(why) => reason = format!("{endpoint}: {why}"),
-            }
-        }
-        Err(reason)
+        self.apply(&SQL, serde_json::json!(change)).await
     }
 }
 
-fn decode<T: DeserializeOwned>(
-    status: StatusCode,
-    body: &[u8],
-    is_change: bool,
-) -> Result<T, String> {
-    let unexpected = || {
-        format!("unexpected response ({status}); check that the node runs this version of Synod")
-    };
-    if status == StatusCode::OK {
-        return serde_json::from_slice(body).map_err(|_| unexpected());
-    }
-    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
-    let error = plain(answer["error"].as_str().ok_or_else(unexpected)?);
-    Err(match status {
-        StatusCode::UNAUTHORIZED => format!("{error}; see --user"),
-        StatusCode::FORBIDDEN if is_change => format!("{error}; this needs the root role"),
-        StatusCode::FORBIDDEN => {
-            format!("{error}; this needs read permission on the key {ACCESS_KEY}")
-        }
-        _ => error,
-    })
-}
-
-/// For a change, the node connects to shards, and must have time to report one that does not answer.
-const SHARD_TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_BYTES: usize = 64 * 1024 * 1024;
+const SQL: Resource = Resource {
+    path: API_PATH,
+    read_key: ACCESS_KEY,
+    status_command: "synod sql status",
+    // The node connects to shards, and must have time to report one that does not answer.
+    change_timeout: Duration::from_secs(30),
+};

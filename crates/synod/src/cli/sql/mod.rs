@@ -9,8 +9,8 @@ mod status;
 use clap::{Args, Subcommand};
 
 use super::Outcome;
+use super::admin_api::Api;
 use super::connect::block_on;
-pub use api::Api;
 
 /// Shard tables over MySQL or MariaDB servers, behind one MySQL endpoint
 #[derive(Args, Debug)]

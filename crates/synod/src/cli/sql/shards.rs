@@ -99,8 +99,7 @@ impl PasswordSource {
         if !self.shard_password_stdin {
             return Ok(std::env::var("SYNOD_SHARD_PASSWORD").ok());
         }
-        let bytes = stdin::read("the password", MAX_PASSWORD_BYTES)?;
-        Ok(Some(stdin::text(&bytes)?.trim_end_matches(['\r', '\n']).to_owned()))
+        stdin::password().map(Some)
     }
 }
 
@@ -114,5 +113,3 @@ fn with_password(url: String, password: Option<&str>) -> String {
         _ => url,
     }
 }
-
-const MAX_PASSWORD_BYTES: usize = 4096;

@@ -28,6 +28,7 @@ const LEVELS: &[&[&str]] = &[
     &["synod-protocol", "synod-worker", "synod-mysql"],
     &["synod-mysql-server"],
     &["synod-redis-server", "synod-kafka-server", "synod-console", "synod-archive"],
+    &["synod-sites-server"],
     &["synod-server", "synod-sim"],
     &["synod", "synod-bench"],
 ];

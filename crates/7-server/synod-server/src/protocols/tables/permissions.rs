@@ -6,6 +6,7 @@ use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
 use synod_mysql_server::SECRETS_TABLE;
 use synod_node::{Identity, Request, RequestError};
+use synod_sites_server::LINKS_TABLE;
 use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
 use synod_tables::{Ask, CATALOG_PREFIX};
@@ -46,7 +47,7 @@ pub(crate) async fn check(
 }
 
 fn on_rows(table: &str, access: Access) -> AuthQuestion {
-    if table == SECRETS_TABLE {
+    if [SECRETS_TABLE, LINKS_TABLE].contains(&table) {
         return AuthQuestion::IsRoot;
     }
     let range = KeyRange { key: format!("synod/rows/{table}").into(), range_end: Bytes::new() };

@@ -1,0 +1,77 @@
+//! Access control and responses for a protocol's API on the client port.
+
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use bytes::Bytes;
+use serde::Serialize;
+use synod_client::NodeHandle;
+use synod_net::auth::AuthSnapshot;
+use synod_net::auth::logins::{Logins, basic};
+use synod_net::origin::is_cross_site;
+use synod_net::response::{JSON, respond};
+use synod_node::{Identity, RequestError};
+use synod_state::auth::AuthQuestion;
+use tokio::sync::watch;
+
+use crate::Context;
+use crate::objects::ObjectError;
+use crate::tcp_port::wait_until_ready;
+
+/// Checks the sender of a request before its body is read.
+pub struct ApiGuard {
+    node: NodeHandle,
+    logins: Logins,
+    users: watch::Receiver<AuthSnapshot>,
+    is_ready: watch::Receiver<bool>,
+}
+
+impl ApiGuard {
+    /// For the users of this node.
+    pub fn new(context: &Context) -> Self {
+        ApiGuard {
+            node: context.node.clone(),
+            logins: Logins::new(context.passwords.clone()),
+            users: context.users.clone(),
+            is_ready: context.is_ready.clone(),
+        }
+    }
+
+    /// Returns the sender and the unread body. A password takes precedence over a certificate.
+    pub async fn identify(&self, request: Request) -> Result<(Identity, Body), ObjectError> {
+        if is_cross_site(&request) {
+            let why = "cross-site requests are not allowed";
+            return Err(ObjectError::new(StatusCode::FORBIDDEN, why));
+        }
+        if !wait_until_ready(&self.is_ready).await {
+            return Err(RequestError::NoLeader.into());
+        }
+        let (parts, body) = request.into_parts();
+        let who = match basic(&parts.headers).filter(|_| self.users.borrow().enabled) {
+            Some((name, password)) => self.logins.log_in(name, password).await?,
+            None => self.logins.who(&parts.extensions, None).await?,
+        };
+        Ok((who, body))
+    }
+
+    /// Returns the body if the sender has the right that the request `needs`.
+    pub async fn admit(&self, request: Request, needs: AuthQuestion) -> Result<Bytes, ObjectError> {
+        let (who, body) = self.identify(request).await?;
+        self.node.request_by(who, synod_node::Request::AskAuth(needs)).await?;
+        to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
+            let why = format!("the request exceeds the limit of {MAX_BODY_BYTES} bytes");
+            ObjectError::new(StatusCode::PAYLOAD_TOO_LARGE, why)
+        })
+    }
+}
+
+/// The answer or the error, as JSON.
+pub fn json_response(answer: Result<impl Serialize, ObjectError>) -> Response {
+    match answer {
+        Ok(answer) => respond(StatusCode::OK, JSON, format!("{}\n", serde_json::json!(answer))),
+        Err(error) => error.into_response(),
+    }
+}
+
+const MAX_BODY_BYTES: usize = 256 * 1024;

@@ -1,0 +1,102 @@
+//! Starts the routes and the background work. Until the cluster is a site, a node only watches one key.
+//!
+//! The leader of the coordination group dials all links and collects their metrics. It is safe if a former
+//! leader continues for a while.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::routing::{get, post};
+use synod_base::Revision;
+use synod_client::Embedded;
+use synod_client::mirror::{self, Mirror};
+use synod_net::auth::AuthSnapshot;
+use synod_protocol::sites::SITE_KEY;
+use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
+use synod_redis::sites::LocalSite;
+use synod_state::kv::{Event, KeyRange, KeyValue};
+use synod_tables::Router;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::metrics::LinkMetrics;
+use crate::records::Records;
+use crate::{API_PATH, LINK_PATH, admin, dialer, endpoint};
+
+/// The entry in a server's list of protocols.
+pub const PROTOCOL: Protocol = Protocol::new(start);
+
+/// What the routes and the background work share.
+pub(crate) struct SitesServer {
+    pub local: LocalSite,
+    pub records: Records,
+    pub tables: Router,
+    pub kv: Embedded,
+    pub guard: ApiGuard,
+    pub users: watch::Receiver<AuthSnapshot>,
+}
+
+fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
+    let server = Arc::new(SitesServer {
+        local: LocalSite::new(context.tables.clone(), context.node_id),
+        records: Records(context.tables.clone()),
+        tables: context.tables.clone(),
+        kv: Embedded::new(context.node.clone()),
+        guard: ApiGuard::new(context),
+        users: context.users.clone(),
+    });
+    context.sites.get_or_init(|| server.clone());
+    let metrics = LinkMetrics::default();
+    context.metrics.with(|registry| registry.register_collector(Box::new(metrics.clone())));
+    let routes = axum::Router::new()
+        .route(API_PATH, get(admin::report).post(admin::change))
+        .route(LINK_PATH, post(endpoint::serve))
+        .with_state(server.clone());
+    let mut stop = context.stop.clone();
+    Ok(Service::new(routes).with_task(async move {
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            never = server.run(&metrics) => match never {},
+        }
+    }))
+}
+
+impl SitesServer {
+    async fn run(&self, metrics: &LinkMetrics) -> Infallible {
+        let is_site = |KeyExisted(existed): &KeyExisted| existed.then_some(());
+        Mirror::start(&self.kv, KeyRange::one(SITE_KEY)).wait_for(is_site).await;
+        loop {
+            self.wait_for_leadership(true).await;
+            tokio::select! {
+                () = self.wait_for_leadership(false) => metrics.clear(),
+                never = Box::pin(dialer::run(self)) => match never {},
+                never = Box::pin(metrics.collect(self)) => match never {},
+            }
+        }
+    }
+
+    async fn wait_for_leadership(&self, leads: bool) {
+        while self.tables.is_coordination_leader().await != Ok(leads) {
+            sleep(LEADERSHIP_INTERVAL).await;
+        }
+    }
+}
+
+#[derive(Default)]
+struct KeyExisted(bool);
+
+impl mirror::Records for KeyExisted {
+    fn load(_: Revision, keys: Vec<KeyValue>) -> Self {
+        KeyExisted(!keys.is_empty())
+    }
+
+    fn apply(&mut self, _: Event) {
+        self.0 = true;
+    }
+}
+
+/// How often the leader reads the links and their status.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,0 +1,93 @@
+//! Finds links to other sites that fail, lag, hold many tombstones or reveal a wrong clock.
+
+use std::time::Duration;
+
+use synod::alerts::doctor::{Diagnostics, Finding};
+use synod::server::protocol::sites::{
+    LinkReport, MAX_CLOCK_OFFSET_MS, MAX_HELD_TOMBSTONES, MAX_UNSENT, SITE_KEY, SiteReport,
+};
+use synod_base::readable::{count, duration};
+
+use super::has_keys;
+use crate::cli::admin_api::Api;
+use crate::cli::connect::Cluster;
+use crate::cli::failure::Failure;
+use crate::cli::site::SITES;
+
+pub(super) async fn examine(
+    cluster: &Cluster,
+    all: &mut Diagnostics,
+) -> Result<Vec<Finding>, Failure> {
+    let led = all.nodes.iter().filter(|node| node.has_leader());
+    let endpoints: Vec<String> = led.map(|node| node.endpoint.clone()).collect();
+    if endpoints.is_empty() || !has_keys(cluster, &endpoints, SITE_KEY).await? {
+        return Ok(Vec::new());
+    }
+    let report = Api { endpoints, ..Api::new(cluster)? }.read::<SiteReport>(&SITES).await;
+    let Ok(site) = report else {
+        all.record_error("links to other sites", report);
+        return Ok(Vec::new());
+    };
+    let lost = site.lost_links.iter().map(|name| Finding {
+        is_problem: true,
+        what: format!("This site is no longer linked to {name}, probably because of a restore."),
+        advice: format!(
+            "Run `synod site remove {}` at {name} and `synod site link` here. If this cluster is only \
+             a copy, run `synod site remove {name}` here.",
+            site.name
+        ),
+    });
+    Ok(site.links.iter().flat_map(link_findings).chain(lost).collect())
+}
+
+fn link_findings(link: &LinkReport) -> Vec<Finding> {
+    let (name, mut findings) = (&link.name, Vec::new());
+    let mut add = |what, advice| findings.push(Finding { is_problem: true, what, advice });
+    let lag = duration(Duration::from_millis(link.lag_ms));
+    let backlog = format!("lag: {lag}, unsent changes: {}", count(link.unsent));
+    if let Some(error) = &link.error {
+        add(
+            format!("The link to site {name} fails ({backlog}): {error}."),
+            "It keeps retrying. Repeat `synod site link` if the address or credentials have changed."
+                .into(),
+        );
+    } else if link.is_lagging() || link.unsent > MAX_UNSENT {
+        add(
+            format!("The link to site {name} is behind ({backlog})."),
+            format!("Check the network, and run `synod site list` at {name}."),
+        );
+    }
+    if link.held_tombstones > MAX_HELD_TOMBSTONES {
+        add(
+            format!("{} tombstones are kept for site {name}.", count(link.held_tombstones)),
+            format!("If that site will not return, free them with `synod site remove {name}`."),
+        );
+    }
+    if link.clock_offset_ms > MAX_CLOCK_OFFSET_MS {
+        add(
+            format!("The clock of site {name} is {} ms ahead.", link.clock_offset_ms),
+            "Its concurrent writes win, and keys expire earlier there. Synchronize the clocks."
+                .into(),
+        );
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_limit_has_a_finding_and_a_slow_link_is_not_a_wrong_clock() {
+        let fine = || LinkReport { lag_ms: 1000, clock_offset_ms: -3000, ..LinkReport::default() };
+        assert!(link_findings(&fine()).is_empty());
+        for (link, words) in [
+            (LinkReport { lag_ms: 11_000, ..fine() }, "is behind"),
+            (LinkReport { unsent: 200_000, ..fine() }, "is behind"),
+            (LinkReport { held_tombstones: 2_000_000, ..fine() }, "tombstones"),
+            (LinkReport { clock_offset_ms: 700, ..fine() }, "700 ms ahead"),
+        ] {
+            assert!(matches!(&link_findings(&link)[..], [one] if one.what.contains(words)));
+        }
+    }
+}
