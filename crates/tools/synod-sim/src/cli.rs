@@ -154,6 +154,8 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Redis => " --redis",
             Kind::Topics => " --topics",
             Kind::Sql => " --sql",
+            Kind::Sites => " --sites",
+            Kind::RedisSites => " --redis-sites",
         };
         let consensus = match args.consensus {
             Consensus::Raft => "",

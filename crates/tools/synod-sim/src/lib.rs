@@ -12,7 +12,9 @@ pub mod history;
 pub mod host;
 pub mod network;
 pub mod run;
+mod sites;
 #[cfg(test)]
 mod tests;
+pub mod tuning;
 pub mod workload;
 pub mod world;

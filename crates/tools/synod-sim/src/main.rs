@@ -42,6 +42,15 @@ struct Arguments {
     /// Workload: SQL routers that commit across shards, take IDs and pause tables.
     #[arg(long, group = "workload")]
     sql: bool,
+    /// Workload: sites that replicate merging keys, each on a modelled log instead of a cluster.
+    #[arg(long, group = "workload", conflicts_with = "consensus")]
+    sites: bool,
+    /// Workload: the Redis clients, in a cluster that is linked to a second site.
+    #[arg(long, group = "workload")]
+    redis_sites: bool,
+    /// Instead of a workload, measure self-tuning beside fixed settings, starting at seed `--first`.
+    #[arg(long, group = "workload", conflicts_with_all = ["seeds", "consensus"])]
+    tuning: bool,
     /// The consensus protocol of all groups.
     #[arg(long, value_enum, default_value_t)]
     consensus: Consensus,
@@ -55,6 +64,10 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if arguments.tuning {
+        synod_sim::tuning::report(arguments.first, |line| println!("{line}"));
+        return ExitCode::SUCCESS;
+    }
     let kind = match arguments {
         Arguments { jobs: true, .. } => Kind::Jobs,
         Arguments { programs: true, .. } => Kind::Programs,
@@ -62,6 +75,8 @@ fn main() -> ExitCode {
         Arguments { redis: true, .. } => Kind::Redis,
         Arguments { topics: true, .. } => Kind::Topics,
         Arguments { sql: true, .. } => Kind::Sql,
+        Arguments { sites: true, .. } => Kind::Sites,
+        Arguments { redis_sites: true, .. } => Kind::RedisSites,
         _ => Kind::Keys,
     };
     let Arguments { consensus, seeds, first, verbose, until_failure, .. } = arguments;

@@ -139,11 +139,18 @@ pub enum Kind {
     Topics,
     /// SQL routers and their shards.
     Sql,
+    /// Sites that replicate merging keys. It simulates no cluster.
+    Sites,
+    /// Redis's clients, and a link to a second site.
+    RedisSites,
 }
 
 /// Runs one seed from beginning to end.
 #[must_use]
 pub fn run(kind: Kind, consensus: Consensus, seed: u64) -> Report {
+    if kind == Kind::Sites {
+        return crate::sites::run(seed);
+    }
     let mut run = Run::new(kind, consensus, seed);
     run.start();
     run.until(run.heal_at);
@@ -166,7 +173,7 @@ impl Run {
         let mut rng = Rng::with_seed(seed);
         let mut world = World::new(&mut rng, LinkQuality::HEALTHY);
         // Partitions need nodes to move to.
-        let moves = matches!(kind, Kind::Tables | Kind::Redis | Kind::Topics);
+        let moves = matches!(kind, Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics);
         let counts = if moves { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
         let count = counts[rng.usize(..7)];
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
@@ -179,10 +186,10 @@ impl Run {
         let heal_at = rng.u64(10_000..30_000) * MILLIS;
         let plan = FaultPlan::new(rng.fork(), consensus.faults());
         let left = match kind {
-            Kind::Keys => 0,
+            Kind::Keys | Kind::Sites => 0,
             Kind::Jobs => TASK_RETRY_WINDOW,
             Kind::Programs | Kind::Sql => programs::COMPLETION_TIMEOUT,
-            Kind::Tables | Kind::Redis | Kind::Topics => tables::SETTLING,
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics => tables::SETTLING,
         };
         Run {
             seed,
@@ -223,9 +230,10 @@ impl Run {
                 self.add_lease_holders();
                 self.add_operator();
             }
+            Kind::Sites => unreachable!("this workload has no cluster"),
             Kind::Jobs => self.add_jobs(),
             Kind::Programs | Kind::Sql => self.add_programs(),
-            Kind::Tables | Kind::Redis | Kind::Topics => self.tables_tick(),
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics => self.tables_tick(),
         }
         self.change_protocol();
         let at = self.plan.next_at(0);

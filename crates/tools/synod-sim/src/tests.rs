@@ -38,6 +38,15 @@ fn a_seed_run_twice_gives_the_same_trace() {
 }
 
 #[test]
+fn linked_sites_pass_and_replay() {
+    for kind in [Kind::Sites, Kind::RedisSites] {
+        let (first, second) = (run(kind, Consensus::Raft, 5), run(kind, Consensus::Raft, 5));
+        assert_eq!(first.violations, [], "{kind:?}");
+        assert_eq!((first.trace, first.counters), (second.trace, second.counters), "{kind:?}");
+    }
+}
+
+#[test]
 fn jobs_of_a_few_seeds_end_as_they_should() {
     let mut done = 0;
     for seed in 1..=4 {

@@ -39,11 +39,11 @@ impl Run {
         self.check_convergence();
         self.check_unanswered();
         let users = match self.kind {
-            Kind::Keys => BTreeMap::new(),
+            Kind::Keys | Kind::Sites => BTreeMap::new(),
             Kind::Jobs => self.check_jobs(),
             Kind::Programs => self.check_programs(),
             Kind::Sql => self.check_sql(),
-            Kind::Tables | Kind::Redis | Kind::Topics => self.check_tables(),
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics => self.check_tables(),
         };
         let mut violations = std::mem::take(&mut self.world.violations);
         let watches: Vec<WatchLog> =

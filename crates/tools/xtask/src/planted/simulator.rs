@@ -4,7 +4,7 @@
 //! ```text
 //! promise: lost-write, stale-read      one of these must be among what it breaks
 //! seeds: 50                            within so many seeds
-//! users: jobs                          or programs, tables, redis, topics, sql; the default is keys
+//! users: jobs                          or another workload in `CONTROL`; the default is keys
 //! ```
 
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use super::{cargo, switch};
 use crate::step::{self, target};
 
 /// Seeds per workload in the control run. Jobs take longer, and exercise everything that keys do.
-const CONTROL: [(&str, u64); 7] = [
+const CONTROL: [(&str, u64); 9] = [
     ("keys", 20),
     ("jobs", 5),
     ("programs", 5),
@@ -27,6 +27,8 @@ const CONTROL: [(&str, u64); 7] = [
     ("redis", 5),
     ("topics", 5),
     ("sql", 5),
+    ("sites", 50),
+    ("redis-sites", 2),
 ];
 
 /// The parsed header of a patch.

@@ -210,6 +210,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-jobs/src/wasm/ticker.rs", &["threads"], "ends modules that take too long"),
     ("synod-sim/src/run/programs/", &["clock"], "tokio's paused clock"),
     ("synod-sim/src/run/tables/", &["clock"], "as above"),
+    ("synod-sim/src/sites/", &["clock"], "as above"),
     ("synod-sim/src/cli.rs", &["threads"], "many simulations at a time, each on one thread"),
     (
         "xtask/src/tidy/rules.rs",

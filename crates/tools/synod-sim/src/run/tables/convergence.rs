@@ -37,6 +37,10 @@ async fn look(
     checker: &Shared,
     workload: &Workload,
 ) -> Result<Vec<String>, TableError> {
+    // Partitions do not become idle while they replicate to another site.
+    if let Some(problem) = checker.open().observations.sites.unfinished.clone() {
+        return Ok(vec![problem]);
+    }
     let overview = router.overview().await?;
     let mut problems = convergence_problems(&overview);
     let mut consensus = router.consensus().await?.tables;

@@ -40,6 +40,7 @@ pub(super) struct Tables {
     /// The clients that run outside the hosts.
     clients: JoinSet<()>,
     checker: Shared,
+    peer: redis::sites::Peer,
 }
 
 /// What runs in one process beside its node.
@@ -59,6 +60,7 @@ impl Default for Tables {
             sites: BTreeMap::new(),
             clients: JoinSet::new(),
             checker: Shared::default(),
+            peer: redis::sites::Peer::default(),
         }
     }
 }
@@ -90,9 +92,13 @@ impl Run {
                     corruption::on_event(&mut counts.open(), &event);
                 }));
                 let rng = &mut self.rng;
-                let workload = if self.kind == Kind::Redis {
+                let workload = if matches!(self.kind, Kind::Redis | Kind::RedisSites) {
                     let endpoint = Endpoint::new(router.clone(), host.id, checker.clone());
                     endpoint.open(&mut tasks, rng, nodes);
+                    if self.kind == Kind::RedisSites {
+                        let (endpoint, peer) = (endpoint.clone(), self.tables.peer.clone());
+                        tasks.spawn(redis::sites::start(endpoint, host.id, peer, rng.fork()));
+                    }
                     Workload::Redis(endpoint)
                 } else if self.kind == Kind::Topics {
                     topics::start_broker(
@@ -179,6 +185,7 @@ impl Run {
         self.world.violations.extend(checker.close().into_iter().chain(problems));
         let counted = match self.kind {
             Kind::Redis => redis::COUNTED,
+            Kind::RedisSites => redis::sites::COUNTED,
             Kind::Topics => topics::COUNTED,
             _ => work::COUNTED,
         };

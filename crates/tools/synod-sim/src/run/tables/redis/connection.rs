@@ -71,7 +71,7 @@ impl Connection {
     fn classify_reply(&self, reply: Reply) -> CommandResult {
         let Reply::Error(words) = &reply else { return Ok(reply) };
         let mut checker = self.checker.open();
-        if words.starts_with(b"TRYAGAIN ") || words.starts_with(b"OOM ") {
+        if ["TRYAGAIN ", "OOM ", "LAGGING "].iter().any(|code| words.starts_with(code.as_bytes())) {
             checker.count("tryagains");
             return Err(Failure::NotDone);
         }

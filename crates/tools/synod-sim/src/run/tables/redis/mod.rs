@@ -8,6 +8,7 @@ mod connection;
 mod observations;
 mod pairs;
 mod registers;
+pub(super) mod sites;
 mod work;
 
 use std::sync::Arc;

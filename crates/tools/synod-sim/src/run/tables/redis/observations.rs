@@ -14,6 +14,7 @@ use crate::run::tables::checker::TableChecker;
 
 #[derive(Debug, Default)]
 pub(in crate::run::tables) struct Observations {
+    pub sites: super::sites::SiteHistory,
     /// Open now.
     pub(super) connections: u64,
     pub(super) counters: BTreeMap<u64, Counter>,
