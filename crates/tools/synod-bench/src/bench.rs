@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use crate::partitions::{backup, threads};
 use crate::{
     apart, consensus, coordination, isolation, kafka, kills, kv, mapreduce, partitions, redis,
-    services, sql, work_dir,
+    services, sites, sql, work_dir,
 };
 
 /// What to compare, and how.
@@ -31,6 +31,7 @@ use crate::{
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
+    cargo xtask bench sites                          merging keys at two sites, about 2 minutes\n  \
     cargo xtask bench kafka                          topics beside Apache Kafka\n  \
     cargo xtask bench kafka --parts idle,large       10,000 partitions, and one of 10 GB\n  \
     cargo xtask bench sql                            MySQL sharding beside HAProxy\n  \
@@ -76,6 +77,8 @@ pub struct Arguments {
 enum Part {
     /// Redis's protocol beside redis-server.
     Redis(redis::RedisOptions),
+    /// Merging keys beside plain keys, and replication between two sites.
+    Sites(sites::SiteOptions),
     /// Topics beside Apache Kafka, idle partitions, and a large partition.
     Kafka(kafka::KafkaOptions),
     /// MySQL sharding beside HAProxy, and resharding under load.
@@ -86,6 +89,8 @@ enum Part {
     Threads(threads::ThreadOptions),
     /// Raft beside Paxos: throughput, outages after faults, and changes of the protocol under load.
     Consensus(consensus::ConsensusOptions),
+    /// Self-tuning beside fixed timeouts: outages, and elections on an overloaded machine.
+    Tuning(consensus::tuning::TuningOptions),
     /// Backup and restore of a large table, and the latency of puts meanwhile.
     Backup(backup::BackupOptions),
 }
@@ -95,8 +100,11 @@ impl Part {
     fn all() -> Vec<Part> {
         let mut parts = Vec::new();
         match redis::missing_prerequisite() {
-            Some(why) => println!("bench: Redis's protocol is not measured: {why}"),
-            None => parts.push(Part::Redis(Parser::parse_from(["redis"]))),
+            Some(why) => println!("bench: Redis's protocol and sites are not measured: {why}"),
+            None => parts.extend([
+                Part::Redis(Parser::parse_from(["redis"])),
+                Part::Sites(Parser::parse_from(["sites"])),
+            ]),
         }
         let topics = Parser::parse_from(["kafka"]);
         match kafka::missing_prerequisite(&topics) {
@@ -110,6 +118,7 @@ impl Part {
         parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
         parts.push(Part::Threads(Parser::parse_from(["threads"])));
         parts.push(Part::Consensus(Parser::parse_from(["consensus"])));
+        parts.push(Part::Tuning(Parser::parse_from(["tuning"])));
         parts.push(Part::Backup(Parser::parse_from(["backup"])));
         parts
     }
@@ -121,10 +130,12 @@ impl Part {
                 Some(why) => bail!("{why}"),
                 None => ("redis", redis::run(options, synod, work)?),
             },
+            Part::Sites(options) => ("sites", sites::run(options, synod, work)?),
             Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),
             Part::Sql(options) => ("sql", sql::run(options, synod, work)?),
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
             Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
+            Part::Tuning(options) => ("tuning", consensus::tuning::run(options, synod, work)?),
             Part::Backup(options) => ("backup", backup::run(options, synod, work)?),
             Part::Consensus(options) => ("consensus", consensus::run(options, synod, work)?),
         })

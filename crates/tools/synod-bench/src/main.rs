@@ -19,6 +19,7 @@ mod process;
 mod redis;
 mod redis_suite;
 mod services;
+mod sites;
 mod sql;
 mod statistics;
 mod table;

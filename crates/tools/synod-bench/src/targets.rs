@@ -70,6 +70,21 @@ pub const PAXOS_HUB_BEHIND_SECONDS: Target = Target::AtMost(5.0);
 /// The longest gap between acknowledged writes while the consensus protocol changes, in seconds.
 pub const PROTOCOL_CHANGE_GAP_SECONDS: Target = Target::AtMost(0.5);
 
+/// GETs per second of merging keys over those of plain keys.
+pub const MERGING_GETS: Target = Target::AtLeast(0.95);
+
+/// The same for SETs.
+pub const MERGING_SETS: Target = Target::AtLeast(0.6);
+
+/// Until a write can be read at another site, at 5,000 writes per second.
+pub const VISIBILITY_P99_MILLISECONDS: Target = Target::AtMost(50.0);
+
+/// Until a site has merged a million changed keys.
+pub const MILLION_MERGES_SECONDS: Target = Target::AtMost(30.0);
+
+/// The size of a small merging key, less that of a plain one.
+pub const MERGING_EXTRA_BYTES: Target = Target::AtMost(100.0);
+
 /// The load that the ratios to etcd are demanded for.
 pub struct TargetLoad {
     pub clients: u32,

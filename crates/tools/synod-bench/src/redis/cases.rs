@@ -93,7 +93,7 @@ impl Case {
             Case::Set => set(),
             Case::SetPipelined => format!("SET pip:__rand_int__ {VALUE}"),
             Case::Get => {
-                fill(client, 0..KEYS)?;
+                fill(client, "key", 0..KEYS)?;
                 GET.to_owned()
             }
             Case::Incr => "INCR counter:__rand_int__".to_owned(),
@@ -151,12 +151,12 @@ fn lpush() -> String {
     format!("LPUSH list {VALUE}")
 }
 
-/// Writes the keys of these numbers: 16 bytes each, with values of 3.
-pub fn fill(client: &mut Client, numbers: Range<u64>) -> Result<()> {
+/// Writes the keys of these numbers, with values of 3 bytes. A prefix of 3 gives keys of 16 bytes.
+pub fn fill(client: &mut Client, prefix: &str, numbers: Range<u64>) -> Result<()> {
     for first in numbers.clone().step_by(KEYS_PER_COMMAND) {
         let mut words = vec!["MSET".to_owned()];
         for number in (first..numbers.end).take(KEYS_PER_COMMAND) {
-            words.extend([key("key", number), VALUE.to_owned()]);
+            words.extend([key(prefix, number), VALUE.to_owned()]);
         }
         client.call(&words)?;
     }
@@ -174,12 +174,18 @@ fn sum(client: &mut Client, prefix: &str, worth: fn(&Reply) -> Result<u64>) -> R
 }
 
 /// In the format of `redis-benchmark`.
-fn key(prefix: &str, number: u64) -> String {
+pub fn key(prefix: &str, number: u64) -> String {
     format!("{prefix}:{number:012}")
 }
 
 /// Requests a second, and the 99th percentile in milliseconds. Any reply that is an error fails it.
-fn benchmark(port: u16, command: &str, depth: u64, requests: u64, keys: u64) -> Result<(f64, f64)> {
+pub fn benchmark(
+    port: u16,
+    command: &str,
+    depth: u64,
+    requests: u64,
+    keys: u64,
+) -> Result<(f64, f64)> {
     let flags =
         format!("-h 127.0.0.1 -p {port} -c {CONNECTIONS} -r {keys} -P {depth} -n {requests} --csv");
     let mut benchmark = Command::new("redis-benchmark");

@@ -23,7 +23,7 @@ pub fn run(synod: &Path, work: &WorkDir) -> Result<Value> {
         let mut client = Client::connect(servers.port_of_leader()?)?;
         let mut written = 0;
         for keys in SIZES {
-            fill(&mut client, written..keys)?;
+            fill(&mut client, "key", written..keys)?;
             written = client.count(&["DBSIZE"])?;
             ensure!(written == keys, "{system} has {written} of {keys} keys");
             let (memory, disk) = (servers.resident_bytes(), servers.disk_bytes());

@@ -5,7 +5,7 @@
 //! the Redis that has no replicas.
 
 mod bare;
-mod cases;
+pub mod cases;
 pub mod client;
 mod memory;
 pub mod servers;

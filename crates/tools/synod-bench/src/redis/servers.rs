@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::client::{Client, items, number};
 use crate::kv::cluster::{free_addresses, synod_arguments};
@@ -28,7 +29,11 @@ pub struct Servers {
 impl Servers {
     /// A cluster of Synod that has made its table.
     pub fn synod(program: &Path, count: usize, work: &WorkDir) -> Result<Servers> {
-        let folder = work.fresh("servers")?;
+        Servers::synod_in(program, count, work.fresh("servers")?)
+    }
+
+    /// The same in this empty directory.
+    pub fn synod_in(program: &Path, count: usize, folder: PathBuf) -> Result<Servers> {
         let addresses = free_addresses(3 * count)?;
         let (redis, others) = addresses.split_at(count);
         let (clients, peers) = others.split_at(count);
@@ -114,6 +119,12 @@ impl Servers {
     /// Room that their files take.
     pub fn disk_bytes(&self) -> u64 {
         disk_bytes(&self.folder)
+    }
+
+    /// Sends a signal to every node.
+    pub fn signal(&mut self, signal: Signal) -> Result<()> {
+        let send = |node: &mut Process| kill_process(Pid::from_child(node.child()), signal);
+        Ok(self.nodes.iter_mut().try_for_each(send)?)
     }
 
     /// Fails if a node has ended, with what it said.
