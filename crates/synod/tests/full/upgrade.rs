@@ -26,7 +26,7 @@ fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {
     for (node, leader, stop) in steps {
         cluster.move_leader_to(leader);
         if node > 0 {
-            check_paxos_is_refused(&cluster);
+            check_new_features_are_refused(&cluster);
         }
         cluster.upgrade(node, stop);
         // Each version must be able to lead the other.
@@ -96,12 +96,13 @@ impl Clients {
 }
 
 /// Node 0 is upgraded, and the last node is not.
-fn check_paxos_is_refused(cluster: &Cluster) {
+fn check_new_features_are_refused(cluster: &Cluster) {
     let endpoint = cluster.address(0).client;
     let commands = [
         "consensus set paxos",
         "table alter redis --consensus paxos",
         "table create new --consensus paxos",
+        "site init paris",
     ];
     for command in commands {
         let words: Vec<&str> = command.split(' ').chain(["--endpoints", &endpoint]).collect();

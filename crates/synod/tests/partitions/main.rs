@@ -10,6 +10,7 @@ mod redis_import;
 mod redis_objects;
 mod redis_rdb;
 mod redis_topology;
+mod sites;
 mod sql_admin;
 mod sql_clients;
 mod sql_ddl;

@@ -1,0 +1,152 @@
+//! Links through failovers, new addresses and prefixes, removal, restore and recovery.
+
+use std::fs;
+use std::process::Command;
+
+use synod_testkit::{TIMEOUT, http, succeed, wait_for};
+
+use super::site::{Site, assert_contains, wait_until};
+use super::wan::Wan;
+
+#[test]
+fn a_link_survives_the_loss_of_the_node_at_each_end() {
+    let (mut hub, mut branch) = (Site::start(3, &[]), Site::start(3, &[]));
+    hub.run("site init hub --prefix m:");
+    branch.run(&format!("site link {} --name branch", hub.urls()));
+    hub.redis("INCR m:n");
+    branch.wait_for_value("m:n", "1");
+    let dialer = wait_for("the node that dials", TIMEOUT, || {
+        let mut all = branch.nodes.nodes.iter().map(|node| http::get(&node.client(), "/metrics"));
+        all.position(|own| own.is_some_and(|(_, text)| text.contains("synod_site_link_")))
+    });
+    branch.redis("INCRBY m:n 10");
+    branch.nodes.kill(dialer);
+    hub.nodes.kill(0);
+    for site in [&hub, &branch] {
+        site.wait_for_value("m:n", "11");
+    }
+    hub.redis("INCRBY m:n 100");
+    branch.redis("INCRBY m:n 1000");
+    for site in [&hub, &branch] {
+        site.wait_for_value("m:n", "1111");
+    }
+}
+
+#[test]
+fn a_link_gets_a_new_address_and_is_removed_and_created_again() {
+    let hub = Site::hub(2);
+    let (old, new) = (Wan::to(hub.urls()), Wan::to(hub.urls()));
+    let (edge, link) = (Site::dialing("edge", &old.address), format!("site link {}", new.address));
+    for number in 1..=20 {
+        edge.redis("INCR m:n");
+        hub.wait_for_value("m:n", &number.to_string());
+    }
+    assert!(old.accepted() < 20, "{} connections", old.accepted());
+    old.cut();
+    let id = super::access::link_id(&edge);
+    edge.run(&link);
+    assert_eq!(super::access::link_id(&edge), id, "a new ID would reset the cursors");
+    edge.redis("SET m:gone 1");
+    hub.wait_for_value("m:gone", "1");
+
+    assert_contains(&edge.run("site remove hub"), "not received from hub");
+    assert!(hub.report().links.is_empty() && edge.report().links.is_empty());
+    hub.redis("DEL m:gone");
+    assert_eq!([&hub, &edge].map(|site| site.redis("INCR m:n")), ["21", "21"]);
+    edge.run(&link);
+    for site in [&hub, &edge] {
+        site.wait_for_value("m:n", "22");
+        site.wait_for_value("m:gone", "nil");
+    }
+
+    assert_contains(&hub.run("site remove edge"), "`synod site remove hub` there");
+    edge.wait_for_error("has removed this link");
+    edge.run(&link);
+    wait_until("an acknowledgement", || edge.redis("SYNOD.SYNC 1 1000") == "1");
+    wait_until("collection", || hub.report().tombstones + edge.report().tombstones == 0);
+    edge.wait_for_link("an idle link", |link| link.unsent == 0);
+    new.cut();
+    edge.redis("MSET m:a 1 m:b 2");
+    let removed = edge.run("site remove hub");
+    assert_contains(&removed, "not sent to hub: 2");
+    assert_contains(&removed, "`synod site remove edge` there");
+}
+
+#[test]
+fn a_new_prefix_spreads_once_no_site_has_plain_keys_under_it() {
+    let hub = Site::hub(1);
+    let edge = Site::dialing("edge", &hub.urls());
+    edge.redis("SET <b>:old 1");
+    edge.refuses("site init edge --prefix <b>:", "must have no keys");
+    hub.run("site init hub --prefix <b>:");
+    hub.redis("SET <b>:new 1");
+    edge.wait_for_error("<b>:old");
+    for site in [&hub, &edge] {
+        assert_contains(&site.web().get("/console/sites").html, "&lt;b&gt;:");
+    }
+    edge.redis("DEL <b>:old");
+    edge.wait_for_value("<b>:new", "1");
+    assert_eq!(edge.report().prefixes, ["<b>:", "m:"]);
+}
+
+#[test]
+fn a_restored_or_recovered_site_replicates_only_after_it_is_linked_again() {
+    let hub = Site::hub(2);
+    let mut edge = Site::start(2, &[]);
+    edge.run(&format!("site link {} --name edge", hub.urls()));
+    let (backup, node) = (edge.nodes.folder().join("backup"), &edge.nodes.nodes[0]);
+    let (backup, data) = (backup.to_str().unwrap(), node.data().display().to_string());
+    let members = format!("--initial-cluster=n1={}", node.peer());
+    edge.redis("MSET m:n 1 m:gone 1");
+    hub.wait_for_value("m:gone", "1");
+    edge.run(&format!("backup create {backup}"));
+    hub.redis("DEL m:gone");
+    edge.redis("INCRBY m:n 10");
+    hub.wait_for_value("m:n", "11");
+
+    edge.nodes.kill(0);
+    edge.nodes.nodes.truncate(1);
+    succeed(&["recover", "--data", &data]);
+    restart_and_relink(&mut edge, &hub, "111");
+    edge.nodes.kill(0);
+    fs::remove_dir_all(&data).unwrap();
+    succeed(&["backup", "restore", backup, "--data", &data, "--name=n1", &members]);
+    restart_and_relink(&mut edge, &hub, "211");
+}
+
+fn restart_and_relink(edge: &mut Site, hub: &Site, merged: &str) {
+    edge.nodes.restart(0);
+    assert_ne!(edge.redis("INCRBY m:n 100"), "100", "the site has kept its data");
+    wait_until("all partitions", || edge.output("site list").status.success());
+    let report = edge.report();
+    assert!(report.name == "edge" && report.prefixes == ["m:"], "{report:?}");
+    assert!(report.links.is_empty() && report.lost_links == ["hub"], "{report:?}");
+    edge.run("site remove hub");
+    let link = format!("site link {}", hub.urls());
+    edge.refuses(&link, "`synod site remove edge` at hub");
+    assert_ne!(hub.redis("GET m:n"), merged);
+    hub.run("site remove edge");
+    edge.run(&link);
+    for site in [hub, edge] {
+        site.wait_for_value("m:n", merged);
+        site.wait_for_value("m:gone", "nil");
+    }
+}
+
+#[test]
+fn a_data_directory_that_was_rolled_back_does_not_replicate() {
+    let hub = Site::hub(1);
+    let mut edge = Site::dialing("edge", &hub.urls());
+    let (data, copy) = (edge.nodes.nodes[0].data(), edge.nodes.folder().join("copy"));
+    edge.nodes.kill(0);
+    assert!(Command::new("cp").arg("-r").args([&data, &copy]).status().unwrap().success());
+    edge.nodes.restart(0);
+    edge.redis("INCR m:n");
+    hub.wait_for_value("m:n", "1");
+    edge.nodes.kill(0);
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(copy, &data)).unwrap();
+    edge.nodes.restart(0);
+    edge.redis("INCRBY m:n 5");
+    edge.wait_for_error("replaced by an older copy");
+    assert_eq!(hub.redis("GET m:n"), "1");
+}

@@ -1,0 +1,67 @@
+//! Runs the redis-py programs in `clients/python/sites`, with the faults that they ask for, and the example.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
+
+use synod_testkit::clients::python;
+use synod_testkit::process::Process;
+use synod_testkit::{TIMEOUT, binary, leave_out};
+
+use super::site::{Site, assert_contains};
+use super::wan::Wan;
+
+#[test]
+fn every_type_merges_as_documented_and_other_commands_are_refused() {
+    run_on_chain("python/sites/semantics.py", 4, &["edge"]);
+}
+
+#[test]
+fn three_sites_agree_with_an_oracle_through_cuts_and_kills() {
+    run_on_chain("python/sites/workload.py", 2, &["region", "edge"]);
+}
+
+#[test]
+fn the_example_prints_what_the_manual_shows() {
+    let Some(mut example) = redis_py("../../../../examples/two_sites.py") else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let mut example = Process::start("example", example.arg(binary()), folder.path());
+    assert!(example.wait(3 * TIMEOUT).success());
+    let manual = include_str!("../../../../../docs/consistency.md");
+    assert_contains(manual, &format!("target/debug/synod\n{}```", example.stdout()));
+}
+
+/// Each of the named sites dials the one before it, and the first dials a hub.
+fn run_on_chain(program: &str, partitions: usize, names: &[&str]) {
+    let Some(mut command) = redis_py(program) else { return };
+    let (mut sites, mut links) = (vec![Site::hub(partitions)], Vec::new());
+    for (index, name) in names.iter().enumerate() {
+        links.push(Wan::to(sites[index].urls()));
+        sites.push(Site::dialing(name, &links[index].address));
+    }
+    command.args(sites.iter().map(|site| site.nodes.port(0).to_string()));
+    command.env("PYTHONDONTWRITEBYTECODE", "1").stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    for line in BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        let (action, index) = line.split_once(' ').unwrap();
+        let index: usize = index.parse().unwrap();
+        match action {
+            "cut" => links[index].cut(),
+            "heal" => links[index].heal(),
+            "restart" => {
+                sites[index].nodes.kill(0);
+                sites[index].nodes.restart(0);
+            }
+            _ => panic!("unknown fault: {line}"),
+        }
+        writeln!(child.stdin.as_ref().unwrap()).unwrap();
+    }
+    assert!(child.wait().unwrap().success(), "{program} failed");
+}
+
+fn redis_py(program: &str) -> Option<Command> {
+    let command = python("redis", program);
+    if command.is_none() {
+        leave_out("sites with redis-py (`.ci/run python`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+    }
+    command
+}

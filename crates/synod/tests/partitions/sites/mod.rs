@@ -1,0 +1,9 @@
+//! Linked sites, as real processes.
+
+mod access;
+mod bad_input;
+mod lifecycle;
+mod merging;
+mod monitoring;
+mod site;
+mod wan;
