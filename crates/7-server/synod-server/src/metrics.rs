@@ -42,6 +42,8 @@ pub(crate) struct Metrics {
     pub(crate) peer_frames_sent: Counter,
     /// Frames to peers that found no room or no connection.
     pub(crate) peer_frames_dropped: Counter,
+    /// The evidence on which fast failover acts.
+    pub(crate) peer_refusals: Counter,
     /// Times that this node saw another leader than before.
     pub(crate) leader_changes: Counter,
     /// Client connections now.
@@ -137,6 +139,10 @@ impl Metrics {
             "synod_peer_frames_dropped",
             "Frames to peers that were dropped instead of queued for sending",
         );
+        let peer_refusals = counter(
+            "synod_peer_refusals",
+            "Connections refused by a peer that was connected just before",
+        );
         let leader_changes = counter("synod_leader_changes", "Leader changes seen");
         let connections_refused = counter(
             "synod_client_connections_refused",
@@ -177,6 +183,7 @@ impl Metrics {
             peer_frames_received,
             peer_frames_sent,
             peer_frames_dropped,
+            peer_refusals,
             leader_changes,
             connections,
             connections_refused,

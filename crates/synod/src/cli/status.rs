@@ -1,5 +1,7 @@
 //! `synod status`: members, leader, term, revision, disk, memory and consensus protocol in a table.
 
+mod tuning;
+
 use std::io::{self, Write};
 
 use clap::Args;
@@ -20,6 +22,9 @@ const MAX_METRICS_BYTES: usize = 4 * 1024 * 1024;
   synod status
   synod status --endpoints 127.0.0.1:2379,127.0.0.1:2389 --timeout 1s")]
 pub struct Status {
+    /// Show what self-tuning has decided on each node, and why
+    #[arg(long)]
+    tuning: bool,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -50,7 +55,11 @@ impl Status {
 
     /// Prints the table; fails with `failure` if there was one, or if no node answers.
     async fn show(&self, nodes: &[Node], failure: Option<Failure>) -> Outcome {
-        let mut rows = vec![HEADING.map(str::to_owned).to_vec()];
+        let heading = match self.tuning {
+            true => [&HEADING[..IDENTITY_COLUMNS], &tuning::HEADING].concat(),
+            false => HEADING.to_vec(),
+        };
+        let mut rows = vec![Vec::from_iter(heading.into_iter().map(str::to_owned))];
         let mut any = false;
         for node in nodes {
             let answer = match node.endpoint.as_str() {
@@ -61,7 +70,12 @@ impl Status {
                 }
             };
             any |= answer.is_some();
-            rows.push(row(node, answer.as_ref()));
+            let mut cells = row(node, answer.as_ref());
+            if let Some(answer) = answer.filter(|_| self.tuning) {
+                cells.truncate(IDENTITY_COLUMNS);
+                cells.extend(tuning::cells(&answer.metrics.unwrap_or_default()));
+            }
+            rows.push(cells);
         }
         if any {
             let mut out = io::stdout().lock();
@@ -77,6 +91,9 @@ impl Status {
         }
     }
 }
+
+/// The columns up to the role, which `--tuning` shows too.
+const IDENTITY_COLUMNS: usize = 4;
 
 const HEADING: [&str; 11] = [
     "NAME",

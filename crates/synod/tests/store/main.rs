@@ -22,6 +22,7 @@ mod lost_data;
 mod operators;
 mod patroni;
 mod released;
+mod self_tuning;
 mod standard_input;
 mod systemd;
 mod tasks;

@@ -11,7 +11,7 @@ use synod_base::disk::{Crash, VirtualDisk};
 use synod_base::{ClusterId, Instant, NodeId, Revision};
 use synod_node::{
     BootError, Effects, LogBatch, LogRetention, Member, Node, NodeConfig, PieceSize, RequestToken,
-    Rules, Start, Timing, boot,
+    Rules, Start, Timing, Tuning, boot,
 };
 use synod_storage::engine::MemoryEngine;
 use synod_storage::wal::{Wal, WalError, WalLimits};
@@ -108,6 +108,8 @@ pub struct Host {
     pub started: bool,
     /// Its member was removed from the cluster: it is not started again.
     pub retired: bool,
+    /// Applies from the next start.
+    pub tuning: Tuning,
     seed: u64,
     retention: LogRetention,
 }
@@ -132,6 +134,12 @@ impl Host {
             first_start,
             started: false,
             retired: false,
+            // The hosts of a cluster differ. Short windows let the rules act within a run.
+            tuning: match seed % 8 {
+                0 => Tuning::NONE,
+                1 | 2 => Tuning::ALL,
+                _ => Tuning { window: Duration::from_millis(300), ..Tuning::ALL },
+            },
             seed,
             retention: LogRetention { compact_above_bytes: retention },
         }
@@ -156,7 +164,8 @@ impl Host {
         let start = if self.started { Start::Restart } else { self.first_start.clone() };
         let disk = Arc::new(self.disk.clone());
         let engine = Arc::new(self.engine.clone());
-        let (node, wal) = boot(disk, engine, config, start, self.clock.at(now))?;
+        let (mut node, wal) = boot(disk, engine, config, start, self.clock.at(now))?;
+        node.set_tuning(self.tuning);
         self.started = true;
         self.seen = node.kv().revision();
         let (syncing, refused) = (VecDeque::new(), VecDeque::new());

@@ -24,10 +24,14 @@ use crate::history::{TrueTime, Violation};
 use crate::host::{Host, Process};
 use crate::network::{LinkQuality, Network};
 
+/// How long the server waits before it dials a peer whose connection has closed.
+const REDIAL_NANOS: u64 = 20_000_000;
+
 /// An entry of the event queue.
 #[derive(Debug)]
 enum SimEvent {
     Frame { from: NodeId, to: NodeId, frame: Bytes },
+    Refused { by: NodeId, to: NodeId },
     Wake { host: NodeId, generation: u32 },
     Synced { host: NodeId, generation: u32 },
     Persisted { host: NodeId, generation: u32, ticket: u64 },
@@ -166,6 +170,10 @@ impl World {
             host.crash(crash, &mut self.rng);
             self.counts.crashes += 1;
             self.record_trace(b"crash", id.0);
+            // Only the process has died, so its machine refuses connections.
+            if matches!(crash, Crash::KeepEverything) {
+                self.refuse_connections(id);
+            }
         }
     }
 
@@ -241,6 +249,15 @@ impl World {
         self.hosts.remove(&id);
     }
 
+    /// A refusal may be lost, or arrive when the process runs again.
+    fn refuse_connections(&mut self, by: NodeId) {
+        for to in Vec::from_iter(self.hosts.keys().copied().filter(|to| *to != by)) {
+            for at in self.network.arrivals(self.now, by, to) {
+                self.schedule(at + REDIAL_NANOS, SimEvent::Refused { by, to });
+            }
+        }
+    }
+
     fn with_process(
         &mut self,
         id: NodeId,
@@ -258,6 +275,12 @@ impl World {
     fn dispatch(&mut self, event: SimEvent) {
         match event {
             SimEvent::Frame { from, to, frame } => self.deliver(from, to, frame),
+            SimEvent::Refused { by, to } => {
+                self.with_process(to, |process, _| {
+                    process.node.on_peer_unreachable(by);
+                    process.node.on_peer_refused(by);
+                });
+            }
             SimEvent::Wake { host: id, generation } => {
                 // An earlier wake-up may have taken this one's place.
                 if self.is_current(id, generation)

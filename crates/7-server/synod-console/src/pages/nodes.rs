@@ -7,7 +7,7 @@ use synod_base::readable::{count, size};
 use synod_client::{Consistency, Kv};
 use synod_net::html;
 use synod_net::html::{Html, Section};
-use synod_node::{Member, Request, RequestError};
+use synod_node::{Member, Request, RequestError, TuningStatus};
 use synod_state::kv::{KeyRange, RangeRequest};
 use synod_tables::REPAIRS_PREFIX;
 
@@ -67,10 +67,24 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
         ("Stored", html!("{} of {}", size(status.stored_bytes), size(status.quota_bytes))),
     ]);
     body += card("This node", own);
+    body += card("Self-tuning", tuning(&request.console.tuning.borrow()));
     if is_root {
         body += card("Repairs", repairs(request).await?);
     }
     Ok(Page::new("Nodes", body))
+}
+
+fn tuning(status: &TuningStatus) -> Html {
+    let (timeout, reason) = (status.election_timeout.as_millis(), status.timeout_reason.name());
+    let partitions = status.partitions.iter().map(|(reason, count)| format!("{count} {reason}"));
+    let partitions = Vec::from_iter(partitions).join(", ");
+    facts([
+        ("Election timeout", text(format!("{timeout} ms ({reason})"))),
+        ("Longest heartbeat gap", text(format!("{} ms", status.longest_heartbeat_gap.as_millis()))),
+        ("Fast failover", text(if status.fast_failover { "on" } else { "off" })),
+        ("Leader placement", text(status.placement.name())),
+        ("Partition placement", text(if partitions.is_empty() { "none" } else { &partitions })),
+    ])
 }
 
 /// What the cluster has done to heal itself, newest first.

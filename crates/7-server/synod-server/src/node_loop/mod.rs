@@ -37,7 +37,7 @@ use synod_client::Inbound;
 use synod_net::auth::AuthSnapshot;
 use synod_net::log_limit::LogLimit;
 use synod_node::request::Reply;
-use synod_node::{Effects, Identity, LogBatch, Node, Request};
+use synod_node::{Effects, Identity, LogBatch, Node, Request, TuningStatus};
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::wal::Wal;
 use synod_worker::check_job_records;
@@ -101,6 +101,7 @@ pub(crate) struct NodeLoop {
     leader: NodeId,
     /// Read by requests that require a leader.
     has_leader: watch::Sender<bool>,
+    tuning: watch::Sender<TuningStatus>,
     /// Read by the listeners to authenticate clients.
     users: watch::Sender<AuthSnapshot>,
     /// The next log file is ready, as far as is known.
@@ -137,6 +138,7 @@ impl NodeLoop {
         transport.add_members(&parts.node.members());
         let now = parts.clock.now();
         NodeLoop {
+            tuning: watch::Sender::new(parts.node.tuning_status()),
             node: parts.node,
             reclaimer: Reclaimer::new(parts.engine.clone()),
             engine: parts.engine,
@@ -169,6 +171,10 @@ impl NodeLoop {
     /// Tells whether the node has a leader, as long as the loop runs.
     pub(crate) fn has_leader(&self) -> watch::Receiver<bool> {
         self.has_leader.subscribe()
+    }
+
+    pub(crate) fn tuning(&self) -> watch::Receiver<TuningStatus> {
+        self.tuning.subscribe()
     }
 
     /// Run the loop inside its `block_on`. Otherwise even short tasks go to the partition threads.
@@ -345,6 +351,10 @@ impl NodeLoop {
             }
             PeerEvent::Connected { from, peer_url } => self.transport.learn(from, &peer_url),
             PeerEvent::Unreachable(peer) => self.node.on_peer_unreachable(peer),
+            PeerEvent::Refused(peer) => {
+                self.metrics.peer_refusals.inc();
+                self.node.on_peer_refused(peer);
+            }
             PeerEvent::Join(answer) => {
                 let cluster = self.node.header().cluster;
                 // The one who asked may have gone; then nobody is told.
@@ -510,6 +520,7 @@ impl NodeLoop {
         if let Some(ticket) = self.disk.take_persist_retry() {
             self.persist(ticket);
         }
+        self.tuning.send_replace(self.node.tuning_status());
         let leader = self.node.status().leader;
         if leader != self.leader {
             self.leader = leader;

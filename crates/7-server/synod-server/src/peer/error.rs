@@ -40,6 +40,12 @@ pub(super) enum DialError {
     JoinTimeout,
 }
 
+impl DialError {
+    pub(super) fn is_connection_refused(&self) -> bool {
+        matches!(self, DialError::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+}
+
 /// Why this node closed a connection that it had accepted.
 #[derive(Debug, Error)]
 pub(super) enum ServeError {

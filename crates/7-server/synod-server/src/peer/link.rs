@@ -175,15 +175,26 @@ impl Link {
         let mut backoff = MIN_BACKOFF;
         let mut warnings = LogLimit::new();
         let mut failures = 0;
+        let mut last_connection = None;
         for attempt in 0_u64.. {
             let address = self.state().address_at(attempt);
             let why = match timeout(CONNECT_TIMEOUT, self.connect(&address, local)).await {
                 Err(_) => "connection timed out".to_owned(),
-                Ok(Err(error)) => error.to_string(),
+                Ok(Err(error)) => {
+                    let was_connected = last_connection.as_ref().is_some_and(|(to, at)| {
+                        *to == address && attempt - at <= MAX_REFUSALS_REPORTED
+                    });
+                    if was_connected && error.is_connection_refused() {
+                        // If the loop has ended, the next send notices.
+                        drop(events.send(PeerEvent::Refused(self.peer)).await);
+                    }
+                    error.to_string()
+                }
                 Ok(Ok(wire)) => {
                     tracing::info!(peer = %self.peer, %address, "connected to peer");
                     let socket = wire.socket();
                     self.attach(wire);
+                    last_connection = Some((address.clone(), attempt));
                     let since = tokio::time::Instant::now();
                     let ended = self.drive_connection(&socket).await;
                     // A flapping connection does not reset the backoff.
@@ -354,6 +365,10 @@ const IDLE_BUFFER_BYTES: usize = 1024 * 1024;
 
 /// A connection that lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// After a connection has closed. More than one, because a frame that was still buffered cancels a report. Few,
+/// because a firewall may refuse connections to a peer that is alive.
+const MAX_REFUSALS_REPORTED: u64 = 3;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(3);

@@ -52,6 +52,8 @@ pub(crate) enum PeerEvent {
     Connected { from: NodeId, peer_url: String },
     /// Frames to this peer were lost, or cannot be sent.
     Unreachable(NodeId),
+    /// A connection has just closed, and its address refuses new ones: the peer's process has ended.
+    Refused(NodeId),
     /// A member that joins asks who is there.
     Join(oneshot::Sender<JoinAnswer>),
 }

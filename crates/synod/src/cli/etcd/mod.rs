@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use synod::server::{API_VERSION, KeepHistory, Rules, ServerOptions, Timing};
+use synod::server::{API_VERSION, ExtraOptions, KeepHistory, Rules, ServerOptions, Timing};
 
 use synod_base::limits::{LARGEST_REQUEST_BYTES, LARGEST_TXN_OPS, MAX_REQUEST_BYTES, MAX_TXN_OPS};
 
@@ -103,7 +103,8 @@ pub struct Etcd {
     /// Time between heartbeats, in milliseconds [default: 100]
     #[arg(long, value_name = "MS", value_parser = raft_interval_ms)]
     heartbeat_interval: Option<u64>,
-    /// Time without a heartbeat before a member starts an election, in milliseconds [default: 800]
+    /// Time without a heartbeat before a member starts an election, in milliseconds [default: 800
+    /// at first, then self-tuned]
     #[arg(long, value_name = "MS", value_parser = raft_interval_ms)]
     election_timeout: Option<u64>,
     /// Reject membership changes unless all members have been connected for a few seconds
@@ -151,6 +152,9 @@ pub struct Etcd {
     /// Allow listening on non-loopback addresses without TLS (not an etcd flag)
     #[arg(long)]
     insecure: bool,
+    /// Rules of self-tuning, as for `synod server` (not an etcd flag)
+    #[arg(long, value_name = "RULES", default_value = "all")]
+    self_tuning: String,
     /// Print the etcd version that this node reports to clients, and exit
     #[arg(long)]
     version: bool,
@@ -169,13 +173,15 @@ impl Etcd {
         let start_log = || log::start(&outputs, level, format);
         // As in etcd, an empty value means the default.
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
+        let mut extra = ExtraOptions::default();
+        extra
+            .set("self-tuning", &self.self_tuning)
+            .map_err(|error| Failure::WrongUse(format!("--self-tuning: {error}")))?;
         let (is_forced, options) = (self.force_new_cluster, self.into_options()?);
         if is_forced {
             super::recover::force_new_cluster(&options)?;
         }
-        serve_with(options, Default::default(), wal_dir, start_log, || {
-            log::write_message(&outputs, READY)
-        })
+        serve_with(options, extra, wal_dir, start_log, || log::write_message(&outputs, READY))
     }
 
     fn into_options(self) -> Result<ServerOptions, Failure> {

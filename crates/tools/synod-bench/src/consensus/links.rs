@@ -1,7 +1,7 @@
 //! Peer links that can be cut without root: a TCP proxy on loopback in front of each peer port.
 //!
 //! A proxy learns both ends of a connection from its hello (docs/formats/frames.md). A cut link discards
-//! its bytes and stays open, so the nodes notice only by their timeouts. A cut is permanent, because it may
+//! its bytes and stays open, so the nodes notice only by their timeouts. Healing closes it, because the cut may
 //! fall inside a frame. The proxies have their own thread, because starting a cluster blocks the caller's.
 
 use std::collections::BTreeSet;
@@ -47,6 +47,11 @@ impl Links {
         let directed = pairs.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]);
         self.cuts.send_modify(|cuts| cuts.extend(directed));
     }
+
+    /// Ends all cuts.
+    pub fn heal(&self) {
+        self.cuts.send_modify(Cuts::clear);
+    }
 }
 
 async fn accept(
@@ -89,12 +94,14 @@ async fn copy(
     is_cut: &impl Fn() -> bool,
 ) -> io::Result<()> {
     let mut buffer = vec![0; BUFFER_BYTES];
+    let mut was_cut = false;
     loop {
         let read = from.read(&mut buffer).await?;
-        if read == 0 {
+        if read == 0 || (was_cut && !is_cut()) {
             return Ok(());
         }
-        if !is_cut() {
+        was_cut |= is_cut();
+        if !was_cut {
             to.write_all(&buffer[..read]).await?;
         }
     }

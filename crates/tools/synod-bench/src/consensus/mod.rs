@@ -1,7 +1,8 @@
 //! Raft beside Paxos: throughput, outages after faults, and changes of the protocol under load.
 //!
 //! Every measurement gets a new cluster. The two protocols run one after the other, and their order
-//! alternates from round to round, so that a slow minute of the machine affects both.
+//! alternates from round to round, so that a slow minute of the machine affects both. Self-tuning is off,
+//! except in `tuning.rs`.
 
 mod acknowledged;
 mod changes;
@@ -9,6 +10,7 @@ mod links;
 mod nodes;
 mod outages;
 mod report;
+pub mod tuning;
 mod writers;
 
 use std::path::Path;
@@ -87,6 +89,7 @@ pub fn run(options: &ConsensusOptions, synod: &Path, work: &WorkDir) -> Result<V
                 work,
                 protocol,
                 nodes: nodes.into(),
+                tuning: "none",
             });
             if round % 2 == 1 {
                 setups.reverse();
@@ -109,7 +112,8 @@ pub fn run(options: &ConsensusOptions, synod: &Path, work: &WorkDir) -> Result<V
         "comparison": report.json(),
     });
     if options.wants(Measurement::Change) {
-        let setup = Setup { synod, work, protocol: ConsensusProtocol::Raft, nodes: 3 };
+        let setup =
+            Setup { synod, work, protocol: ConsensusProtocol::Raft, nodes: 3, tuning: "none" };
         let changes = runtime.block_on(Box::pin(changes::measure(setup, options.changes)));
         let changes = changes.context("changing the protocol")?;
         print!("\n{changes}");

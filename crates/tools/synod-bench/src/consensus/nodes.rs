@@ -21,6 +21,8 @@ pub struct Setup<'a> {
     pub work: &'a WorkDir,
     pub protocol: ConsensusProtocol,
     pub nodes: usize,
+    /// The value of `--self-tuning`.
+    pub tuning: &'a str,
 }
 
 impl Setup<'_> {
@@ -46,8 +48,8 @@ impl Setup<'_> {
         Ok((self.connect(cluster).await?, links))
     }
 
-    fn flags(self) -> [String; 2] {
-        ["--consensus", self.protocol.name()].map(str::to_owned)
+    fn flags(self) -> [String; 4] {
+        ["--consensus", self.protocol.name(), "--self-tuning", self.tuning].map(str::to_owned)
     }
 
     async fn connect(self, cluster: Cluster) -> Result<Nodes> {

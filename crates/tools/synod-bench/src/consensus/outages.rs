@@ -9,6 +9,7 @@ use synod_client::Kv;
 use synod_request::kv::PutRequest;
 use tokio::time::sleep;
 
+use super::links::Links;
 use super::nodes::{Nodes, Setup};
 use super::writers::Writers;
 
@@ -36,6 +37,23 @@ pub async fn after_kills(setup: Setup<'_>, kills: u32) -> Result<Vec<f64>> {
         }
     }
     nodes.cluster.check()?;
+    Ok(outages)
+}
+
+/// Cuts all links of the leader `cuts` times, so that it falls silent without closing a connection.
+pub async fn after_silence(nodes: &Nodes, links: &Links, cuts: u32) -> Result<Vec<f64>> {
+    let mut outages = Vec::new();
+    for _ in 0..cuts {
+        let leader = nodes.ids[nodes.leader().await?];
+        let writers = Writers::start(&nodes.cluster.endpoints, nodes.ids.len(), PAUSE);
+        writers.outage(Instant::now()).await.context("no write succeeds before the cut")?;
+        links.cut(nodes.ids.iter().map(|other| (leader, *other)));
+        outages.push(seconds(writers.outage(Instant::now()).await));
+        drop(writers);
+        sleep(CUT_TIME).await;
+        links.heal();
+        sleep(RECONNECT_TIME).await;
+    }
     Ok(outages)
 }
 
@@ -92,6 +110,9 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 /// Longer than the longest pause between a node's attempts to connect to a restarted peer.
 const RECONNECT_TIME: Duration = Duration::from_millis(1200);
+
+/// A shorter silence would count as a gap between heartbeats, and raise the election timeout.
+const CUT_TIME: Duration = Duration::from_millis(3500);
 
 /// By a hub whose log is behind.
 const WRITES_MISSED: u32 = 10;

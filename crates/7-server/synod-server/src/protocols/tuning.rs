@@ -1,0 +1,104 @@
+//! The setting and the metrics of self-tuning.
+
+use std::fmt;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::MetricType::Gauge;
+use synod_node::{Tuning, TuningStatus};
+use synod_protocol::{Protocol, Service, Setting, SettingError, SettingKind, Settings};
+use tokio::sync::watch;
+
+pub(super) const PROTOCOL: Protocol = Protocol {
+    settings: &[SELF_TUNING],
+    ..Protocol::new(|context, _| {
+        let metrics = Box::new(TuningMetrics(context.tuning.clone()));
+        context.metrics.with(|registry| registry.register_collector(metrics));
+        Ok(Service::default())
+    })
+};
+
+const SELF_TUNING: Setting = Setting {
+    name: "self-tuning",
+    kind: SettingKind::Text { value_name: "RULES", validate: |text| parse(text).map(drop) },
+    help: HELP,
+    env: Some("SYNOD_SELF_TUNING"),
+    up_help: Some(HELP),
+};
+
+const HELP: &str = "Rules of self-tuning: `all`, `none`, or a comma-separated list of \
+    `election-timeout`, `fast-failover` and `leader-placement` [default: all]";
+
+pub(crate) fn rules(settings: &Settings) -> Tuning {
+    parse(settings.get(&SELF_TUNING).unwrap_or("all")).expect("settings are validated when set")
+}
+
+fn parse(text: &str) -> Result<Tuning, SettingError> {
+    match text {
+        "all" => return Ok(Tuning::ALL),
+        "none" => return Ok(Tuning::NONE),
+        _ => {}
+    }
+    text.split(',').try_fold(Tuning::NONE, |rules, name| match name.trim() {
+        "election-timeout" => Ok(Tuning { election_timeout: true, ..rules }),
+        "fast-failover" => Ok(Tuning { fast_failover: true, ..rules }),
+        "leader-placement" => Ok(Tuning { leader_placement: true, ..rules }),
+        _ => Err(SettingError::InvalidText {
+            reason: format!(
+                "unknown rule `{name}`; expected `all`, `none`, or a list of `election-timeout`, \
+                 `fast-failover` and `leader-placement`"
+            ),
+        }),
+    })
+}
+
+#[derive(Debug)]
+struct TuningMetrics(watch::Receiver<TuningStatus>);
+
+impl Collector for TuningMetrics {
+    fn encode(&self, mut out: DescriptorEncoder<'_>) -> fmt::Result {
+        let status = self.0.borrow().clone();
+        for (name, help, value) in [
+            (
+                "synod_election_timeout_seconds",
+                "Current election timeout.",
+                status.election_timeout.as_secs_f64(),
+            ),
+            (
+                "synod_heartbeat_gap_seconds",
+                "Longest recent gap between the heartbeats of a peer.",
+                status.longest_heartbeat_gap.as_secs_f64(),
+            ),
+            (
+                "synod_fast_failover",
+                "1 if an election starts as soon as the leader refuses connections.",
+                f64::from(status.fast_failover),
+            ),
+        ] {
+            out.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&value)?;
+        }
+        for (name, help, counts) in [
+            (
+                "synod_election_timeout_reason",
+                "1 for the reason of the current election timeout.",
+                [(status.timeout_reason.name(), 1)].into(),
+            ),
+            (
+                "synod_leader_placement",
+                "1 for the reason why the coordination group's leader stays or moves.",
+                [(status.placement.name(), 1)].into(),
+            ),
+            (
+                "synod_partition_leader_placement",
+                "Partitions led by this node, by the reason why their leader stays or moves.",
+                status.partitions,
+            ),
+        ] {
+            let mut family = out.encode_descriptor(name, help, None, Gauge)?;
+            for (reason, count) in counts {
+                family.encode_family(&[("reason", reason)])?.encode_gauge(&i64::from(count))?;
+            }
+        }
+        Ok(())
+    }
+}
