@@ -432,7 +432,7 @@ pub trait Core {
     /// Starts an election now, without waiting for the timeout (a lone voter after its start).
     fn campaign(&mut self);
 
-    /// The host has evidence that the leader has failed. A follower or pre-candidate grants pre-votes from now
+    /// The host believes that the leader has failed. A follower or pre-candidate grants pre-votes from now
     /// on, and starts its own within `delay_ticks`. The next message from the leader undoes this.
     fn suspect_leader(&mut self, delay_ticks: u32);
 

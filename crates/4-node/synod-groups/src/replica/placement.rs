@@ -1,6 +1,6 @@
-//! Which leader a partition's clients would prefer. The reconciler collects the preferences and moves leaders.
+//! Which leader a partition's clients prefer. The reconciler collects the preferences and moves leaders.
 //!
-//! A replica keeps its preference for the cooldown after it has handed over, which keeps the new leader in place.
+//! A replica keeps its preference for the cooldown after it has handed over, so the new leader stays.
 
 use synod_base::{Instant, NodeId, Term};
 use synod_request::groups::PartitionKind;

@@ -1,11 +1,11 @@
 //! [`FailureDetector`]: makes a node's replicas give up on a leader earlier or later than their fixed timers.
 //!
-//! - Earlier: a peer is *suspected* if its port refuses connections, or if it is silent for an adaptive timeout
-//!   that is below the fixed one. Its followers then campaign one after another.
+//! - Earlier: a peer is *suspected* if its port refuses connections, or if it is silent for an adaptive
+//!   timeout that is below the fixed one. Its followers then campaign one after another.
 //! - Later: if the adaptive timeout is above the fixed one, a silent peer's followers pause their timers for
 //!   the difference.
 //!
-//! A pre-vote needs a majority, so one node's wrong suspicion deposes no leader. Time is counted in ticks, which
+//! A pre-vote needs a majority, so one node's mistake deposes no leader. Time is counted in ticks, which
 //! a stalled node mostly skips, so it does not blame its peers for its own stall.
 
 use std::collections::BTreeMap;
@@ -78,7 +78,7 @@ impl FailureDetector {
         self.peers.clear();
     }
 
-    /// Returns whether the replicas must be passed to [`hasten_election`](Self::hasten_election). That repeats
+    /// Returns whether replicas must be passed to [`hasten_election`](Self::hasten_election). That repeats
     /// for a while, because a voter ignores pre-votes until it suspects the leader too.
     pub fn tick(&mut self, sends_heartbeats: impl Fn(NodeId) -> bool) -> bool {
         let Timing { heartbeat_ticks, election_ticks, .. } = self.timing;
@@ -101,7 +101,7 @@ impl FailureDetector {
 
     /// Schedules an early pre-vote if the replica's leader is suspected, and returns whether it did.
     ///
-    /// The voters take turns to avoid a split vote. The order depends on the group, to spread the new leaders.
+    /// The voters take turns to avoid a split vote. The order depends on the group, to spread new leaders.
     pub fn hasten_election(&self, group: GroupId, core: &mut dyn Core, voters: &[NodeId]) -> bool {
         let status = core.status();
         let others = || voters.iter().filter(|voter| !self.suspects(**voter));

@@ -10,7 +10,7 @@ use synod_base::NodeId;
 pub struct RoundTrips(pub BTreeMap<NodeId, BTreeMap<NodeId, Duration>>);
 
 impl RoundTrips {
-    /// The mean latency of these calls, counted by origin: one round trip to the leader, and one from there to
+    /// The mean latency of these calls, by origin: one round trip to the leader, and one from there to
     /// a majority. `None` without calls, or if a time is unknown.
     pub(super) fn mean_latency(
         &self,

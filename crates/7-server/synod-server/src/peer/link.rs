@@ -366,7 +366,7 @@ const IDLE_BUFFER_BYTES: usize = 1024 * 1024;
 /// A connection that lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 
-/// After a connection has closed. More than one, because a frame that was still buffered cancels a report. Few,
+/// After a connection has closed. More than one, because a buffered frame cancels a report. Few,
 /// because a firewall may refuse connections to a peer that is alive.
 const MAX_REFUSALS_REPORTED: u64 = 3;
 

@@ -1,7 +1,7 @@
 //! Peer links that can be cut without root: a TCP proxy on loopback in front of each peer port.
 //!
 //! A proxy learns both ends of a connection from its hello (docs/formats/frames.md). A cut link discards
-//! its bytes and stays open, so the nodes notice only by their timeouts. Healing closes it, because the cut may
+//! its bytes and stays open, so the nodes notice only by their timeouts. Healing closes it, as the cut may
 //! fall inside a frame. The proxies have their own thread, because starting a cluster blocks the caller's.
 
 use std::collections::BTreeSet;
@@ -82,7 +82,20 @@ async fn forward(
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;
     let ((from_caller, to_caller), (from_callee, to_callee)) = (caller.split(), callee.split());
+    let mut changes = cuts.clone();
+    let healed = async {
+        for state in [true, false] {
+            // An error means that the proxies are stopping.
+            drop(
+                changes
+                    .wait_for(|cuts| ends.is_some_and(|ends| cuts.contains(&ends)) == state)
+                    .await,
+            );
+        }
+    };
     tokio::select! {
+        biased;
+        () = healed => Ok(()),
         ended = copy(hello.as_slice().chain(from_caller), to_callee, &is_cut) => ended,
         ended = copy(from_callee, to_caller, &is_cut) => ended,
     }
@@ -94,14 +107,12 @@ async fn copy(
     is_cut: &impl Fn() -> bool,
 ) -> io::Result<()> {
     let mut buffer = vec![0; BUFFER_BYTES];
-    let mut was_cut = false;
     loop {
         let read = from.read(&mut buffer).await?;
-        if read == 0 || (was_cut && !is_cut()) {
+        if read == 0 {
             return Ok(());
         }
-        was_cut |= is_cut();
-        if !was_cut {
+        if !is_cut() {
             to.write_all(&buffer[..read]).await?;
         }
     }

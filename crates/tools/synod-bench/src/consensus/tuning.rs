@@ -81,12 +81,13 @@ async fn measure(options: &TuningOptions, fixed: Setup<'_>, tuned: Setup<'_>) ->
 }
 
 fn compare(failure: &str, (fixed, tuned): (Vec<f64>, Vec<f64>)) -> Option<Value> {
+    let samples = json!({ "fixed": fixed, "tuned": tuned });
     let (fixed, tuned) = (Spread::of(fixed)?, Spread::of(tuned)?);
     let ratio = tuned.median / fixed.median;
     let verdict = if ratio <= 0.5 { "met" } else { "NOT MET" };
     println!("outage, leader {failure}: fixed {fixed} s, tuned {tuned} s");
     println!("  ratio {ratio:.2}, target 0.5: {verdict}");
-    Some(json!({ "fixed": fixed.json(), "tuned": tuned.json() }))
+    Some(json!({ "fixed": fixed.json(), "tuned": tuned.json(), "samples": samples }))
 }
 
 async fn elections(nodes: &mut Nodes, until: Instant) -> Result<u64> {

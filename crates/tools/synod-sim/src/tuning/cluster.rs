@@ -1,4 +1,4 @@
-//! [`Cluster`]: three hosts with their reconcilers, a table of one partition, and clients that record latencies.
+//! [`Cluster`]: three hosts with their reconcilers, a table of one partition, and clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The measurements: outages, needless elections, and latency across zones. Faults depend only on the seed, so
+//! Measures outages, needless elections, and latency across zones. Faults depend only on the seed, so
 //! tuned and fixed clusters get the same ones.
 
 use fastrand::Rng;

@@ -211,6 +211,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-sim/src/run/programs/", &["clock"], "tokio's paused clock"),
     ("synod-sim/src/run/tables/", &["clock"], "as above"),
     ("synod-sim/src/sites/", &["clock"], "as above"),
+    ("synod-sim/src/tuning/cluster.rs", &["clock"], "as above"),
     ("synod-sim/src/cli.rs", &["threads"], "many simulations at a time, each on one thread"),
     (
         "xtask/src/tidy/rules.rs",
@@ -221,6 +222,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-tables/src/reconciler/mod.rs", &["clock"], "when to look again"),
     ("synod-tables/src/reconciler/scrub.rs", &["clock"], "limits the rate of a comparison"),
     ("synod-tables/src/client.rs", &["clock"], "as above"),
+    ("synod-tables/src/reconciler/preferred_leaders.rs", &["clock"], "the deadline of a call"),
     ("synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),
     ("synod-kafka/src/", &["clock"], "timeouts of clients, and periodic maintenance"),
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
