@@ -77,6 +77,7 @@ impl From<SiteError> for CommandError {
     fn from(error: SiteError) -> Self {
         match error {
             SiteError::Unavailable(why) => CommandError::NotExecuted(why),
+            SiteError::Refused(why) if why.starts_with("OOM ") => why.into(),
             SiteError::Refused(why) => format!("ERR {why}").into(),
         }
     }
