@@ -1,6 +1,6 @@
 //! What each node does for the link: set it up, replicate, run a client, and check convergence.
 //!
-//! - `site-refused`: replication is refused, for example because a batch had changes that were then lost.
+//! - `site-refused`: replication is refused although there is space, as it is after a sent change was lost.
 //! - `tables-settle`: the sites stay different, or keep elements after all keys were deleted.
 
 use std::collections::BTreeSet;
@@ -83,7 +83,7 @@ async fn run_replicator(from: impl Site, to: impl Site, partition: u32, checker:
 }
 
 fn require_not_refused(checker: &Shared, error: &SiteError) {
-    let is_temporary = !matches!(error, SiteError::Refused(why) if !why.starts_with("OOM "));
+    let is_temporary = !matches!(error, SiteError::Refused(why) if !why.contains("out of space"));
     checker.open().require(is_temporary, "site-refused", || error.to_string());
 }
 
