@@ -115,13 +115,14 @@ impl FailureDetector {
         true
     }
 
-    /// Whether the followers of this peer must skip the current tick.
+    /// Whether the followers of this peer must skip the current tick. They wait longer only for a connected
+    /// peer, because the buffered frames of a dead one can cancel its suspicion.
     #[must_use]
     pub fn pauses_followers_of(&self, leader: NodeId) -> bool {
         let extra_ticks = self.timeout.ticks().saturating_sub(self.timing.election_ticks);
         let pause = self.ticks_before_pause()..self.ticks_before_pause() + extra_ticks;
         self.peers.get(&leader).is_some_and(|silence| {
-            pause.contains(&silence.ticks) && silence.suspected_from.is_none()
+            pause.contains(&silence.ticks) && silence.suspected_from.is_none() && !silence.is_outage
         })
     }
 

@@ -68,6 +68,18 @@ fn a_refused_connection_counts_until_the_next_frame_and_only_if_its_rule_is_on()
     }
 }
 
+#[test]
+fn a_raised_timeout_applies_only_while_the_peer_is_connected() {
+    let mut detector = detector(Tuning::ALL);
+    for _ in 0..2 {
+        detector.on_frame(PEER);
+        assert!((0..50).all(|_| !detector.tick(|_| true)));
+    }
+    assert!(detector.pauses_followers_of(PEER));
+    detector.on_unreachable(PEER);
+    assert!(!detector.pauses_followers_of(PEER));
+}
+
 /// Node 1 leads. `millis` are the round trips 1-2, 1-3 and 2-3, where 0 is unknown.
 fn decide(millis: [u64; 3], windows: &[[u32; 3]]) -> PlacementReason {
     let (mut times, mut origins) = (RoundTrips::default(), CallOrigins::default());
