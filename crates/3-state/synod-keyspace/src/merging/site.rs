@@ -38,6 +38,8 @@ pub(crate) struct SiteConfig {
     pub databases: u32,
     /// The next leader must choose a new ID and remove the links.
     pub is_restored: bool,
+    /// It has reused change numbers. A new link could not detect that, and would delete writes.
+    pub is_rolled_back: bool,
 }
 
 /// This end of a link.
@@ -64,7 +66,7 @@ struct Writer {
     is_removed: bool,
 }
 
-wire!(struct SiteConfig { id, name, prefixes, databases, is_restored });
+wire!(struct SiteConfig { id, name, prefixes, databases, is_restored, is_rolled_back });
 wire!(struct Link {
     name, site, cursor, has_copy, acknowledged, sent, caught_up_at_ms, clock_offset_ms,
 });

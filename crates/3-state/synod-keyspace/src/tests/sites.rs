@@ -158,3 +158,25 @@ fn a_prefix_is_refused_if_a_matching_key_appears_while_the_keys_are_checked() {
         does not start with 'cart:'";
     assert_eq!(site.run(&words("rpush cart:1 x")), Reply::error(refusal));
 }
+
+#[test]
+fn counting_a_hyperloglog_does_not_change_a_merging_key() {
+    let [mut site, _] = linked(1000);
+    site.run(&words("pfadd  1 2"));
+    let Reply::Bulk(sketch) = site.run(&words("get ")) else { panic!() };
+    site.run(&["set".into(), "h".into(), sketch.clone()]);
+    assert_eq!(site.run(&words("pfcount h")), Reply::Int(2));
+    assert_eq!(site.run(&words("get h")), Reply::Bulk(sketch));
+}
+
+#[test]
+fn a_site_that_was_found_rolled_back_takes_no_new_link() {
+    let ([mut a, mut b], [mut older_a, _]) = (linked(1000), linked(1000));
+    a.run(&words("set k v"));
+    copy(&mut a, &mut b);
+    let refusal = try_call(&mut older_a, SiteRequest::Merge(read(&mut b, &mut a))).unwrap_err();
+    older_a.change_leader();
+    call(&mut older_a, SiteRequest::Unlink("b".into()));
+    let link = SiteRequest::Link { link: LINK + 1, name: "b".into(), site: status(&mut b).site };
+    assert_eq!(try_call(&mut older_a, link), Err(refusal));
+}

@@ -43,6 +43,9 @@ async fn copy(
     loop {
         let read = from.call(partition, SiteRequest::Read { link, after, version }).await?;
         let SiteResponse::Batch(batch) = read else { return Err(SiteError::unexpected()) };
+        if batch.link != link {
+            return Err(SiteError::unexpected());
+        }
         let (up_to, sent_version) = (batch.up_to, batch.version);
         let next_read = batch.is_complete.then(|| Instant::now() + MIN_INTERVAL);
         (after, version) = match to.call(partition, SiteRequest::Merge(batch)).await? {

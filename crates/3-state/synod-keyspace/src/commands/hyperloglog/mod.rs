@@ -124,6 +124,7 @@ fn count(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let count = math::estimate(&union(db, args.rest)?.0);
     if let [name] = args.rest
         && !db.is_full
+        && !db.is_merging(name)
     {
         db.write_string(name, COUNT_AT as u64, &count.to_le_bytes())?;
         db.touch(name);

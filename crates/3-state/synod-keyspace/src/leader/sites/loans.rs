@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_resp::limits::{MAX_COMMAND_BYTES, cross_partition_limit_error};
+use synod_resp::limits::{MAX_CHANGE_BYTES, MAX_COMMAND_BYTES, cross_partition_limit_error};
 use synod_resp::partition::{DbKey, KeyDump};
 
 use crate::commands::{Changed, show};
@@ -14,6 +14,9 @@ use crate::error::{Halt, Result, ensure};
 use crate::merging::Write;
 
 const MARKER: u8 = 0xff;
+
+/// About what one write adds to a patch, besides its names and value.
+const ROW_BYTES: usize = 256;
 
 pub(crate) fn is_marked(dump: &KeyDump) -> bool {
     dump.1.as_ref().is_some_and(|bytes| bytes.first() == Some(&MARKER))
@@ -44,6 +47,12 @@ pub(crate) fn take_writes(db: &mut Db, changed: &mut Vec<KeyDump>) -> Result<()>
     if by_key.is_empty() {
         return Ok(());
     }
+    // The owners cannot refuse later, and store the key's name with each member.
+    let row_bytes = by_key.iter().map(|(key, writes)| writes.len() * (key.1.len() + ROW_BYTES));
+    ensure(
+        row_bytes.sum::<usize>() <= MAX_CHANGE_BYTES / 2,
+        Halt::Exceeded(cross_partition_limit_error()),
+    )?;
     changed.extend(by_key.into_iter().map(|(key, writes)| (key, Some(marked(&writes.to_bytes())))));
     ensure(
         changed.to_bytes().len() <= MAX_COMMAND_BYTES,

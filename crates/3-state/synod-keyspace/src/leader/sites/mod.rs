@@ -120,6 +120,7 @@ fn add_link(db: &mut Db, id: LinkId, name: String, other: SiteId) -> Result<()> 
     let (caught_up_at_ms, (site, store)) = (db.now(), db.site_and_store());
     let is_copy = "ERR the other site's files are a copy of this site's; start it with empty ones";
     ensure(other != site.config.id, is_copy)?;
+    ensure(!site.config.is_rolled_back, rolled_back(&site.config.name))?;
     ensure(id != 0, super::MALFORMED)?;
     for (own_id, link) in &site.links {
         let is_same = link.name == name && link.site == other;
@@ -148,9 +149,13 @@ fn check_history(db: &mut Db, cursor: Position) -> Result<()> {
     if site.has_reached(store, cursor)? {
         return Ok(());
     }
-    let name = &site.config.name;
+    site.is_config_changed |= !std::mem::replace(&mut site.config.is_rolled_back, true);
+    Err(rolled_back(&site.config.name).into())
+}
+
+fn rolled_back(name: &str) -> String {
     let advice = "export its keys, remove it, and link it again with empty data directories";
-    Err(format!("ERR the files of site {name} were replaced by an older copy; {advice}").into())
+    format!("ERR the files of site {name} were replaced by an older copy; {advice}")
 }
 
 fn progress(db: &Db, other: SiteId) -> Progress {
