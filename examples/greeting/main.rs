@@ -5,6 +5,8 @@
 //!     curl '127.0.0.1:8001/greeting?name=Ann'
 //!     greeting call Ann                # by name: over HTTP, and with gRPC's four kinds of call
 //!     greeting load 2000               # so many calls a second until Ctrl-C; kill instances meanwhile
+//!
+//! Words after the address are tags. With the tag `gateway`, `synod gateway` serves it as the host `greeting`.
 
 mod calls;
 mod server;
@@ -21,10 +23,14 @@ async fn main() -> Outcome {
     let registry = Registry::new(&Remote::new(&[endpoints], RemoteOptions::default())?);
     let words: Vec<String> = std::env::args().skip(1).collect();
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["serve", address] => server::serve(&registry, address, shutdown_signal()?).await,
+        ["serve", address, ref tags @ ..] => {
+            server::serve(&registry, address, tags, shutdown_signal()?).await
+        }
         ["call", name] => calls::each_kind(&registry, name).await,
         ["load", rate] => calls::load(&registry, rate.parse()?, shutdown_signal()?).await,
-        _ => Err("expected one of: serve HOST:PORT, call NAME, load CALLS_PER_SECOND".into()),
+        _ => {
+            Err("expected one of: serve HOST:PORT [TAG..], call NAME, load CALLS_PER_SECOND".into())
+        }
     }
 }
 

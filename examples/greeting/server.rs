@@ -18,9 +18,15 @@ use crate::Outcome;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future) -> Outcome {
+pub async fn serve(
+    registry: &Registry<Remote>,
+    address: &str,
+    tags: &[&str],
+    stop: impl Future,
+) -> Outcome {
     let socket = TcpIncoming::bind(address.parse()?)?.with_nodelay(Some(true));
-    let instance = Instance::new("greeting", &socket.local_addr()?.to_string())?;
+    let mut instance = Instance::new("greeting", &socket.local_addr()?.to_string())?;
+    instance.tags = tags.iter().map(|tag| tag.to_string()).collect();
     let announcement = registry.announce(&instance, 10).await?;
     println!("{} is listening on {}", instance.id, instance.address());
 
@@ -33,9 +39,11 @@ pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future
         }
         drop(is_drained);
     };
+    let served_by = [("x-instance", instance.id.clone())];
+    let http = get(|query| async { (served_by, over_http(query)) });
     let grpc =
         Routes::new(GreeterServer::new(GreeterService { id: instance.id })).into_axum_router();
-    let routes = Routes::from(grpc.route("/greeting", get(over_http)));
+    let routes = Routes::from(grpc.route("/greeting", http));
     let server = Server::builder().accept_http1(true).timeout(TIMEOUT);
     let serving = Box::pin(server.serve_with_incoming_shutdown(routes, socket, drained));
     let overdue = was_drained.then(|_| tokio::time::sleep(TIMEOUT));
@@ -45,7 +53,7 @@ pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future
     }
 }
 
-async fn over_http(RawQuery(query): RawQuery) -> String {
+fn over_http(RawQuery(query): RawQuery) -> String {
     let query = query.unwrap_or_default();
     let name = form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == "name");
     hello(&name.unwrap_or_default().1)

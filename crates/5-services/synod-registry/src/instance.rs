@@ -60,6 +60,18 @@ impl Instance {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
+    /// Whether `tags` contains `tag`.
+    #[must_use]
+    pub fn has_tag(&self, tag: &str) -> bool {
+        self.tags.iter().any(|own| own == tag)
+    }
+
+    /// Whether its tags tell proxies to use HTTP/2 for every request.
+    #[must_use]
+    pub fn requires_http2(&self) -> bool {
+        self.has_tag("http2")
+    }
+
     /// Checks names, host, weight, health checks and size.
     pub fn validate(&self) -> Result<(), RegistryError> {
         validate_name("a service", &self.service)?;

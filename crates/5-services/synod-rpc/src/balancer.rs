@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The instances of the caller's zone, then the others.
 #[derive(Debug, Default)]
-pub(crate) struct Balancer([Tier; 2]);
+pub struct Balancer([Tier; 2]);
 
 #[derive(Debug, Default)]
 struct Tier {
@@ -24,7 +24,8 @@ struct Member {
 }
 
 impl Balancer {
-    pub(crate) fn new(instances: &[&Instance], zone: Option<&str>, has_ring: bool) -> Self {
+    /// Choosing by key requires `has_ring`.
+    pub fn new(instances: &[&Instance], zone: Option<&str>, has_ring: bool) -> Self {
         let total: u64 = instances.iter().map(|one| u64::from(one.weight)).sum();
         // A power of two, so that adding or removing an instance rarely changes the others' points.
         let thinning = (total * POINTS).div_ceil(MAX_POINTS).next_power_of_two();
@@ -44,7 +45,7 @@ impl Balancer {
     }
 
     /// `load` returns the number of calls in flight at a position, or `None` if it is not eligible.
-    pub(crate) fn choose(
+    pub fn choose(
         &self,
         key: Option<&[u8]>,
         random: &mut Rng,

@@ -4,18 +4,19 @@ use std::time::Duration;
 
 /// A token bucket, in thousandths of a retry. Times are relative to an arbitrary start.
 #[derive(Debug, Default)]
-pub(crate) struct RetryBudget {
+pub struct RetryBudget {
     spent: u64,
     refilled_at_ms: u64,
 }
 
 impl RetryBudget {
-    pub(crate) fn on_call(&mut self) {
+    /// Deposits a call's part of a retry.
+    pub fn on_call(&mut self) {
         self.spent = self.spent.saturating_sub(RETRY_COST / 5);
     }
 
     /// Withdraws one retry if the budget allows it.
-    pub(crate) fn try_retry(&mut self, now: Duration) -> bool {
+    pub fn try_retry(&mut self, now: Duration) -> bool {
         let passed_ms = (now.as_millis() as u64).saturating_sub(self.refilled_at_ms);
         self.refilled_at_ms += passed_ms;
         self.spent = self.spent.saturating_sub(passed_ms * PER_SECOND);

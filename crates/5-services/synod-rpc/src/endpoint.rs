@@ -106,7 +106,7 @@ impl Endpoint {
         if !h2_error(&error).is_some_and(|error| error.is_reset() || error.is_go_away()) {
             self.eject(EndpointError::Http(error.clone()));
         }
-        Err(self.failure(was_sent && !is_refusal(&error), &describe(&error)))
+        Err(self.failure(was_sent && !h2_error(&error).is_some_and(is_refusal), &describe(&error)))
     }
 
     /// A call was canceled before any response, so the connection may be half-open.
@@ -196,18 +196,20 @@ impl Drop for CallGuard {
 }
 
 /// Whether HTTP/2 guarantees that the stream was not processed: `REFUSED_STREAM`, or a graceful `GOAWAY`.
-fn is_refusal(error: &hyper::Error) -> bool {
-    h2_error(error).filter(|error| error.is_remote()).is_some_and(|error| match error.reason() {
-        Some(h2::Reason::NO_ERROR) => error.is_go_away(),
-        reason => reason == Some(h2::Reason::REFUSED_STREAM),
-    })
+pub fn is_refusal(error: &h2::Error) -> bool {
+    error.is_remote()
+        && match error.reason() {
+            Some(h2::Reason::NO_ERROR) => error.is_go_away(),
+            reason => reason == Some(h2::Reason::REFUSED_STREAM),
+        }
 }
 
 fn h2_error(error: &hyper::Error) -> Option<&h2::Error> {
     error.source()?.downcast_ref()
 }
 
-pub(crate) fn describe(error: &hyper::Error) -> String {
+/// The error's message with its cause.
+pub fn describe(error: &hyper::Error) -> String {
     error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
 }
 

@@ -16,6 +16,15 @@ mod response;
 pub use channel::Channel;
 pub use options::{Balance, ChannelOptions};
 
+/// What the gateway shares with the channel. Not part of the stable API.
+#[doc(hidden)]
+pub mod shared {
+    pub use crate::balancer::Balancer;
+    pub use crate::budget::RetryBudget;
+    pub use crate::endpoint::{describe, is_refusal};
+    pub use crate::replay::{MAX_BUFFERED_BYTES, ReplayBody, ReplayBuffer};
+}
+
 /// Ignores poisoning: the guarded data is consistent between any two statements.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)

@@ -13,11 +13,11 @@ use crate::lock;
 
 /// The request body, shared by all attempts.
 #[derive(Debug)]
-pub(crate) struct ReplayBuffer(Arc<Mutex<Source>>);
+pub struct ReplayBuffer(Arc<Mutex<Source>>);
 
 /// The request body of one attempt.
 #[derive(Debug)]
-pub(crate) struct ReplayBody {
+pub struct ReplayBody {
     source: Arc<Mutex<Source>>,
     attempt: u32,
     sent: usize,
@@ -36,7 +36,8 @@ struct Source {
 }
 
 impl ReplayBuffer {
-    pub(crate) fn new(body: tonic::body::Body) -> Self {
+    /// Wraps a body that has not been sent yet.
+    pub fn new(body: tonic::body::Body) -> Self {
         let (rest, buffered) = (Some(body), Some(Vec::new()));
         ReplayBuffer(Arc::new(Mutex::new(Source {
             rest,
@@ -48,7 +49,7 @@ impl ReplayBuffer {
     }
 
     /// Restarts the body if all of it so far is buffered. The bodies of earlier attempts then fail.
-    pub(crate) fn replay(&self) -> Option<ReplayBody> {
+    pub fn replay(&self) -> Option<ReplayBody> {
         let mut source = lock(&self.0);
         source.buffered.as_ref()?;
         source.next_attempt();
@@ -112,4 +113,4 @@ impl Body for ReplayBody {
 }
 
 /// Applies to requests and responses separately.
-pub(crate) const MAX_BUFFERED_BYTES: usize = 64 * 1024;
+pub const MAX_BUFFERED_BYTES: usize = 64 * 1024;

@@ -8,7 +8,8 @@ use super::error::PageError;
 use super::fields::Link;
 use super::layout::Page;
 use super::pages::{
-    alerts, instance, jobs, key, keys, locks, nodes, overview, services, sql, tables, tasks, topics,
+    alerts, gateway, instance, jobs, key, keys, locks, nodes, overview, services, sql, tables,
+    tasks, topics,
 };
 use super::request::PageRequest;
 
@@ -84,6 +85,7 @@ pub(super) const ROUTES: &[Route] = &[
         instance::deregister,
         "Instance deregistered."
     ),
+    route!(Gateway, "/console/gateway", gateway::show),
     route!(Locks, "/console/locks", locks::list),
     route!(Locks, locks::VIEW, locks::show),
     route!(Locks, locks::BREAK, locks::confirm_break, locks::break_lock, "Lock released."),

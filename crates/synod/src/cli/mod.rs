@@ -18,6 +18,7 @@ mod elect;
 mod etcd;
 mod explain;
 mod failure;
+mod gateway;
 mod get;
 mod http;
 mod id;
@@ -116,6 +117,7 @@ enum Command {
     Tasks(tasks::Tasks),
     Work(work::Work),
     Services(services::Services),
+    Gateway(Box<gateway::GatewayCommand>),
     Xds(xds::Xds),
     Elect(elect::Elect),
     Table(table::TableCommand),
@@ -178,6 +180,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Tasks(command) => command.run(),
         Command::Work(command) => command.run(),
         Command::Services(command) => command.run(),
+        Command::Gateway(command) => command.run(),
         Command::Xds(command) => command.run(),
         Command::Elect(command) => command.run(),
         Command::Table(command) => command.run(),
@@ -210,8 +213,9 @@ impl Command {
 
     /// Whether it serves, or runs tasks.
     fn opens_many_files(&self) -> bool {
-        use Command::{Backup, Etcd, Server, Up};
-        self.only_runs_jobs() || matches!(self, Up(_) | Server(_) | Etcd(_) | Backup(_))
+        use Command::{Backup, Etcd, Gateway, Server, Up};
+        self.only_runs_jobs()
+            || matches!(self, Up(_) | Server(_) | Etcd(_) | Backup(_) | Gateway(_))
     }
 }
 

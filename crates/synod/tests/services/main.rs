@@ -1,4 +1,4 @@
-//! Service discovery, Consul's API, alerts and the console, through the real binary.
+//! Service discovery, Consul's API, the gateway, alerts and the console, through the real binary.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -6,3 +6,4 @@ mod alerts;
 mod console;
 mod consul;
 mod discovery;
+mod gateway;

@@ -9,11 +9,12 @@
 
 use std::fs;
 use std::io::Write;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use synod_testkit::{TIMEOUT, binary, leave_out};
+use synod_testkit::{TIMEOUT, binary, example, leave_out};
 use tempfile::TempDir;
 
 #[test]
@@ -29,6 +30,11 @@ fn the_readme_session_runs_as_printed() {
 #[test]
 fn the_tutorial_runs_as_printed() {
     let Some(mut shell) = Shell::start() else { return };
+    let link = |from: &Path, to| {
+        symlink(from.canonicalize().unwrap(), shell.directory.path().join(to)).unwrap()
+    };
+    link(example("greeting").parent().unwrap(), "target/debug/examples");
+    link(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples"), "examples");
     shell.follow(&page("docs/tutorial.md"));
     shell.check(&Step { command: "jobs -r", output: Vec::new() });
 }
@@ -74,7 +80,7 @@ impl Shell {
         let directory = TempDir::new().unwrap();
         let debug = directory.path().join("target/debug");
         fs::create_dir_all(&debug).unwrap();
-        std::os::unix::fs::symlink(binary().canonicalize().unwrap(), debug.join("synod")).unwrap();
+        symlink(binary().canonicalize().unwrap(), debug.join("synod")).unwrap();
 
         let mut bash = unshare(flags, "ip link set lo up && exec bash -s");
         bash.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
@@ -197,7 +203,9 @@ fn line_matches(pattern: &str, line: &str) -> bool {
 
 /// Read-only commands whose output takes a moment to settle. A reader types slowly enough; the test
 /// repeats them.
-const POLLED: [&str; 8] = [
+const POLLED: [&str; 10] = [
+    "X-Canary",
+    "sort -u statuses",
     "cluster.log | head -4",
     "grep ready: restarted.log",
     "synod status",
@@ -209,6 +217,6 @@ const POLLED: [&str; 8] = [
 ];
 
 /// No other command depends on the ones that use these programs.
-const CLIENTS: [&str; 3] = ["etcdctl", "redis-cli", "dig"];
+const CLIENTS: [&str; 4] = ["curl", "etcdctl", "redis-cli", "dig"];
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -13,8 +13,8 @@ use serde_json::{Map, Value};
 
 use crate::partitions::{backup, threads};
 use crate::{
-    apart, consensus, coordination, isolation, kafka, kills, kv, mapreduce, partitions, redis,
-    services, sql, work_dir,
+    apart, consensus, coordination, gateway, isolation, kafka, kills, kv, mapreduce, partitions,
+    redis, services, sql, work_dir,
 };
 
 /// What to compare, and how.
@@ -35,6 +35,7 @@ use crate::{
     cargo xtask bench kafka --parts idle,large       10,000 partitions, and one of 10 GB\n  \
     cargo xtask bench sql                            MySQL sharding beside HAProxy\n  \
     cargo xtask bench sql --parts resharding --rows 1000000,10000000\n  \
+    cargo xtask bench gateway                        beside nginx, HAProxy and Envoy\n  \
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \
     cargo xtask bench consensus                      Raft beside Paxos, about 8 minutes\n  \
@@ -80,6 +81,8 @@ enum Part {
     Kafka(kafka::KafkaOptions),
     /// MySQL sharding beside HAProxy, and resharding under load.
     Sql(sql::SqlOptions),
+    /// The gateway beside nginx, HAProxy and Envoy.
+    Gateway(gateway::GatewayOptions),
     /// Latency of etcd puts and lease renewals, and leader changes, during slow Redis commands.
     Isolation(isolation::IsolationOptions),
     /// Table puts with one and with two partition threads, and their CPU time by thread.
@@ -107,6 +110,10 @@ impl Part {
             Some(why) => println!("bench: MySQL sharding is not measured: {why}"),
             None => parts.push(Part::Sql(Parser::parse_from(["sql"]))),
         }
+        match gateway::missing_prerequisite() {
+            Some(why) => println!("bench: the gateway is not measured: {why}"),
+            None => parts.push(Part::Gateway(Parser::parse_from(["gateway"]))),
+        }
         parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
         parts.push(Part::Threads(Parser::parse_from(["threads"])));
         parts.push(Part::Consensus(Parser::parse_from(["consensus"])));
@@ -123,6 +130,7 @@ impl Part {
             },
             Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),
             Part::Sql(options) => ("sql", sql::run(options, synod, work)?),
+            Part::Gateway(options) => ("gateway", gateway::run(options, synod, work)?),
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
             Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
             Part::Backup(options) => ("backup", backup::run(options, synod, work)?),

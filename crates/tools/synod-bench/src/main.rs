@@ -9,6 +9,7 @@ mod apart;
 mod bench;
 mod consensus;
 mod coordination;
+mod gateway;
 mod isolation;
 mod kafka;
 mod kills;

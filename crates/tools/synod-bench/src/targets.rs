@@ -58,6 +58,12 @@ pub const OVER_HAPROXY_ACROSS_SHARDS: Target = Target::AtLeast(0.5);
 /// The longest that a write waits while its table is resharded.
 pub const RESHARDING_WAIT_SECONDS: Target = Target::Below(1.0);
 
+/// The gateway's small GETs per second over nginx's, and its unary gRPC calls over those of each peer.
+pub const GATEWAY_OVER_PEERS: Target = Target::AtLeast(1.0);
+
+/// The gateway's small GETs per second over HAProxy's.
+pub const GATEWAY_GETS_OVER_HAPROXY: Target = Target::AtLeast(0.9);
+
 /// Paxos's puts per second over Raft's, with three nodes.
 pub const PAXOS_PUTS: Target = Target::AtLeast(0.95);
 

@@ -1,8 +1,9 @@
-//! xDS v3, state of the world, for gRPC's clients: `xds:///NAME` is the service of that name in the registry.
+//! xDS v3, state of the world, for gRPC's clients and Envoy. Resources are named after the registry's services.
 //!
 //! `resources.rs` converts a service to Envoy's resources, and `stream.rs` decides what to send to each
 //! client.
 
+mod profile;
 mod resources;
 mod stream;
 

@@ -10,13 +10,18 @@ use synod_proto::xds::{DiscoveryRequest, DiscoveryResponse};
 use synod_registry::{Catalog, InstanceRecord, Service};
 use thiserror::Error;
 
-use super::resources::{Kind, Resources, socket_of};
+use super::profile::Profile;
+use super::resources::{Kind, Resources, requires_http2, socket_of};
 
 /// The server's side of a stream.
 #[derive(Debug, Default)]
 pub struct Stream {
     client: String,
-    zone: String,
+    profile: Profile,
+    /// The only resource type of a stream that is not aggregated.
+    only: Option<Kind>,
+    /// The requested resource types that this client does not get.
+    not_served: BTreeSet<String>,
     subscriptions: BTreeMap<Kind, Subscription>,
     responses: u64,
 }
@@ -55,18 +60,35 @@ pub struct Update {
 pub struct TooManyNames;
 
 impl Stream {
+    /// A stream of the discovery service for one resource type. The default is an aggregated stream.
+    #[must_use]
+    pub fn only(kind: Kind) -> Self {
+        Stream { only: Some(kind), ..Stream::default() }
+    }
+
     /// Processes a subscription change, ACK or NACK.
     pub fn on_request(&mut self, request: DiscoveryRequest) -> Result<(), TooManyNames> {
         if let Some(node) = request.node.filter(|_| self.subscriptions.is_empty()) {
             self.client = truncated(&node.id);
-            self.zone = node.locality.unwrap_or_default().zone;
+            self.profile = Profile::of(node, self.only.is_none());
         }
         if request.resource_names.len() > MAX_NAMES {
             return Err(TooManyNames);
         }
-        // The protocol requires no response for an unknown resource type.
-        let Some(kind) = Kind::of(&request.type_url) else { return Ok(()) };
-        let is_wildcard = kind.requires_full_state() && request.resource_names.is_empty();
+        let Some(kind) = self.only.or_else(|| Kind::of(&request.type_url)) else {
+            // The protocol requires no response for an unknown resource type.
+            self.on_not_served(&request.type_url);
+            return Ok(());
+        };
+        if kind == Kind::Listener && self.profile.is_envoy {
+            // These listeners have no address. An empty response lets Envoy finish starting.
+            self.on_not_served(&request.type_url);
+            let empty = || Subscription { needs_response: true, ..Subscription::default() };
+            self.subscriptions.entry(kind).or_insert_with(empty);
+            return Ok(());
+        }
+        let is_wildcard =
+            kind.requires_full_state() && request.resource_names.iter().all(|name| name == "*");
         let first =
             || Subscription { is_wildcard, needs_response: is_wildcard, ..Subscription::default() };
         let subscription = self.subscriptions.entry(kind).or_insert_with(first);
@@ -80,13 +102,25 @@ impl Stream {
         Ok(())
     }
 
+    fn on_not_served(&mut self, type_url: &str) {
+        if self.not_served.len() < MAX_NOT_SERVED {
+            self.not_served.insert(truncated(type_url.trim_start_matches("type.googleapis.com/")));
+        }
+    }
+
     /// Returns the next response, if one is due, and records it as sent.
     pub fn next(&mut self, catalog: &Catalog, resources: &mut Resources) -> Option<Update> {
         let mut idle = self.subscriptions.iter_mut().filter(|(_, one)| one.in_flight.is_none());
-        let (kind, services, subscription) =
-            idle.find_map(|(kind, one)| Some((*kind, one.changed_names(*kind, catalog)?, one)))?;
+        let is_envoy = self.profile.is_envoy;
+        let (kind, changed, subscription) = idle.find_map(|(kind, one)| {
+            Some((*kind, one.changed_names(*kind, catalog, is_envoy)?, one))
+        })?;
+        let services = match kind.requires_full_state() {
+            true => subscription.names.keys().cloned().collect(),
+            false => changed.clone(),
+        };
         self.responses += 1;
-        let resource = |name: &String| resources.get(catalog, kind, name, &self.zone);
+        let resource = |name: &String| resources.get(catalog, kind, name, &self.profile);
         let response = DiscoveryResponse {
             version_info: catalog.index().to_string(),
             resources: services.iter().map(resource).collect(),
@@ -94,7 +128,20 @@ impl Stream {
             nonce: self.responses.to_string(),
         };
         subscription.in_flight = Some((response.nonce.clone(), services.clone()));
+        if kind == Kind::Cluster && is_envoy {
+            self.resend_endpoints(&changed);
+        }
         Some(Update { services, response })
+    }
+
+    /// Envoy does not use a changed cluster until it gets the endpoints again.
+    fn resend_endpoints(&mut self, clusters: &[String]) {
+        let Some(endpoints) = self.subscriptions.get_mut(&Kind::Endpoints) else { return };
+        for name in clusters {
+            if let Some(state) = endpoints.names.get_mut(name) {
+                *state = ResourceState::default();
+            }
+        }
     }
 
     /// Whether the client may send calls to this instance.
@@ -110,13 +157,21 @@ impl Stream {
         })
     }
 
-    /// Warnings about the resources that the client has rejected.
+    /// Warnings about the resources that the client has rejected, or has requested but does not get.
     pub fn rejections(&self) -> impl Iterator<Item = String> {
-        self.subscriptions.iter().filter_map(|(kind, subscription)| {
+        let not_served = self.not_served.iter().map(|kind| {
+            format!(
+                "xDS client `{}` requested {kind}, which is not served to it; define these \
+                 resources in its own configuration",
+                self.client
+            )
+        });
+        let rejected = self.subscriptions.iter().filter_map(|(kind, subscription)| {
             let (name, _) = subscription.names.iter().find(|(_, state)| state.is_rejected)?;
             let (client, name, why) = (&self.client, truncated(name), &subscription.rejection);
             Some(format!("xDS client `{client}` rejected the {kind:?} of `{name}`: {why}"))
-        })
+        });
+        rejected.chain(not_served)
     }
 
     /// The services whose endpoints the client subscribes to.
@@ -158,33 +213,36 @@ impl Subscription {
         }
     }
 
-    /// The resource names for the next response; `None` if none is due.
-    fn changed_names(&mut self, kind: Kind, catalog: &Catalog) -> Option<Vec<String>> {
+    /// The resources that have changed; `None` if no response is due.
+    fn changed_names(
+        &mut self,
+        kind: Kind,
+        catalog: &Catalog,
+        is_envoy: bool,
+    ) -> Option<Vec<String>> {
         if self.is_wildcard && self.names.keys().ne(catalog.services().keys()) {
             self.subscribe(catalog.services().keys().cloned().collect());
             self.needs_response = true;
         }
+        let can_change = kind == Kind::Endpoints || (kind == Kind::Cluster && is_envoy);
+        let differ = |a: &Service, b: &Service| match kind {
+            Kind::Cluster => requires_http2(a) != requires_http2(b),
+            _ => !have_same_endpoints(a, b),
+        };
         let mut changed_names = Vec::new();
         for (name, state) in &mut self.names {
-            let now = match (kind, &state.sent) {
-                (Kind::Endpoints, Some(sent)) if sent.index == catalog.index_of(name) => continue,
-                (Kind::Endpoints, _) => catalog.service(name),
+            let now = match (can_change, &state.sent) {
+                (true, Some(sent)) if sent.index == catalog.index_of(name) => continue,
+                (true, _) => catalog.service(name),
                 (_, Some(_)) => continue,
                 (_, None) => Arc::default(),
             };
-            if state.sent.replace(now.clone()).is_none_or(|sent| !have_same_endpoints(&sent, &now))
-            {
+            if state.sent.replace(now.clone()).is_none_or(|sent| differ(&sent, &now)) {
                 changed_names.push(name.clone());
             }
         }
         let is_due = std::mem::take(&mut self.needs_response) || !changed_names.is_empty();
-        is_due.then(|| {
-            if kind.requires_full_state() {
-                self.names.keys().cloned().collect()
-            } else {
-                changed_names
-            }
-        })
+        is_due.then_some(changed_names)
     }
 }
 
@@ -200,4 +258,5 @@ fn truncated(text: &str) -> String {
     text.chars().take(500).collect()
 }
 
+const MAX_NOT_SERVED: usize = 8;
 const MAX_NAMES: usize = 10_000;

@@ -13,6 +13,7 @@ pub enum Section {
     Topics,
     Sql,
     Services,
+    Gateway,
     Locks,
     Tasks,
     Jobs,
@@ -30,6 +31,7 @@ impl Section {
             Section::Topics => ("Topics", "/console/topics"),
             Section::Sql => ("SQL", "/console/sql"),
             Section::Services => ("Services", "/console/services"),
+            Section::Gateway => ("Gateway", "/console/gateway"),
             Section::Locks => ("Locks", "/console/locks"),
             Section::Tasks => ("Tasks", "/console/tasks"),
             Section::Jobs => ("Jobs", "/console/jobs"),
@@ -40,10 +42,13 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Sql, Tables, Tasks, Topics,
+            Alerts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Services, Sql, Tables, Tasks,
+            Topics,
         };
-        let all =
-            [Overview, Nodes, Keys, Tables, Topics, Sql, Services, Locks, Tasks, Jobs, Alerts];
+        let all = [
+            Overview, Nodes, Keys, Tables, Topics, Sql, Services, Gateway, Locks, Tasks, Jobs,
+            Alerts,
+        ];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();
             let current = html!(" aria-current='page'").only_if(section == self);

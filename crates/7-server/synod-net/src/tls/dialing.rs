@@ -1,5 +1,6 @@
-//! TLS for outgoing connections: to peers, and to the client ports of other nodes.
+//! TLS for outgoing connections: to peers, to the client ports of other nodes, and to services.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
@@ -17,6 +18,25 @@ pub(super) fn dialing(identity: &IdentityFiles, options: &TlsOptions) -> Result<
     files.extend(options.authorities.clone());
     let options = options.clone();
     let source = Reloadable::new(files, move || config(&identity, &options))?;
+    Ok(Tls::from_source(move || source.current()))
+}
+
+/// A client that trusts the CAs in a file, or else the system's, and may present a certificate. Changed
+/// files apply to new connections.
+pub fn client_tls(
+    ca_file: Option<PathBuf>,
+    identity: Option<IdentityFiles>,
+) -> Result<Tls, TlsError> {
+    let own = identity.iter().flat_map(|files| [&files.certificate, &files.key]);
+    let source = Reloadable::new(own.chain(&ca_file).cloned().collect(), move || {
+        let trusted = match &ca_file {
+            Some(path) => read(path, authorities)?,
+            None => system_authorities(),
+        };
+        let verifier = Trust::Authorities(trusted).verifier();
+        let verifier = verifier.map_err(|error| TlsError::Options(error.to_string()))?;
+        Ok(client_config(verifier, identity.as_ref().map(IdentityFiles::read).transpose()?))
+    })?;
     Ok(Tls::from_source(move || source.current()))
 }
 

@@ -15,6 +15,7 @@ mod serving;
 mod stream;
 mod suites;
 
+pub use dialing::client_tls;
 pub use handshake::{Accepted, Acceptor, HandshakeError};
 pub use options::{AllowedNames, IdentityFiles, TlsOptions, TlsRules, TlsVersion};
 pub use port::PortTls;

@@ -13,6 +13,7 @@ mod dns;
 mod etcd;
 mod file_scrub;
 mod file_sync;
+mod gateway;
 mod health;
 mod jobs;
 mod json;
@@ -35,6 +36,7 @@ pub const PROTOCOLS: &[Protocol] = &[
     synod_mysql_server::PROTOCOL,
     consul::PROTOCOL,
     dns::PROTOCOL,
+    gateway::PROTOCOL,
     coordination::PROTOCOL,
     services::PROTOCOL,
     tables::PROTOCOL,

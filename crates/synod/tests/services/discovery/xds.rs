@@ -88,6 +88,7 @@ fn request(service: &str, credentials: &[&str]) -> DiscoveryRequest {
     let fields = ["user", "password"].into_iter().zip(credentials).map(field).collect();
     DiscoveryRequest {
         node: Some(pb::Node {
+            user_agent_name: "gRPC".into(),
             id: "picky".into(),
             metadata: Some(pb::Struct { fields }),
             locality: None,

@@ -169,6 +169,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-lua/src/watchdog.rs", &["clock"], "ends a script that the meter misjudges"),
     ("synod-rpc/src/", &["clock", "randomness"], "a client of other processes; no node sees it"),
     ("synod-registry/src/", &["clock"], "when to renew, to probe and to look again"),
+    ("synod-routing/src/rate_limit/limiter.rs", &["clock"], "when its lease ends; no node sees it"),
     ("synod-sql-store/src/", &["clock"], "timeouts and pauses between tries; no node sees it"),
     ("synod-client/src/once.rs", &["clock"], "how long its lease surely lives"),
     ("synod-client/src/queue.rs", &["clock"], "pauses between tries"),

@@ -39,7 +39,10 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
 }
 
 async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &NodeRoutes) {
-    view.wait_for(|all| (!all.services().is_empty()).then_some(())).await;
+    tokio::select! {
+        () = view.wait_for(|all| (!all.services().is_empty()).then_some(())) => {}
+        () = routes.first_complaint() => {}
+    }
     loop {
         match registry.router(None, name).await {
             // Its note outlasts the node by a lease: the time for its clients to connect again.

@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use synod_api::xds::{Resources, Stream};
 use synod_base::Revision;
 use synod_registry::{InstanceRecord, Routes, View};
+use tokio::sync::Notify;
 
 /// Where a node sends others.
 pub(super) struct NodeRoutes {
     view: View,
     state: Mutex<State>,
+    has_client: Notify,
 }
 
 #[derive(Default)]
@@ -23,6 +25,8 @@ struct State {
     resources: Resources,
     /// By service, id and revision of the record: since when no client has it.
     unused: BTreeMap<(String, String, Revision), Instant>,
+    /// When each discovery service that is not implemented was last called.
+    not_served: BTreeMap<&'static str, Instant>,
     errors: Vec<String>,
     polled_at: Option<Instant>,
 }
@@ -35,13 +39,29 @@ pub(super) struct OpenStream {
 
 impl NodeRoutes {
     pub(super) fn new(view: View) -> Self {
-        NodeRoutes { view, state: Mutex::default() }
+        NodeRoutes { view, state: Mutex::default(), has_client: Notify::new() }
     }
 
-    pub(super) fn open(self: &Arc<Self>) -> OpenStream {
+    pub(super) fn open(self: &Arc<Self>, stream: Stream) -> OpenStream {
         let mut state = self.state();
         state.opened += 1;
-        OpenStream { routes: self.clone(), number: state.opened }
+        let number = state.opened;
+        state.streams.insert(number, stream);
+        self.has_client.notify_one();
+        OpenStream { routes: self.clone(), number }
+    }
+
+    pub(super) fn on_not_served(&self, service: &'static str) {
+        self.state().not_served.insert(service, Instant::now());
+        self.has_client.notify_one();
+    }
+
+    /// Returns once there is something to report.
+    pub(super) async fn first_complaint(&self) {
+        self.has_client.notified().await;
+        while self.complaints().is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -74,7 +94,10 @@ impl Routes for NodeRoutes {
                     .iter()
                     .filter_map(|name| Stream::skipped_instance_warning(&all.service(name)));
                 let rejections = state.streams.values().flat_map(Stream::rejections);
-                let now: Vec<_> = rejections.chain(left_out).take(MAX_ERRORS).collect();
+                state.not_served.retain(|_, at| at.elapsed() < NOT_SERVED_RETENTION);
+                let not_served = state.not_served.keys().map(|service| not_served(service));
+                let now: Vec<_> =
+                    not_served.chain(rejections).chain(left_out).take(MAX_ERRORS).collect();
                 for new in now.iter().filter(|one| !state.errors.contains(one)) {
                     tracing::warn!("{}", new.escape_debug());
                 }
@@ -98,6 +121,15 @@ impl Drop for OpenStream {
     }
 }
 
+pub(super) fn not_served(service: &str) -> String {
+    format!(
+        "an xDS client requested {service}, which is not served; use ADS, CDS or EDS with \
+         `api_type: GRPC`"
+    )
+}
+
+/// Longer than Envoy's maximum delay between attempts.
+const NOT_SERVED_RETENTION: Duration = Duration::from_secs(60);
 const GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// At all streams, no more often than this.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,23 +4,24 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::Extensions;
+use axum::routing::post;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
+use synod_api::xds::{Kind, Stream};
 use synod_client::{NodeHandle, RequestError};
 use synod_net::auth::logins::Logins;
 use synod_net::auth::pages::authorize;
-use synod_proto::xds::aggregated_discovery_service_server::{
-    AggregatedDiscoveryService, AggregatedDiscoveryServiceServer,
-};
 use synod_proto::xds::{DiscoveryRequest, DiscoveryResponse};
 use synod_protocol::Context;
 use synod_registry::{View, keys};
 use synod_state::auth::{Access, AuthRefusal, Permission};
 use tokio::sync::watch;
+use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
 
-use super::routes::{NodeRoutes, OpenStream};
+use super::routes::{NodeRoutes, OpenStream, not_served};
 
 pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
     let (streams, rejections) = (Gauge::default(), Counter::default());
@@ -45,9 +46,26 @@ pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
         streams,
         rejections,
     };
-    let service = AggregatedDiscoveryServiceServer::new(discovery);
-    let service = service.max_decoding_message_size(MAX_REQUEST_BYTES);
-    tonic::service::Routes::new(service).into_axum_router().reset_fallback()
+    let mut router = Router::new();
+    for (method, kind) in SERVED {
+        let discovery = discovery.clone();
+        let service = tower::service_fn(move |request| discovery.clone().open(kind, request));
+        let handler = move |request: axum::extract::Request| async move {
+            let mut grpc =
+                Grpc::new(ProstCodec::default()).max_decoding_message_size(MAX_REQUEST_BYTES);
+            grpc.streaming(service, request).await
+        };
+        router = router.route(&format!("/envoy.service.{method}"), post(handler));
+    }
+    for (method, name) in NOT_SERVED {
+        let routes = discovery.routes.clone();
+        let handler = move || async move {
+            routes.on_not_served(name);
+            Status::unimplemented(not_served(name)).into_http::<axum::body::Body>()
+        };
+        router = router.route(&format!("/envoy.service.{method}"), post(handler));
+    }
+    router
 }
 
 #[derive(Clone)]
@@ -61,20 +79,19 @@ struct Discovery {
     rejections: Counter,
 }
 
-#[tonic::async_trait]
-impl AggregatedDiscoveryService for Discovery {
-    type StreamAggregatedResourcesStream = BoxStream<'static, Result<DiscoveryResponse, Status>>;
-
-    async fn stream_aggregated_resources(
-        &self,
+impl Discovery {
+    /// Without `kind`, the stream is aggregated.
+    async fn open(
+        self,
+        kind: Option<Kind>,
         request: Request<Streaming<DiscoveryRequest>>,
-    ) -> Result<Response<Self::StreamAggregatedResourcesStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<DiscoveryResponse, Status>>>, Status> {
         // An empty catalog would take away what the client knows.
         self.view.loaded().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let (_, extensions, requests) = request.into_parts();
         self.streams.inc();
-        let (server, stream) = (self.clone(), self.routes.open());
-        let client = Client { server, stream, requests, unknown: Some(extensions) };
+        let stream = self.routes.open(kind.map(Stream::only).unwrap_or_default());
+        let client = Client { server: self, stream, requests, unknown: Some(extensions) };
         let answers = stream::try_unfold(client, |mut client| async move {
             Ok(client.next().await?.map(|answer| (answer, client)))
         });
@@ -152,5 +169,24 @@ fn refusal(error: RequestError) -> Status {
         _ => Status::unavailable(text),
     }
 }
+
+const SERVED: [(&str, Option<Kind>); 3] = [
+    ("discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources", None),
+    ("cluster.v3.ClusterDiscoveryService/StreamClusters", Some(Kind::Cluster)),
+    ("endpoint.v3.EndpointDiscoveryService/StreamEndpoints", Some(Kind::Endpoints)),
+];
+
+const NOT_SERVED: [(&str, &str); 10] = [
+    ("discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources", "incremental ADS"),
+    ("cluster.v3.ClusterDiscoveryService/DeltaClusters", "incremental CDS"),
+    ("endpoint.v3.EndpointDiscoveryService/DeltaEndpoints", "incremental EDS"),
+    ("listener.v3.ListenerDiscoveryService/{method}", "LDS"),
+    ("route.v3.RouteDiscoveryService/{method}", "RDS"),
+    ("route.v3.ScopedRoutesDiscoveryService/{method}", "SRDS"),
+    ("route.v3.VirtualHostDiscoveryService/{method}", "VHDS"),
+    ("secret.v3.SecretDiscoveryService/{method}", "SDS"),
+    ("runtime.v3.RuntimeDiscoveryService/{method}", "RTDS"),
+    ("extension.v3.ExtensionConfigDiscoveryService/{method}", "ECDS"),
+];
 
 const MAX_REQUEST_BYTES: usize = 1024 * 1024;

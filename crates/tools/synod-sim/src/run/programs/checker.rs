@@ -37,7 +37,9 @@ impl Run {
         broken.extend(observations.tasks.check());
         let events: Vec<_> = self.applied.events.values().flatten().collect();
         broken.extend(observations.services.check(&events));
+        broken.extend(observations.rate_limits.check());
         let counts = BTreeMap::from([
+            ("requests_admitted", observations.rate_limits.admitted.len() as u64),
             ("drains", observations.services.drained.len() as u64),
             ("tasks_done", observations.tasks.done.len() as u64),
             ("tasks_failed", observations.tasks.failures),

@@ -15,7 +15,7 @@ use synod_client::{ClientError, Embedded, Happened, Kv, OwnershipError, Session,
 use synod_state::kv::PutRequest;
 use tokio::time::sleep;
 
-use super::{services, sql, tasks};
+use super::{rate_limits, services, sql, tasks};
 use crate::history::{TrueTime, Violation};
 
 /// What a program does.
@@ -41,6 +41,8 @@ pub(super) enum Work {
     Serve,
     /// Calls them, and probes them.
     Route,
+    /// Admits requests under a shared rate limit.
+    Gateway,
     SqlRouter,
     SqlOperator,
 }
@@ -68,6 +70,7 @@ pub(super) struct Observations {
     pub(super) ids: BTreeSet<i64>,
     pub(super) tasks: tasks::Observed,
     pub(super) services: services::Observed,
+    pub(super) rate_limits: rate_limits::Observed,
     pub(super) sql: sql::Observed,
 }
 
@@ -86,7 +89,7 @@ pub(super) type Shared = Arc<Mutex<Observations>>;
 
 impl Work {
     /// Each as often as it is done at a time.
-    pub(super) const ALL: [Work; 26] = [
+    pub(super) const ALL: [Work; 29] = [
         Work::Count,
         Work::Count,
         Work::Count,
@@ -113,6 +116,9 @@ impl Work {
         Work::Serve,
         Work::Route,
         Work::Route,
+        Work::Gateway,
+        Work::Gateway,
+        Work::Gateway,
     ];
 
     /// Receivers and barrier parties must not crash: a taken message would be lost, and the other parties
@@ -139,6 +145,7 @@ impl Work {
             Work::Submit => tasks::submit(&kv, &observations, &mut random, number).await,
             Work::Serve => services::serve(&kv, &observations, &mut random, number).await,
             Work::Route => services::route(&kv, &observations, &mut random, number).await,
+            Work::Gateway => rate_limits::gateway(&kv, &observations, &mut random, number).await,
             Work::SqlRouter => sql::route(kv, observations, random, number).await,
             Work::SqlOperator => sql::operate(kv, observations, random, number).await,
             Work::DoTasks => tasks::work(&kv, &observations, random).await,

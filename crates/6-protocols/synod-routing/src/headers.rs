@@ -1,0 +1,188 @@
+//! The headers that a proxy removes and adds (RFC 9110, section 7.6), and what it reads from them.
+
+use core::net::IpAddr;
+
+use hyper::header::{
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, Entry, FORWARDED, HOST, HeaderName,
+    HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE, VIA,
+};
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Version};
+
+use crate::network::Network;
+use crate::route::{RequestKey, Route};
+use crate::table::{is_host_name, without_port};
+
+/// The other end of a client connection.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Its IP address.
+    pub address: HeaderValue,
+    is_trusted: bool,
+    is_tls: bool,
+}
+
+impl Peer {
+    /// A peer in one of the `trusted` networks may say whose requests it forwards.
+    #[must_use]
+    pub fn new(address: IpAddr, is_tls: bool, trusted: &[Network]) -> Peer {
+        Peer { address: to_value(address), is_trusted: is_in(trusted, address), is_tls }
+    }
+
+    /// The nearest address on the request's way that is not a trusted proxy.
+    #[must_use]
+    pub fn client_address(&self, headers: &HeaderMap, trusted: &[Network]) -> HeaderValue {
+        let mut client = None;
+        if self.is_trusted {
+            let hops = tokens(headers, X_FORWARDED_FOR).rev();
+            for hop in hops.map_while(|hop| str::from_utf8(hop).ok()?.parse().ok()) {
+                client = Some(hop);
+                if !is_in(trusted, hop) {
+                    break;
+                }
+            }
+        }
+        client.map_or_else(|| self.address.clone(), to_value)
+    }
+
+    /// Tells the service where a request came from. What an untrusted peer says about that is removed.
+    pub fn add_forwarding_headers(&self, request: &mut Parts, host: &HeaderValue) {
+        let headers = &mut request.headers;
+        let scheme = if self.is_tls { HTTPS } else { HTTP };
+        if self.is_trusted {
+            headers.append(X_FORWARDED_FOR, self.address.clone());
+            join(headers, X_FORWARDED_FOR, b", ");
+            headers.entry(X_FORWARDED_PROTO).or_insert(scheme);
+            headers.entry(X_FORWARDED_HOST).or_insert_with(|| host.clone());
+        } else {
+            remove_if(headers, |name| {
+                name == FORWARDED
+                    || name.as_str() == "x-real-ip"
+                    || name.as_str().starts_with("x-forwarded-")
+            });
+            headers.insert(X_FORWARDED_FOR, self.address.clone());
+            headers.insert(X_FORWARDED_PROTO, scheme);
+            headers.insert(X_FORWARDED_HOST, host.clone());
+        }
+        headers.append(VIA, if request.version == Version::HTTP_2 { VIA_HTTP2 } else { VIA_HTTP1 });
+    }
+}
+
+/// The host that a request is for, with its port. `None` if it is missing, ambiguous or malformed.
+#[must_use]
+pub fn host(request: &Parts) -> Option<HeaderValue> {
+    let mut values = request.headers.get_all(HOST).iter();
+    let host = match (request.uri.authority(), values.next(), values.next()) {
+        (None, Some(host), None) => host.clone(),
+        (Some(authority), host, None) => {
+            let name = authority.as_str().as_bytes();
+            let agrees = host.is_none_or(|host| host.as_bytes().eq_ignore_ascii_case(name));
+            HeaderValue::from_bytes(name).ok().filter(|_| agrees)?
+        }
+        _ => return None,
+    };
+    let name = without_port(host.to_str().ok()?);
+    is_host_name(name).then_some(host)
+}
+
+/// Removes the headers that apply to one connection only.
+pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    if let Entry::Occupied(entry) = headers.entry(CONNECTION) {
+        let lists = entry.iter().filter(|list| *list != "keep-alive");
+        let named = lists.flat_map(split_list).filter_map(|name| HeaderName::from_bytes(name).ok());
+        let named: Vec<_> = named.filter(|name| name != CONTENT_LENGTH).collect();
+        entry.remove();
+        named.iter().for_each(|name| drop(headers.remove(name)));
+    }
+    remove_if(headers, |name| {
+        matches!(*name, TE | TRANSFER_ENCODING | UPGRADE | PROXY_AUTHENTICATE | PROXY_AUTHORIZATION)
+            || matches!(name.as_str(), "keep-alive" | "proxy-connection")
+    });
+}
+
+/// Whether a request has passed through so many gateways that it must be in a loop.
+#[must_use]
+pub fn is_looping(headers: &HeaderMap) -> bool {
+    tokens(headers, VIA).filter(|hop| hop.ends_with(b" synod")).count() >= MAX_HOPS
+}
+
+/// False for gRPC-Web, which is ordinary HTTP to a proxy.
+#[must_use]
+pub fn is_grpc(request: &Parts) -> bool {
+    let suffix = || request.headers.get(CONTENT_TYPE)?.as_bytes().strip_prefix(b"application/grpc");
+    request.version == Version::HTTP_2 && matches!(suffix(), Some([] | [b'+' | b';', ..]))
+}
+
+/// Whether a request may be executed twice.
+#[must_use]
+pub fn is_idempotent(route: &Route, request: &Parts) -> bool {
+    let by_request =
+        || request.method.is_idempotent() || request.headers.contains_key("idempotency-key");
+    route.idempotent.unwrap_or_else(by_request)
+}
+
+/// The value of `key` in a request from `client`.
+#[must_use]
+pub fn key_of<'a>(
+    key: &RequestKey,
+    request: &'a Parts,
+    client: &'a HeaderValue,
+) -> Option<&'a [u8]> {
+    match key {
+        RequestKey::Client => Some(client.as_bytes()),
+        RequestKey::Path => Some(request.uri.path().as_bytes()),
+        RequestKey::Header(name) => request.headers.get(name).map(HeaderValue::as_bytes),
+        RequestKey::Cookie(name) => {
+            let lines = request.headers.get_all(COOKIE).into_iter();
+            let mut pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+            pairs.find_map(|pair| {
+                pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"=")
+            })
+        }
+    }
+}
+
+/// Whether a comma-separated header lists `token`, in any case.
+#[must_use]
+pub fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
+    tokens(headers, name).any(|one| one.eq_ignore_ascii_case(token.as_bytes()))
+}
+
+/// Combines the lines of a header into one.
+pub fn join(headers: &mut HeaderMap, name: HeaderName, separator: &[u8]) {
+    if headers.get_all(&name).iter().nth(1).is_some() {
+        let lines: Vec<_> = headers.get_all(&name).iter().map(HeaderValue::as_bytes).collect();
+        let joined = HeaderValue::from_bytes(&lines.join(separator));
+        headers.insert(name, joined.expect("its parts are valid"));
+    }
+}
+
+fn remove_if(headers: &mut HeaderMap, is_removed: impl Fn(&HeaderName) -> bool) {
+    let names: Vec<_> = headers.keys().filter(|name| is_removed(name)).cloned().collect();
+    names.iter().for_each(|name| drop(headers.remove(name)));
+}
+
+fn tokens(headers: &HeaderMap, name: HeaderName) -> impl DoubleEndedIterator<Item = &[u8]> {
+    headers.get_all(name).into_iter().flat_map(split_list)
+}
+
+fn split_list(list: &HeaderValue) -> impl DoubleEndedIterator<Item = &[u8]> {
+    list.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii)
+}
+
+fn is_in(networks: &[Network], address: IpAddr) -> bool {
+    networks.iter().any(|network| network.contains(address))
+}
+
+fn to_value(address: IpAddr) -> HeaderValue {
+    address.to_canonical().to_string().try_into().expect("an address is ASCII")
+}
+
+const MAX_HOPS: usize = 8;
+const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+const HTTP: HeaderValue = HeaderValue::from_static("http");
+const HTTPS: HeaderValue = HeaderValue::from_static("https");
+const VIA_HTTP1: HeaderValue = HeaderValue::from_static("1.1 synod");
+const VIA_HTTP2: HeaderValue = HeaderValue::from_static("2 synod");

@@ -1,0 +1,27 @@
+//! What the gateway decides, without sockets. `synod-gateway` does the IO.
+//!
+//! `route.rs` is the route file's schema, `table.rs` finds a request's route, and `store.rs` keeps the
+//! versions of the file in a [`Kv`](synod_client::Kv). `backend.rs` chooses an instance, and `rate_limit/`
+//! divides limits among gateways. `framing.rs`, `headers.rs` and `websocket.rs` have the rules for messages.
+
+pub mod backend;
+pub mod breaker;
+pub mod framing;
+pub mod headers;
+mod keys;
+pub mod network;
+mod outlier;
+pub mod rate_limit;
+pub mod route;
+pub mod status;
+pub mod store;
+pub mod table;
+#[cfg(test)]
+mod tests;
+mod validation;
+pub mod websocket;
+
+/// Ignores poisoning: the gateway's shared state is usable between any two statements.
+pub fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

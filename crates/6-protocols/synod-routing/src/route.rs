@@ -1,0 +1,281 @@
+//! The schema of a route, with its defaults. `validation.rs` has the rules that types cannot express.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use hyper::header::HeaderName;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+use synod_base::units;
+use synod_registry::Instance;
+
+/// One `[[route]]` of a route file. `docs/gateway-routes.md` describes the fields.
+#[derive(Clone, PartialEq, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Route {
+    pub name: String,
+    /// Lowercase once validated. `*.` at the start matches all subdomains.
+    pub host: Option<String>,
+    pub path: Option<String>,
+    pub path_prefix: Option<String>,
+    pub methods: Vec<String>,
+    /// The value `*` matches any value.
+    pub headers: BTreeMap<String, String>,
+    pub tcp_port: Option<u16>,
+    /// Short for one target. Validation moves it to `targets`.
+    pub(crate) service: Option<String>,
+    pub targets: Vec<Target>,
+    pub strip_prefix: bool,
+    pub http2: bool,
+    pub tls: bool,
+    pub tls_server_name: Option<String>,
+    pub hash_by: Option<RequestKey>,
+    pub hash_load_factor: Option<f64>,
+    #[serde(deserialize_with = "some_duration")]
+    pub timeout: Option<Duration>,
+    #[serde(deserialize_with = "duration")]
+    pub connect_timeout: Duration,
+    #[serde(deserialize_with = "duration")]
+    pub idle_timeout: Duration,
+    pub retries: u8,
+    /// `None` leaves it to the request's method and `Idempotency-Key`.
+    pub idempotent: Option<bool>,
+    #[serde(rename = "max_body", deserialize_with = "size")]
+    pub max_body_bytes: u64,
+    pub stream_requests: bool,
+    pub rate_limit: Option<RateLimit>,
+    pub circuit_breaker: BreakerOptions,
+    pub outlier_ejection: OutlierOptions,
+}
+
+/// The instances of a service that get a share of a route's requests.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Target {
+    pub service: String,
+    pub tag: Option<String>,
+    pub without_tag: Option<String>,
+    pub weight: u16,
+}
+
+/// The part of a request by which it is hashed or counted.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub enum RequestKey {
+    Client,
+    Path,
+    Header(HeaderName),
+    Cookie(String),
+}
+
+/// A limit on the requests that all gateways admit together.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RateLimit {
+    pub requests: u32,
+    #[serde(deserialize_with = "duration")]
+    pub per: Duration,
+    pub burst: Option<u32>,
+    pub by: Option<RequestKey>,
+    /// A gateway that is cut off keeps its last share, although the others take that share over.
+    pub fail_open: bool,
+}
+
+/// When a target's requests are rejected without being sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct BreakerOptions {
+    /// Requests that wait for a response, per gateway.
+    pub max_pending: u32,
+    /// Consecutive failures that open the breaker; 0 for never.
+    pub failures: u32,
+    #[serde(deserialize_with = "duration")]
+    pub duration: Duration,
+}
+
+/// When a failing instance is avoided.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct OutlierOptions {
+    /// Consecutive failures that eject an instance; 0 for never.
+    pub failures: u32,
+    #[serde(deserialize_with = "duration")]
+    pub duration: Duration,
+    /// One instance can always be ejected.
+    pub max_percent: u8,
+}
+
+impl Route {
+    /// The route of a service whose instances have [`OPT_IN_TAG`].
+    #[must_use]
+    pub fn implicit(service: &str) -> Route {
+        let target = Target { tag: Some(OPT_IN_TAG.into()), ..Target::all_of(service) };
+        Route { name: format!("service:{service}"), targets: vec![target], ..Route::default() }
+    }
+
+    /// How long to wait for response headers. A gRPC stream may send none before its first message.
+    #[must_use]
+    pub fn response_timeout(&self, is_grpc: bool) -> Duration {
+        self.timeout.unwrap_or(if is_grpc { self.idle_timeout } else { DEFAULT_TIMEOUT })
+    }
+
+    /// What it matches, for people.
+    #[must_use]
+    pub fn describe_match(&self) -> String {
+        if let Some(port) = self.tcp_port {
+            return format!("TCP port {port}");
+        }
+        let path = match &self.path {
+            Some(path) => path.clone(),
+            None => format!("{}/*", self.prefix()),
+        };
+        let mut words = self.methods.clone();
+        words.push(format!("{}{path}", self.host.as_deref().unwrap_or("*")));
+        words.extend(self.headers.iter().map(|(name, value)| format!("{name}={value}")));
+        words.join(" ")
+    }
+
+    /// Its targets and their shares, for people.
+    #[must_use]
+    pub fn describe_targets(&self) -> String {
+        let total: f64 = self.targets.iter().map(|target| f64::from(target.weight)).sum();
+        let describe = |target: &Target| match self.targets.len() {
+            1 => target.to_string(),
+            _ => format!("{target} {}%", (f64::from(target.weight) * 1e4 / total).round() / 100.0),
+        };
+        self.targets.iter().map(describe).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The path prefix without a final slash; empty if there is none.
+    pub(crate) fn prefix(&self) -> &str {
+        self.path_prefix.as_deref().unwrap_or_default().trim_end_matches('/')
+    }
+}
+
+impl Target {
+    pub(crate) fn all_of(service: &str) -> Target {
+        Target { service: service.to_owned(), ..Target::default() }
+    }
+
+    /// Whether an instance of the service belongs to this target.
+    #[must_use]
+    pub fn selects(&self, instance: &Instance) -> bool {
+        instance.port != 0
+            && self.tag.as_ref().is_none_or(|tag| instance.has_tag(tag))
+            && self.without_tag.as_ref().is_none_or(|tag| !instance.has_tag(tag))
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.service)?;
+        self.tag.iter().try_for_each(|tag| write!(f, "[{tag}]"))?;
+        self.without_tag.iter().try_for_each(|tag| write!(f, "[not {tag}]"))
+    }
+}
+
+impl TryFrom<String> for RequestKey {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let key = match text.split_once(':').map(|(kind, name)| (kind, name.trim())) {
+            None if text == "client" => Some(RequestKey::Client),
+            None if text == "path" => Some(RequestKey::Path),
+            Some(("header", name)) => name.parse().ok().map(RequestKey::Header),
+            Some(("cookie", name)) if !name.is_empty() => Some(RequestKey::Cookie(name.into())),
+            _ => None,
+        };
+        key.ok_or_else(|| {
+            format!("{text:?} is not `client`, `path`, `header:NAME` or `cookie:NAME`")
+        })
+    }
+}
+
+impl Default for Route {
+    fn default() -> Self {
+        Route {
+            name: String::new(),
+            host: None,
+            path: None,
+            path_prefix: None,
+            methods: Vec::new(),
+            headers: BTreeMap::new(),
+            tcp_port: None,
+            service: None,
+            targets: Vec::new(),
+            strip_prefix: false,
+            http2: false,
+            tls: false,
+            tls_server_name: None,
+            hash_by: None,
+            hash_load_factor: None,
+            timeout: None,
+            connect_timeout: Duration::from_secs(5),
+            idle_timeout: Duration::from_secs(300),
+            retries: 2,
+            idempotent: None,
+            max_body_bytes: u64::MAX,
+            stream_requests: false,
+            rate_limit: None,
+            circuit_breaker: BreakerOptions::default(),
+            outlier_ejection: OutlierOptions::default(),
+        }
+    }
+}
+
+impl Default for Target {
+    fn default() -> Self {
+        Target { service: String::new(), tag: None, without_tag: None, weight: 1 }
+    }
+}
+
+impl Default for RateLimit {
+    fn default() -> Self {
+        RateLimit {
+            requests: 0,
+            per: Duration::from_secs(1),
+            burst: None,
+            by: None,
+            fail_open: false,
+        }
+    }
+}
+
+impl Default for BreakerOptions {
+    fn default() -> Self {
+        BreakerOptions { max_pending: 16_384, failures: 50, duration: Duration::from_secs(2) }
+    }
+}
+
+impl Default for OutlierOptions {
+    fn default() -> Self {
+        OutlierOptions { failures: 5, duration: Duration::from_secs(30), max_percent: 10 }
+    }
+}
+
+fn duration<'a, D: Deserializer<'a>>(input: D) -> Result<Duration, D::Error> {
+    let text = String::deserialize(input);
+    let text =
+        text.map_err(|_| D::Error::custom("expected a duration in quotes, such as \"30s\""))?;
+    match units::duration(&text).map_err(D::Error::custom)? {
+        duration if (Duration::from_millis(1)..=MAX_DURATION).contains(&duration) => Ok(duration),
+        _ => Err(D::Error::custom("a duration must be between 1 ms and 365 days")),
+    }
+}
+
+fn some_duration<'a, D: Deserializer<'a>>(input: D) -> Result<Option<Duration>, D::Error> {
+    duration(input).map(Some)
+}
+
+fn size<'a, D: Deserializer<'a>>(input: D) -> Result<u64, D::Error> {
+    let text = String::deserialize(input);
+    let text =
+        text.map_err(|_| D::Error::custom("expected a size in quotes, such as \"10MiB\""))?;
+    units::size(&text).map_err(D::Error::custom)
+}
+
+/// Instances with this tag are reachable by their service's name, without a route.
+pub const OPT_IN_TAG: &str = "gateway";
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_DURATION: Duration = Duration::from_hours(365 * 24);

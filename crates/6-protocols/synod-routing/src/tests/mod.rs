@@ -1,0 +1,6 @@
+//! The decisions, on a virtual clock. The simulator covers the leasing of shares.
+
+mod balancing;
+mod messages;
+mod rate_limits;
+mod routes;

@@ -1,0 +1,89 @@
+//! Matching and validation.
+
+use hyper::Request;
+
+use crate::table::{RouteTable, normalize_host, normalize_path, strip_prefix};
+
+/// Routes named by their position.
+fn parse(routes: &[&str]) -> Result<RouteTable, String> {
+    let line = |(at, rest)| format!("{{ name = '{at}', service = 'web', {rest} }},\n");
+    let lines: String = routes.iter().enumerate().map(line).collect();
+    RouteTable::parse(&format!("route = [{lines}]")).map_err(|error| error.to_string())
+}
+
+#[test]
+fn the_first_matching_route_wins_however_the_request_is_spelled() {
+    let table = parse(&[
+        "headers.X-Canary = 'yes'",
+        "host = 'Shop.test', path_prefix = '/admin/'",
+        "host = '*.test', path = '/café', methods = ['post']",
+        "host = 'shop.test'",
+        "tcp_port = 9090",
+    ])
+    .unwrap();
+    let find = |method: &str, host, path, canary: &str| {
+        let request =
+            Request::builder().method(method).header("x-canary", canary).body(()).unwrap();
+        table.find(&normalize_host(host), &normalize_path(path).unwrap(), &request.into_parts().0)
+    };
+    assert_eq!(find("GET", "shop.test", "/admin", "yes"), Some(0));
+    for path in ["/admin", "/admin/x", "//admin", "/%61dmin%2fx"] {
+        assert_eq!(find("GET", "SHOP.test.:80", path, "no"), Some(1), "{path}");
+    }
+    assert_eq!(find("POST", "shop.test", "/caf%C3%A9", ""), Some(2));
+    assert_eq!(find("GET", "shop.test", "/caf%C3%A9", ""), Some(3));
+    assert_eq!(find("GET", "shop.test", "/administrator", ""), Some(3));
+    assert_eq!(find("POST", "attest", "/caf%C3%A9", ""), None);
+    assert_eq!([9090, 80].map(|port| table.find_tcp(port)), [Some(4), None]);
+    for path in ["/..", "/a/./b", "/a/%2E%2e/b", "/a/..;x/b", "/a\\..\\b", "/a%2f..%2fb"] {
+        assert_eq!(normalize_path(path), None, "{path}");
+    }
+    assert_eq!(normalize_path("/.well-known/a..b").unwrap(), "/.well-known/a..b");
+}
+
+#[test]
+fn a_prefix_is_stripped_and_the_rest_is_kept_as_written() {
+    let table = parse(&["path_prefix = '/a/b'"]).unwrap();
+    let paths = ["/a/b", "/a/b/", "//%61%2Fb/c%20//d", "/a/b%2fc"];
+    assert_eq!(
+        paths.map(|path| strip_prefix(&table.routes()[0], path)),
+        ["/", "/", "/c%20//d", "/c"]
+    );
+}
+
+#[test]
+fn mistakes_are_reported_with_their_line() {
+    for (route, message) in [
+        ("host = 'a.test', path = '/api/x'", "unreachable"),
+        ("host = '*.a.test', path_prefix = '/api', methods = ['GET']", "unreachable"),
+        ("host = 'http://a'", "without a scheme"),
+        ("host = 'a:80'", "port"),
+        ("path = '/a/*'", "path_prefix"),
+        ("strip_prefix = true", "requires `path_prefix`"),
+        ("timeout = 5", "\"30s\""),
+        ("timeout = '0s'", "between"),
+        ("targets = [{ service = 'b' }]", "either"),
+        ("hash_by = 'user'", "header:NAME"),
+        ("hash_by = 'path', hash_load_factor = nan", "above 1"),
+        ("rate_limit.burst = 1", "`requests`"),
+        ("tcp_port = 1, host = 'a'", "TCP route"),
+        ("tls_server_name = 'a'", "tls = true"),
+        ("retry = 1", "unknown field"),
+    ] {
+        let error = parse(&["host = '*.test', path_prefix = '/api'", route]).unwrap_err();
+        assert!(error.starts_with("line 2: ") && error.contains(message), "{route}: {error}");
+    }
+}
+
+#[test]
+fn the_documented_route_files_are_valid() {
+    let pages = [
+        include_str!("../../../../../docs/gateway.md"),
+        include_str!("../../../../../docs/gateway-routes.md"),
+    ];
+    let blocks: Vec<_> = pages.iter().flat_map(|page| page.split("```toml\n").skip(1)).collect();
+    assert!(blocks.len() >= 3);
+    for block in blocks {
+        RouteTable::parse(block.split("```").next().unwrap()).unwrap();
+    }
+}

@@ -1,0 +1,61 @@
+//! The running gateways, and the recent traffic of each route.
+
+use synod_net::html;
+use synod_net::html::{Html, Section};
+use synod_routing::status::{GatewayStatus, ROUTE_COLUMNS, route_rows};
+use synod_routing::store::{RouteStore, StoreError};
+use synod_routing::table::RouteTable;
+
+use crate::error::PageError;
+use crate::layout::Page;
+use crate::request::PageRequest;
+use crate::widgets::{ROWS, Severity, aside, card, cut, next_page, table, text};
+
+pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let gateways = GatewayStatus::list(&request.store).await?;
+    let current = RouteStore::new(&request.store).current().await;
+    let mut body = Html::default();
+    let (version, routes) =
+        match current.and_then(|one| Ok((one.number, RouteTable::parse(&one.text)?))) {
+            Ok(parsed) => parsed,
+            Err(StoreError::Client(error)) => return Err(error.into()),
+            Err(error) => {
+                body += card(
+                    "Invalid routes",
+                    html!("<p class='empty'>{}</p>", cut(&error.to_string(), MAX_CHARS)),
+                );
+                Default::default()
+            }
+        };
+    let none = html!("No gateway is running. Start one with <code>synod gateway</code>.");
+    let rows = gateways.iter().take(ROWS).map(|gateway| gateway_row(gateway, version));
+    body += card("Gateways", table(["Gateway", "Addresses", "Routes"], rows, none));
+
+    let rows = route_rows(&routes, &gateways);
+    let (rows, next) = request.fields.page_of(&rows)?;
+    let rows = rows.iter().map(|row| row.each_ref().map(|cell| text(cut(cell, MAX_CHARS))));
+    let none = html!("There are no routes. Add them with <code>synod gateway apply</code>.");
+    body += card("Routes, over the last five seconds", table(ROUTE_COLUMNS, rows, none));
+    body += next_page(Section::Gateway.into(), next);
+    Ok(Page::new("Gateway", body))
+}
+
+fn gateway_row(gateway: &GatewayStatus, current_version: u64) -> [Html; 3] {
+    let severity = match gateway.error {
+        Some(_) => Severity::Bad,
+        None if gateway.version == current_version => Severity::Good,
+        None => Severity::Warn,
+    };
+    let error = gateway.error.as_ref().map(|error| aside(cut(error, MAX_CHARS)));
+    [
+        text(cut(&gateway.name, MAX_CHARS)),
+        text(cut(&gateway.addresses.join(", "), MAX_CHARS)),
+        html!(
+            "{}{}",
+            severity.chip(format!("version {}", gateway.version)),
+            error.unwrap_or_default()
+        ),
+    ]
+}
+
+const MAX_CHARS: usize = 300;

@@ -1,0 +1,144 @@
+//! The background work of a gateway. No request waits for any of it, so a gateway that cannot reach the store
+//! keeps serving with its last routes and instances.
+
+use std::time::Duration;
+
+use synod_client::mirror::Mirror;
+use synod_client::{Advice, ClientError, Kv, Session};
+use synod_registry::{Registry, RegistryError, Router, View};
+use synod_routing::status::GatewayStatus;
+use synod_routing::store::{CurrentRoutes, RouteStore};
+use synod_routing::table::RouteTable;
+use tokio::time::{Instant, sleep};
+
+use crate::state::State;
+
+/// What a gateway needs from the store before it can serve.
+pub(crate) struct Subscriptions<K> {
+    pub router: Router<K>,
+    pub services: View,
+    pub routes: Mirror<CurrentRoutes>,
+}
+
+impl<K: Kv> Subscriptions<K> {
+    /// Retries until the store answers.
+    pub async fn open(kv: &K, name: &str) -> Result<Self, RegistryError> {
+        let mut has_warned = false;
+        loop {
+            match Self::try_open(kv, name).await {
+                Err(RegistryError::Client(error)) if error.advice() != Advice::Fix => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!("gateway: waiting for the store: {error}");
+                    }
+                    sleep(RETRY_DELAY).await;
+                }
+                opened => return opened,
+            }
+        }
+    }
+
+    async fn try_open(kv: &K, name: &str) -> Result<Self, RegistryError> {
+        let (routes, registry) = (RouteStore::new(kv).mirror().await?, Registry::new(kv));
+        let router = registry.router(None, &format!("gateway {name}")).await?;
+        Ok(Subscriptions { router, services: registry.view().await?, routes })
+    }
+}
+
+pub(crate) async fn follow_routes(
+    state: &State,
+    routes: &Mirror<CurrentRoutes>,
+    mut loaded: CurrentRoutes,
+) {
+    loop {
+        loaded = routes.wait_for(|current| (*current != loaded).then(|| current.clone())).await;
+        load_routes(state, &loaded).await;
+    }
+}
+
+/// Switches to a version if it is valid. It may have been written by hand, or by a later release.
+pub(crate) async fn load_routes(state: &State, current: &CurrentRoutes) {
+    let parsed = current.version().and_then(|one| Ok((one.number, RouteTable::parse(&one.text)?)));
+    let (version, table) = match parsed {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            let error = format!("the stored routes are invalid: {error}");
+            tracing::error!("gateway: keeping the previous routes: {}", error.escape_debug());
+            state.routes_mut().error = Some(error);
+            return;
+        }
+    };
+    let next = state.routes().successor(state, version, table);
+    // A new rate limit would reject every request until this gateway has a share of it.
+    let deadline = Instant::now() + SHARE_TIMEOUT;
+    while !next.has_all_shares() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+    *state.routes_mut() = next;
+    state.metrics.routes_version.set(version as i64);
+    tracing::info!("gateway: using version {version} of the routes");
+}
+
+/// Writes the status whenever it changes, under the lease of `session`.
+pub(crate) async fn publish_status<K: Kv>(
+    state: &State,
+    kv: &K,
+    addresses: Vec<String>,
+    session: &mut Option<Session<K>>,
+) {
+    let mut status =
+        GatewayStatus { name: state.options.name.clone(), addresses, ..Default::default() };
+    let (mut published, mut measured_at) = (None, Instant::now());
+    loop {
+        (status.version, status.error) = {
+            let routes = state.routes();
+            (routes.version.unwrap_or(0), routes.error.clone())
+        };
+        if measured_at.elapsed() >= TRAFFIC_INTERVAL {
+            status.traffic = state.metrics.take_traffic(measured_at.elapsed());
+            measured_at = Instant::now();
+        }
+        if session.take_if(|session| session.is_lost()).is_some()
+            || published.as_ref() != Some(&status)
+        {
+            published = match publish(&status, kv, session).await {
+                Ok(()) => Some(status.clone()),
+                Err(error) => {
+                    state.warn(format_args!("cannot write to the store: {error}"));
+                    sleep(RETRY_DELAY).await;
+                    None
+                }
+            };
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn publish<K: Kv>(
+    status: &GatewayStatus,
+    kv: &K,
+    session: &mut Option<Session<K>>,
+) -> Result<(), ClientError> {
+    let session = match session {
+        Some(session) => session,
+        None => session.insert(Session::open(kv, STATUS_TTL_SECONDS).await?),
+    };
+    status.publish(kv, session.lease()).await
+}
+
+/// Frees what requests no longer use: implicit routes, departed instances and idle connections.
+pub(crate) async fn release_unused(state: &State) {
+    loop {
+        sleep(SWEEP_INTERVAL).await;
+        state.routes_mut().remove_unused_implicit(state);
+        state.routes().refresh_instances(state);
+        state.endpoints.close_idle();
+    }
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Long enough for the share of a crashed gateway to expire.
+const SHARE_TIMEOUT: Duration = Duration::from_secs(10);
+const STATUS_TTL_SECONDS: i64 = 10;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const TRAFFIC_INTERVAL: Duration = Duration::from_secs(5);

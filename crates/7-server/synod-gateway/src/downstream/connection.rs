@@ -1,0 +1,212 @@
+//! Serves one client connection: TLS, the choice between HTTP/1 and HTTP/2, timeouts, and an orderly close.
+//!
+//! An idle HTTP/1 connection is taken away from hyper until its next request, which frees its buffers.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use hyper::http::request::Parts;
+use hyper::server::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::service::TowerToHyperService;
+use synod_net::tls::{Acceptor, Stream};
+use synod_routing::headers::{self, Peer};
+use synod_routing::lock;
+use synod_routing::route::RequestKey;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::activity::{Activity, TICK, Verdict};
+use super::stream::ObservedStream;
+use crate::proxy::limits::{
+    CONNECTION_WINDOW_BYTES, MAX_BUFFER_BYTES, MAX_HEADER_BYTES, MAX_STREAMS, STREAM_WINDOW_BYTES,
+};
+use crate::proxy::{Proxy, forward_tcp};
+use crate::state::{Phase, State};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PortKind {
+    Http,
+    Tcp,
+}
+
+/// What a connection shares with its requests.
+pub(crate) struct Client {
+    pub state: Arc<State>,
+    pub peer: Peer,
+    activity: Mutex<Activity>,
+}
+
+impl Client {
+    pub fn activity(&self) -> MutexGuard<'_, Activity> {
+        lock(&self.activity)
+    }
+
+    /// The value by which one of its requests is hashed or counted.
+    pub fn key_of(&self, key: &RequestKey, request: &Parts) -> Option<Vec<u8>> {
+        let address =
+            self.peer.client_address(&request.headers, &self.state.options.trusted_proxies);
+        headers::key_of(key, request, &address).map(<[u8]>::to_vec)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.state.metrics.connections.dec();
+    }
+}
+
+/// The large futures are boxed, so that an idle connection does not pay for them.
+pub(crate) async fn serve(
+    state: Arc<State>,
+    socket: TcpStream,
+    acceptor: Option<Acceptor>,
+    kind: PortKind,
+) {
+    let (Ok(address), Ok(())) = (socket.peer_addr(), socket.set_nodelay(true)) else { return };
+    let peer = Peer::new(address.ip(), acceptor.is_some(), &state.options.trusted_proxies);
+    state.metrics.connections.inc();
+    let client = Arc::new(Client { state, peer, activity: Mutex::default() });
+    let stream = match acceptor {
+        None => Stream::Plain(socket),
+        Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
+            Ok(accepted) => accepted.stream,
+            Err(error) if error.should_log() => {
+                return client.state.warn(format_args!("TLS handshake with {address}: {error}"));
+            }
+            Err(_) => return,
+        },
+    };
+    match kind {
+        PortKind::Http => serve_http(&client, ObservedStream::new(stream, client.clone())).await,
+        PortKind::Tcp => Box::pin(forward_tcp(client, stream)).await,
+    }
+}
+
+async fn serve_http(client: &Arc<Client>, mut stream: ObservedStream) {
+    let state = &*client.state;
+    while stream.peeked.len() < HTTP2_START.len() && HTTP2_START.starts_with(&stream.peeked) {
+        if !wait_for_bytes(state, &mut stream, state.options.header_timeout).await {
+            return;
+        }
+    }
+    if stream.peeked.starts_with(HTTP2_START) {
+        return Box::pin(serve_http2(client, stream)).await;
+    }
+    client.activity().scanner = Some(Default::default());
+    while let Some(idle) = Box::pin(serve_http1(client, stream)).await {
+        stream = idle;
+        if !wait_for_bytes(state, &mut stream, IDLE_TIMEOUT).await {
+            return;
+        }
+        client.activity().on_resumed();
+    }
+    // A WebSocket still counts against the connection limit, and a shutdown waits for it.
+    while client.activity().has_open_requests() {
+        sleep(TICK).await;
+    }
+}
+
+async fn wait_for_bytes(state: &State, stream: &mut ObservedStream, limit: Duration) -> bool {
+    let closing = async {
+        state.closing().await;
+        sleep(CLOSE_DELAY).await;
+    };
+    tokio::select! {
+        biased;
+        has_bytes = stream.peek() => has_bytes,
+        _ = timeout(limit, closing) => false,
+    }
+}
+
+/// Returns the stream if it has become idle.
+async fn serve_http1(client: &Arc<Client>, stream: ObservedStream) -> Option<ObservedStream> {
+    let state = &*client.state;
+    let mut connection = http1::Builder::new()
+        .header_read_timeout(None)
+        .max_header_size(MAX_HEADER_BYTES)
+        .max_buf_size(MAX_BUFFER_BYTES)
+        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(Proxy(client.clone())))
+        .with_upgrades();
+    let last_bytes: &[u8] = loop {
+        if let Ok(ended) = timeout(TICK, &mut connection).await {
+            state
+                .metrics
+                .malformed_requests
+                .inc_by(ended.is_err_and(|error| error.is_parse()).into());
+            break b"";
+        }
+        let verdict = client.activity().on_tick();
+        match verdict {
+            Verdict::Stalled => return None,
+            Verdict::Idle(waited) if !waited.is_zero() => {
+                return Some(connection.into_parts()?.io.into_inner());
+            }
+            Verdict::Incomplete(waited) if waited >= state.options.header_timeout => {
+                state.metrics.malformed_requests.inc();
+                break REQUEST_TIMEOUT;
+            }
+            _ => {}
+        }
+    };
+    let mut stream = connection.into_parts()?.io.into_inner().stream;
+    // Closing with unread input resets the connection, which can discard the last response.
+    let linger = async {
+        stream.write_all(last_bytes).await?;
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    };
+    drop(timeout(LINGER_TIMEOUT, linger).await);
+    None
+}
+
+async fn serve_http2(client: &Arc<Client>, stream: ObservedStream) {
+    let state = &*client.state;
+    let mut connection = pin!(
+        http2::Builder::new(TokioExecutor::new())
+            .enable_connect_protocol()
+            .max_concurrent_streams(MAX_STREAMS)
+            .max_pending_accept_reset_streams(MAX_STREAMS as usize)
+            .max_header_list_size(MAX_HEADER_BYTES as u32)
+            .max_send_buf_size(MAX_BUFFER_BYTES)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .serve_connection(
+                TokioIo::new(stream),
+                TowerToHyperService::new(Proxy(client.clone()))
+            )
+    );
+    let mut remaining_age = MAX_HTTP2_AGE.mul_f64(1.0 - fastrand::f64() / 4.0);
+    while timeout(TICK, &mut connection).await.is_err() {
+        remaining_age = remaining_age.saturating_sub(TICK);
+        let (verdict, max_idle) = {
+            let mut activity = client.activity();
+            let is_used = activity.has_had_requests();
+            (activity.on_tick(), if is_used { IDLE_TIMEOUT } else { state.options.header_timeout })
+        };
+        let is_unused = match verdict {
+            Verdict::Stalled => return,
+            // The client has ignored GOAWAY.
+            Verdict::Idle(waited) if waited > max_idle + LINGER_TIMEOUT => return,
+            Verdict::Idle(waited) => waited >= max_idle,
+            _ => false,
+        };
+        if is_unused || remaining_age.is_zero() || state.phase() == Phase::Closing {
+            connection.as_mut().graceful_shutdown();
+        }
+    }
+}
+
+/// The method of the connection preface, which HTTP/1 must not use.
+const HTTP2_START: &[u8] = b"PRI ";
+const REQUEST_TIMEOUT: &[u8] =
+    b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+/// Longer than that of cloud load balancers, so that they close first.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(620);
+/// For a request that is on its way when the gateway stops.
+const CLOSE_DELAY: Duration = Duration::from_millis(250);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Makes long-lived clients reconnect, which spreads them over new gateways. Open streams continue.
+const MAX_HTTP2_AGE: Duration = Duration::from_hours(1);

@@ -1,0 +1,8 @@
+//! Client connections. `connection.rs` serves one, `stream.rs` observes its bytes, and `activity.rs` decides
+//! when it is too slow or idle.
+
+mod activity;
+mod connection;
+mod stream;
+
+pub(crate) use connection::{Client, PortKind, serve};

@@ -1,0 +1,101 @@
+//! A client's stream, which reports its reads and writes to the connection's activity.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use synod_net::tls::Stream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+
+use super::Client;
+
+pub(super) struct ObservedStream {
+    pub stream: Stream,
+    /// Read ahead, and returned by the next read.
+    pub peeked: Vec<u8>,
+    client: Arc<Client>,
+    /// From a write that had to wait until the next complete flush.
+    is_blocked: bool,
+}
+
+impl ObservedStream {
+    pub fn new(stream: Stream, client: Arc<Client>) -> Self {
+        ObservedStream { stream, peeked: Vec::new(), client, is_blocked: false }
+    }
+
+    /// Waits for more bytes. Returns false at the end of the stream.
+    pub async fn peek(&mut self) -> bool {
+        self.peeked.reserve(PEEK_BYTES);
+        matches!(self.stream.read_buf(&mut self.peeked).await, Ok(1..))
+    }
+
+    fn on_write(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        match written {
+            Poll::Ready(_) => self.client.activity().on_written(),
+            Poll::Pending => self.set_blocked(true),
+        }
+        written
+    }
+
+    fn set_blocked(&mut self, is_blocked: bool) {
+        if std::mem::replace(&mut self.is_blocked, is_blocked) != is_blocked {
+            self.client.activity().set_write_blocked(is_blocked);
+        }
+    }
+}
+
+impl AsyncRead for ObservedStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let start = buffer.filled().len();
+        if self.peeked.is_empty() {
+            ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        } else {
+            let (taken, rest) = self.peeked.split_at(self.peeked.len().min(buffer.remaining()));
+            buffer.put_slice(taken);
+            self.peeked = rest.to_vec();
+        }
+        self.client.activity().on_read(&buffer.filled()[start..]);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for ObservedStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.on_write(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        self.on_write(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.stream).poll_flush(context);
+        self.set_blocked(flushed.is_pending());
+        flushed
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+const PEEK_BYTES: usize = 256;

@@ -1,0 +1,198 @@
+//! Starts a gateway, accepts its connections, and stops it without dropping requests.
+
+use std::io;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use prometheus_client::registry::Registry;
+use synod_client::Kv;
+use synod_net::accept::{AcceptError, accept_on};
+use synod_net::listen::{Bound, addresses, urls};
+use synod_net::threads::{Dispatcher, NetworkThreads};
+use synod_net::tls::{Acceptor, TlsError};
+use synod_registry::RegistryError;
+use synod_routing::rate_limit::Limiter;
+use thiserror::Error;
+use tokio::net::TcpStream;
+use tokio::runtime::Builder;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::access_log::AccessLog;
+use crate::admin;
+use crate::control::{self, Subscriptions};
+use crate::downstream::{self, PortKind};
+use crate::metrics::Metrics;
+use crate::options::{GatewayOptions, Listeners};
+use crate::state::{Phase, State};
+use crate::upstream::{Connector, Endpoints};
+
+/// A gateway that has opened its files and is ready to run.
+pub struct Gateway {
+    options: GatewayOptions,
+    listeners: Listeners,
+    connector: Connector,
+    access_log: Option<AccessLog>,
+    metrics: Arc<Metrics>,
+}
+
+/// Why a gateway cannot start.
+#[derive(Debug, Error)]
+pub enum GatewayError {
+    #[error("cannot open the access log {}: {source}", path.display())]
+    AccessLog { path: PathBuf, source: io::Error },
+    #[error("{url} requires a certificate and its key")]
+    NoCertificate { url: String },
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error("cannot use the store: {0}")]
+    Store(#[from] RegistryError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl Gateway {
+    /// Opens the access log, and reads the certificates for services.
+    pub fn new(options: GatewayOptions, listeners: Listeners) -> Result<Gateway, GatewayError> {
+        for bound in listeners.http.iter().chain(&listeners.tcp) {
+            if bound.is_tls && listeners.acceptor.is_none() {
+                return Err(GatewayError::NoCertificate { url: bound.url() });
+            }
+            rustix::net::listen(&bound.socket, BACKLOG).map_err(io::Error::from)?;
+        }
+        let metrics = Arc::<Metrics>::default();
+        let open = |path: PathBuf| {
+            let log = AccessLog::open(path.clone(), metrics.access_log_dropped.clone());
+            log.map_err(|source| GatewayError::AccessLog { path, source })
+        };
+        let access_log = options.access_log.clone().map(open).transpose()?;
+        Ok(Gateway {
+            connector: Connector::new(&options)?,
+            options,
+            listeners,
+            access_log,
+            metrics,
+        })
+    }
+
+    /// Exports its metrics through another registry as well.
+    pub fn register_metrics(&self, registry: &mut Registry) {
+        self.metrics.register(registry);
+    }
+
+    /// Waits for the store, calls `on_ready`, and serves until `stop` completes and open requests have ended.
+    /// It needs a runtime of its own: dropping that closes the connections to instances.
+    pub async fn run<K: Kv>(
+        self,
+        kv: K,
+        on_ready: impl FnOnce(),
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), GatewayError> {
+        let Gateway { options, listeners, connector, access_log, metrics } = self;
+        let mut stop = pin!(stop);
+        let Subscriptions { router, services, routes } = tokio::select! {
+            opened = Box::pin(Subscriptions::open(&kv, &options.name)) => opened?,
+            () = &mut stop => return Ok(()),
+        };
+        let state = Arc::new(State {
+            started: Instant::now(),
+            phase: watch::Sender::new(Phase::Serving),
+            routes: Default::default(),
+            services,
+            endpoints: Endpoints::new(connector, options.threads),
+            limiter: Limiter::new(fastrand::u64(..)),
+            log_limit: Default::default(),
+            options,
+            metrics,
+            access_log,
+        });
+        let mut own_urls = urls(&listeners.http);
+        own_urls.extend(addresses(&listeners.tcp).iter().map(|address| format!("tcp://{address}")));
+        let (mut outcome, mut session) = (Ok(()), None);
+        let serving = async {
+            let first = routes.read(Clone::clone);
+            control::load_routes(&state, &first).await;
+            on_ready();
+            tokio::select! {
+                served = Box::pin(serve(&state, listeners, stop)) => outcome = served,
+                () = control::follow_routes(&state, &routes, first) => {}
+                () = Box::pin(control::publish_status(&state, &kv, own_urls, &mut session)) => {}
+                () = control::release_unused(&state) => {}
+            }
+        };
+        tokio::select! {
+            () = Box::pin(router.run(&state.services, &state.endpoints, serving)) => {}
+            () = Box::pin(state.limiter.run(&kv)) => {}
+        }
+        // Without the store, the shares and the status expire.
+        let leave = Box::pin(async {
+            state.limiter.release(&kv).await.ok()?;
+            session?.close().await.ok()
+        });
+        let _left = timeout(LEAVE_TIMEOUT, leave).await;
+        state.access_log.iter().for_each(AccessLog::flush);
+        Ok(outcome?)
+    }
+}
+
+async fn serve(state: &Arc<State>, listeners: Listeners, stop: impl Future) -> io::Result<()> {
+    let (Listeners { http, tcp, admin, acceptor }, options) = (listeners, &state.options);
+    // One thread needs no others: it accepts and serves.
+    let count = if options.threads > 1 { options.threads } else { 0 };
+    let threads =
+        NetworkThreads::start(count, || Builder::new_current_thread().enable_all().build()).await?;
+    let slots = Arc::new(Semaphore::new(options.max_connections.min(Semaphore::MAX_PERMITS)));
+    let ports = Ports { state, threads: threads.dispatcher(), slots, acceptor };
+    let http = http.into_iter().map(|bound| ports.listen(bound, PortKind::Http));
+    let tcp = tcp.into_iter().map(|bound| ports.listen(bound, PortKind::Tcp));
+    let admin = try_join_all(admin.into_iter().map(|bound| admin::listen(state, bound)));
+    let shutdown = async {
+        stop.await;
+        state.phase.send_replace(Phase::Draining);
+        sleep(options.shutdown_delay).await;
+        state.phase.send_replace(Phase::Closing);
+        sleep(options.shutdown_timeout).await;
+        let open = state.metrics.connections.get();
+        tracing::warn!("gateway: closing {open} connections that are still in use");
+    };
+    tokio::select! {
+        ended = try_join_all(http.chain(tcp)) => ended.map(drop),
+        Err(error) = admin => Err(error),
+        () = shutdown => Ok(()),
+    }
+}
+
+struct Ports<'a> {
+    state: &'a Arc<State>,
+    threads: Dispatcher,
+    slots: Arc<Semaphore>,
+    acceptor: Option<Acceptor>,
+}
+
+impl Ports<'_> {
+    async fn listen(&self, bound: Bound, kind: PortKind) -> io::Result<()> {
+        let (Bound { socket, is_tls }, state) = (bound.into_tokio()?, self.state);
+        let on_refused = |error| {
+            state.metrics.connections_refused.inc();
+            match error {
+                AcceptError::CannotAccept(error) => {
+                    state.warn(format_args!("cannot accept: {error}"))
+                }
+                AcceptError::TooMany => state.warn(format_args!("too many connections")),
+            }
+        };
+        let serve = |socket: TcpStream| {
+            downstream::serve(state.clone(), socket, self.acceptor.clone().filter(|_| is_tls), kind)
+        };
+        accept_on(&self.threads, socket, self.slots.clone(), state.closing(), on_refused, serve)
+            .await;
+        Ok(())
+    }
+}
+
+/// The kernel reduces it to `net.core.somaxconn`.
+const BACKLOG: i32 = 65_535;
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);

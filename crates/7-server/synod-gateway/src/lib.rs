@@ -1,0 +1,21 @@
+//! The gateway: a proxy for HTTP/1.1, HTTP/2, gRPC, WebSocket and TCP in front of registered services. It
+//! needs only a [`Kv`](synod_client::Kv), so it runs alone or in a node. `synod-routing` makes its decisions.
+//!
+//! A request passes through `downstream/` (the client's connection), `proxy/` (routing, retries and
+//! timeouts) and `upstream/` (connections to instances). `gateway.rs` starts and stops everything, and
+//! `control.rs` follows the store.
+
+mod access_log;
+mod admin;
+mod control;
+mod downstream;
+mod gateway;
+mod metrics;
+mod options;
+mod proxy;
+mod routes;
+mod state;
+mod upstream;
+
+pub use gateway::{Gateway, GatewayError};
+pub use options::{GatewayOptions, Listeners};

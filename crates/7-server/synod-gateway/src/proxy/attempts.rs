@@ -1,0 +1,205 @@
+//! Sends a request to instances until it has a response for the client.
+//!
+//! | what happened | sent again |
+//! |---|---|
+//! | no instance received it | always, at once |
+//! | the connection broke, or the status is 502, 503, 504 or `UNAVAILABLE` | if idempotent, within the budget |
+//! | a timeout, or the client has part of the response | never |
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::Poll;
+use std::time::Duration;
+
+use hyper::HeaderMap;
+use hyper::header::{CONTENT_LENGTH, RETRY_AFTER};
+use hyper::http::response::Parts;
+use synod_base::grpc_timeout;
+use synod_routing::backend::{Endpoint, Outcome};
+use synod_rpc::shared::MAX_BUFFERED_BYTES;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tonic::Code;
+
+use super::grpc;
+use super::limits::MAX_UNSENT_ATTEMPTS;
+use super::outgoing::Outgoing;
+use super::prefetch::Prefetched;
+use super::rejection::Rejection;
+use super::response_body::Relay;
+use crate::routes::Attempt;
+use crate::upstream::{OpenRequest, OutgoingBody, UpstreamBody, UpstreamError, http1, http2};
+
+/// Returns the response's head, and leaves its body in `relay`.
+pub(super) async fn send(
+    relay: &mut Relay,
+    outgoing: &mut Outgoing<'_>,
+) -> Result<Parts, Rejection> {
+    let (client, route) = (relay.exchange.client.clone(), outgoing.route);
+    let (state, mut now) = (&*client.state, Instant::now());
+    let mut deadline = Deadline::new(route.config.response_timeout(relay.exchange.is_grpc), now);
+    let (mut tried, mut retries) = (Vec::new(), 0);
+    let mut body = relay.request.restart().ok_or(Rejection::UpstreamFailed)?;
+    loop {
+        let (mut attempt, open) =
+            route.start_attempt(state, outgoing.hash_key.as_deref(), &tried, now)?;
+        relay.exchange.on_attempt(attempt.endpoint());
+        if let Some(left) =
+            relay.exchange.deadline.and_then(|at| grpc_timeout::write(at - now).try_into().ok())
+        {
+            outgoing.headers.insert(grpc::TIMEOUT, left);
+        }
+        let result = {
+            let sending = pin!(send_once(open, outgoing, body, relay.exchange.is_grpc, now));
+            deadline.wait(sending, relay, &mut attempt).await?
+        };
+        let (result, may_have_executed) = match result {
+            Ok((response, body)) => {
+                (attempt.outcome, relay.response) =
+                    (outcome_of(&response, relay.exchange.is_grpc), body);
+                if attempt.outcome != Outcome::Failure {
+                    return Ok(response);
+                }
+                (Ok(response), true)
+            }
+            Err(error) => {
+                caused_by_client(relay).map_or(Ok(()), Err)?;
+                attempt.on_error(&error);
+                let is_unsent = !error.may_have_executed() && retries == 0;
+                (
+                    Err(if is_unsent { Rejection::Unreachable } else { Rejection::UpstreamFailed }),
+                    error.may_have_executed(),
+                )
+            }
+        };
+        tried.push(attempt.endpoint().id());
+        drop(attempt);
+
+        let delay = if may_have_executed {
+            retries += 1;
+            let headers = result.as_ref().ok().map(|response| &response.headers);
+            backoff(retries, headers).filter(|delay| {
+                outgoing.is_idempotent
+                    && retries <= route.config.retries
+                    && Instant::now() + *delay < deadline.earliest(relay)
+                    && route.try_retry(state)
+            })
+        } else {
+            (tried.len() - usize::from(retries) < MAX_UNSENT_ATTEMPTS).then_some(Duration::ZERO)
+        };
+        let Some(delay) = delay else { return result };
+        let Some(restarted) = relay.request.restart() else { return result };
+        (body, relay.response.rest) = (restarted, None);
+        if relay.exchange.is_grpc && retries > 0 {
+            outgoing.headers.insert("grpc-previous-rpc-attempts", u16::from(retries).into());
+        }
+        sleep(delay).await;
+        now = Instant::now();
+    }
+}
+
+async fn send_once(
+    open: OpenRequest,
+    outgoing: &Outgoing<'_>,
+    body: OutgoingBody,
+    is_grpc: bool,
+    now: Instant,
+) -> Result<(Parts, Prefetched<UpstreamBody>), UpstreamError> {
+    let wants_http2 = is_grpc || outgoing.route.config.http2 || open.endpoint().requires_http2();
+    let (response, body) = match wants_http2 && !outgoing.is_websocket {
+        true => http2::send(open, outgoing, body, now).await?.into_parts(),
+        false => http1::send(open, outgoing, body, now).await?.into_parts(),
+    };
+    let mut body = Prefetched::new(body);
+    // A small response is held back briefly, so that it can be retried if it breaks off.
+    let is_small = || {
+        number(&response.headers, CONTENT_LENGTH.as_str())
+            .is_some_and(|length| length <= MAX_BUFFERED_BYTES as u64)
+    };
+    if outgoing.is_idempotent
+        && !outgoing.is_websocket
+        && poll_fn(|context| Poll::Ready(body.poll_fill(context))).await?.is_pending()
+        && (is_grpc || is_small())
+    {
+        timeout(MAX_HOLD, poll_fn(|context| body.poll_fill(context))).await.unwrap_or(Ok(()))?;
+    }
+    Ok((response, body))
+}
+
+/// The route's timeout for all attempts together. It restarts while an upload makes progress.
+struct Deadline {
+    limit: Duration,
+    at: Instant,
+}
+
+impl Deadline {
+    fn new(limit: Duration, now: Instant) -> Self {
+        Deadline { limit, at: now + limit }
+    }
+
+    fn earliest(&self, relay: &Relay) -> Instant {
+        relay.exchange.deadline.map_or(self.at, |of_client| of_client.min(self.at))
+    }
+
+    async fn wait<F: Future>(
+        &mut self,
+        mut work: Pin<&mut F>,
+        relay: &mut Relay,
+        attempt: &mut Attempt<'_>,
+    ) -> Result<F::Output, Rejection> {
+        loop {
+            if let Ok(output) = timeout_at(self.earliest(relay), &mut work).await {
+                return Ok(output);
+            }
+            caused_by_client(relay).map_or(Ok(()), Err)?;
+            match relay.request.progress() {
+                Some(upload) if upload.last_frame_at + self.limit > self.at => {
+                    self.at = upload.last_frame_at + self.limit
+                }
+                Some(upload) if upload.is_waiting_for_client => return Err(Rejection::SlowRequest),
+                _ => {
+                    attempt.outcome = Outcome::Failure;
+                    return Err(Rejection::Timeout);
+                }
+            }
+        }
+    }
+}
+
+/// A broken upload or a short deadline must not count against the instance.
+fn caused_by_client(relay: &Relay) -> Option<Rejection> {
+    let is_late = relay.exchange.deadline.is_some_and(|at| at <= Instant::now());
+    relay.request.failure().or(is_late.then_some(Rejection::Timeout))
+}
+
+fn outcome_of(response: &Parts, is_grpc: bool) -> Outcome {
+    let code = if is_grpc { grpc::status(&response.headers) } else { None };
+    match (response.status.as_u16(), code) {
+        (502..=504, _) | (_, Some(Code::Unavailable)) => Outcome::Failure,
+        (500, _) | (_, Some(Code::Internal | Code::DataLoss)) => Outcome::ServerError,
+        _ => Outcome::Success,
+    }
+}
+
+/// `None` if the instance forbids a retry, or asks for a delay that is better left to the client.
+fn backoff(retry: u8, response: Option<&HeaderMap>) -> Option<Duration> {
+    let delay = match response {
+        Some(headers) if headers.contains_key(PUSHBACK) => {
+            Duration::from_millis(number(headers, PUSHBACK)?)
+        }
+        Some(headers) if headers.contains_key(RETRY_AFTER) => {
+            Duration::from_secs(number(headers, RETRY_AFTER.as_str())?)
+        }
+        _ => (BASE_BACKOFF * (1 << (retry - 1))).min(MAX_BACKOFF).mul_f64(fastrand::f64()),
+    };
+    (delay <= MAX_REQUESTED_DELAY).then_some(delay)
+}
+
+fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
+    headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
+const PUSHBACK: &str = "grpc-retry-pushback-ms";
+const BASE_BACKOFF: Duration = Duration::from_millis(25);
+const MAX_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_REQUESTED_DELAY: Duration = Duration::from_secs(1);
+const MAX_HOLD: Duration = Duration::from_millis(250);

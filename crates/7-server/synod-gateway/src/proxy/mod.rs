@@ -1,0 +1,21 @@
+//! The way of one request. `service.rs` validates and routes it, `outgoing.rs` rewrites it for the service,
+//! `attempts.rs` sends and retries it, and `response_body.rs` or `tunnel.rs` relays the rest. `exchange.rs`
+//! records it in the metrics and the access log.
+
+mod attempts;
+mod exchange;
+mod grpc;
+pub(crate) mod limits;
+mod outgoing;
+mod prefetch;
+mod rejection;
+mod request_body;
+mod response_body;
+mod service;
+mod tcp;
+mod tunnel;
+mod websocket;
+
+pub(crate) use outgoing::Outgoing;
+pub(crate) use service::Proxy;
+pub(crate) use tcp::forward_tcp;

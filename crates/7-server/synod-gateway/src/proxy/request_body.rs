@@ -1,0 +1,148 @@
+//! A client's request body, kept for retries while it is small.
+//!
+//! The first 64 KiB are read before an instance is chosen, so a slow or malformed upload of that size never
+//! reaches one. gRPC and routes with `stream_requests` take only what has already arrived.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body::{Body, Frame};
+use hyper::body::Incoming;
+use synod_routing::lock;
+use synod_routing::route::Route;
+use synod_rpc::shared::ReplayBuffer;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+
+use super::exchange::Exchange;
+use super::prefetch::Prefetched;
+use super::rejection::Rejection;
+use crate::upstream::OutgoingBody;
+
+pub(super) enum RequestBody {
+    Complete(Bytes),
+    /// Dropping it cancels the upload.
+    Streaming(ReplayBuffer, Arc<Mutex<Progress>>),
+}
+
+/// The state of a streaming upload.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Progress {
+    pub last_frame_at: Instant,
+    pub is_waiting_for_client: bool,
+    pub failure: Option<Rejection>,
+}
+
+impl RequestBody {
+    pub async fn read(
+        body: Incoming,
+        route: &Route,
+        exchange: &Exchange,
+    ) -> Result<RequestBody, Rejection> {
+        if body.is_end_stream() {
+            return Ok(RequestBody::Complete(Bytes::new()));
+        }
+        if body.size_hint().lower() > route.max_body_bytes {
+            return Err(Rejection::BodyTooLarge);
+        }
+        let mut body = Prefetched::new(body);
+        let filled = poll_fn(|context| Poll::Ready(body.poll_fill(context))).await;
+        if filled.map_err(|_| MALFORMED)?.is_pending()
+            && !exchange.is_grpc
+            && !route.stream_requests
+        {
+            fill(&mut body, exchange.started + exchange.client.state.options.header_timeout)
+                .await?;
+        }
+        if body.data.len() as u64 > route.max_body_bytes {
+            return Err(Rejection::BodyTooLarge);
+        }
+        if body.is_complete() {
+            return Ok(RequestBody::Complete(body.data));
+        }
+        let progress =
+            Progress { last_frame_at: Instant::now(), is_waiting_for_client: false, failure: None };
+        let progress = Arc::new(Mutex::new(progress));
+        let upload =
+            Upload { body, remaining_bytes: route.max_body_bytes, progress: progress.clone() };
+        Ok(RequestBody::Streaming(ReplayBuffer::new(tonic::body::Body::new(upload)), progress))
+    }
+
+    /// The body from its start; `None` if too much of it has been sent to repeat it.
+    pub fn restart(&self) -> Option<OutgoingBody> {
+        match self {
+            RequestBody::Complete(bytes) => Some(OutgoingBody::Complete(bytes.clone())),
+            RequestBody::Streaming(buffer, _) => buffer.replay().map(OutgoingBody::Streaming),
+        }
+    }
+
+    pub fn progress(&self) -> Option<Progress> {
+        match self {
+            RequestBody::Complete(_) => None,
+            RequestBody::Streaming(_, progress) => Some(*lock(progress)),
+        }
+    }
+
+    /// Why the upload ended early, if the client is at fault.
+    pub fn failure(&self) -> Option<Rejection> {
+        self.progress()?.failure
+    }
+}
+
+/// Each byte extends the deadline a little, which amounts to a minimum rate.
+async fn fill(body: &mut Prefetched<Incoming>, deadline: Instant) -> Result<(), Rejection> {
+    loop {
+        let received = body.data.len();
+        let deadline = deadline + TIME_PER_BYTE * received as u32;
+        match timeout_at(deadline, poll_fn(|context| body.poll_fill(context))).await {
+            Ok(filled) => return filled.map_err(|_| MALFORMED),
+            Err(_) if body.data.len() == received => return Err(Rejection::SlowRequest),
+            Err(_) => {}
+        }
+    }
+}
+
+struct Upload {
+    body: Prefetched<Incoming>,
+    remaining_bytes: u64,
+    progress: Arc<Mutex<Progress>>,
+}
+
+impl Upload {
+    fn count(&mut self, frame: Frame<Bytes>) -> Result<Frame<Bytes>, Rejection> {
+        let length = frame.data_ref().map_or(0, Bytes::len) as u64;
+        self.remaining_bytes =
+            self.remaining_bytes.checked_sub(length).ok_or(Rejection::BodyTooLarge)?;
+        Ok(frame)
+    }
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let polled = self.body.poll_frame(context).map_err(|_| MALFORMED);
+        let polled = polled.map(|next| next.map(|frame| self.count(frame?)));
+        let mut progress = lock(&self.progress);
+        progress.is_waiting_for_client = polled.is_pending();
+        if polled.is_ready() {
+            progress.last_frame_at = Instant::now();
+        }
+        polled.map_err(|rejection| {
+            progress.failure = Some(rejection);
+            Status::cancelled(rejection.name())
+        })
+    }
+}
+
+const MALFORMED: Rejection = Rejection::Malformed("the request body is malformed or incomplete");
+/// 500 bytes per second.
+const TIME_PER_BYTE: Duration = Duration::from_millis(2);

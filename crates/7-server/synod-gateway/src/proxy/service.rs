@@ -1,0 +1,150 @@
+//! The tower service behind every HTTP connection: validates a request, finds its route, applies the rate
+//! limit, and turns the outcome into a response.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderValue};
+use hyper::http::{request, response};
+use hyper::{Method, Request, Response, StatusCode, Version};
+use synod_base::grpc_timeout;
+use synod_routing::headers;
+use synod_routing::table::{normalize_host, normalize_path};
+
+use super::exchange::Exchange;
+use super::limits::MAX_TARGET_BYTES;
+use super::outgoing::Outgoing;
+use super::prefetch::Prefetched;
+use super::rejection::Rejection;
+use super::request_body::RequestBody;
+use super::response_body::{Relay, ResponseBody};
+use super::websocket::Handshake;
+use super::{attempts, grpc};
+use crate::downstream::Client;
+use crate::routes::{LiveRoute, LiveRoutes};
+use crate::state::Phase;
+
+#[derive(Clone)]
+pub(crate) struct Proxy(pub Arc<Client>);
+
+impl tower::Service<Request<Incoming>> for Proxy {
+    type Response = Response<ResponseBody>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Incoming>) -> Self::Future {
+        let (mut request, body) = request.into_parts();
+        let mut relay = Relay::new(Exchange::new(self.0.clone(), Some(&request)));
+        Box::pin(async move {
+            let (version, is_head) = (request.version, request.method == Method::HEAD);
+            let handshake = Handshake::take(&mut request);
+            let response = match forward(&mut relay, &mut request, body, handshake.as_ref()).await {
+                Ok(response) => response,
+                Err(rejection) => reject(&mut relay, rejection, is_head),
+            };
+            relay.exchange.on_response(response.status.as_u16());
+            Ok(match handshake.filter(|_| response.status == StatusCode::SWITCHING_PROTOCOLS) {
+                Some(handshake) => handshake.accept(response, relay),
+                None => respond(response, relay, version),
+            })
+        })
+    }
+}
+
+async fn forward(
+    relay: &mut Relay,
+    request: &mut request::Parts,
+    body: Incoming,
+    handshake: Option<&Handshake>,
+) -> Result<response::Parts, Rejection> {
+    let exchange = &mut relay.exchange;
+    let (route, host) = admit(exchange, request)?;
+    let mut outgoing = Outgoing::new(request, host, &route, &exchange.client)?;
+    relay.request = RequestBody::read(body, &route.config, exchange).await?;
+    if exchange.is_grpc {
+        let timeout = outgoing.headers.get(grpc::TIMEOUT);
+        let timeout = timeout.and_then(|value| grpc_timeout::read(value.as_bytes()));
+        exchange.deadline = timeout.and_then(|timeout| exchange.started.checked_add(timeout));
+    } else {
+        outgoing.set_length(&relay.request);
+    }
+    if let Some(handshake) = handshake {
+        handshake.prepare(&mut outgoing);
+    }
+    let mut response = attempts::send(relay, &mut outgoing).await?;
+    let is_valid = match handshake {
+        Some(handshake) => handshake.can_relay(response.status),
+        None => !response.status.is_informational(),
+    };
+    if response.version != Version::HTTP_2 {
+        headers::remove_hop_by_hop(&mut response.headers);
+    }
+    if is_valid { Ok(response) } else { Err(Rejection::UpstreamFailed) }
+}
+
+/// Returns the request's route and host.
+fn admit(
+    exchange: &mut Exchange,
+    request: &request::Parts,
+) -> Result<(Arc<LiveRoute>, HeaderValue), Rejection> {
+    if !exchange.has_valid_framing {
+        return Err(Rejection::Malformed("use one Content-Length, or Transfer-Encoding: chunked"));
+    }
+    if request.method == Method::CONNECT {
+        return Err(Rejection::UnsupportedConnect);
+    }
+    let target = request.uri.path_and_query().ok_or(Rejection::Malformed("the path is missing"))?;
+    if target.as_str().len() > MAX_TARGET_BYTES {
+        return Err(Rejection::TargetTooLong);
+    }
+    if headers::is_looping(&request.headers) {
+        return Err(Rejection::Loop);
+    }
+    let host =
+        headers::host(request).ok_or(Rejection::Malformed("send exactly one valid Host header"))?;
+    let path = normalize_path(target.path())
+        .ok_or(Rejection::Malformed("the path has a . or .. segment"))?;
+    let (client, name) = (&exchange.client, normalize_host(host.to_str().unwrap_or_default()));
+    let route = LiveRoutes::find(&client.state, &name, &path, request).ok_or(Rejection::NoRoute)?;
+    exchange.route = Some(route.clone());
+    let config = &route.config;
+    if let (Some(limit), Some(options)) = (&route.limit, &config.rate_limit) {
+        let key = options.by.as_ref().and_then(|key| client.key_of(key, request));
+        limit.admit(&key.unwrap_or_default())?;
+    }
+    client.activity().allow_silence(config.idle_timeout.max(config.response_timeout(false)));
+    Ok((route, host))
+}
+
+fn reject(relay: &mut Relay, rejection: Rejection, is_head: bool) -> response::Parts {
+    let (response, message) = rejection.response(relay.exchange.is_grpc).into_parts();
+    relay.exchange.rejection = Some(rejection);
+    relay.response = Prefetched::complete(if is_head { Default::default() } else { message });
+    response
+}
+
+fn respond(
+    mut response: response::Parts,
+    mut relay: Box<Relay>,
+    version: Version,
+) -> Response<ResponseBody> {
+    let exchange = &mut relay.exchange;
+    if exchange.is_grpc {
+        exchange.grpc_status = grpc::status(&response.headers);
+    }
+    response.version = version;
+    if version != Version::HTTP_2
+        && (exchange.rejection.is_some_and(Rejection::closes_connection)
+            || exchange.client.state.phase() > Phase::Serving)
+    {
+        response.headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    Response::from_parts(response, ResponseBody(Some(relay)))
+}

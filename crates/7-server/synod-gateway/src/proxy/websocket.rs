@@ -1,0 +1,95 @@
+//! The WebSocket handshake, from HTTP/1.1 (RFC 6455) or HTTP/2 (RFC 8441). The service always gets HTTP/1.1.
+//!
+//! No other upgrade is passed on: `h2c` would let a client send requests that no route has checked.
+
+use hyper::ext::Protocol;
+use hyper::header::{
+    CONNECTION, CONTENT_LENGTH, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, UPGRADE,
+};
+use hyper::http::{request, response};
+use hyper::upgrade::OnUpgrade;
+use hyper::{HeaderMap, Method, Response, StatusCode, Version};
+use hyper_util::rt::TokioIo;
+use synod_routing::headers::has_token;
+
+use super::outgoing::Outgoing;
+use super::response_body::{Relay, ResponseBody};
+use super::tunnel;
+
+pub(super) struct Handshake {
+    client: OnUpgrade,
+    is_http2: bool,
+}
+
+impl Handshake {
+    /// `None` unless the request asks for a WebSocket. An extended CONNECT becomes a GET.
+    pub fn take(request: &mut request::Parts) -> Option<Handshake> {
+        let client = request.extensions.remove()?;
+        let is_http2 = request.version == Version::HTTP_2;
+        let is_websocket = match is_http2 {
+            true => request.extensions.get::<Protocol>()?.as_str() == "websocket",
+            false => {
+                request.method == Method::GET
+                    && has_token(&request.headers, CONNECTION, "upgrade")
+                    && has_token(&request.headers, UPGRADE, "websocket")
+            }
+        };
+        is_websocket.then(|| {
+            request.method = Method::GET;
+            Handshake { client, is_http2 }
+        })
+    }
+
+    pub fn prepare(&self, outgoing: &mut Outgoing<'_>) {
+        outgoing.is_websocket = true;
+        add_upgrade(&mut outgoing.headers);
+        if self.is_http2 {
+            // 16 random bytes in Base64.
+            let key: String =
+                (0..21).map(|_| fastrand::alphanumeric()).chain("A==".chars()).collect();
+            outgoing.headers.insert(SEC_WEBSOCKET_KEY, key.try_into().expect("it is ASCII"));
+        }
+    }
+
+    /// An HTTP/2 client would take any 2xx for an open WebSocket.
+    pub fn can_relay(&self, status: StatusCode) -> bool {
+        !(self.is_http2 && status.is_success())
+    }
+
+    /// Starts the tunnel after the service's `101`.
+    pub fn accept(
+        self,
+        mut response: response::Parts,
+        mut relay: Box<Relay>,
+    ) -> Response<ResponseBody> {
+        let service = response.extensions.remove::<OnUpgrade>();
+        response.headers.remove(CONTENT_LENGTH);
+        if self.is_http2 {
+            response.status = StatusCode::OK;
+            response.headers.remove(SEC_WEBSOCKET_ACCEPT);
+        } else {
+            add_upgrade(&mut response.headers);
+            relay.exchange.client.activity().scanner = None;
+        }
+        tokio::spawn(async move {
+            let Some(service) = service else { return };
+            if let Ok((client, service)) = tokio::try_join!(self.client, service) {
+                tunnel::relay(
+                    TokioIo::new(client),
+                    TokioIo::new(service),
+                    &mut relay.exchange,
+                    true,
+                )
+                .await;
+            }
+            // Until here, drains wait for the WebSocket.
+            drop(relay);
+        });
+        Response::from_parts(response, ResponseBody(None))
+    }
+}
+
+fn add_upgrade(headers: &mut HeaderMap) {
+    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+}

@@ -1,0 +1,14 @@
+//! Connections to instances. Each thread has its own pool for each `Endpoint`, so a request and its upstream
+//! connection stay on one thread.
+
+mod body;
+mod connector;
+mod endpoint;
+mod error;
+pub(crate) mod http1;
+pub(crate) mod http2;
+
+pub(crate) use body::{OutgoingBody, UpstreamBody};
+pub(crate) use connector::Connector;
+pub(crate) use endpoint::{Endpoint, Endpoints, OpenRequest};
+pub(crate) use error::UpstreamError;

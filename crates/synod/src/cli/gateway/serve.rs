@@ -1,0 +1,189 @@
+//! `synod gateway` without a subcommand: a gateway in a process of its own.
+
+use std::io::{self, Write};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use synod_gateway::{Gateway, GatewayOptions, Listeners};
+use synod_net::listen::{BindError, Protection, addresses, bind_all, urls};
+use synod_net::tls::{Acceptor, IdentityFiles, TlsOptions, TlsRules};
+use synod_routing::network::Network;
+
+use crate::cli::connect::{Cluster, block_on};
+use crate::cli::failure::Failure;
+use crate::cli::server::{start_log, stop_when_stdin_ends};
+use crate::cli::signals::StopSignals;
+use crate::cli::{Outcome, parse};
+
+#[derive(Args, Debug)]
+pub(super) struct Serve {
+    /// Addresses for HTTP, gRPC and WebSocket; with a certificate they use TLS unless they start with http://
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "HOST:PORT,..",
+        default_value = "127.0.0.1:8080"
+    )]
+    listen: Vec<String>,
+    /// Addresses for other protocols, each forwarded by the route with its `tcp_port`; TLS as for --listen
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,..")]
+    listen_tcp: Vec<String>,
+    /// Address for /metrics and /ready, without TLS or authentication
+    #[arg(long, value_name = "HOST:PORT")]
+    listen_admin: Option<String>,
+    /// Allow non-loopback addresses without TLS
+    #[arg(long)]
+    insecure: bool,
+    /// Certificate for clients (PEM); all certificate files are reloaded when they change
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// Private key of --tls-cert
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// Require client certificates signed by these CAs
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_client_ca: Option<PathBuf>,
+    /// CAs of the services, for routes with `tls = true` [default: the system's]
+    #[arg(long, value_name = "FILE")]
+    upstream_cacert: Option<PathBuf>,
+    /// Client certificate to present to services
+    #[arg(long, value_name = "FILE", requires = "upstream_key")]
+    upstream_cert: Option<PathBuf>,
+    /// Private key of --upstream-cert
+    #[arg(long, value_name = "FILE", requires = "upstream_cert")]
+    upstream_key: Option<PathBuf>,
+    /// Name in status output [default: HOSTNAME-PID]
+    #[arg(long)]
+    name: Option<String>,
+    /// Prefer instances in this zone
+    #[arg(long)]
+    zone: Option<String>,
+    /// Addresses or networks whose X-Forwarded-* headers are believed
+    #[arg(long, value_delimiter = ',', value_name = "CIDR,..")]
+    trusted_proxies: Vec<Network>,
+    /// Append one line of JSON per request to this file; - is standard output
+    #[arg(long, value_name = "FILE")]
+    access_log: Option<PathBuf>,
+    /// Threads that serve connections [default: one per core]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    threads: Option<u16>,
+    /// Maximum number of client connections [default: 30000]
+    #[arg(long, value_name = "N")]
+    max_connections: Option<NonZeroUsize>,
+    /// Time for a client to send a request's headers [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    header_timeout: Option<Duration>,
+    /// After a stop signal, fail /ready but keep accepting connections for this long [default: no delay]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    shutdown_delay: Option<Duration>,
+    /// Then wait this long for open requests [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    shutdown_timeout: Option<Duration>,
+    #[command(flatten)]
+    cluster: Cluster,
+    /// Stop when standard input is closed, which means that the parent process has exited
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
+}
+
+impl Serve {
+    pub(super) fn run(self) -> Outcome {
+        start_log();
+        let options = self.options();
+        let listeners = self.bind(options.header_timeout)?;
+        let ready = ready_line(&options.name, &listeners);
+        let gateway = Gateway::new(options, listeners).map_err(failed)?;
+        if self.stop_with_stdin {
+            stop_when_stdin_ends()?;
+        }
+        block_on(async {
+            let (mut first, mut both) = (StopSignals::listen()?, StopSignals::listen()?);
+            let second = async {
+                both.next().await;
+                both.next().await;
+            };
+            let on_ready = || drop(writeln!(io::stdout(), "{ready}"));
+            tokio::select! {
+                ended = Box::pin(gateway.run(self.cluster.connect()?, on_ready, first.next())) => {
+                    ended.map_err(failed)
+                }
+                () = second => Err(Failure::Code(1)),
+            }
+        })
+    }
+
+    fn options(&self) -> GatewayOptions {
+        let defaults = GatewayOptions::new(self.name.clone().unwrap_or_else(default_name));
+        GatewayOptions {
+            name: defaults.name,
+            zone: self.zone.clone(),
+            threads: self.threads.map_or(defaults.threads, usize::from),
+            max_connections: self.max_connections.map_or(defaults.max_connections, usize::from),
+            header_timeout: self.header_timeout.unwrap_or(defaults.header_timeout),
+            trusted_proxies: self.trusted_proxies.clone(),
+            access_log: self.access_log.clone(),
+            upstream_ca: self.upstream_cacert.clone(),
+            upstream_identity: identity(&self.upstream_cert, &self.upstream_key),
+            shutdown_delay: self.shutdown_delay.unwrap_or(defaults.shutdown_delay),
+            shutdown_timeout: self.shutdown_timeout.unwrap_or(defaults.shutdown_timeout),
+        }
+    }
+
+    fn bind(&self, handshake_timeout: Duration) -> Result<Listeners, Failure> {
+        let tls = TlsOptions {
+            identity: identity(&self.tls_cert, &self.tls_key),
+            authorities: self.tls_client_ca.clone(),
+            ..TlsOptions::default()
+        };
+        let protection = if self.insecure { Protection::None } else { Protection::Tls };
+        let bind = |urls: &[String]| {
+            bind_all(urls, &tls, protection).map_err(|error| match error {
+                BindError::InsecureAddress { address } => Failure::WrongUse(format!(
+                    "{address} is reachable from other machines, but does not use TLS; specify \
+                     --tls-cert and --tls-key, or accept the risk with --insecure"
+                )),
+                error => failed(error),
+            })
+        };
+        let accept = |files| Acceptor::new(files, &tls, &TlsRules::default(), handshake_timeout);
+        let admin =
+            bind_all(self.listen_admin.as_slice(), &TlsOptions::default(), Protection::None);
+        let listeners = Listeners {
+            acceptor: tls.identity.as_ref().map(accept).transpose().map_err(failed)?,
+            http: bind(&self.listen)?,
+            tcp: bind(&self.listen_tcp)?,
+            admin: admin.map_err(failed)?,
+        };
+        if listeners.http.is_empty() && listeners.tcp.is_empty() {
+            return Err(Failure::WrongUse(
+                "specify an address with --listen or --listen-tcp".into(),
+            ));
+        }
+        if listeners.admin.iter().any(|bound| bound.is_tls) {
+            return Err(Failure::WrongUse("--listen-admin does not support TLS".into()));
+        }
+        Ok(listeners)
+    }
+}
+
+fn identity(certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Option<IdentityFiles> {
+    Some(IdentityFiles { certificate: certificate.clone()?, key: key.clone()? })
+}
+
+fn default_name() -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
+    format!("{}-{}", host.as_deref().map_or("gateway", str::trim), std::process::id())
+}
+
+fn ready_line(name: &str, listeners: &Listeners) -> String {
+    let mut places = urls(&listeners.http);
+    places.extend(addresses(&listeners.tcp).iter().map(|address| format!("TCP at {address}")));
+    places.extend(urls(&listeners.admin).iter().map(|url| format!("metrics at {url}/metrics")));
+    format!("synod gateway {name} ready: {}", places.join(", "))
+}
+
+fn failed(error: impl std::error::Error) -> Failure {
+    Failure::Failed(error.to_string())
+}

@@ -1,0 +1,15 @@
+//! The gateway, between real clients and real services, and Synod as Envoy's control plane.
+
+mod backend;
+mod bad_input;
+mod client;
+mod clients;
+mod envoy;
+mod forwarding;
+mod observability;
+mod rate_limits;
+mod resilience;
+mod restarts;
+mod routes;
+mod setup;
+mod tls;
