@@ -14,7 +14,7 @@ use h2::{Reason, RecvStream, SendStream};
 use http_body::Frame;
 use http_body_util::BodyExt;
 use hyper::http::uri::{Parts, Scheme};
-use hyper::{Request, Response, Uri, Version};
+use hyper::{Method, Request, Response, Uri, Version};
 use synod_routing::lock;
 use synod_rpc::shared::ReplayBody;
 use tokio::task::JoinHandle;
@@ -60,7 +60,9 @@ pub(crate) async fn send(
     body: OutgoingBody,
     now: Instant,
 ) -> Result<Response<UpstreamBody>, UpstreamError> {
-    let is_empty = matches!(&body, OutgoingBody::Complete(bytes) if bytes.is_empty());
+    // grpc-go sees the end of a request only in a DATA frame.
+    let is_empty = outgoing.method != Method::POST
+        && matches!(&body, OutgoingBody::Complete(bytes) if bytes.is_empty());
     let pool = &open.0.pools().http2;
     let start = || pool.start_stream(outgoing, is_empty, now);
     let NewStream { response, mut sender, slot } = match start() {
