@@ -75,13 +75,19 @@ impl Activity {
         }
         let waited = self.idle_for;
         self.idle_for += TICK;
-        let is_complete = |scanner: &FramingScanner| {
-            scanner.is_between_requests() && scanner.valid_heads() == self.requests
-        };
-        match self.scanner.as_ref().is_none_or(is_complete) {
+        match self.is_idle() {
             true => Verdict::Idle(waited),
             false => Verdict::Incomplete(waited),
         }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        let is_complete = |scanner: &FramingScanner| {
+            scanner.is_between_requests() && scanner.valid_heads() == self.requests
+        };
+        self.open_requests == 0
+            && !self.is_write_blocked
+            && self.scanner.as_ref().is_none_or(is_complete)
     }
 
     pub(super) fn has_had_requests(&self) -> bool {

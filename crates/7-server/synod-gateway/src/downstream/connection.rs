@@ -2,8 +2,10 @@
 //!
 //! An idle HTTP/1 connection is taken away from hyper until its next request, which frees its buffers.
 
-use std::pin::pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Poll;
 use std::time::Duration;
 
 use hyper::http::request::Parts;
@@ -126,17 +128,26 @@ async fn serve_http1(client: &Arc<Client>, stream: ObservedStream) -> Option<Obs
     let state = &*client.state;
     let mut connection = http1::Builder::new()
         .header_read_timeout(None)
+        // Copying a small body costs less than a vectored write.
+        .writev(false)
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(Proxy(client.clone())))
         .with_upgrades();
+    let is_crowded = || state.metrics.connections.get() > MAX_BUFFERED_CONNECTIONS;
     let last_bytes: &[u8] = loop {
-        if let Ok(ended) = timeout(TICK, &mut connection).await {
-            state
-                .metrics
-                .malformed_requests
-                .inc_by(ended.is_err_and(|error| error.is_parse()).into());
-            break b"";
+        let serving = poll_fn(|context| match Pin::new(&mut connection).poll(context) {
+            Poll::Pending if is_crowded() && client.activity().is_idle() => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
+        match timeout(TICK, serving).await {
+            Ok(None) => return Some(connection.into_parts()?.io.into_inner()),
+            Ok(Some(ended)) => {
+                let is_malformed = ended.is_err_and(|error| error.is_parse());
+                state.metrics.malformed_requests.inc_by(is_malformed.into());
+                break b"";
+            }
+            Err(_) => {}
         }
         let verdict = client.activity().on_tick();
         match verdict {
@@ -207,6 +218,8 @@ const REQUEST_TIMEOUT: &[u8] =
 const IDLE_TIMEOUT: Duration = Duration::from_secs(620);
 /// For a request that is on its way when the gateway stops.
 const CLOSE_DELAY: Duration = Duration::from_millis(250);
+/// With more connections, each frees its buffers after every response, without waiting to be found idle.
+const MAX_BUFFERED_CONNECTIONS: i64 = 256;
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Makes long-lived clients reconnect, which spreads them over new gateways. Open streams continue.
 const MAX_HTTP2_AGE: Duration = Duration::from_hours(1);

@@ -1,12 +1,14 @@
 //! A client's stream, which reports its reads and writes to the connection's activity.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use synod_net::tls::Stream;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Client;
 
@@ -26,8 +28,14 @@ impl ObservedStream {
 
     /// Waits for more bytes. Returns false at the end of the stream.
     pub async fn peek(&mut self) -> bool {
-        self.peeked.reserve(PEEK_BYTES);
-        matches!(self.stream.read_buf(&mut self.peeked).await, Ok(1..))
+        poll_fn(|context| {
+            let mut buffer = [MaybeUninit::uninit(); PEEK_BYTES];
+            let mut buffer = ReadBuf::uninit(&mut buffer);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(context, &mut buffer));
+            self.peeked.extend_from_slice(buffer.filled());
+            Poll::Ready(read.is_ok() && !buffer.filled().is_empty())
+        })
+        .await
     }
 
     fn on_write(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -94,8 +102,11 @@ impl AsyncWrite for ObservedStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // A closing connection must not be taken for idle.
+        self.set_blocked(true);
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
 
-const PEEK_BYTES: usize = 256;
+/// Less than hyper's first read takes.
+const PEEK_BYTES: usize = 4_096;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame};
+use hyper::Version;
 use hyper::body::Incoming;
 use synod_routing::lock;
 use synod_routing::route::Route;
@@ -40,6 +41,7 @@ pub(super) struct Progress {
 impl RequestBody {
     pub async fn read(
         body: Incoming,
+        version: Version,
         route: &Route,
         exchange: &Exchange,
     ) -> Result<RequestBody, Rejection> {
@@ -49,12 +51,9 @@ impl RequestBody {
         if body.size_hint().lower() > route.max_body_bytes {
             return Err(Rejection::BodyTooLarge);
         }
-        let mut body = Prefetched::new(body);
+        let mut body = Prefetched::new(ClientBody { body, version });
         let filled = poll_fn(|context| Poll::Ready(body.poll_fill(context))).await;
-        if filled.map_err(|_| MALFORMED)?.is_pending()
-            && !exchange.is_grpc
-            && !route.stream_requests
-        {
+        if filled?.is_pending() && !exchange.is_grpc && !route.stream_requests {
             fill(&mut body, exchange.started + exchange.client.state.options.header_timeout)
                 .await?;
         }
@@ -94,20 +93,47 @@ impl RequestBody {
 }
 
 /// Each byte extends the deadline a little, which amounts to a minimum rate.
-async fn fill(body: &mut Prefetched<Incoming>, deadline: Instant) -> Result<(), Rejection> {
+async fn fill(body: &mut Prefetched<ClientBody>, deadline: Instant) -> Result<(), Rejection> {
     loop {
         let received = body.data.len();
         let deadline = deadline + TIME_PER_BYTE * received as u32;
         match timeout_at(deadline, poll_fn(|context| body.poll_fill(context))).await {
-            Ok(filled) => return filled.map_err(|_| MALFORMED),
+            Ok(filled) => return filled,
             Err(_) if body.data.len() == received => return Err(Rejection::SlowRequest),
             Err(_) => {}
         }
     }
 }
 
+struct ClientBody {
+    body: Incoming,
+    version: Version,
+}
+
+impl Body for ClientBody {
+    type Data = Bytes;
+    type Error = Rejection;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Rejection>>> {
+        match Pin::new(&mut self.body).poll_frame(context) {
+            // hyper reports a stream that was reset with NO_ERROR as complete.
+            Poll::Ready(None) if self.version == Version::HTTP_2 && !self.is_end_stream() => {
+                Poll::Ready(Some(Err(MALFORMED)))
+            }
+            polled => polled.map_err(|_| MALFORMED),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}
+
 struct Upload {
-    body: Prefetched<Incoming>,
+    body: Prefetched<ClientBody>,
     remaining_bytes: u64,
     progress: Arc<Mutex<Progress>>,
 }
@@ -129,7 +155,7 @@ impl Body for Upload {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let polled = self.body.poll_frame(context).map_err(|_| MALFORMED);
+        let polled = self.body.poll_frame(context);
         let polled = polled.map(|next| next.map(|frame| self.count(frame?)));
         let mut progress = lock(&self.progress);
         progress.is_waiting_for_client = polled.is_pending();

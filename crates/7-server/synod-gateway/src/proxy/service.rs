@@ -67,7 +67,7 @@ async fn forward(
     let exchange = &mut relay.exchange;
     let (route, host) = admit(exchange, request)?;
     let mut outgoing = Outgoing::new(request, host, &route, &exchange.client)?;
-    relay.request = RequestBody::read(body, &route.config, exchange).await?;
+    relay.request = RequestBody::read(body, request.version, &route.config, exchange).await?;
     if exchange.is_grpc {
         let timeout = outgoing.headers.get(grpc::TIMEOUT);
         let timeout = timeout.and_then(|value| grpc_timeout::read(value.as_bytes()));

@@ -11,10 +11,12 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Method, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use synod_routing::headers::has_token;
+use tokio::io::{AsyncReadExt, join, split};
 
 use super::outgoing::Outgoing;
 use super::response_body::{Relay, ResponseBody};
 use super::tunnel;
+use crate::upstream::UpstreamBody;
 
 pub(super) struct Handshake {
     client: OnUpgrade,
@@ -62,7 +64,6 @@ impl Handshake {
         mut response: response::Parts,
         mut relay: Box<Relay>,
     ) -> Response<ResponseBody> {
-        let service = response.extensions.remove::<OnUpgrade>();
         response.headers.remove(CONTENT_LENGTH);
         if self.is_http2 {
             response.status = StatusCode::OK;
@@ -72,15 +73,13 @@ impl Handshake {
             relay.exchange.client.activity().scanner = None;
         }
         tokio::spawn(async move {
-            let Some(service) = service else { return };
-            if let Ok((client, service)) = tokio::try_join!(self.client, service) {
-                tunnel::relay(
-                    TokioIo::new(client),
-                    TokioIo::new(service),
-                    &mut relay.exchange,
-                    true,
-                )
-                .await;
+            let Some(UpstreamBody::Http1(transfer)) = &mut relay.response.rest else { return };
+            if let (Some((service, first_bytes)), Ok(client)) =
+                (transfer.upgrade(), self.client.await)
+            {
+                let (reader, writer) = split(service);
+                let service = join(first_bytes.as_ref().chain(reader), writer);
+                tunnel::relay(TokioIo::new(client), service, &mut relay.exchange, true).await;
             }
             // Until here, drains wait for the WebSocket.
             drop(relay);

@@ -17,7 +17,7 @@ pub(crate) enum OutgoingBody {
 
 /// A response body. Dropping it before its end cancels the request at the instance.
 pub(crate) enum UpstreamBody {
-    Http1(http1::ResponseBody),
+    Http1(Box<http1::Transfer>),
     Http2(http2::ResponseBody),
 }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use synod_rpc::shared::{describe, is_refusal};
+use synod_rpc::shared::is_refusal;
 use thiserror::Error;
 
 #[derive(Debug, Error)]
@@ -11,12 +11,12 @@ pub(crate) enum UpstreamError {
     Connect(#[from] io::Error),
     #[error("the connection closed before the request was sent")]
     NotSent,
-    #[error("{}", describe(.0))]
-    Http1(#[from] hyper::Error),
+    #[error("{0}")]
+    Read(io::Error),
+    #[error("{0}")]
+    Http1(&'static str),
     #[error("{0}")]
     Http2(#[from] h2::Error),
-    #[error("the response has an unsupported transfer coding")]
-    TransferCoding,
 }
 
 impl UpstreamError {
@@ -24,7 +24,7 @@ impl UpstreamError {
         match self {
             UpstreamError::Connect(_) | UpstreamError::NotSent => false,
             UpstreamError::Http2(error) => !is_refusal(error),
-            UpstreamError::Http1(_) | UpstreamError::TransferCoding => true,
+            UpstreamError::Http1(_) | UpstreamError::Read(_) => true,
         }
     }
 }

@@ -162,3 +162,19 @@ fn a_route_to_the_gateway_itself_ends_with_508() {
     setup.run(&format!("services register web {} --tag gateway", gateway.address));
     until("the loop", || gateway.get("/").error() == (508, "loop"));
 }
+
+#[test]
+fn hundreds_of_connections_stay_usable_between_requests() {
+    let setup = Setup::new();
+    let _backend = setup.backend("a", "--tag gateway");
+    let gateway = setup.gateway("--header-timeout 1h");
+    let mut connections: Vec<_> = (0..270).map(|_| gateway.connect()).collect();
+    until("all connections", || gateway.metric("connections") == 270);
+    for (connection, length) in connections.iter_mut().zip([0, 5_000, 3_000_000]) {
+        let body = "x".repeat(length);
+        assert_eq!(connection.send("GET /", "Host: other", "").reply().status, 404);
+        assert_eq!(connection.send("PUT /", "", "first").send("PUT /", "", &body).reply().body, "first");
+        assert!(connection.reply().body == body);
+        assert!(connection.send("PUT /", "Connection: close", "last").rest().ends_with("last"));
+    }
+}
