@@ -21,7 +21,7 @@ pub use options::{Balance, ChannelOptions};
 pub mod shared {
     pub use crate::balancer::Balancer;
     pub use crate::budget::RetryBudget;
-    pub use crate::endpoint::{describe, is_refusal};
+    pub use crate::endpoint::is_refusal;
     pub use crate::replay::{MAX_BUFFERED_BYTES, ReplayBody, ReplayBuffer};
 }
 

@@ -173,7 +173,10 @@ fn hundreds_of_connections_stay_usable_between_requests() {
     for (connection, length) in connections.iter_mut().zip([0, 5_000, 3_000_000]) {
         let body = "x".repeat(length);
         assert_eq!(connection.send("GET /", "Host: other", "").reply().status, 404);
-        assert_eq!(connection.send("PUT /", "", "first").send("PUT /", "", &body).reply().body, "first");
+        assert_eq!(
+            connection.send("PUT /", "", "first").send("PUT /", "", &body).reply().body,
+            "first"
+        );
         assert!(connection.reply().body == body);
         assert!(connection.send("PUT /", "Connection: close", "last").rest().ends_with("last"));
     }

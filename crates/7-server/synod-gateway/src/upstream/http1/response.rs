@@ -39,7 +39,9 @@ impl ResponseParser {
         match (bytes, self.input.len()) {
             ([], _) if self.state == State::UntilClose => self.state = END,
             ([], _) => {
-                return Err(UpstreamError::Http1("the connection closed before the response ended"));
+                return Err(UpstreamError::Http1(
+                    "the connection closed before the response ended",
+                ));
             }
             (_, 0) => self.input = Bytes::copy_from_slice(bytes),
             (_, MAX_HEADER_BYTES..) => {
