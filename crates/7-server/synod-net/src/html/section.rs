@@ -12,6 +12,7 @@ pub enum Section {
     Tables,
     Topics,
     Sql,
+    Sites,
     Services,
     Gateway,
     Locks,
@@ -30,6 +31,7 @@ impl Section {
             Section::Tables => ("Tables", "/console/tables"),
             Section::Topics => ("Topics", "/console/topics"),
             Section::Sql => ("SQL", "/console/sql"),
+            Section::Sites => ("Sites", "/console/sites"),
             Section::Services => ("Services", "/console/services"),
             Section::Gateway => ("Gateway", "/console/gateway"),
             Section::Locks => ("Locks", "/console/locks"),
@@ -42,12 +44,12 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Services, Sql, Tables, Tasks,
-            Topics,
+            Alerts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Services, Sites, Sql, Tables,
+            Tasks, Topics,
         };
         let all = [
-            Overview, Nodes, Keys, Tables, Topics, Sql, Services, Gateway, Locks, Tasks, Jobs,
-            Alerts,
+            Overview, Nodes, Keys, Tables, Topics, Sql, Sites, Services, Gateway, Locks, Tasks,
+            Jobs, Alerts,
         ];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();
