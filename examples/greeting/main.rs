@@ -6,7 +6,7 @@
 //!     greeting call Ann                # by name: over HTTP, and with gRPC's four kinds of call
 //!     greeting load 2000               # so many calls a second until Ctrl-C; kill instances meanwhile
 //!
-//! Words after the address are tags. With the tag `gateway`, `synod gateway` serves it as the host `greeting`.
+//! Words after the address are tags. With `gateway`, `synod gateway` serves it as the host `greeting`.
 
 mod calls;
 mod server;

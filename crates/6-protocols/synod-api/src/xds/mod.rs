@@ -1,4 +1,4 @@
-//! xDS v3, state of the world, for gRPC's clients and Envoy. Resources are named after the registry's services.
+//! xDS v3, state of the world, for gRPC's clients and Envoy. Resources are named after services.
 //!
 //! `resources.rs` converts a service to Envoy's resources, and `stream.rs` decides what to send to each
 //! client.

@@ -89,7 +89,11 @@ fn endpoints_have_nothing_that_clients_reject_and_their_own_zone_first() {
     put(&mut catalog, "named", json!({ "host": "localhost", "port": 3 }), None);
     put(&mut catalog, "z", json!({ "host": "::1", "port": 4, "zone": "z", "weight": 5 }), None);
     let sent = |zone| {
-        let packed = Kind::Endpoints.resource("web", &catalog.service("web"), zone);
+        let packed = Kind::Endpoints.resource(
+            "web",
+            &catalog.service("web"),
+            &profile::Profile { zone: String::from(zone), ..Default::default() },
+        );
         let all = pb::ClusterLoadAssignment::decode(&packed.value[..]).unwrap().endpoints;
         let brief = |one: &pb::LocalityLbEndpoints| {
             (one.priority, one.lb_endpoints.len(), one.load_balancing_weight.unwrap().value)

@@ -3,7 +3,7 @@
 //! | what happened | sent again |
 //! |---|---|
 //! | no instance received it | always, at once |
-//! | the connection broke, or the status is 502, 503, 504 or `UNAVAILABLE` | if idempotent, within the budget |
+//! | a broken connection, 502, 503, 504 or `UNAVAILABLE` | if idempotent, within the budget |
 //! | a timeout, or the client has part of the response | never |
 
 use std::future::poll_fn;

@@ -1,6 +1,7 @@
 //! A service for HTTP/1.1 and HTTP/2. It echoes the body, and each request header as `got-NAME`.
 //!
-//! `/hold` delays the response until it is released, and `/stream` the end of the body. `/endless` never ends.
+//! `/hold` delays the response until it is released, and `/stream` the end of the body.
+//! `/endless` never ends.
 
 use std::io;
 use std::sync::Arc;

@@ -20,7 +20,10 @@ fn curl_and_h2load_use_every_http_version_on_one_port() {
     }
     let setup = Setup::new();
     let backend = setup.backend("a", "");
-    setup.apply("route = [{ name = 'h2', path = '/h2', service = 'web', http2 = true },\n{ name = 'h1', service = 'web' }]");
+    setup.apply(
+        "route = [{ name = 'h2', path = '/h2', service = 'web', http2 = true },
+                  { name = 'h1', service = 'web' }]",
+    );
     let (gateway, upload) = (setup.gateway(""), "line\n".repeat(400_000));
     for (flags, path) in [("--h1", ""), ("-m20", ""), ("--h1", "h2"), ("-m200", "h2")] {
         let url = format!("http://{}/{path}", gateway.address);

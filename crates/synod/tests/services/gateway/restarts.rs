@@ -119,8 +119,7 @@ impl Shared {
                 }
             }
         };
-        join_all(vec![http2(address).await; CLIENTS].into_iter().map(|sender| client(sender)))
-            .await;
+        join_all(vec![http2(address).await; CLIENTS].into_iter().map(client)).await;
     }
 }
 

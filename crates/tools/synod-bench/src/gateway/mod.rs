@@ -48,7 +48,7 @@ pub fn run(options: &GatewayOptions, synod: &Path, work: &WorkDir) -> Result<Val
     if let Some(why) = missing_prerequisite() {
         bail!("{why}");
     }
-    let mut proxies = vec![Proxy::Synod, Proxy::Nginx, Proxy::HaProxy];
+    let mut proxies = vec![Proxy::Synod, Proxy::Nginx, Proxy::Haproxy];
     match installed("envoy") {
         Some(_) => proxies.push(Proxy::Envoy),
         None => println!("bench: Envoy is not measured: `envoy` is not on the PATH"),
@@ -109,7 +109,7 @@ fn report(load: Load, all: &[(Proxy, Vec<Measurement>)]) -> Result<Value> {
 fn target(load: Load, peer: Proxy) -> Option<Target> {
     match (load, peer) {
         (_, Proxy::Synod) | (Load::Connections, _) | (Load::Get, Proxy::Envoy) => None,
-        (Load::Get, Proxy::HaProxy) => Some(GATEWAY_GETS_OVER_HAPROXY),
+        (Load::Get, Proxy::Haproxy) => Some(GATEWAY_GETS_OVER_HAPROXY),
         (Load::Get, Proxy::Nginx) | (Load::Grpc, _) => Some(GATEWAY_OVER_PEERS),
     }
 }

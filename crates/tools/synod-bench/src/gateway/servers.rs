@@ -19,7 +19,7 @@ use crate::work_dir::{WorkDir, output};
 pub enum Proxy {
     Synod,
     Nginx,
-    HaProxy,
+    Haproxy,
     Envoy,
 }
 
@@ -122,7 +122,7 @@ impl Services {
                 let config = nginx_config(folder, "proxy", &server)?;
                 start(&["nginx", "-p", &folder.to_string_lossy(), "-e", "stderr", "-c", &config])
             }
-            Proxy::HaProxy => {
+            Proxy::Haproxy => {
                 let config = fill(include_str!("haproxy.cfg"), "proto h2", "");
                 start(&["haproxy", "-db", "-f", &write(folder, "haproxy.cfg", &config)?])
             }

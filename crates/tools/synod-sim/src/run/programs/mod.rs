@@ -1,5 +1,5 @@
-//! The programs workload: users of counters, locks, semaphores, channels, IDs, tasks, services and rate limits,
-//! during node, network, disk and clock faults. Some programs crash.
+//! The programs workload: users of counters, locks, semaphores, channels, IDs, tasks, services and rate
+//! limits, during node, network, disk and clock faults. Some programs crash.
 //!
 //! They run the real SDK on a tokio runtime whose paused clock follows simulated time. Requests go through
 //! the simulated client port (`wire.rs`), and `checker.rs` checks what the programs observed. The SQL
