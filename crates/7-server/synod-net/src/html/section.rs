@@ -14,6 +14,7 @@ pub enum Section {
     Sql,
     Sites,
     Services,
+    Gateway,
     Locks,
     Tasks,
     Jobs,
@@ -32,6 +33,7 @@ impl Section {
             Section::Sql => ("SQL", "/console/sql"),
             Section::Sites => ("Sites", "/console/sites"),
             Section::Services => ("Services", "/console/services"),
+            Section::Gateway => ("Gateway", "/console/gateway"),
             Section::Locks => ("Locks", "/console/locks"),
             Section::Tasks => ("Tasks", "/console/tasks"),
             Section::Jobs => ("Jobs", "/console/jobs"),
@@ -42,10 +44,12 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Sites, Sql, Tables, Tasks, Topics,
+            Alerts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Services, Sites, Sql, Tables,
+            Tasks, Topics,
         };
         let all = [
-            Overview, Nodes, Keys, Tables, Topics, Sql, Sites, Services, Locks, Tasks, Jobs, Alerts,
+            Overview, Nodes, Keys, Tables, Topics, Sql, Sites, Services, Gateway, Locks, Tasks,
+            Jobs, Alerts,
         ];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();

@@ -13,6 +13,7 @@ mod dns;
 mod etcd;
 mod file_scrub;
 mod file_sync;
+mod gateway;
 mod health;
 mod jobs;
 mod json;
@@ -37,6 +38,7 @@ pub const PROTOCOLS: &[Protocol] = &[
     synod_sites_server::PROTOCOL,
     consul::PROTOCOL,
     dns::PROTOCOL,
+    gateway::PROTOCOL,
     coordination::PROTOCOL,
     services::PROTOCOL,
     tables::PROTOCOL,
