@@ -12,6 +12,7 @@ pub mod codec;
 pub mod disk;
 pub mod grpc_timeout;
 pub mod ids;
+pub mod interrupt;
 pub mod limits;
 pub mod log_entry;
 pub mod position;
@@ -23,6 +24,7 @@ pub mod wire;
 
 pub use codec::{DecodeError, Decoder, Encoder};
 pub use ids::{ClusterId, GroupId, LeaseId, NodeId, ProposalId};
+pub use interrupt::Interrupt;
 pub use log_entry::{Entry, EntryKind, HardState, LogStart};
 pub use position::{LogIndex, Revision, Term};
 pub use protocol::ConsensusProtocol;

@@ -118,6 +118,8 @@ pub enum LeaderCall {
     /// Resumes proposing. `Done` if the log still ended at this position when the call arrived, and otherwise
     /// `InProgress`.
     Confirm { backup: u64, position: LogStart },
+    /// Stops a long `Execute` call, if it allows that. The answer is an encoded `bool`: whether it did.
+    Interrupt,
 }
 
 /// The response to a successful call.
@@ -234,6 +236,7 @@ wire!(struct StateChunk { pairs, next });
 wire!(enum LeaderCall {
     0 => Write(command), 1 => Read(query), 2 => Reconfigure(voters), 3 => Execute(call),
     4 => SetConsensus(protocol), 5 => Pause(backup), 6 => Confirm { backup, position },
+    7 => Interrupt,
 });
 wire!(enum Outcome {
     0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report),

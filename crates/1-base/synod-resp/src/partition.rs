@@ -4,16 +4,29 @@
 //! in the log, from which a retry is answered.
 
 use bytes::Bytes;
-use synod_base::{NodeId, wire};
+use synod_base::{DecodeError, Decoder, Encoder, NodeId, Wire, wire};
 
 use crate::Protocol;
-use crate::commands::{self, ALL_PARTITIONS};
+use crate::commands::{self, ALL_PARTITIONS, CommandRules};
 use crate::sites::{SiteRequest, SiteResponse};
 use crate::stats::CommandStats;
 
 /// The `CONFIG` settings that are replicated with the data.
-pub const SETTINGS: [&str; 4] =
-    ["notify-keyspace-events", "stream-node-max-entries", "maxmemory", "min-replicas-to-write"];
+pub const SETTINGS: [&str; 13] = [
+    "notify-keyspace-events",
+    "stream-node-max-entries",
+    "maxmemory",
+    "min-replicas-to-write",
+    "maxmemory-policy",
+    "maxmemory-samples",
+    "proto-max-bulk-len",
+    "client-query-buffer-limit",
+    "max-change-bytes",
+    "max-access-bytes",
+    "max-script-time",
+    "max-script-memory",
+    "sentinel-master-names",
+];
 /// A pseudo-setting that stands for `CONFIG RESETSTAT`.
 pub const RESET_STATS: &str = "resetstat";
 
@@ -47,6 +60,14 @@ pub enum Request {
     Combined(Combined),
     /// Replication between sites.
     Site(Box<SiteRequest>),
+    /// A part of an encoded [`Call`] that is too long for a frame.
+    Upload { number: u64, from: u64, total: u64, part: Bytes },
+    /// Make the call that was uploaded.
+    Uploaded(u64),
+    /// Fetch a part of an encoded [`Answer`] that is too long for a frame.
+    Download { number: u64, from: u64 },
+    /// Fetch the names of the keys that have changed since this position.
+    Invalidations { after: TermSeq, waits: bool },
 }
 
 /// Several batches, or their answers, in one message.
@@ -119,7 +140,7 @@ pub struct Watched {
 }
 
 /// A sequence number that is meaningful within one leader's term.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct TermSeq {
     pub term: u64,
     /// Increases within the term.
@@ -136,6 +157,7 @@ pub struct Permissions {
     pub read: NameRanges,
     /// To change, and to publish.
     pub write: NameRanges,
+    pub commands: CommandRules,
 }
 
 /// Half-open ranges of names. An end of `None` is unbounded.
@@ -288,6 +310,29 @@ pub enum Answer {
     /// To the first batches of `Combined`. The others have not run.
     Combined(Combined),
     Site(Box<SiteResponse>),
+    /// The answer must be fetched in parts.
+    Download {
+        number: u64,
+        total: u64,
+    },
+    /// To `Download`.
+    Part(Bytes),
+    /// This leader lacks the earlier parts, or room for them. An uploaded call has not run.
+    TransferLost,
+    /// If `start` is not the requested position, changes were lost.
+    Invalidations {
+        start: TermSeq,
+        list: Vec<Invalidation>,
+    },
+}
+
+/// Keys that one command has changed.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Invalidation {
+    /// The node and lane of the connection that made all these changes.
+    pub origin: Option<(NodeId, u32)>,
+    /// `None` if a database was flushed or swapped.
+    pub keys: Option<Vec<Bytes>>,
 }
 
 /// The replies to the executed prefix of a batch.
@@ -319,6 +364,8 @@ wire!(struct Call { partition, partitions, request });
 wire!(enum Request {
     0 => Run(batch), 1 => More { ticket, from }, 2 => Listen(listen), 3 => Txn(step),
     4 => Stats(settings), 5 => Combined(batches), 6 => Site(request),
+    7 => Upload { number, from, total, part }, 8 => Uploaded(number),
+    9 => Download { number, from }, 10 => Invalidations { after, waits },
 });
 wire!(struct Combined { count, all });
 wire!(struct Ticket { lane, number });
@@ -326,7 +373,7 @@ wire!(struct Batch { ticket, is_retry, db, protocol, permissions, mode, commands
 wire!(enum Mode { 0 => Each, 1 => Exec(watched), 2 => Wait, 3 => CancelWait, 4 => Watch });
 wire!(struct Watched { key, mark });
 wire!(struct TermSeq { term, count });
-wire!(struct Permissions { read, write });
+wire!(struct Invalidation { origin, keys });
 wire!(struct NameRanges { 0 });
 wire!(enum Topic { 0 => Channel(name), 1 => Pattern(pattern), 2 => Shard(name) });
 wire!(struct Listen { number, mailbox, resume_after, topics });
@@ -341,7 +388,25 @@ wire!(enum Answer {
     3 => NeedsKey(key), 4 => Locked(id),
     5 => Forgotten, 6 => Watching(mark), 7 => Messages { mailbox, up_to, messages }, 8 => Begun(id),
     9 => KeyDumps(dumps), 10 => Stats(reported), 11 => Done, 12 => Refused(words),
-    13 => Combined(answers), 14 => Site(response),
+    13 => Combined(answers), 14 => Site(response), 15 => Download { number, total },
+    16 => Part(bytes), 17 => TransferLost, 18 => Invalidations { start, list },
 });
 wire!(struct Executed { count, replies, has_more });
 wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });
+
+/// The command rules are sent as the start of a last, empty range, which released versions ignore.
+impl Wire for Permissions {
+    fn put(&self, out: &mut Encoder) {
+        let rules =
+            (!self.commands.0.is_empty()).then(|| (self.commands.0.clone(), Some(Bytes::new())));
+        out.var(self.read.0.len() as u64 + u64::from(rules.is_some()));
+        self.read.0.iter().chain(&rules).for_each(|range| range.put(out));
+        self.write.put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        let (mut read, write) = <(NameRanges, NameRanges)>::take(input)?;
+        let rules = read.0.pop_if(|(_, to)| to.as_ref().is_some_and(Bytes::is_empty));
+        Ok(Permissions { read, write, commands: CommandRules(rules.unwrap_or_default().0) })
+    }
+}

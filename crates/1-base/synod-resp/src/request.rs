@@ -109,7 +109,7 @@ impl Parser {
             self.words.push(input.split_to(length).freeze());
             input.advance(2);
         }
-        (self.bytes, self.missing) = (self.bytes + whole, self.missing - 1);
+        (self.bytes, self.missing) = (self.bytes + whole + size_of::<Bytes>(), self.missing - 1);
         Ok(true)
     }
 }
@@ -242,9 +242,10 @@ mod tests {
 
     #[test]
     fn a_command_that_is_too_large_is_skipped_and_the_next_is_read() {
-        let mut bytes = Vec::new();
-        encode_request(&[vec![0; MAX_COMMAND_BYTES], vec![1]], &mut bytes);
-        encode_request(&["ping"], &mut bytes);
+        let (start, end) = (format!("*2\r\n${MAX_COMMAND_BYTES}\r\n"), b"\r\n$1\r\nx\r\nping\r\n");
+        let mut bytes = vec![0; start.len() + MAX_COMMAND_BYTES + end.len()];
+        bytes[..start.len()].copy_from_slice(start.as_bytes());
+        bytes[start.len() + MAX_COMMAND_BYTES..].copy_from_slice(end);
         assert_eq!(parse(&bytes, 4096), [Err(ProtocolError::TooLarge), Ok(vec!["ping".into()])]);
     }
 }

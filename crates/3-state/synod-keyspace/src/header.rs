@@ -90,6 +90,11 @@ pub(crate) fn key_range_of(database: u64) -> (Vec<u8>, Vec<u8>) {
     (prefix, end)
 }
 
+/// The key of a chunk of a long value.
+pub(crate) fn chunk_of(id: u64, number: u64) -> Vec<u8> {
+    [&[CHUNK][..], &id.to_be_bytes(), &(number as u32).to_be_bytes()].concat()
+}
+
 wire!(struct Header {
     patches, time, next_id, bytes, scripts, events, stream_node_entries, quota,
     min_replicas, databases,

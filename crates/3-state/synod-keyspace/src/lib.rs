@@ -18,7 +18,7 @@
 //! | `tree`, `system_trees` | collections, as B+trees of cells |
 //! | `store` | the leader's cached view of the cells, with undo |
 //! | `cells` | applying committed patches on every replica |
-//! | `kind`, `error`, `hashing`, `patch`, `cell`, `header` | formats and errors |
+//! | `kind`, `error`, `hashing`, `patch`, `cell`, `header`, `settings` | formats and errors |
 
 mod cell;
 mod cells;
@@ -35,6 +35,7 @@ mod merging;
 mod patch;
 mod pubsub;
 mod restore;
+mod settings;
 mod store;
 mod system_trees;
 #[cfg(test)]

@@ -37,3 +37,6 @@ pub(crate) const WRITERS: Tree = Tree(11);
 
 /// The last change number of each earlier leader.
 pub(crate) const EPOCHS: Tree = Tree(12);
+
+/// The `CONFIG` settings that are not in the header, by name.
+pub(crate) const SETTINGS: Tree = Tree(13);

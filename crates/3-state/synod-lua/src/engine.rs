@@ -8,6 +8,7 @@ use mlua::{
     HookTriggers, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib, Table, Value,
     Variadic, VmState,
 };
+use synod_base::Interrupt;
 use synod_resp::{Protocol, Reply};
 
 use crate::call::Module;
@@ -15,7 +16,7 @@ use crate::chains::UNTRACKED_STRINGS;
 use crate::convert::{self, Converter, TYPE_FIELDS};
 use crate::error::{LuaError, RegisterError};
 use crate::libraries::{self, json};
-use crate::meter::{self, Meter, locked};
+use crate::meter::{self, Limits, Meter, locked};
 use crate::{Flags, Function, Halt, Host, bytecode, failure, header};
 
 type Result<T, E = mlua::Error> = std::result::Result<T, E>;
@@ -75,12 +76,12 @@ impl Engine {
         self.meter.live_bytes()
     }
 
-    pub fn new(kind: Kind, seed: u64) -> Result<Self> {
+    pub fn new(kind: Kind, seed: u64, interrupt: Interrupt) -> Result<Self> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
         lua.gc_stop();
-        lua.set_memory_limit(meter::MAX_MEMORY_BYTES)?;
-        let meter = Arc::new(Meter::default());
-        meter.start(&lua);
+        let meter = Arc::new(Meter::new(interrupt));
+        meter.set_memory_limit(&lua, Limits::default().memory_bytes)?;
+        meter.start(&lua, Limits::default().steps);
         let inner = Module::new(&lua, &meter)?;
         let json = libraries::install(&inner, seed)?;
         let inner = inner.table;
@@ -116,7 +117,7 @@ impl Engine {
 
     /// Returns a registry key, because mlua has fewer than 8,000 handles.
     pub fn compile(&self, source: &[u8]) -> Result<RegistryKey, LuaError> {
-        self.meter.start(&self.lua);
+        self.meter.start(&self.lua, Limits::default().steps);
         let key = bytecode::compile(&self.lua, source, self.chunk_name, &self.globals)
             .and_then(|function| self.lua.create_registry_value(function));
         self.meter.finish(&self.lua);
@@ -128,13 +129,16 @@ impl Engine {
         &self,
         chunk: &RegistryKey,
     ) -> Result<Vec<(Function, RegistryKey)>, RegisterError> {
-        let outcome = self.metered(|| match self.register.call(chunk)? {
-            Value::Table(list) => Ok(Ok(list
-                .sequence_values()
-                .map(|fields| self.registered(&fields?))
-                .collect::<Result<_>>()?)),
-            message => Ok(Err(RegisterError::Raised(LuaError { message: message.to_string()? }))),
-        });
+        let outcome =
+            self.metered(Limits::default().steps, || match self.register.call(chunk)? {
+                Value::Table(list) => Ok(Ok(list
+                    .sequence_values()
+                    .map(|fields| self.registered(&fields?))
+                    .collect::<Result<_>>()?)),
+                message => {
+                    Ok(Err(RegisterError::Raised(LuaError { message: message.to_string()? })))
+                }
+            });
         match outcome {
             Ok(outcome) => outcome.map_err(RegisterError::Interpreter)?,
             Err(halt @ Halt::Exceeded(line)) if halt != meter::OUT_OF_STEPS => {
@@ -175,10 +179,13 @@ impl Engine {
         keys: &[Bytes],
         args: &[Bytes],
         host: &mut dyn Host,
+        limits: Limits,
     ) -> Result<Reply, Halt> {
         *locked(&self.json) = json::Settings::default();
         let mut panic = None;
-        let outcome = self.metered(|| {
+        self.meter.interrupt.begin();
+        let outcome = self.metered(limits.steps, || {
+            self.meter.set_memory_limit(&self.lua, limits.memory_bytes)?;
             let mut host_callback = |request| {
                 // A broken invariant of the host must not become an error that a script can catch.
                 let response = catch_unwind(AssertUnwindSafe(|| self.call_host(host, request)));
@@ -201,8 +208,11 @@ impl Engine {
             let parts = [&message[..], b" script: ", name, location.as_bytes()];
             Ok(Reply::Error(convert::line(&parts.concat())))
         });
+        let is_killed = self.meter.interrupt.end();
         if let Some(payload) = panic {
             resume_unwind(payload);
+        } else if is_killed && outcome.is_ok() {
+            return Err(meter::KILLED);
         }
         Ok(outcome?
             .unwrap_or_else(|error| Reply::Error(convert::line(format!("ERR {error}").as_bytes()))))
@@ -254,8 +264,12 @@ impl Engine {
     }
 
     /// Runs `work` with a fresh budget. The inner error is reported to the client.
-    fn metered<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<Result<T, LuaError>, Halt> {
-        self.meter.start(&self.lua);
+    fn metered<T>(
+        &self,
+        steps: usize,
+        work: impl FnOnce() -> Result<T>,
+    ) -> Result<Result<T, LuaError>, Halt> {
+        self.meter.start(&self.lua, steps);
         let outcome = work().map_err(|error| {
             let text = failure::text(&error);
             if text == failure::NO_MEMORY {

@@ -24,6 +24,7 @@ use sha1::{Digest, Sha1};
 use synod_resp::{Protocol, Reply};
 
 pub use header::Flags;
+pub use meter::Limits;
 pub use scripts::Scripts;
 
 /// Executes a script's commands. `words` is never empty.

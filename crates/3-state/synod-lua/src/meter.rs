@@ -7,15 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mlua::{Error, Lua, MultiValue, Result, Value};
+use synod_base::Interrupt;
 
 use crate::chains::{HashChains, LONG_BYTES};
 use crate::watchdog::Watchdog;
 use crate::{Halt, failure};
 
-/// Half of an election's timeout.
-const MAX_STEPS: usize = 400_000_000;
-/// Of one interpreter, with its garbage.
-pub const MAX_MEMORY_BYTES: usize = 256 << 20;
 /// Less garbage is not worth a collection, and fits into the processor's cache.
 const MIN_GARBAGE_BYTES: usize = 256 << 10;
 /// A larger heap misses the cache and asks the system for pages.
@@ -37,22 +34,50 @@ pub const FRACTION: usize = 600;
 pub const COMMAND: usize = 1000;
 
 pub const OUT_OF_STEPS: Halt = Halt::Exceeded(
-    "ERR Script exceeded the limit on work (about 0.4 seconds); nothing was changed. Split the \
-     work into smaller calls",
+    "ERR Script exceeded the limit on work (max-script-time); nothing was changed. Raise it with \
+     CONFIG SET, or split the work into smaller calls",
 );
 pub const OUT_OF_MEMORY: Halt = Halt::Exceeded(
-    "ERR Script exceeded the limit on memory (256 MiB); nothing was changed. Split the work into \
-     smaller calls",
+    "ERR Script exceeded the limit on memory (max-script-memory); nothing was changed. Raise it \
+     with CONFIG SET, or split the work into smaller calls",
 );
+const OPERATION_TOO_LARGE: Halt = Halt::Exceeded(
+    "ERR Script exceeded the limit on work for a single operation, which grows with \
+     max-script-memory; nothing was changed",
+);
+pub const KILLED: Halt =
+    Halt::Exceeded("ERR Script killed by user with SCRIPT KILL; nothing was changed");
 const OUT_OF_TIME: Halt =
-    Halt::Exceeded("ERR Script exceeded the limit on time (10 seconds); nothing was changed");
+    Halt::Exceeded("ERR Script exceeded the limit on time (max-script-time); nothing was changed");
 const OUT_OF_STACK: Halt =
     Halt::Exceeded("ERR Script exceeded the limit on nested calls; nothing was changed");
+
+/// What one run may use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Limits {
+    /// A step is about a nanosecond.
+    pub steps: usize,
+    /// Of the interpreter, with its garbage.
+    pub memory_bytes: usize,
+}
+
+/// The steps are those for compiling code and for loading a library.
+impl Default for Limits {
+    fn default() -> Self {
+        Limits { steps: 400_000_000, memory_bytes: 256 << 20 }
+    }
+}
 
 /// Used by one thread at a time; its fields are atomic only so that it can move between threads.
 #[derive(Default)]
 pub struct Meter {
+    pub interrupt: Interrupt,
+    max_steps: AtomicUsize,
+    max_bytes: AtomicUsize,
     steps_left: AtomicUsize,
+    /// `steps_left` must stay above this until the next hook. That bounds the buffers outside Lua, and how
+    /// long an interrupt waits.
+    operation_floor: AtomicUsize,
     charged_bytes: AtomicUsize,
     live_bytes: AtomicUsize,
     chains: Mutex<HashChains>,
@@ -61,9 +86,28 @@ pub struct Meter {
 }
 
 impl Meter {
+    pub fn new(interrupt: Interrupt) -> Self {
+        Meter { interrupt, ..Meter::default() }
+    }
+
+    pub fn memory_limit(&self) -> usize {
+        self.max_bytes.load(Relaxed)
+    }
+
+    pub fn set_memory_limit(&self, lua: &Lua, bytes: usize) -> Result<()> {
+        if self.memory_limit() != bytes {
+            lua.set_memory_limit(bytes)?;
+            self.max_bytes.store(bytes, Relaxed);
+            self.start_operation();
+        }
+        Ok(())
+    }
+
     /// Gives a new run its whole budget.
-    pub fn start(&self, lua: &Lua) {
-        self.steps_left.store(MAX_STEPS, Relaxed);
+    pub fn start(&self, lua: &Lua, steps: usize) {
+        self.max_steps.store(steps, Relaxed);
+        self.steps_left.store(steps, Relaxed);
+        self.start_operation();
         self.charged_bytes.store(lua.used_memory(), Relaxed);
         *locked(&self.halt) = None;
         *locked(&self.chains) = HashChains::default();
@@ -87,14 +131,18 @@ impl Meter {
 
     /// The steps used by the last run.
     pub fn steps_spent(&self) -> usize {
-        MAX_STEPS - self.steps_left.load(Relaxed)
+        self.max_steps.load(Relaxed) - self.steps_left.load(Relaxed)
     }
 
     /// Once this has failed it fails for the rest of the run.
     pub fn charge(&self, steps: usize) -> Result<()> {
         let left = self.steps_left.load(Relaxed).saturating_sub(steps);
         self.steps_left.store(left, Relaxed);
-        if left == 0 { Err(self.halt(OUT_OF_STEPS)) } else { Ok(()) }
+        match left {
+            _ if left > self.operation_floor.load(Relaxed) => Ok(()),
+            0 => Err(self.halt(OUT_OF_STEPS)),
+            _ => Err(self.halt(OPERATION_TOO_LARGE)),
+        }
     }
 
     /// Appends to a buffer, and pays first.
@@ -129,9 +177,12 @@ impl Meter {
 
     /// Charges for `count` executed instructions.
     pub fn on_instructions(&self, lua: &Lua, count: usize) -> Result<()> {
-        if locked(&self.watchdog).is_overdue() {
+        if locked(&self.watchdog).is_overdue(self.max_steps.load(Relaxed)) {
             return Err(self.halt(OUT_OF_TIME));
+        } else if self.interrupt.is_requested() {
+            return Err(self.halt(KILLED));
         }
+        self.start_operation();
         self.charge_and_collect(lua, count * INSTRUCTION)
     }
 
@@ -156,9 +207,14 @@ impl Meter {
         Error::runtime("halted")
     }
 
+    fn start_operation(&self) {
+        let floor = self.steps_left.load(Relaxed).saturating_sub(BYTE * self.memory_limit());
+        self.operation_floor.store(floor, Relaxed);
+    }
+
     fn needs_collection(&self, used: usize) -> bool {
         let live = self.live_bytes.load(Relaxed);
-        used > live + live.min(MAX_MEMORY_BYTES.saturating_sub(live) / 2) + MIN_GARBAGE_BYTES
+        used > live + live.min(self.memory_limit().saturating_sub(live) / 2) + MIN_GARBAGE_BYTES
     }
 
     fn sweep(&self, lua: &Lua) -> Result<()> {

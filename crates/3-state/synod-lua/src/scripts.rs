@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use mlua::RegistryKey;
+use synod_base::Interrupt;
 use synod_resp::Reply;
 
 use crate::engine::{Engine, Kind};
-use crate::{Entry, Flags, Halt, Host, Library, Sha, failure, header, sha1};
+use crate::{Entry, Flags, Halt, Host, Library, Limits, Sha, failure, header, sha1};
 
 /// Beyond this much source all compiled scripts are dropped: every collection of garbage walks them.
 const MAX_CACHED_BYTES: usize = 8 << 20;
@@ -18,6 +19,9 @@ const BYTES_PER_SCRIPT: usize = 512;
 /// Scripts and functions, each kind in an interpreter of its own that is made when first needed.
 #[derive(Default)]
 pub struct Scripts {
+    /// For the next runs.
+    pub limits: Limits,
+    interrupt: Interrupt,
     seed: u64,
     script_engine: Option<Engine>,
     scripts: BTreeMap<Sha, Compiled>,
@@ -41,6 +45,12 @@ impl Scripts {
         Scripts { seed, ..Scripts::default() }
     }
 
+    /// Lets another thread stop a running script. Call it before anything is compiled.
+    #[must_use]
+    pub fn with_interrupt(self, interrupt: Interrupt) -> Self {
+        Scripts { interrupt, ..self }
+    }
+
     /// Makes a script ready to run. Others may be dropped for it.
     pub fn compile(&mut self, body: &[u8]) -> Result<Sha, Reply> {
         let sha = sha1(body);
@@ -48,9 +58,14 @@ impl Scripts {
             return Ok(sha);
         }
         let (flags, source) = header::parse_script(body).map_err(error_reply)?;
-        let code = get_or_start(&mut self.script_engine, Kind::Scripts, self.seed)?
-            .compile(source)
-            .map_err(|why| error_reply(format!("Error compiling script (new function): {why}")))?;
+        let code = get_or_start(
+            &mut self.script_engine,
+            Kind::Scripts,
+            self.seed,
+            self.interrupt.clone(),
+        )?
+        .compile(source)
+        .map_err(|why| error_reply(format!("Error compiling script (new function): {why}")))?;
         if self.cached_bytes > MAX_CACHED_BYTES {
             self.scripts.clear();
             self.cached_bytes = 0;
@@ -80,7 +95,9 @@ impl Scripts {
             Entry::Function(name) => (name, "ERR Function not found"),
         };
         match self.find(entry) {
-            Some((engine, compiled)) => engine.run(&compiled.code, name, keys, args, host),
+            Some((engine, compiled)) => {
+                engine.run(&compiled.code, name, keys, args, host, self.limits)
+            }
             None => Ok(Reply::error(missing)),
         }
     }
@@ -101,7 +118,12 @@ impl Scripts {
         if !replace && self.libraries.contains_key(&name) {
             return Err(error_reply(format!("Library '{name}' already exists")));
         }
-        let engine = get_or_start(&mut self.function_engine, Kind::Functions, self.seed)?;
+        let engine = get_or_start(
+            &mut self.function_engine,
+            Kind::Functions,
+            self.seed,
+            self.interrupt.clone(),
+        )?;
         let chunk = engine
             .compile(source)
             .map_err(|why| error_reply(format!("Error compiling function: {why}")))?;
@@ -145,12 +167,17 @@ impl Scripts {
     }
 }
 
-fn get_or_start(slot: &mut Option<Engine>, kind: Kind, seed: u64) -> Result<&Engine, Reply> {
+fn get_or_start(
+    slot: &mut Option<Engine>,
+    kind: Kind,
+    seed: u64,
+    interrupt: Interrupt,
+) -> Result<&Engine, Reply> {
     match slot {
         Some(engine) => Ok(engine),
-        None => {
-            Ok(slot.insert(Engine::new(kind, seed).map_err(|e| error_reply(failure::text(&e)))?))
-        }
+        None => Ok(slot.insert(
+            Engine::new(kind, seed, interrupt).map_err(|e| error_reply(failure::text(&e)))?,
+        )),
     }
 }
 

@@ -3,20 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-/// Far longer than any script needs for its step budget.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// It counts from when it is made.
-pub struct Watchdog(Instant);
-
-impl Default for Watchdog {
-    fn default() -> Self {
-        Watchdog(Instant::now())
-    }
-}
+/// It counts from the first check, so a short script never reads the clock.
+#[derive(Default)]
+pub struct Watchdog(Option<Instant>);
 
 impl Watchdog {
-    pub fn is_overdue(&self) -> bool {
-        self.0.elapsed() > TIMEOUT
+    /// It allows four times what the steps should take, for commands that read from disk.
+    pub fn is_overdue(&mut self, max_steps: usize) -> bool {
+        let timeout = MIN_TIMEOUT.max(4 * Duration::from_nanos(max_steps as u64));
+        self.0.get_or_insert_with(Instant::now).elapsed() > timeout
     }
 }

@@ -78,6 +78,8 @@ pub(crate) enum Message {
         transfer: u64,
         files: FileTable,
     },
+    /// The leader is busy with a long command, so calls to this group should not time out yet.
+    Delayed(GroupId),
 }
 
 /// A part of a replica's state. The first chunk is empty, so a rejection costs nothing.
@@ -99,7 +101,7 @@ wire!(enum Message {
     0 => Consensus { group, body }, 1 => Quiesce { group, term, commit }, 2 => NoReplica(group),
     3 => Call { id, start_number, call }, 4 => Answer { id, result }, 5 => Chunk(chunk),
     6 => ChunkAck { transfer, next }, 7 => TypedChunk { kind, chunk },
-    8 => HasFiles { transfer, files },
+    8 => HasFiles { transfer, files }, 9 => Delayed(group),
 });
 wire!(struct SnapshotChunk {
     group, transfer, sequence, term, applied, membership, pairs, is_last

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::limits::{MAX_ENTRY_BYTES, MAX_PEER_FRAME_BYTES};
-use synod_base::{DecodeError, LogIndex, LogStart, NodeId, ProposalId, Term};
+use synod_base::{DecodeError, Interrupt, LogIndex, LogStart, NodeId, ProposalId, Term};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use synod_storage::files::FileSet;
@@ -220,6 +220,8 @@ pub struct LeaderInput {
     pub wall_clock_ms: u64,
     /// Calls that add data must fail.
     pub is_disk_full: bool,
+    /// The same throughout a term.
+    pub interrupt: Interrupt,
 }
 
 /// Advice on whether to keep entries and replies for a later [`Execution`], so that more calls share one

@@ -63,6 +63,10 @@ impl Peers {
         (!peer.is_unreachable && !peer.header.is_stopping).then_some(peer.header.start_number)
     }
 
+    pub fn alive_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.alive.keys().copied()
+    }
+
     pub fn knows_kinds(&self, node: NodeId) -> bool {
         self.alive.get(&node).is_some_and(|peer| peer.version > VERSION_WITHOUT_KINDS)
     }

@@ -7,6 +7,7 @@ use synod_resp::partition::Message;
 use tokio::time::Instant;
 
 use crate::notify::Notify;
+use crate::tracking::Notice;
 use crate::{ConnectionAddrs, locked};
 
 pub(crate) struct Client {
@@ -26,12 +27,14 @@ pub(crate) struct ClientState {
     pub db: u32,
     pub last: Option<(&'static str, Instant)>,
     pub topics: usize,
+    pub is_tracking: bool,
     pub is_blocked: bool,
     // This field and the following ones are written by other tasks.
     pub is_killed: bool,
     /// Set by `CLIENT UNBLOCK`; true if the blocked command must reply with an error.
     pub unblocked: Option<bool>,
     pub messages: Vec<Message>,
+    pub notices: Vec<Notice>,
     pub message_bytes: usize,
 }
 
@@ -73,6 +76,20 @@ impl Client {
         self.notify.notify_one();
     }
 
+    /// Queues an invalidation. A client that does not read them is disconnected, which empties its cache.
+    pub fn notify_tracking(&self, notice: Notice) {
+        let mut state = self.state();
+        // The size is checked first, because one notice may name all keys of a large cache.
+        state.is_killed |= state.message_bytes > MAX_MESSAGE_BYTES;
+        if !state.is_killed {
+            let keys = if let Notice::Keys(keys) = &notice { &keys[..] } else { &[] };
+            state.message_bytes +=
+                size_of::<Message>() + keys.iter().map(Bytes::len).sum::<usize>();
+            state.notices.push(notice);
+        }
+        self.notify.notify_one();
+    }
+
     /// The client's line in `CLIENT LIST`.
     pub fn line(&self) -> String {
         let (state, id, ConnectionAddrs { remote, local }) = (self.state(), self.id, &self.addrs);
@@ -80,6 +97,7 @@ impl Client {
         let (age, idle) = (self.since.elapsed().as_secs(), at.elapsed().as_secs());
         let flags = match (state.is_blocked, state.topics) {
             (true, _) => 'b',
+            (_, 0) if state.is_tracking => 't',
             (_, 0) => 'N',
             _ => 'P',
         };

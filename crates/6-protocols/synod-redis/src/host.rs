@@ -45,6 +45,11 @@ pub trait Host: Send + Sync {
         Vec::new()
     }
 
+    /// For `INFO`, if the system reports them.
+    fn process_stats(&self) -> Option<ProcessStats> {
+        None
+    }
+
     /// Read-only settings for `CONFIG GET`.
     fn settings(&self) -> Vec<(&'static str, String)> {
         Vec::new()
@@ -54,6 +59,16 @@ pub trait Host: Send + Sync {
     fn rdb_file(&self) -> BoxFuture<'_, Result<RdbFile, Reply>> {
         Box::pin(async { Err(Reply::error("ERR this server cannot create RDB files")) })
     }
+}
+
+/// What the server's process uses.
+#[derive(Clone, Copy, Debug)]
+pub struct ProcessStats {
+    pub resident_bytes: u64,
+    /// The machine's memory.
+    pub system_bytes: u64,
+    /// In user and in kernel mode, and then the same for its children.
+    pub cpu_seconds: [f64; 4],
 }
 
 /// An RDB file to send to a client.

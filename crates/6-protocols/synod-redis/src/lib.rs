@@ -6,16 +6,20 @@
 
 mod client;
 mod host;
+mod latency;
 mod mode;
+mod node_settings;
 mod notify;
 mod partition_client;
 mod service;
 mod session;
 pub mod sites;
+mod stats;
 mod subscriptions;
 mod topology;
+mod tracking;
 
-pub use host::{Access, Address, ConnectionAddrs, Host, RdbFile, ServiceStats};
+pub use host::{Access, Address, ConnectionAddrs, Host, ProcessStats, RdbFile, ServiceStats};
 pub use mode::RedisMode;
 pub use service::RedisService;
 

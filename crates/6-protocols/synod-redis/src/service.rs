@@ -5,14 +5,17 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use synod_base::NodeId;
-use synod_resp::stats::CommandStats;
 use synod_tables::Router;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::client::Client;
+use crate::latency::{SlowLog, Spikes};
+use crate::node_settings::NodeSettings;
 use crate::partition_client::Batcher;
-use crate::session::Session;
+use crate::session::{SentinelState, Session};
+use crate::stats::{NodeStats, Traffic};
 use crate::subscriptions::Subscriptions;
+use crate::tracking::Tracking;
 use crate::{ConnectionAddrs, Host, ServiceStats, locked};
 
 /// Serves Redis connections. Create exactly one per start of a node, because it numbers the node's batches.
@@ -22,11 +25,16 @@ pub struct RedisService {
     pub(crate) max_clients: usize,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) batcher: Batcher,
-    pub(crate) stats: Mutex<CommandStats>,
+    pub(crate) stats: Mutex<NodeStats>,
+    pub(crate) slow_log: Mutex<SlowLog>,
+    pub(crate) spikes: Mutex<Spikes>,
+    pub(crate) tracking: Tracking,
+    pub(crate) sentinel: Mutex<SentinelState>,
+    pub(crate) settings: NodeSettings,
     pub(crate) monitors: Mutex<Vec<Arc<Client>>>,
     /// Values given to `CONFIG SET` for settings that have no effect in Synod.
     pub(crate) ignored_settings: Mutex<BTreeMap<String, String>>,
-    pub(crate) commands: AtomicU64,
+    pub(crate) traffic: Arc<Traffic>,
     pub(crate) unavailable: AtomicU64,
     numbers: AtomicU64,
     registry: Mutex<ClientRegistry>,
@@ -45,22 +53,24 @@ impl RedisService {
     /// Creates a service that accepts at most `max_clients` concurrent connections.
     #[must_use]
     pub fn new(router: Router, node_id: NodeId, max_clients: usize) -> Arc<Self> {
-        let (subscriptions, batcher, stats, monitors, ignored_settings, registry) =
-            Default::default();
-        let [commands, unavailable, numbers] = [0, 0, 1].map(AtomicU64::new);
         Arc::new(RedisService {
             router,
             node_id,
             max_clients,
-            subscriptions,
-            batcher,
-            stats,
-            monitors,
-            ignored_settings,
-            commands,
-            unavailable,
-            numbers,
-            registry,
+            subscriptions: Subscriptions::default(),
+            tracking: Tracking::default(),
+            sentinel: Mutex::default(),
+            batcher: Batcher::default(),
+            stats: Mutex::default(),
+            slow_log: Mutex::default(),
+            spikes: Mutex::default(),
+            monitors: Mutex::default(),
+            settings: NodeSettings::default(),
+            ignored_settings: Mutex::default(),
+            traffic: Arc::default(),
+            unavailable: AtomicU64::default(),
+            registry: Mutex::default(),
+            numbers: AtomicU64::new(1),
         })
     }
 
@@ -92,13 +102,22 @@ impl RedisService {
         ServiceStats {
             connections: clients.len() as u64,
             blocked: clients.iter().filter(|client| client.state().is_blocked).count() as u64,
-            commands: self.commands.load(Relaxed),
+            commands: self.traffic.commands.load(Relaxed),
             unavailable: self.unavailable.load(Relaxed),
         }
     }
 
     pub(crate) fn clients(&self) -> Vec<Arc<Client>> {
         locked(&self.registry).clients.values().cloned().collect()
+    }
+
+    /// Counts a connection that was closed because there are too many.
+    pub fn on_rejected(&self) {
+        self.traffic.rejected_connections.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn client(&self, id: u64) -> Option<Arc<Client>> {
+        locked(&self.registry).clients.get(&id).cloned()
     }
 
     pub(crate) fn next_number(&self) -> u64 {
@@ -108,8 +127,10 @@ impl RedisService {
     fn register(&self, addrs: ConnectionAddrs) -> Option<(Arc<Client>, u32)> {
         let mut registry = locked(&self.registry);
         if registry.is_stopped || registry.clients.len() >= self.max_clients {
+            self.on_rejected();
             return None;
         }
+        self.traffic.connections.fetch_add(1, Relaxed);
         let lane = registry.free_lanes.pop_first().unwrap_or(registry.clients.len() as u32);
         registry.last_id += 1;
         let client = Arc::new(Client::new(registry.last_id, addrs));

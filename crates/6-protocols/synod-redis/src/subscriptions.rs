@@ -56,6 +56,10 @@ impl Subscriptions {
         of_kind.map(|topic| topic.name().clone()).collect()
     }
 
+    pub fn deliver_locally(&self, message: Message) {
+        locked(&self.state).deliver(&[message]);
+    }
+
     /// Counts only the subscribers on this node.
     pub fn subscribers(&self, topic: &Topic) -> usize {
         locked(&self.state).topics.get(topic).map_or(0, BTreeMap::len)
@@ -113,6 +117,10 @@ impl State {
                 self.unsynced.entry(group).or_default().remove(topic);
             }
         }
+        self.deliver(messages);
+    }
+
+    fn deliver(&self, messages: &[Message]) {
         for message in messages {
             let clients = self.topics.get(&message.topic).into_iter().flat_map(BTreeMap::values);
             clients.for_each(|client| client.deliver(message));

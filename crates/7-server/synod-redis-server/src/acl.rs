@@ -9,13 +9,12 @@ use synod_api::etcd::service::Credentials;
 use synod_net::auth::{AuthSnapshot, User};
 use synod_node::{Identity, Request, RequestError};
 use synod_resp::Reply;
-use synod_resp::partition::Permissions;
 use synod_state::auth::{Access, AuthCommand, AuthQuestion, AuthRefusal, Permission, ROOT};
 
 use super::args::{Answer, Args, failed, not_applied, outcome_unknown, syntax};
 use super::client::DEFAULT_USER;
 use super::rules::{self, CHANNELS, ONE_PASSWORD, Rules, refusal};
-use super::{RedisServer, permissions};
+use super::{RedisServer, command_rules, permissions};
 
 pub(super) async fn run(
     server: &RedisServer,
@@ -63,8 +62,9 @@ fn flags(known: &AuthSnapshot, name: &str) -> &'static str {
 
 fn line(known: &AuthSnapshot, name: &str, user: &User) -> Vec<u8> {
     let [keys, channels] = rules::written(&permissions::granted(known, &user.roles));
+    let commands = command_rules::written(&permissions::granted(known, &user.roles));
     let head = format!("user {name} {}", flags(known, name));
-    let mut parts = vec![head.as_bytes(), &keys, &channels, b"+@all"];
+    let mut parts = vec![head.as_bytes(), &keys, &channels, commands.as_bytes()];
     parts.retain(|part| !part.is_empty());
     parts.join(&b' ')
 }
@@ -74,7 +74,7 @@ fn fields(known: &AuthSnapshot, name: &str, user: &User) -> Reply {
     Reply::fields([
         ("flags", Reply::Set(flags(known, name).split(' ').map(Reply::from).collect())),
         ("passwords", Reply::Array(Vec::new())),
-        ("commands", "+@all".into()),
+        ("commands", command_rules::written(&permissions::granted(known, &user.roles)).into()),
         ("keys", keys.into()),
         ("channels", channels.into()),
         ("selectors", Reply::Array(Vec::new())),
@@ -158,7 +158,12 @@ fn key_steps(known: &AuthSnapshot, name: &str, rules: &Rules) -> Answer<[Vec<Aut
     let (before, others) = (permissions::granted(known, own), permissions::granted(known, others));
     let after = wanted(&before, &others, rules)?;
     let (mut taking, mut giving) = (Vec::new(), Vec::new());
-    if after == before {
+    if after.iter().any(|new| command_rules::line_of(new).is_some())
+        && known.users.get(name).is_some_and(|user| user.roles.contains(ROOT))
+        && !rules.commands.is_empty()
+    {
+        return Err(refusal("a user with the role root can run all commands"));
+    } else if after.len() == before.len() && after.iter().all(|new| before.contains(new)) {
         return Ok([taking, giving]);
     }
     if is_shared(known, name) {
@@ -172,14 +177,17 @@ fn key_steps(known: &AuthSnapshot, name: &str, rules: &Rules) -> Answer<[Vec<Aut
         giving.push(AuthCommand::RoleAdd { role: role.clone() });
         giving.push(AuthCommand::UserGrantRole { name: name.to_owned(), role: role.clone() });
     }
+    // Command rules restrict, so the old ones are revoked last, when the new ones are in place.
+    for new in after.iter().filter(|new| !before.contains(new)) {
+        giving
+            .push(AuthCommand::RoleGrantPermission { role: role.clone(), permission: new.clone() });
+    }
     for old in before.iter().filter(|old| after.iter().all(|new| new.range != old.range)) {
-        taking.push(AuthCommand::RoleRevokePermission {
+        let steps = if command_rules::line_of(old).is_some() { &mut giving } else { &mut taking };
+        steps.push(AuthCommand::RoleRevokePermission {
             role: role.clone(),
             range: old.range.clone(),
         });
-    }
-    for permission in after.into_iter().filter(|new| !before.contains(new)) {
-        giving.push(AuthCommand::RoleGrantPermission { role: role.clone(), permission });
     }
     Ok([taking, giving])
 }
@@ -188,7 +196,7 @@ fn key_steps(known: &AuthSnapshot, name: &str, rules: &Rules) -> Answer<[Vec<Aut
 fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer<Vec<Permission>> {
     let mut after = before.to_vec();
     if rules.resets_keys {
-        if permissions::merged(others) != Permissions::default() {
+        if others.iter().any(|other| permissions::span(&other.range).is_some()) {
             return Err(refusal(
                 "this user has key permissions from other roles; revoke them with 'etcdctl user \
                  revoke-role'",
@@ -196,6 +204,7 @@ fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer
         }
         after.retain(|old| permissions::span(&old.range).is_none());
     }
+    command_rules::extend(&mut after, &rules.commands);
     for new in &rules.keys {
         match after.iter_mut().find(|old| old.range == new.range) {
             Some(old) => old.access = rules::both(old.access, new.access),

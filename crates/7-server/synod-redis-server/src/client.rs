@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use synod_api::etcd::common_name::CommonName;
 use synod_net::auth::AuthSnapshot;
 use synod_node::{Identity, RequestError};
-use synod_redis::{Access, Address, Host, RdbFile, RedisMode};
+use synod_redis::{Access, Address, Host, ProcessStats, RdbFile, RedisMode};
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
 use synod_state::auth::{AuthRefusal, AuthRevision};
@@ -132,6 +132,10 @@ impl Host for Client {
         Box::pin(self.server.rdb_files.for_transfer())
     }
 
+    fn process_stats(&self) -> Option<ProcessStats> {
+        crate::process::stats()
+    }
+
     fn mode(&self) -> RedisMode {
         self.server.mode
     }
@@ -142,6 +146,9 @@ impl Host for Client {
             ("synod_version", env!("CARGO_PKG_VERSION").to_owned()),
             ("synod_node", self.server.name.clone()),
             ("process_id", std::process::id().to_string()),
+            ("run_id", self.server.run_id.clone()),
+            ("os", format!("{} {}", std::env::consts::OS, std::env::consts::ARCH)),
+            ("arch_bits", usize::BITS.to_string()),
             ("tcp_port", self.port.to_string()),
             ("uptime_in_seconds", seconds.to_string()),
             ("uptime_in_days", (seconds / 86_400).to_string()),

@@ -56,7 +56,11 @@ pub(super) fn merged(permissions: &[Permission]) -> Permissions {
         });
         NameRanges(spans)
     };
-    Permissions { read: all_but(Write), write: all_but(Read) }
+    Permissions {
+        read: all_but(Write),
+        write: all_but(Read),
+        commands: crate::command_rules::of(permissions),
+    }
 }
 
 /// Redis's names in this range of Synod's keys.

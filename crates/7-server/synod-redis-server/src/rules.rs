@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::commands::printable;
+use synod_resp::commands::{CommandRules, printable};
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
 
@@ -18,16 +18,20 @@ pub(super) struct Rules {
     pub keys: Vec<Permission>,
     pub channels: Vec<KeyRange>,
     is_on: bool,
-    has_commands: bool,
+    pub commands: Vec<String>,
 }
 
 impl Rules {
-    /// As in Redis a new user is off and has no commands, unless the rules say else. Here they must.
+    /// As in Redis a new user is off and has no commands. Here the rules must turn it on.
     pub fn read(args: &[Bytes], is_new: bool) -> Answer<Rules> {
         if args.len() > MAX_RULES {
             return Err(refusal(&format!("the command exceeds the limit of {MAX_RULES} rules")));
         }
-        let mut rules = Rules { is_on: !is_new, has_commands: !is_new, ..Rules::default() };
+        let mut rules = Rules {
+            is_on: !is_new,
+            commands: Vec::from_iter(is_new.then(|| NO_COMMANDS.into())),
+            ..Rules::default()
+        };
         for word in args {
             rules.add(word).map_err(|why| {
                 // Errors end up in logs.
@@ -36,11 +40,9 @@ impl Rules {
                 Reply::error(format!("ERR Error in ACL SETUSER modifier '{rule}': {why}"))
             })?;
         }
-        match rules.is_on && rules.has_commands {
+        match rules.is_on {
             true => Ok(rules),
-            false => Err(refusal(
-                "Synod users must be enabled and allowed all commands; specify 'on' and '+@all'",
-            )),
+            false => Err(refusal("Synod users must be enabled; specify 'on'")),
         }
     }
 
@@ -50,9 +52,14 @@ impl Rules {
         };
         match &word.to_ascii_lowercase()[..] {
             b"on" => self.is_on = true,
-            b"+@all" | b"allcommands" => self.has_commands = true,
+            b"allcommands" => self.commands.push("+@all".into()),
             b"reset" => {
-                *self = Rules { resets_password: true, resets_keys: true, ..Rules::default() }
+                *self = Rules {
+                    resets_password: true,
+                    resets_keys: true,
+                    commands: vec![NO_COMMANDS.into()],
+                    ..Rules::default()
+                }
             }
             b"resetpass" => (self.resets_password, self.password) = (true, None),
             b"resetkeys" => (self.resets_keys, self.keys) = (true, Vec::new()),
@@ -73,8 +80,11 @@ impl Rules {
             b"nopass" | [b'>' | b'<' | b'#' | b'!', ..] => return Err(ONE_PASSWORD),
             b"off" => return Err("Synod users cannot be disabled; use ACL DELUSER"),
             b"resetchannels" => return Err(CHANNELS),
-            b"nocommands" | [b'+' | b'-', ..] => {
-                return Err("Synod roles restrict keys, not commands; use +@all with %R~ or %W~");
+            b"nocommands" => self.commands.push(NO_COMMANDS.into()),
+            rule @ [b'+' | b'-', ..] => {
+                let known =
+                    str::from_utf8(rule).ok().filter(|rule| CommandRules::is_subject(&rule[1..]));
+                self.commands.push(known.ok_or("Unknown command or category name in ACL")?.into());
             }
             [b'(', ..] => return Err("Synod does not support selectors"),
             _ => return Err("Syntax error"),
@@ -147,6 +157,8 @@ pub(super) const ONE_PASSWORD: &str =
     "a Synod user has exactly one password; replace it with 'resetpass >password'";
 pub(super) const CHANNELS: &str =
     "a Synod user's channel permissions are always the same as its key permissions";
+
+const NO_COMMANDS: &str = "-@all";
 
 /// Each may be a write of its own.
 const MAX_RULES: usize = 256;

@@ -51,6 +51,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         dispatcher: context.port_options.dispatcher.clone(),
         slots: Arc::new(Semaphore::new(slots)),
         started: Instant::now(),
+        run_id: std::iter::repeat_with(|| fastrand::digit(16)).take(40).collect(),
         log_limit: Mutex::new(LogLimit::new()),
     });
     let listen = |socket| server.clone().listen(socket, context.stop.clone());
@@ -74,6 +75,7 @@ pub(crate) struct RedisServer {
     slots: Arc<Semaphore>,
     dispatcher: Dispatcher,
     pub started: Instant,
+    pub run_id: String,
     log_limit: Mutex<LogLimit>,
 }
 
@@ -88,7 +90,10 @@ impl RedisServer {
             AcceptError::CannotAccept(error) => {
                 self.log_warning(&format!("cannot accept a connection: {error}"))
             }
-            AcceptError::TooMany => self.log_warning("too many connections"),
+            AcceptError::TooMany => {
+                self.service.on_rejected();
+                self.log_warning("too many connections")
+            }
         };
         let serve = |socket| self.clone().serve(socket, is_tls);
         let shutdown = async {

@@ -1,6 +1,8 @@
 //! Static command metadata: arity, flags and key positions.
 
+mod categories;
 mod permissions;
+mod rules;
 mod table;
 
 use std::sync::LazyLock;
@@ -8,6 +10,14 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 
 use crate::{Reply, number};
+
+pub use rules::CommandRules;
+
+/// The channel on which a node, as a Sentinel, announces a new master.
+pub const SWITCH_MASTER_CHANNEL: &[u8] = b"+switch-master";
+
+/// The channel to which a RESP2 client subscribes for invalidations.
+pub const INVALIDATE_CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// One command, or one subcommand.
 #[derive(Debug)]
@@ -23,6 +33,8 @@ pub struct Spec {
     /// Which words are keys.
     pub keys: Keys,
     is_subcommand: bool,
+    /// A bit for each ACL category.
+    categories: u32,
 }
 
 /// The command may modify its keys.
@@ -73,6 +85,21 @@ impl Spec {
         self.flags & !ALL_PARTITIONS == READ
     }
 
+    /// Whether it belongs to this ACL category.
+    #[must_use]
+    pub fn is_in(&self, category: &[u8]) -> bool {
+        match category {
+            b"slow" => !self.is_in(b"fast"),
+            _ => categories::bit(category).is_some_and(|bit| self.categories & bit != 0),
+        }
+    }
+
+    /// Whether its arguments must be kept out of logs.
+    #[must_use]
+    pub fn may_have_password(&self) -> bool {
+        matches!(self.name, "auth" | "hello" | "acl|setuser")
+    }
+
     /// The key arguments. Malformed commands may yield fewer.
     pub fn keys_in<'a>(&self, words: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         let is = |at: &usize, word: &str| words[*at].eq_ignore_ascii_case(word.as_bytes());
@@ -109,6 +136,11 @@ impl Spec {
 #[must_use]
 pub fn all() -> &'static [Spec] {
     &INDEX.specs
+}
+
+/// The names of the ACL categories.
+pub fn category_names() -> impl Iterator<Item = &'static str> {
+    categories::CATEGORIES.iter().map(|own| own.0)
 }
 
 /// Looks up a command by name, ignoring case.
@@ -155,6 +187,7 @@ struct Index {
 
 static INDEX: LazyLock<Index> = LazyLock::new(|| {
     let mut index = Index { specs: Vec::new(), buckets: vec![Vec::new(); BUCKETS] };
+    let categories = categories::by_command();
     for &(flags, keys, commands) in table::ROWS {
         for command in commands.split_whitespace() {
             let (name, arity) = command.split_once(':').expect("each has its arity");
@@ -167,6 +200,7 @@ static INDEX: LazyLock<Index> = LazyLock::new(|| {
                 flags,
                 keys,
                 is_subcommand: name.contains('|'),
+                categories: categories.get(name).copied().unwrap_or(0),
             });
         }
     }

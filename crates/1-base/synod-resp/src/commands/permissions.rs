@@ -2,11 +2,17 @@
 
 use bytes::Bytes;
 
-use super::{ALL_PARTITIONS, READ, STORES, Spec, WRITE};
+use super::{ALL_PARTITIONS, INVALIDATE_CHANNEL, READ, STORES, SWITCH_MASTER_CHANNEL, Spec, WRITE};
 use crate::Reply;
 use crate::partition::Permissions;
 
 impl Permissions {
+    /// The channels of Sentinel and of client-side caching need no permission.
+    #[must_use]
+    pub fn may_subscribe(&self, channel: &[u8]) -> bool {
+        self.read.has(channel) || [SWITCH_MASTER_CHANNEL, INVALIDATE_CHANNEL].contains(&channel)
+    }
+
     /// Returns the `NOPERM` reply if the command is denied. A script's commands are checked individually.
     pub fn check(&self, spec: &Spec, words: &[Bytes]) -> Result<(), Reply> {
         let refuse = |what: &str| {
@@ -14,16 +20,18 @@ impl Permissions {
         };
         let (reads_all, writes_all) = (self.read.has_prefix(b""), self.write.has_prefix(b""));
         let may_run = match spec.name {
+            _ if !self.commands.allow(spec) => false,
+            "script|kill" | "function|kill" | "slowlog|reset" | "latency|reset" => writes_all,
             "config|set" | "config|resetstat" | "client|kill" | "client|unblock" => writes_all,
             "monitor" => false,
-            "save" | "bgsave" | "sync" => reads_all,
+            "save" | "bgsave" | "sync" | "slowlog|get" => reads_all,
             name if name.starts_with("pubsub|") => reads_all,
             _ if !spec.is(ALL_PARTITIONS) => true,
             _ => (reads_all || !spec.is(READ)) && (writes_all || !spec.is(WRITE)),
         };
         let has_channels = match spec.name {
             "publish" | "spublish" => self.write.has(&words[1]),
-            "subscribe" | "ssubscribe" => words[1..].iter().all(|name| self.read.has(name)),
+            "subscribe" | "ssubscribe" => words[1..].iter().all(|name| self.may_subscribe(name)),
             "psubscribe" => words[1..].iter().all(|one| self.read.has_prefix(literal_prefix(one))),
             _ => true,
         };

@@ -18,8 +18,7 @@ pub(crate) fn admit_transaction(db: &mut Db, all: &[Vec<Bytes>]) -> Result<()> {
 pub(super) fn check_writable(db: &Db, flags: u16) -> Result<()> {
     if flags & GROWS != 0 && !db.caller.has_room {
         ensure(!db.is_full, DISK_FULL)?;
-        let fits =
-            db.header.quota == 0 || db.header.bytes <= db.header.quota / u64::from(db.partitions);
+        let fits = !db.is_over_quota() || db.eviction.backlog.is_some();
         ensure(fits, "OOM command not allowed when used memory > 'maxmemory'.")?;
     }
     let is_safe = flags & WRITE == 0 || db.synced_replicas >= db.header.min_replicas;

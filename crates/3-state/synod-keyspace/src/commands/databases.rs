@@ -121,7 +121,7 @@ fn touch_all(db: &mut Db) -> Result<()> {
     if let Some(holder) = db.lent.values().next() {
         return Err(Halt::Locked(*holder).into());
     }
-    db.all_keys_touched = true;
+    (db.all_keys_touched, db.is_flushed) = (true, true);
     for name in db.watches.names_in(db.caller.db) {
         if db.peek(&name)?.is_some() {
             db.touch(&name);

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::commands::{self, ALL_PARTITIONS, Spec};
+use synod_resp::commands::{self, ALL_PARTITIONS, READ, SCRIPT, Spec};
 
 use super::admission::check_writable;
 use super::args::{Args, Family, Handler};
@@ -57,6 +57,8 @@ pub(super) fn run_spec(
     words: &[Bytes],
     forbidden_flags: u16,
 ) -> Result<Reply> {
+    db.renew_access_limit();
+    db.counts_lookups = spec.flags == READ;
     let done = db.atomically(|db| {
         let handler = HANDLERS[spec.id].ok_or("ERR Command not allowed inside a transaction")?;
         db.caller
@@ -74,12 +76,22 @@ pub(super) fn run_spec(
         if db.merging_writes.len() > reported {
             merging::record_writes(db, reported)?;
         }
+        if db.tracks_usage() && is_access(spec) {
+            spec.keys_in(words).try_for_each(|name| db.record_access(name))?;
+        }
         Ok(reply)
     });
+    db.counts_lookups = false;
     match done {
         Err(CommandError::Reply(words)) => Ok(Reply::Error(words)),
         other => other,
     }
+}
+
+/// Whether the command counts as a use of its keys for eviction. A script's own commands do.
+fn is_access(spec: &Spec) -> bool {
+    let is_inspection = matches!(spec.name, "type" | "exists" | "ttl" | "pttl" | "memory|usage");
+    !is_inspection && !spec.is(SCRIPT) && !spec.name.starts_with("object|")
 }
 
 const NEEDS_ALL_PARTITIONS: &str =

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use synod_rdb::{StreamEntry, Value};
-use synod_resp::limits::MAX_COMMAND_BYTES;
 use synod_resp::{Reply, number};
 
 use super::args::{Args, Family};
@@ -15,9 +14,6 @@ use crate::kind::Kind;
 use crate::tree::Item;
 
 pub(super) const COMMANDS: Family = &[("dump", dump), ("restore", restore)];
-
-/// The cost charged per byte of payload.
-const UNPACK_COST: usize = 4;
 
 fn dump(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
@@ -45,7 +41,7 @@ fn export(db: &mut Db, name: &Bytes, object: Object) -> Result<Value> {
     })
 }
 
-/// Whether there is `REPLACE`, and `ABSTTL`. Nothing is evicted, so hints for that are only checked.
+/// Whether there is `REPLACE`, and `ABSTTL`. The hints for eviction are only checked.
 fn options(args: &mut Args<'_>) -> Result<(bool, bool)> {
     let (mut replaces, mut is_absolute, mut hint) = (false, false, None);
     while let Some(option) = args.one_of(&["replace", "absttl", "idletime", "freq"]) {
@@ -86,15 +82,17 @@ fn restore(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 /// Decodes a payload and drops expired hash fields.
 fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
-    db.charge(payload.len() * UNPACK_COST)?;
+    db.charge(payload.len())?;
     let mut value = synod_rdb::restore(payload).map_err(|error| match error.is_footer_error() {
         true => "ERR DUMP payload version or checksum are wrong",
         false => "ERR Bad data format",
     })?;
-    if largest_element(&value).is_some_and(|bytes| bytes > MAX_COMMAND_BYTES) {
-        return Err(
-            format!("ERR element exceeds the limit of {} MiB", MAX_COMMAND_BYTES >> 20).into()
-        );
+    if largest_element(&value).is_some_and(|bytes| bytes > db.settings.bulk_bytes) {
+        return Err(format!(
+            "ERR element exceeds the limit of {} MiB",
+            db.settings.bulk_bytes >> 20
+        )
+        .into());
     }
     if let Value::Hash(fields) = &mut value {
         fields.retain(|field| field.expires_at.is_none_or(|at| at >= db.now()));
@@ -102,8 +100,7 @@ fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
     Ok(value)
 }
 
-/// An element is one cell, and after decompression it can exceed the command size limit. Strings are
-/// chunked.
+/// After decompression, an element can be longer than any argument.
 fn largest_element(value: &Value) -> Option<usize> {
     match value {
         Value::String(_) => None,

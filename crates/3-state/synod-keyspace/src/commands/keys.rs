@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::limits::MAX_CHANGE_BYTES;
 
 use super::args::{Args, Family};
 use super::databases::database;
@@ -24,8 +23,8 @@ pub(super) const COMMANDS: Family = &[
     ("copy", copy),
     ("object|encoding", |db, args| Ok(db.find(args.word()?)?.map(encoding).into())),
     ("object|refcount", |db, args| Ok(db.find(args.word()?)?.is_some().then_some(1_i64).into())),
-    ("object|idletime", untracked),
-    ("object|freq", untracked),
+    ("object|idletime", usage_for_eviction),
+    ("object|freq", usage_for_eviction),
     ("memory|usage", usage),
     ("synod.fence", fence),
 ];
@@ -76,9 +75,9 @@ fn copy(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     ensure((from, db.caller.db) != (to, target), SAME)?;
     let is_free = db.with_db(target, |db| db.find(to))?.is_none() || replaces;
     let Some(object) = db.find(from)?.filter(|_| is_free) else { return Ok(false.into()) };
-    let too_large =
-        || format!("ERR value to copy exceeds the limit of {} MiB", MAX_CHANGE_BYTES >> 20);
-    let dump = db.pack(from, object, MAX_CHANGE_BYTES)?.ok_or_else(too_large)?;
+    let limit = db.settings.access_bytes;
+    let too_large = || format!("ERR value to copy exceeds the limit of {} MiB", limit >> 20);
+    let dump = db.pack(from, object, limit)?.ok_or_else(too_large)?;
     db.with_db(target, |db| {
         db.notify(to, EventClass::New, "new");
         db.signal_modified(to, EventClass::Generic, "copy_to");
@@ -91,9 +90,15 @@ fn encoding(object: Object) -> &'static str {
     ["raw", "quicklist", "hashtable", "skiplist", "hashtable", "stream"][object.kind as usize]
 }
 
-fn untracked(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let refusal = "ERR Synod does not evict keys and does not track their access time or frequency";
-    ensure(db.find(args.word()?)?.is_none(), refusal).map(|()| Reply::Nil)
+fn usage_for_eviction(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let name = args.word()?;
+    if db.find(name)?.is_none() {
+        return Ok(Reply::Nil);
+    }
+    ensure(db.tracks_usage(), "ERR accesses are tracked only with an LRU or LFU maxmemory-policy")?;
+    let (accessed_at, frequency) = db.usage_of(name);
+    let idle_seconds = db.now().saturating_sub(accessed_at) / 1000;
+    Ok(if args.spec.name == "object|freq" { frequency } else { idle_seconds }.into())
 }
 
 /// Estimates the stored size from the first elements.

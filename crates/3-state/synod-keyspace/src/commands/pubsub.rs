@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use synod_resp::limits::{MAX_KEY_BYTES, MAX_READ_BYTES};
+use synod_resp::limits::{MAX_KEY_BYTES, MAX_MESSAGE_BYTES};
 use synod_resp::partition::Topic;
 use synod_resp::{Reply, glob};
 
@@ -11,7 +11,7 @@ use super::args::{Args, Family};
 use crate::db::Db;
 use crate::error::Result;
 use crate::pubsub::Publication;
-use crate::store::ELEMENT_COST;
+use crate::store::{ELEMENT_COST, SCRIPT_ACCESS_FACTOR};
 
 pub(super) const COMMANDS: Family = &[
     ("publish", |db, args| publish(db, args, false)),
@@ -27,16 +27,20 @@ fn publish(db: &mut Db, args: &mut Args<'_>, is_shard: bool) -> Result<Reply> {
     let (channel, text) = (args.word()?.clone(), args.word()?.clone());
     if channel.len() > MAX_KEY_BYTES {
         return Err(format!("ERR channel name exceeds the limit of {MAX_KEY_BYTES} bytes").into());
+    } else if text.len() > MAX_MESSAGE_BYTES {
+        return Err(format!("ERR message exceeds the limit of {MAX_MESSAGE_BYTES} bytes").into());
     }
-    db.charge(ELEMENT_COST + channel.len() + text.len())?;
     let mut steps = 0;
     for pattern in db.pubsub.patterns() {
         steps += STEP_COST * glob::matches_with_cost(pattern, &channel).1;
-        if steps > MAX_READ_BYTES {
+        if steps > db.settings.access_bytes {
             break;
         }
     }
     db.charge(steps)?;
+    // Messages stay in memory until their script ends, so all together get the limit of one command.
+    db.cost += SCRIPT_ACCESS_FACTOR * (ELEMENT_COST + channel.len() + text.len());
+    db.renew_access_limit();
     let publication = Publication { is_shard, channel, text };
     let receivers = db.pubsub.receivers(&publication);
     db.published.push(publication);

@@ -2,9 +2,8 @@
 //! those that this leader has used.
 
 use bytes::Bytes;
-use synod_lua::{Entry, Host, Library, Scripts, Sha};
+use synod_lua::{Entry, Host, Library, Limits, Scripts, Sha};
 use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, NO_SCRIPT, Spec, WRITE};
-use synod_resp::limits::MAX_COMMAND_BYTES;
 use synod_resp::{Protocol, Reply, glob};
 
 use super::admission::check_writable;
@@ -31,7 +30,7 @@ pub(super) const COMMANDS: Family = &[
     ("function|load", |db, args| with_lua(db, args, load_library)),
     ("function|list", |db, args| with_lua(db, args, list_libraries)),
     ("function|delete", delete_library),
-    // No command is served while a script runs, so there is never one to kill.
+    // Only inside a transaction. Otherwise the client's node interrupts the leaders.
     ("script|kill", |_, _| Err(NOT_BUSY.into())),
     ("function|kill", |_, _| Err(NOT_BUSY.into())),
 ];
@@ -44,7 +43,7 @@ fn with_lua(
     let mut lua = match db.lua.take().filter(|lua| lua.version == db.header.scripts) {
         Some(lua) => lua,
         None => {
-            let mut scripts = Scripts::seeded(db.rng.u64(..));
+            let mut scripts = Scripts::seeded(db.rng.u64(..)).with_interrupt(db.interrupt.clone());
             for library in LIBRARIES.all(db)? {
                 scripts.load_library(&library.value, true)?;
             }
@@ -100,6 +99,8 @@ fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache, entry: Entry<'_>
     let outer = (db.caller.db, db.caller.protocol, db.caller.has_room);
     (db.caller.is_script, db.caller.has_room) = (true, db.caller.has_room || flags.allow_oom);
     let is_read_only = is_read_only || flags.no_writes;
+    let steps = (db.settings.script_ms * 1_000_000).saturating_sub(db.script_steps);
+    lua.scripts.limits = Limits { steps, memory_bytes: db.settings.script_bytes };
     let mut host = ScriptHost { db, is_read_only, halt: None, last_error: None };
     let done = lua.scripts.run(entry, keys, args.rest, &mut host);
     let ScriptHost { halt, last_error, .. } = host;
@@ -108,8 +109,11 @@ fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache, entry: Entry<'_>
     if let Some(words) = last_error.filter(|_| !matches!(done, Ok(Reply::Error(_)))) {
         db.stats.on_error(&words);
     }
-    // This ends the turn after a long script, and bounds the scripts in one transaction.
-    db.charge(lua.scripts.steps_spent(entry) / STEPS_PER_BYTE)?;
+    let spent = lua.scripts.steps_spent(entry);
+    db.script_steps += spent;
+    // This ends the turn after a long script.
+    db.cost += (spent / STEPS_PER_BYTE).min(MAX_SCRIPT_COST);
+    db.renew_access_limit();
     done.map_err(|why| match why {
         synod_lua::Halt::Exceeded(words) => Halt::Exceeded(words.into()).into(),
         synod_lua::Halt::ByHost => halt.expect("the host has said why"),
@@ -147,8 +151,8 @@ impl ScriptHost<'_> {
         ensure(!spec.is(NO_SCRIPT), NOT_ALLOWED)?;
         if self.is_read_only && (spec.is(WRITE) || spec.name.ends_with("publish")) {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
-        } else if words.iter().map(Bytes::len).sum::<usize>() > MAX_COMMAND_BYTES {
-            return Err(Reply::from(synod_resp::ProtocolError::TooLarge).into());
+        } else if words.iter().any(|word| word.len() > self.db.settings.bulk_bytes) {
+            return Err("ERR an argument exceeds the limit (proto-max-bulk-len)".into());
         }
         check_writable(self.db, spec.flags)
     }
@@ -240,6 +244,7 @@ fn describe(library: &Library, with_code: bool) -> Reply {
 }
 
 const STEPS_PER_BYTE: usize = 4;
+const MAX_SCRIPT_COST: usize = 16 * 1024 * 1024;
 
 const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";

@@ -15,6 +15,7 @@ pub(crate) enum EventClass {
     Hash,
     SortedSet,
     Expired,
+    Evicted,
     Stream = 8,
     New = 10,
 }

@@ -4,12 +4,14 @@
 //! lent, and deletes it if it has expired. Any observed expiry is therefore in the log.
 
 mod events;
+mod eviction;
 mod field_expiry;
 mod merging;
 mod object;
 mod strings;
 mod sweep;
 mod transfer;
+mod usage;
 mod watches;
 
 pub(crate) use crate::header::key_range_of;
@@ -21,6 +23,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
+use synod_base::Interrupt;
 use synod_lua::Scripts;
 use synod_resp::limits::MAX_KEY_BYTES;
 use synod_resp::partition::{DbKey, Permissions, TxnId};
@@ -36,6 +39,7 @@ use crate::patch::put_varint;
 use crate::pubsub::{PubSub, Publication};
 use crate::store::Store;
 use crate::tree::Tree;
+use eviction::Eviction;
 use watches::Watches;
 
 /// The state that commands run against.
@@ -64,12 +68,29 @@ pub(crate) struct Db {
     pub published: Vec<Publication>,
     /// Any key may have changed.
     pub all_keys_touched: bool,
-    /// For `INFO`.
-    pub expired_keys: u64,
+    /// A database was flushed or swapped.
+    pub is_flushed: bool,
+    pub eviction: Eviction,
+    pub interrupt: Interrupt,
+    /// The steps that the scripts of the current command or transaction have used.
+    pub script_steps: usize,
+    /// Whether the current command's lookups count as hits and misses.
+    pub counts_lookups: bool,
+    pub counters: Counters,
     pub stats: CommandStats,
     /// Counts expirations of keys and hash fields, so that a rollback can detect them.
-    expirations: u64,
+    pub expirations: u64,
     scratch: Vec<u8>,
+}
+
+/// For `INFO`, since this leader's start.
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub expired_keys: u64,
+    pub evicted_keys: u64,
+    pub hits: u64,
+    pub misses: u64,
+    pub peak_bytes: u64,
 }
 
 /// The client context of a command.
@@ -114,7 +135,12 @@ impl Db {
             written: Vec::new(),
             published: Vec::new(),
             all_keys_touched: false,
-            expired_keys: 0,
+            is_flushed: false,
+            eviction: Eviction::default(),
+            interrupt: Interrupt::default(),
+            script_steps: 0,
+            counts_lookups: false,
+            counters: Counters::default(),
             expirations: 0,
             scratch: Vec::new(),
         }
@@ -128,13 +154,18 @@ impl Db {
     /// The key of this name, of any kind.
     pub fn find(&mut self, name: &Bytes) -> Result<Option<Object>> {
         self.check_key_access(name)?;
-        match self.peek(name)? {
+        let found = match self.peek(name)? {
             Some(object) if object.deadline().is_some_and(|at| at < self.now()) => {
                 self.expire(name, object, u64::MAX)?;
-                self.peek(name)
+                self.peek(name)?
             }
-            other => Ok(other),
+            other => other,
+        };
+        if self.counts_lookups {
+            self.counters.hits += u64::from(found.is_some());
+            self.counters.misses += u64::from(found.is_none());
         }
+        Ok(found)
     }
 
     /// Like `find`, but fails with `WRONGTYPE` for another kind.
@@ -269,7 +300,7 @@ impl Db {
             self.expire_merging(name)?;
         }
         self.remove(name, object)?;
-        self.expired_keys += 1;
+        self.counters.expired_keys += 1;
         self.signal_modified(name, EventClass::Expired, "expired");
         Ok(())
     }
@@ -296,6 +327,9 @@ impl Db {
     fn unlink(&mut self, name: &Bytes, object: Object) -> Result<()> {
         self.encode_key(name);
         self.store.delete_cell(&self.scratch)?;
+        if self.tracks_usage() {
+            self.forget_access(name);
+        }
         self.update_counts(name, Some(object), None)
     }
 

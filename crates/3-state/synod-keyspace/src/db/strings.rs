@@ -8,7 +8,7 @@ use synod_resp::limits::MAX_STRING_BYTES;
 
 use super::{Db, Object, decode};
 use crate::error::{Result, ensure};
-use crate::header::CHUNK;
+use crate::header::chunk_of;
 use crate::kind::Kind;
 
 pub(super) const CHUNK_BYTES: u64 = 16 * 1024;
@@ -129,8 +129,4 @@ fn chunks(span: Range<u64>) -> impl Iterator<Item = (u64, Range<usize>)> {
         let within = |at: u64| at.saturating_sub(number * CHUNK_BYTES).min(CHUNK_BYTES) as usize;
         (number, within(span.start)..within(span.end))
     })
-}
-
-pub(super) fn chunk_of(id: u64, number: u64) -> Vec<u8> {
-    [&[CHUNK][..], &id.to_be_bytes(), &(number as u32).to_be_bytes()].concat()
 }

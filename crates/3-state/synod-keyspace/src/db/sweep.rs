@@ -5,10 +5,10 @@ use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_resp::limits::DATABASES;
 
-use super::strings::{CHUNK_BYTES, chunk_of};
+use super::strings::CHUNK_BYTES;
 use super::{Db, Object, decode, key_range_of};
 use crate::error::Result;
-use crate::header::Database;
+use crate::header::{Database, chunk_of};
 use crate::kind::Kind;
 use crate::system_trees::GARBAGE;
 use crate::tree::Tree;
@@ -65,15 +65,20 @@ impl Db {
         for db in 0..DATABASES {
             due = due.min(self.with_db(db, Db::expire_some)?);
         }
-        while let Some(first) = GARBAGE.at(self, 0)? {
-            self.end_command();
-            GARBAGE.remove_ranks(self, 0..1)?;
-            self.collect_garbage(Garbage::from_bytes(first.value)?)?;
+        while self.collect_next_garbage()? {
             if self.cost > cost_limit {
                 return Ok(0);
             }
         }
         Ok(due)
+    }
+
+    /// Returns whether there was any.
+    pub(super) fn collect_next_garbage(&mut self) -> Result<bool> {
+        let Some(first) = GARBAGE.at(self, 0)? else { return Ok(false) };
+        self.end_command();
+        GARBAGE.remove_ranks(self, 0..1)?;
+        self.collect_garbage(Garbage::from_bytes(first.value)?).map(|()| true)
     }
 
     fn expire_some(&mut self) -> Result<u64> {

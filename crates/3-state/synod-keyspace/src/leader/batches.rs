@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_base::{Decoder, Encoder, ProposalId, Wire};
 use synod_resp::Reply;
 use synod_resp::commands::ALL_PARTITIONS;
-use synod_resp::limits::{DATABASES, MAX_COMMAND_BYTES, MAX_READ_BYTES};
+use synod_resp::limits::{DATABASES, MAX_CALL_BYTES};
 use synod_resp::partition::{Answer, Batch, Combined, Mode, TermSeq, Watched};
 
 use super::receipts::BatchId;
@@ -12,7 +12,6 @@ use super::{Leader, MALFORMED, failure_answer, fatal};
 use crate::commands;
 use crate::db::{Caller, Db, Refusal};
 use crate::error::{CommandError, Halt, Result, ensure};
-use crate::store::exceeded;
 
 impl Leader {
     /// Runs the batches independently, until the turn's budget or the reply size limit is reached.
@@ -48,6 +47,7 @@ impl Leader {
             return Ok(Some(answer));
         }
         self.set_caller(batch)?;
+        self.evict()?;
         let before = (self.db.patch_bytes(), self.deliveries);
         if batch.mode != Mode::Wait {
             self.waiters.remove_up_to(batch_id, &mut self.answers);
@@ -62,11 +62,12 @@ impl Leader {
                 .atomically(|db| run_atomically(db, batch))
                 .map(|reply| self.executed_answer(batch_id, 1, reply)),
         };
+        self.origin = Some(batch_id.lane).filter(|_| !self.db.written.is_empty());
         if let Err(CommandError::Halt(halt)) = &done
             && let Halt::Wait { kind, timeout, words } = &**halt
         {
             let bytes: usize = words.iter().flatten().map(Bytes::len).sum();
-            ensure(bytes <= MAX_COMMAND_BYTES, "ERR too many streams to wait for")?;
+            ensure(bytes <= MAX_CALL_BYTES, "ERR too many streams to wait for")?;
             return Ok(self.wait(id, batch.clone(), *kind, *timeout, words.clone()));
         }
         self.waiters.remove_up_to(batch_id, &mut self.answers);
@@ -102,7 +103,11 @@ impl Leader {
                 },
             }
             count += 1;
+            self.origin = Some(batch_id.lane);
             self.wake()?;
+            if (count as usize) < batch.commands.len() {
+                self.evict()?;
+            }
             if replies.len() > BATCH_REPLY_BYTES || self.is_over_budget() {
                 break;
             }
@@ -136,10 +141,26 @@ impl Leader {
         Ok(true)
     }
 
+    /// Makes room for the next command, if there is an eviction policy.
+    #[inline]
+    pub(super) fn evict(&mut self) -> Result<()> {
+        if self.db.is_over_quota() || self.db.eviction.backlog.is_some() {
+            self.db.without_limits(Db::evict)?;
+            self.publish_effects();
+        }
+        Ok(())
+    }
+
     /// Ends a command, and notifies watchers, blocked clients and subscribers.
     pub(super) fn publish_effects(&mut self) {
         let db = &mut self.db;
         db.end_command();
+        db.script_steps = 0;
+        // A client that ignores its own writes must still be told about an expiry.
+        let has_expired =
+            std::mem::replace(&mut self.announced_expirations, db.expirations) != db.expirations;
+        let origin = self.origin.take().filter(|_| !has_expired);
+        self.invalidations.add(origin, &db.written, std::mem::take(&mut db.is_flushed));
         self.changes += db.written.len() as u64;
         self.replication
             .prefix_check
@@ -171,8 +192,8 @@ pub(super) fn run_atomically(db: &mut Db, batch: &Batch) -> Result<Vec<u8>> {
     };
     for words in commands {
         commands::run(db, words, ALL_PARTITIONS)?.encode(batch.protocol, &mut reply);
-        if reply.len() > MAX_READ_BYTES {
-            return Err(exceeded("return", MAX_READ_BYTES));
+        if reply.len() > db.settings.access_bytes {
+            return Err(db.access_exceeded());
         }
     }
     Ok(reply)

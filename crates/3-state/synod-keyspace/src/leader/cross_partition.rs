@@ -60,6 +60,7 @@ impl Leader {
     }
 
     pub(super) fn run_txn_step(&mut self, call: ProposalId, step: TxnStep) -> Result<Answer> {
+        self.evict()?;
         let db = &mut self.db;
         match step {
             TxnStep::Begin => begin(db),

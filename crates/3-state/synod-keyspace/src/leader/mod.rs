@@ -7,31 +7,36 @@
 mod batches;
 mod blocking;
 pub(crate) mod cross_partition;
+mod invalidations;
 mod listings;
 mod publications;
 mod receipts;
 mod sites;
 mod stats;
+mod transfers;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::{NodeId, ProposalId, Wire};
+use synod_base::{Interrupt, NodeId, ProposalId, Wire};
+use synod_resp::limits::MAX_CALL_BYTES;
 use synod_resp::partition::{Answer, Call, Request};
 use synod_storage::engine::{Engine, EngineError};
 
 use crate::db::Db;
 use crate::error::{CommandError, Halt, Result, corruption};
 use crate::hashing::Seed;
-use crate::long_poll::{Answers, CALLER_TIMEOUT_MS};
+use crate::long_poll::Answers;
 use crate::merging::Site;
 use crate::pubsub::PubSub;
 use crate::store::Store;
 use blocking::Waiters;
+use invalidations::Invalidations;
 use listings::Listings;
 use receipts::{Lane, LongReply};
 use sites::Replication;
+use transfers::Transfers;
 
 /// Executes commands speculatively, and turns their effects into patches.
 pub struct Leader {
@@ -43,6 +48,11 @@ pub struct Leader {
     answers: Answers,
     waiters: Waiters,
     listings: Listings,
+    transfers: Transfers,
+    invalidations: Invalidations,
+    /// The connection whose command has just run.
+    origin: Option<Lane>,
+    announced_expirations: u64,
     replication: Replication,
     long_replies: BTreeMap<Lane, LongReply>,
     /// A reusable buffer for encoding receipts.
@@ -98,6 +108,10 @@ impl Leader {
             answers: Vec::new(),
             waiters: Waiters::default(),
             listings: Listings::default(),
+            transfers: Transfers::default(),
+            invalidations: Invalidations::new(term),
+            origin: None,
+            announced_expirations: 0,
             replication: Replication::default(),
             long_replies: BTreeMap::new(),
             scratch: Vec::new(),
@@ -110,9 +124,17 @@ impl Leader {
         };
         let epoch = Seed(seed).hash(&(node, (term, wall_clock_ms)).to_bytes());
         leader.db.site = Site::load(&mut leader.db, epoch).map_err(fatal)?;
+        leader.load_settings().map_err(fatal)?;
         leader.load_loans().and_then(|()| leader.load_publications()).map_err(fatal)?;
         leader.cost_limit = leader.db.cost + TURN_BYTES;
         Ok(leader)
+    }
+
+    /// Lets another thread stop a running script.
+    #[must_use]
+    pub fn with_interrupt(mut self, interrupt: Interrupt) -> Self {
+        self.db.interrupt = interrupt;
+        self
     }
 
     /// Queues an encoded [`Call`]. Returns false if the queue is full.
@@ -145,6 +167,9 @@ impl Leader {
         now > self.sweep_due_ms.min(self.prune_due_ms)
             || self.db.pubsub.is_due(now)
             || self.waiters.is_due(now)
+            || self.invalidations.is_due(now)
+            || self.db.eviction.backlog.is_some()
+            || !self.transfers.is_empty()
             || self.replication.is_due(&self.db, now)
             || self.listings.held().next().is_some()
             || !self.long_replies.is_empty()
@@ -190,18 +215,23 @@ impl Leader {
             || (now > self.sweep_due_ms && now.abs_diff(self.swept_at_ms) >= SWEEP_EVERY_MS)
         {
             self.db.end_command();
-            (self.swept_at_ms, self.sweep_due_ms) = (now, self.db.sweep().map_err(fatal)?);
+            (self.swept_at_ms, self.sweep_due_ms) =
+                (now, self.db.without_limits(Db::sweep).map_err(fatal)?);
             self.wake().map_err(fatal)?;
         }
+        self.db.counters.peak_bytes = self.db.counters.peak_bytes.max(self.db.header.bytes);
+        self.evict().map_err(fatal)?;
         self.maintain_site().map_err(fatal)?;
         self.db.maintain_filter()?;
         self.log_publications().map_err(fatal)?;
         self.waiters.maintain(now, &mut self.answers);
         self.db.pubsub.maintain(now, &mut self.answers);
-        self.long_replies.retain(|_, long| now.abs_diff(long.last_seen_ms) <= CALLER_TIMEOUT_MS);
+        self.invalidations.maintain(now, &mut self.answers);
+        self.transfers.expire(now);
+        self.long_replies.retain(|_, long| long.is_wanted(now));
         let answered = |(id, answer): (_, Answer)| Answered {
             id,
-            bytes: answer.to_bytes(),
+            bytes: self.transfers.encode(now, id, &answer),
             clients: clients_of(&answer),
         };
         let answers = self.answers.drain(..).map(answered).collect();
@@ -228,17 +258,24 @@ impl Leader {
     #[must_use]
     pub fn end(self) -> Vec<ProposalId> {
         let queued = self.inbox.iter().map(|call| call.0).chain(self.answers.iter().map(|a| a.0));
-        let queued = queued.chain(self.listings.held()).chain(self.replication.held());
+        let queued = queued
+            .chain(self.listings.held())
+            .chain(self.replication.held())
+            .chain(self.invalidations.held());
         queued.chain(self.waiters.held()).chain(self.db.pubsub.held()).collect()
     }
 
     /// Returns `None` if the call is held open.
     fn serve(&mut self, id: ProposalId, call: Bytes) -> Result<Option<Answer>> {
+        let is_large = call.len() > MAX_CALL_BYTES;
         let call = Call::from_bytes(call).ok().filter(|call| call.partition < call.partitions);
         let Call { partition, partitions, request } = call.ok_or(MALFORMED)?;
         (self.db.partition, self.db.partitions) = (partition, partitions);
         self.db.cache.budget_bytes = (CACHE_BYTES / partitions as usize).max(MIN_CACHE_BYTES);
         let now = self.db.now();
+        if is_large && let Request::Run(batch) = &request {
+            transfers::check_size(&self.db.settings, batch)?;
+        }
         match request {
             Request::Run(batch) if self.listings.blocks(&batch) => {
                 self.listings.push(id, batch).map(|()| None)
@@ -250,6 +287,23 @@ impl Leader {
             }
             Request::Txn(step) => self.run_txn_step(id, step).map(Some),
             Request::Site(request) => self.serve_site(id, *request),
+            Request::Upload { number, from, total, part } => Ok(Some(self.transfers.upload(
+                now,
+                id,
+                number,
+                (from as usize, total as usize),
+                &part,
+            ))),
+            Request::Uploaded(number) => match self.transfers.take_upload(id, number) {
+                Some(call) => self.serve(id, call),
+                None => Ok(Some(Answer::TransferLost)),
+            },
+            Request::Download { number, from } => {
+                Ok(Some(self.transfers.download(now, id, number, from as usize)))
+            }
+            Request::Invalidations { after, waits } => {
+                Ok(self.invalidations.poll(now, id, after, waits))
+            }
             Request::Stats(settings) => {
                 self.stats(&settings).map(|stats| Some(Answer::Stats(stats)))
             }

@@ -1,68 +1,79 @@
 //! A partition's statistics for `INFO`, and its replicated settings.
 
-use synod_resp::number;
-use synod_resp::partition::{PartitionStats, RESET_STATS, SETTINGS};
+use synod_resp::partition::{PartitionStats, RESET_STATS};
 
 use super::Leader;
 use crate::db::{Db, parse_events, print_events};
 use crate::error::Result;
-use crate::header::Header;
-use crate::system_trees::SCRIPTS;
+use crate::settings::{Settings, amount};
+use crate::system_trees::{GARBAGE, LIBRARIES, SCRIPTS, SETTINGS};
 
 impl Leader {
-    pub(super) fn stats(&mut self, settings: &[(String, String)]) -> Result<PartitionStats> {
+    pub(super) fn load_settings(&mut self) -> Result<()> {
+        for item in SETTINGS.all(&mut self.db)? {
+            let [name, value] = [&item.key, &item.value].map(|text| String::from_utf8_lossy(text));
+            // A setting that only a newer version knows is left to that version.
+            drop(self.db.settings.set(&name, &value));
+        }
+        Ok(())
+    }
+
+    pub(super) fn stats(&mut self, changes: &[(String, String)]) -> Result<PartitionStats> {
+        let mut new = self.db.settings.clone();
+        self.db.atomically(|db| {
+            changes.iter().try_for_each(|(name, value)| set(db, &mut new, name, value))
+        })?;
+        self.db.settings = new;
+        self.evict()?;
         let db = &mut self.db;
-        db.atomically(|db| settings.iter().try_for_each(|(name, value)| set(db, name, value)))?;
         let counts = [
-            ("used_memory", db.cache.bytes() as u64),
+            ("used_memory", db.header.bytes),
+            ("used_memory_peak", db.counters.peak_bytes.max(db.header.bytes)),
+            ("used_memory_cache", db.cache.bytes() as u64),
             ("used_memory_lua", db.lua.as_ref().map_or(0, |lua| lua.scripts.memory_bytes() as u64)),
             ("is_site", db.site.is_named().into()),
             ("used_disk", db.header.bytes),
-            ("expired_keys", db.expired_keys),
+            ("expired_keys", db.counters.expired_keys),
+            ("evicted_keys", db.counters.evicted_keys),
+            ("keyspace_hits", db.counters.hits),
+            ("keyspace_misses", db.counters.misses),
+            ("lazyfree_pending_objects", GARBAGE.len(db)?),
+            ("number_of_libraries", if db.partition == 0 { LIBRARIES.len(db)? } else { 0 }),
             ("rdb_changes_since_last_save", self.changes),
             ("number_of_cached_scripts", SCRIPTS.len(db)?),
         ];
-        let Header { events, stream_node_entries, quota, min_replicas, .. } = db.header;
-        let numbers = [stream_node_entries, quota, min_replicas].map(|number| number.to_string());
-        let values = [print_events(events)].into_iter().chain(numbers);
+        let mut settings = db.settings.clone().all();
+        settings.extend([
+            ("notify-keyspace-events", print_events(db.header.events)),
+            ("stream-node-max-entries", db.header.stream_node_entries.to_string()),
+            ("maxmemory", db.header.quota.to_string()),
+            ("min-replicas-to-write", db.header.min_replicas.to_string()),
+        ]);
         Ok(PartitionStats {
             leader: self.node,
             keys: db.header.databases.0.iter().map(|one| (one.keys, one.expiring)).collect(),
-            settings: SETTINGS.into_iter().map(String::from).zip(values).collect(),
+            settings: settings.into_iter().map(|(name, value)| (name.into(), value)).collect(),
             counts: counts.map(|(name, count)| (name.into(), count)).into(),
             script_stats: db.stats.clone(),
         })
     }
 }
 
-fn set(db: &mut Db, name: &str, value: &str) -> Result<()> {
-    let invalid =
-        || format!("ERR CONFIG SET failed (possibly related to argument '{name}') - invalid value");
+fn set(db: &mut Db, settings: &mut Settings, name: &str, value: &str) -> Result<()> {
+    let failed = format!("ERR CONFIG SET failed (possibly related to argument '{name}')");
+    let invalid = || format!("{failed} - invalid value");
     let amount = || amount(value).ok_or_else(invalid);
     match name {
-        RESET_STATS => (db.stats, db.expired_keys) = Default::default(),
+        RESET_STATS => (db.stats, db.counters) = Default::default(),
         "notify-keyspace-events" => db.header.events = parse_events(value).ok_or_else(invalid)?,
         "stream-node-max-entries" => db.header.stream_node_entries = amount()?.min(u32::MAX.into()),
         "maxmemory" => db.header.quota = amount()?,
         "min-replicas-to-write" => db.header.min_replicas = amount()?,
-        _ => return Err(invalid().into()),
+        _ => {
+            settings.set(name, value).map_err(|why| format!("{failed} - {why}"))?;
+            SETTINGS.put(db, name.as_bytes(), value.as_bytes())?;
+        }
     }
     db.mark_header_changed();
     Ok(())
-}
-
-/// `5`, `5k` for thousands, `5kb` for KiB, and so on.
-fn amount(text: &str) -> Option<u64> {
-    let digits = text.trim_end_matches(char::is_alphabetic);
-    let unit = match &*text[digits.len()..].to_lowercase() {
-        "" | "b" => 1,
-        "k" => 1000,
-        "m" => 1_000_000,
-        "g" => 1_000_000_000,
-        "kb" => 1 << 10,
-        "mb" => 1 << 20,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    u64::try_from(number::int(digits.as_bytes())?).ok()?.checked_mul(unit)
 }

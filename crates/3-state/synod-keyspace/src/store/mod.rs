@@ -10,19 +10,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_resp::limits::{MAX_CHANGE_BYTES, MAX_READ_BYTES};
 use synod_storage::engine::{Engine, EngineError};
 
 use crate::cell::Cell;
 use crate::error::{CommandError, Halt, Result, corruption};
 use crate::header::{HEADER, Header, KEY};
 use crate::patch::{Edit, LAST_FRAGMENT, PARTIAL_FRAGMENT};
+use crate::settings::Settings;
 use cache::Cache;
 use listing::UnflushedKeys;
 
 /// Cached cells, the patch being built, and the undo log of the current command.
 pub(crate) struct Store {
     pub header: Header,
+    pub settings: Settings,
     pub cache: Cache,
     unflushed_keys: UnflushedKeys,
     patch: Vec<u8>,
@@ -33,6 +34,8 @@ pub(crate) struct Store {
     pub cost: usize,
     /// `cost` and the patch length when the current command began.
     command_start: (usize, usize),
+    /// The current command fails if `cost` would exceed this.
+    cost_limit: usize,
     /// Whether the per-command limits apply.
     pub has_limits: bool,
 }
@@ -60,6 +63,8 @@ impl Store {
             cost: 0,
             command_start: (0, 0),
             has_limits: true,
+            cost_limit: Settings::default().access_bytes,
+            settings: Settings::default(),
         })
     }
 
@@ -81,8 +86,11 @@ impl Store {
     }
 
     fn edit(&mut self, key: &[u8], edit: Edit<'_>) -> Result<()> {
-        if self.patch.len() - self.command_start.1 > MAX_CHANGE_BYTES && self.has_limits {
-            return Err(exceeded("change", MAX_CHANGE_BYTES));
+        if self.patch.len() - self.command_start.1 > self.settings.change_bytes && self.has_limits {
+            let limit = format!("{} MiB (max-change-bytes)", self.settings.change_bytes >> 20);
+            return Err(exceeded(&format!(
+                "a command, script or transaction may change at most {limit}"
+            )));
         }
         self.cost += match edit {
             Edit::Put(bytes) | Edit::Splice(_, bytes) => CELL_COST + bytes.len() / 2,
@@ -117,10 +125,8 @@ impl Store {
 
     /// Charges work or memory against the per-command limit. Trees and strings charge for what they return.
     pub fn charge(&mut self, bytes: usize) -> Result<()> {
-        if (self.cost - self.command_start.0).saturating_add(bytes) > MAX_READ_BYTES
-            && self.has_limits
-        {
-            return Err(exceeded("process", MAX_READ_BYTES));
+        if self.cost.saturating_add(bytes) > self.cost_limit && self.has_limits {
+            return Err(self.access_exceeded());
         }
         self.cost += bytes;
         Ok(())
@@ -132,6 +138,21 @@ impl Store {
         self.undo.shrink_to(RETAINED_BYTES);
         self.undo_starts.clear();
         self.command_start = (self.cost, self.patch.len());
+        self.renew_access_limit();
+    }
+
+    /// Before each command of a script or a transaction.
+    pub fn renew_access_limit(&mut self) {
+        let bytes = self.settings.access_bytes;
+        self.cost_limit =
+            (self.cost + bytes).min(self.command_start.0 + SCRIPT_ACCESS_FACTOR * bytes);
+    }
+
+    #[cold]
+    pub fn access_exceeded(&self) -> CommandError {
+        let limit = format!("{} MiB (max-access-bytes)", self.settings.access_bytes >> 20);
+        let total = format!("a script or transaction {SCRIPT_ACCESS_FACTOR} times that");
+        exceeded(&format!("a command may process at most {limit}, and {total}"))
     }
 
     pub fn savepoint(&self) -> Savepoint {
@@ -191,10 +212,12 @@ impl Store {
     }
 }
 
-pub(crate) fn exceeded(what: &str, bytes: usize) -> CommandError {
-    let limit = format!("a command, script or transaction may {what} at most {} MiB", bytes >> 20);
+fn exceeded(limit: &str) -> CommandError {
     Halt::Exceeded(format!("ERR limit exceeded: {limit}; nothing was changed")).into()
 }
+
+/// A script or a transaction may access this many times as much as one command.
+pub(crate) const SCRIPT_ACCESS_FACTOR: usize = 16;
 
 /// The cost of a cell access, in units of one byte read.
 const CELL_COST: usize = 32;

@@ -65,7 +65,8 @@ fn no_words_make_a_command_panic_and_all_room_comes_back_after_a_flush() {
 fn sorting_and_storing_reach_no_key_without_the_right_to_it() {
     let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
     let own = NameRanges(vec![("a".into(), Some("b".into()))]);
-    partition.batch.permissions = Some(Permissions { read: own.clone(), write: own });
+    partition.batch.permissions =
+        Some(Permissions { read: own.clone(), write: own, ..Default::default() });
     for allowed in ["rpush a 1", "sort a by a* get a*->f get # store a2"] {
         assert!(matches!(partition.run(&words(allowed)), Reply::Int(1..)), "{allowed}");
     }

@@ -3,6 +3,7 @@
 //!
 //! Lists leave all keys empty and go by rank alone. Pages are not merged; an empty one goes.
 
+mod overflow;
 mod page;
 mod path;
 
@@ -12,7 +13,7 @@ use bytes::Bytes;
 
 use crate::error::{Result, ensure};
 use crate::store::{ELEMENT_COST, Store};
-use page::{EMPTY, cell_of, entries, entry};
+use page::{EMPTY, cell_of, entries};
 use path::Seek;
 
 /// Identified by its root page number, which never changes. An empty tree has no page.
@@ -30,7 +31,8 @@ pub(crate) struct Walk {
     tree: Tree,
     ranks: Range<u64>,
     is_backwards: bool,
-    leaf: std::vec::IntoIter<Item>,
+    /// Each with whether its value is a reference to chunks.
+    leaf: std::vec::IntoIter<(Item, bool)>,
 }
 
 impl Tree {
@@ -61,7 +63,8 @@ impl Tree {
         let path = self.find(store, Seek::Key(key))?;
         let old = path.value(store)?;
         if old.as_deref() != Some(value) {
-            path.replace(store, &entry(key, value), i64::from(old.is_none()))?;
+            let entry = overflow::leaf_entry(store, key, value)?;
+            path.replace(store, &entry, i64::from(old.is_none()))?;
         }
         Ok(old)
     }
@@ -80,7 +83,8 @@ impl Tree {
     pub fn insert_at(self, store: &mut Store, rank: u64, key: &[u8], value: &[u8]) -> Result<()> {
         let mut path = self.find(store, Seek::Rank(rank))?;
         path.span.end = path.span.start;
-        path.replace(store, &entry(key, value), 1)
+        let entry = overflow::leaf_entry(store, key, value)?;
+        path.replace(store, &entry, 1)
     }
 
     /// Ranks beyond the end are ignored, here and in the methods below.
@@ -88,6 +92,7 @@ impl Tree {
         while !ranks.is_empty() {
             let mut path = self.find(store, Seek::Rank(ranks.start))?;
             let all = entries(page_of(store, path.leaf)?).skip(path.in_leaf as usize);
+            let all = all.inspect(|entry| path.has_reference |= entry.is_reference());
             let Some((last, count)) = all.zip(1..=ranks.end - ranks.start).last() else { break };
             (path.span.end, ranks.end) = (last.span.end, ranks.end - count);
             path.replace(store, &[], -(count as i64))?;
@@ -113,6 +118,9 @@ impl Tree {
         let page = page_of(store, self.0)?;
         let below = entries(page).take_while(|_| page[0] > 0).map(|entry| Tree(entry.child().page));
         let below = below.collect();
+        if page[0] == 0 {
+            overflow::delete_within(store, self.0, 0..usize::MAX)?;
+        }
         store.delete_cell(&cell_of(self.0))?;
         Ok(below)
     }
@@ -123,7 +131,10 @@ impl Walk {
         if self.leaf.len() == 0 && !self.ranks.is_empty() {
             self.read_leaf(store)?;
         }
-        Ok(if self.is_backwards { self.leaf.next_back() } else { self.leaf.next() })
+        Ok(match if self.is_backwards { self.leaf.next_back() } else { self.leaf.next() } {
+            Some((item, true)) => Some(Item { value: overflow::read(store, &item.value)?, ..item }),
+            other => other.map(|(item, _)| item),
+        })
     }
 
     fn read_leaf(&mut self, store: &mut Store) -> Result<()> {
@@ -139,7 +150,9 @@ impl Walk {
         let count = wanted.len();
         store.charge(copy.len() + count * ELEMENT_COST)?;
         let item = |key, value| Item { key: copy.slice_ref(key), value: copy.slice_ref(value) };
-        self.leaf = Vec::from_iter(entries(&copy).map(|e| item(e.key, e.value))).into_iter();
+        self.leaf =
+            Vec::from_iter(entries(&copy).map(|e| (item(e.key, e.value), e.is_reference())))
+                .into_iter();
         self.ranks = if self.is_backwards { start..first } else { start + count as u64..end };
         Ok(())
     }

@@ -72,7 +72,15 @@ pub(super) fn items_in(page: &[u8]) -> u64 {
     }
 }
 
+/// The length of a reference to chunks: 16, in a longer form than any value's length has.
+pub(super) const REFERENCE_LENGTH: [u8; 2] = [0x90, 0];
+
 impl Entry<'_> {
+    #[inline]
+    pub fn is_reference(&self) -> bool {
+        self.value.len() == 16 && self.from_key_on[self.key.len()] == REFERENCE_LENGTH[0]
+    }
+
     #[inline]
     pub fn child(&self) -> Child {
         let (page, items) =

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::page::{
     COUNT_BYTES, Child, EMPTY, Entry, Growth, PAGE_BYTES, cell_of, entries, items_in, split_point,
 };
-use super::{Tree, page_of};
+use super::{Tree, overflow, page_of};
 use crate::cell::prefetch;
 use crate::error::Result;
 use crate::store::Store;
@@ -26,6 +26,8 @@ pub(super) struct Path {
     /// The bytes of the item; empty, where it would be, if there is none.
     pub span: Range<usize>,
     value_bytes: usize,
+    /// An item in `span` has its value in chunks.
+    pub has_reference: bool,
     /// Items before it in the tree, and in its leaf.
     pub rank: u64,
     pub in_leaf: u64,
@@ -68,20 +70,31 @@ impl Tree {
             prefetch(page);
         }
         let (mut span, mut value_bytes, mut in_leaf) = (page.len()..page.len(), 0, 0);
+        let mut has_reference = false;
         for entry in entries(page) {
-            (span, value_bytes) = match target.compare(&entry, rank + in_leaf) {
+            (has_reference, span, value_bytes) = match target.compare(&entry, rank + in_leaf) {
                 Ordering::Greater => {
                     in_leaf += 1;
                     continue;
                 }
-                Ordering::Equal => (entry.span, entry.value.len()),
-                Ordering::Less => (entry.span.start..entry.span.start, 0),
+                Ordering::Equal => (entry.is_reference(), entry.span, entry.value.len()),
+                Ordering::Less => (false, entry.span.start..entry.span.start, 0),
             };
             break;
         }
         is_last &= span.start == page.len();
         let (leaf, leaf_bytes, rank) = (at, page.len(), rank + in_leaf);
-        Ok(Path { above, leaf, leaf_bytes, span, value_bytes, rank, in_leaf, is_last })
+        Ok(Path {
+            above,
+            leaf,
+            leaf_bytes,
+            span,
+            value_bytes,
+            has_reference,
+            rank,
+            in_leaf,
+            is_last,
+        })
     }
 }
 
@@ -136,11 +149,15 @@ impl Path {
         }
         store.charge(self.value_bytes)?;
         let value = &page_of(store, self.leaf)?[self.span.end - self.value_bytes..self.span.end];
-        Ok(Some(Bytes::copy_from_slice(value)))
+        let value = Bytes::copy_from_slice(value);
+        Ok(Some(if self.has_reference { overflow::read(store, &value)? } else { value }))
     }
 
     /// Replaces `span` with encoded entries. `more` is the change in the item count.
     pub fn replace(mut self, store: &mut Store, bytes: &[u8], more: i64) -> Result<()> {
+        if self.has_reference {
+            overflow::delete_within(store, self.leaf, self.span.clone())?;
+        }
         let growth = match (self.rank, self.is_last) {
             (0, true) => return store.put_cell(&cell_of(self.leaf), &[EMPTY, bytes].concat()),
             (0, false) => Growth::Front,

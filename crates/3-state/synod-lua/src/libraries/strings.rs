@@ -6,7 +6,7 @@ use mlua::{MultiValue, Result, Value};
 
 use super::pattern::Pattern;
 use crate::call::{Call, Module, digits_of, number_of, type_of};
-use crate::meter::{BYTE, MAX_MEMORY_BYTES, OUT_OF_MEMORY, VALUE};
+use crate::meter::{BYTE, OUT_OF_MEMORY, VALUE};
 
 pub fn install(inner: &Module) -> Result<()> {
     let string = inner.global("string")?;
@@ -31,7 +31,7 @@ fn changed(call: &Call, change: fn(&mut [u8])) -> Result<Value> {
 fn repeat(call: &Call) -> Result<Value> {
     let (text, times) = (call.bytes(1)?, call.number(2)? as usize);
     let length = text.len().saturating_mul(times);
-    if length > MAX_MEMORY_BYTES.saturating_sub(call.lua.used_memory()) {
+    if length > call.meter.memory_limit().saturating_sub(call.lua.used_memory()) {
         return Err(call.meter.halt(OUT_OF_MEMORY));
     }
     call.meter.charge(length / 2)?;

@@ -4,9 +4,10 @@
 //! has no effect and a rejection is final.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use synod_base::limits::MAX_WAITING_PROPOSALS;
-use synod_base::{GroupId, Instant, NodeId, ProposalId};
+use synod_base::{GroupId, Instant, NodeId, ProposalId, Wire};
 use synod_request::RequestToken;
 use synod_request::groups::{
     Call, CallError, CallResult, ConsensusProtocol, HostReport, LeaderCall, Outcome,
@@ -25,6 +26,7 @@ pub(super) struct Calls {
     /// Deadlines ascend with the counter.
     waiting: BTreeMap<u64, Waiter>,
     finished: Vec<(RequestToken, CallResult)>,
+    announce_delays_at: Instant,
 }
 
 #[derive(Debug)]
@@ -32,8 +34,10 @@ struct Waiter {
     token: RequestToken,
     node: NodeId,
     deadline: Instant,
-    /// Set if this node executes the call. It does not time out while long commands delay it.
-    local_group: Option<GroupId>,
+    /// Set for `Execute`, which does not time out while long commands delay its group.
+    group: Option<GroupId>,
+    /// Set when another node reports such a delay.
+    delayed_until: Instant,
 }
 
 impl Calls {
@@ -48,9 +52,22 @@ impl Calls {
         self.finished.extend(lost.map(|(_, waiter)| (waiter.token, Err(CallError::Unknown))));
     }
 
+    pub fn on_delayed(&mut self, now: Instant, leader: NodeId, group: GroupId) {
+        for waiter in self.waiting.values_mut() {
+            // The call or its answer may have been lost, so the extensions must end.
+            if (waiter.node, waiter.group) == (leader, Some(group))
+                && now < waiter.deadline + MAX_DELAY
+            {
+                waiter.delayed_until = now + 4 * DELAY_INTERVAL;
+            }
+        }
+    }
+
     fn abandon_overdue(&mut self, now: Instant, is_delayed: impl Fn(GroupId) -> bool) {
         let overdue = self.waiting.iter().take_while(|(_, waiter)| waiter.deadline <= now);
-        let abandoned = overdue.filter(|(_, waiter)| !waiter.local_group.is_some_and(&is_delayed));
+        let abandoned = overdue.filter(|(_, waiter)| {
+            waiter.delayed_until <= now && !waiter.group.is_some_and(&is_delayed)
+        });
         for counter in abandoned.map(|(counter, _)| *counter).collect::<Vec<_>>() {
             self.finish(counter, Err(CallError::Unknown));
         }
@@ -71,11 +88,13 @@ impl PartitionHost {
         let (counter, start_number) = (self.calls.counter, self.config.start_number);
         let id = ProposalId { node: self.config.node, start_number, counter };
         let deadline = now + self.config.timing.request_timeout;
-        let local_group = match call {
-            Call::Leader { group, call: LeaderCall::Execute(_) } if node == id.node => Some(group),
+        let group = match call {
+            Call::Leader { group, call: LeaderCall::Execute(_) } => Some(group),
             _ => None,
         };
-        self.calls.waiting.insert(counter, Waiter { token, node, deadline, local_group });
+        self.calls
+            .waiting
+            .insert(counter, Waiter { token, node, deadline, group, delayed_until: Instant::ZERO });
         if self.calls.waiting.len() > MAX_WAITING_PROPOSALS {
             self.calls.finish(counter, Err(CallError::Overloaded));
         } else if self.is_stalled() {
@@ -108,6 +127,18 @@ impl PartitionHost {
         self.calls.finished.drain(..)
     }
 
+    /// Tells the peers which groups are busy with long commands.
+    pub(super) fn announce_delays(&mut self, now: Instant) {
+        if now < self.calls.announce_delays_at {
+            return;
+        }
+        self.calls.announce_delays_at = now + DELAY_INTERVAL;
+        for (group, _) in self.replicas.iter().filter(|(_, replica)| replica.is_delayed(now)) {
+            let peers = self.peers.alive_nodes().filter(|peer| self.peers.knows_kinds(*peer));
+            peers.for_each(|peer| self.out.send(peer, Message::Delayed(*group)));
+        }
+    }
+
     /// The node has stopped, so no call will be answered.
     pub fn abandon_calls(&mut self) {
         self.calls.abandon_overdue(Instant::from_nanos(u64::MAX), |_| false);
@@ -119,7 +150,10 @@ impl PartitionHost {
             Call::Create { protocol: ConsensusProtocol::Paxos, .. }
             | Call::Leader {
                 call:
-                    LeaderCall::SetConsensus(_) | LeaderCall::Pause(_) | LeaderCall::Confirm { .. },
+                    LeaderCall::SetConsensus(_)
+                    | LeaderCall::Pause(_)
+                    | LeaderCall::Confirm { .. }
+                    | LeaderCall::Interrupt,
                 ..
             }
             | Call::Backup { .. }
@@ -208,6 +242,7 @@ impl PartitionHost {
                 Err(CallError::Malformed)
             }
             LeaderCall::Reconfigure(voters) => Ok(Some(replica.reconfigure(&voters, &self.peers))),
+            LeaderCall::Interrupt => Ok(Some(Outcome::Answer(replica.interrupt(now).to_bytes()))),
             LeaderCall::Pause(backup) => replica.pause(now, Capture { id, backup }).map(|()| None),
             LeaderCall::Confirm { backup, position } => {
                 replica.confirm(id, backup, position);
@@ -219,3 +254,6 @@ impl PartitionHost {
         }
     }
 }
+
+const DELAY_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_DELAY: Duration = Duration::from_mins(5);

@@ -166,6 +166,7 @@ impl PartitionHost {
         match what {
             Message::Consensus { group, body } => self.on_consensus(from, group, body)?,
             Message::Quiesce { group, term, commit } => self.on_quiesce(from, group, term, commit),
+            Message::Delayed(group) => self.calls.on_delayed(now, from, group),
             Message::NoReplica(group) => drop(self.out.snapshot_requests.insert((group, from))),
             Message::Call { id, start_number, call } => {
                 if start_number == self.config.start_number && self.duplicates.first_time(id) {
@@ -235,6 +236,7 @@ impl PartitionHost {
         if !self.must_persist {
             self.turn_replicas(now)?;
             self.turn_transfers(now)?;
+            self.announce_delays(now);
             self.flush_outbox(now, members, send, log);
         }
         Ok(())

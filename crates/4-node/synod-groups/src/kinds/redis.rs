@@ -78,7 +78,8 @@ impl Partition for RedisPartition {
             none => {
                 let OpenContext { engine, node, seed, .. } = &self.context;
                 let seed = seed ^ term.0 << 32;
-                none.insert(Leader::new(engine.clone(), *node, term.0, seed, wall_clock_ms)?)
+                let leader = Leader::new(engine.clone(), *node, term.0, seed, wall_clock_ms)?;
+                none.insert(leader.with_interrupt(input.interrupt))
             }
         };
         let mut execution = Execution::default();

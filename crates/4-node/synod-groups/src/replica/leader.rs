@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
-use synod_base::{Instant, LogIndex, NodeId, ProposalId, Term};
+use synod_base::{Instant, Interrupt, LogIndex, NodeId, ProposalId, Term};
 use synod_consensus::Core;
 use synod_request::groups::{CallError, Outcome};
 
@@ -20,6 +20,7 @@ use crate::partition::{Batching, Execution, HeldReply};
 #[derive(Default)]
 pub(super) struct LeaderState {
     pub term: Term,
+    pub interrupt: Interrupt,
     /// Not yet passed to the partition. Deadlines ascend.
     calls: VecDeque<(Instant, ProposalId, Bytes)>,
     call_bytes: usize,
@@ -61,18 +62,22 @@ impl LeaderState {
         Ok(())
     }
 
-    /// Drops the calls that have timed out behind long commands. Otherwise their retries would pile up
-    /// faster than the partition executes them.
-    pub fn reject_overdue(&mut self, now: Instant, me: NodeId, out: &mut Outbox) {
-        if self.calls.front().is_some_and(|(deadline, ..)| *deadline <= now) {
-            let is_delayed = self.is_delayed(now);
-            self.reject_calls(|deadline, from| deadline <= now && !(from == me && is_delayed), out);
+    /// Drops the calls whose callers have given up. Otherwise their retries would pile up faster than the
+    /// partition executes them.
+    pub fn reject_overdue(&mut self, now: Instant, out: &mut Outbox) {
+        let is_overdue = self.calls.front().is_some_and(|(deadline, ..)| *deadline <= now);
+        if is_overdue && !self.is_delayed(now) {
+            self.reject_calls(|deadline, _| deadline <= now, out);
         }
     }
 
-    /// Whether a long command is running, or has just ended. Callers on this node then keep waiting.
+    /// Whether a long command is running or being replicated. Callers then keep waiting.
     pub fn is_delayed(&self, now: Instant) -> bool {
-        (self.is_executing && self.started_at + LONG_EXECUTION <= now) || now < self.delayed_until
+        self.is_in_long_call(now) || now < self.delayed_until
+    }
+
+    pub fn is_in_long_call(&self, now: Instant) -> bool {
+        self.is_executing && self.started_at + LONG_EXECUTION <= now
     }
 
     fn reject_calls(&mut self, rejects: impl Fn(Instant, NodeId) -> bool, out: &mut Outbox) {
@@ -152,7 +157,7 @@ impl LeaderState {
     }
 
     /// Proposes one entry per turn, so that no write of the shared WAL takes long.
-    pub fn propose(&mut self, core: &mut dyn Core) {
+    pub fn propose(&mut self, now: Instant, core: &mut dyn Core) {
         if self.can_propose(core)
             && let Some(entry) = self.unproposed.pop_front()
         {
@@ -160,6 +165,8 @@ impl LeaderState {
             if self.unproposed.is_empty() {
                 let replies = std::mem::take(&mut self.unproposed_replies);
                 self.hold(core.status().last_index, replies);
+            } else {
+                self.delayed_until = now + REPLICATION_GRACE;
             }
         }
     }

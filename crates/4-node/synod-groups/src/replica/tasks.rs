@@ -38,6 +38,11 @@ impl Replica {
         self.leader.as_ref().is_some_and(|leader| leader.is_delayed(now))
     }
 
+    /// Returns whether a long call was running and allowed it.
+    pub fn interrupt(&self, now: Instant) -> bool {
+        self.leader.as_ref().is_some_and(|own| own.is_in_long_call(now) && own.interrupt.request())
+    }
+
     pub fn wants_task(&self) -> bool {
         !self.is_task_running() && (self.needs_apply() || self.wants_execution())
     }
@@ -124,6 +129,7 @@ impl Replica {
             term: leader.term,
             calls: leader.start_execution(now),
             lost_nodes: std::mem::take(&mut leader.lost_nodes),
+            interrupt: leader.interrupt.clone(),
             batching,
             voter_count: self.membership.voters.len(),
             wall_clock_ms,

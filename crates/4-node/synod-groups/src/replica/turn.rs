@@ -94,8 +94,8 @@ impl Replica {
 
     fn propose(&mut self, now: Instant, out: &mut Outbox) {
         if let Some(leader) = &mut self.leader {
-            leader.reject_overdue(now, self.me, out);
-            leader.propose(&mut *self.core);
+            leader.reject_overdue(now, out);
+            leader.propose(now, &mut *self.core);
         }
         if !self.is_proposing_batch() && !self.is_backlogged() && self.pause.is_none() {
             self.writes.propose(&mut *self.core, out);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::{GroupId, NodeId};
+use synod_base::{GroupId, NodeId, Wire};
 use synod_request::Request;
 use synod_request::groups::{Call, CallError, LeaderCall, Outcome};
 
@@ -42,6 +42,13 @@ impl Router {
     #[must_use]
     pub fn last_leader(&self, group: GroupId) -> Option<NodeId> {
         self.cache().leaders.get(&group).copied()
+    }
+
+    /// Stops the script that a partition has been running for some time. Returns whether there was one.
+    pub async fn interrupt(&self, group: GroupId) -> Result<bool, TableError> {
+        let outcome =
+            self.retry_context(REDIS_TABLE).call_leader(group, LeaderCall::Interrupt, true);
+        Ok(outcome.await? == Some(Outcome::Answer(true.to_bytes())))
     }
 
     /// Calls a partition's leader. Never resends a call that may have arrived.

@@ -141,9 +141,9 @@ impl PartitionClient {
                         false => BatchOutcome::Unknown,
                     }
                 }
-                Ok(rest) => match check_answer(Answer::take(rest)) {
-                    Ok(answer) => BatchOutcome::Answered(answer),
-                    Err(refused @ CommandError::Refused(_)) => BatchOutcome::Failed(refused),
+                Ok(rest) => match Answer::take(rest).map(check_answer) {
+                    Ok(Ok(answer)) => BatchOutcome::Answered(answer),
+                    Ok(Err(refused)) => BatchOutcome::Failed(refused),
                     Err(_) => {
                         answers = Err(None);
                         BatchOutcome::Unknown

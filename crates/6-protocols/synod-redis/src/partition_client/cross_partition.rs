@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synod_base::Wire;
 use synod_resp::commands;
-use synod_resp::limits::{MAX_COMMAND_BYTES, cross_partition_limit_error};
+use synod_resp::limits::{MAX_CALL_BYTES, cross_partition_limit_error};
 use synod_resp::partition::{Answer, Batch, DbKey, KeyDump, Mode, Request, TxnId, TxnStep};
 use tokio::time::{Instant, sleep};
 
@@ -96,7 +96,7 @@ impl PartitionClient {
                 }
             };
             bytes += dumps.to_bytes().len();
-            if bytes > MAX_COMMAND_BYTES {
+            if bytes > MAX_CALL_BYTES {
                 return Err(cross_partition_limit_error().into());
             }
             borrowed.extend(dumps);

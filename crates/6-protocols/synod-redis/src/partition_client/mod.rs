@@ -3,6 +3,7 @@
 
 mod batcher;
 mod cross_partition;
+mod transfer;
 
 pub(crate) use batcher::Batcher;
 
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Encoder, GroupId, Wire};
+use synod_base::{Encoder, GroupId, Wire};
 use synod_resp::commands::{self, Spec};
 use synod_resp::partition::{Answer, Batch, Call, DbKey, Executed, Mode, Request, Ticket, TxnId};
 use synod_resp::{Reply, slot};
@@ -58,6 +59,10 @@ impl PartitionClient {
         Ok(PartitionClient { service: service.clone(), table, lane })
     }
 
+    pub fn with_table(&self, table: Arc<Table>) -> Self {
+        PartitionClient { table, ..self.clone() }
+    }
+
     pub fn partitions(&self) -> u32 {
         self.table.partitions.len() as u32
     }
@@ -73,9 +78,9 @@ impl PartitionClient {
     pub async fn call(&self, partition: u32, request: Request) -> Result<Answer, CommandError> {
         let (call, started_at) =
             (Call { partition, partitions: self.partitions(), request }, Instant::now());
-        match self.service.router.serve(self.group(partition), call.to_bytes()).await {
+        match self.serve(partition, call.to_bytes()).await {
             Err(TableError::Unknown(_)) => Box::pin(self.retry_call(call, started_at)).await,
-            other => check_answer(Answer::from_bytes(other?)),
+            other => check_answer(other?),
         }
     }
 
@@ -89,11 +94,12 @@ impl PartitionClient {
         if let Request::Run(batch) = &mut call.request {
             batch.is_retry = true;
         }
+        let encoded = call.to_bytes();
         let tries = async {
             loop {
                 sleep(MIN_BACKOFF).await;
-                match self.service.router.serve(self.group(call.partition), call.to_bytes()).await {
-                    Ok(bytes) => return check_answer(Answer::from_bytes(bytes)),
+                match self.serve(call.partition, encoded.clone()).await {
+                    Ok(answer) => return check_answer(answer),
                     Err(TableError::Unknown(_)) => {}
                     Err(error) => return Err(CommandError::from(error).into_unknown()),
                 }
@@ -101,7 +107,7 @@ impl PartitionClient {
         };
         let until = (started_at + RETRY_TIMEOUT).max(Instant::now() + MIN_RECEIPT_TIMEOUT);
         let timed_out = |_| CommandError::Unknown("the partition leader did not respond".into());
-        timeout_at(until, tries).await.map_err(timed_out)?
+        timeout_at(until + transfer::transfer_time(&encoded), tries).await.map_err(timed_out)?
     }
 
     /// Sends the batch with its current ticket and fetches all of its replies.
@@ -117,12 +123,11 @@ impl PartitionClient {
         batch: &mut Batch,
         started_at: Instant,
     ) -> Result<Answer, CommandError> {
-        match self.service.router.serve(self.group(partition), self.encode(partition, batch)).await
-        {
+        match self.serve(partition, self.encode(partition, batch)).await {
             Err(TableError::Unknown(_)) => {
                 Box::pin(self.retry_batch(partition, batch, started_at)).await
             }
-            other => check_answer(Answer::from_bytes(other?)),
+            other => check_answer(other?),
         }
     }
 
@@ -148,12 +153,13 @@ impl PartitionClient {
     }
 
     fn encode(&self, partition: u32, batch: &mut Batch) -> Bytes {
+        let bytes: usize = batch.commands.iter().flatten().map(|word| word.len() + 5).sum();
         let call = Call {
             partition,
             partitions: self.partitions(),
             request: Request::Run(std::mem::take(batch)),
         };
-        let mut out = Encoder::with_capacity(256);
+        let mut out = Encoder::with_capacity(256 + bytes);
         call.put(&mut out);
         if let Request::Run(lent) = call.request {
             *batch = lent;
@@ -161,7 +167,7 @@ impl PartitionClient {
         out.into_bytes()
     }
 
-    fn group(&self, partition: u32) -> GroupId {
+    pub fn group(&self, partition: u32) -> GroupId {
         self.table.partitions[partition as usize].group
     }
 
@@ -270,11 +276,8 @@ fn was_read_only(batch: &Batch, executed: &Executed) -> bool {
     batch.commands.iter().take(count).all(reads)
 }
 
-fn check_answer(decoded: Result<Answer, DecodeError>) -> Result<Answer, CommandError> {
-    match decoded {
-        Ok(Answer::Refused(words)) => Err(CommandError::Refused(words)),
-        other => other.map_err(|error| CommandError::Unknown(error.to_string())),
-    }
+fn check_answer(answer: Answer) -> Result<Answer, CommandError> {
+    if let Answer::Refused(words) = answer { Err(CommandError::Refused(words)) } else { Ok(answer) }
 }
 
 async fn get_or_create_table(service: &RedisService) -> Result<Arc<Table>, TableError> {

@@ -134,7 +134,7 @@ impl Session<'_> {
     }
 }
 
-fn id_of(node: NodeId) -> String {
+pub(super) fn id_of(node: NodeId) -> String {
     format!("{:040x}", node.0)
 }
 

@@ -1,4 +1,4 @@
-//! `CONFIG`. A setting is replicated with the data, fixed, or accepted and ignored.
+//! `CONFIG`. A setting is replicated with the data, local to this node, fixed, or accepted and ignored.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,14 @@ use synod_resp::{Reply, glob};
 use super::info::partition_stats;
 use super::{SYNTAX, Session};
 use crate::locked;
+use crate::node_settings::{Setting, TRACKING_MAX_KEYS};
 use crate::partition_client::CommandError;
 
 /// Settings that accept only the value shown.
-const FIXED: [(&str, &str); 7] = [
+const FIXED: [(&str, &str); 5] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("databases", "16"),
-    ("maxmemory-policy", "noeviction"),
-    ("proto-max-bulk-len", "536870912"),
     ("save", ""),
     ("timeout", "0"),
 ];
@@ -71,6 +70,7 @@ impl Session<'_> {
         all.extend(locked(&self.service.ignored_settings).clone());
         all.extend(all.clone().into_iter().map(|(n, is)| (n.replace("listpack", "ziplist"), is)));
         all.extend(self.host.settings().into_iter().map(|(name, is)| (name.into(), is)));
+        all.extend(self.service.settings.all());
         all.insert("maxclients".into(), self.service.max_clients.to_string());
         if SETTINGS.into_iter().any(is_wanted) {
             all.extend(
@@ -86,15 +86,21 @@ impl Session<'_> {
 
     async fn set(&mut self, args: &[Bytes]) -> Result<(), CommandError> {
         let (pairs, []) = args.as_chunks() else { return Err(SYNTAX.into()) };
-        let (mut replicated, mut ignored) = (Vec::new(), Vec::new());
+        let (mut replicated, mut ignored, mut local) = (Vec::new(), Vec::new(), Vec::new());
         for [name, value] in pairs {
             let (name, value) =
                 (printable(name).to_lowercase().replace("ziplist", "listpack"), printable(value));
+            let failed = format!("ERR CONFIG SET failed (possibly related to argument '{name}')");
+            if let Some(setting) = Setting::named(&name) {
+                local.push((
+                    setting,
+                    setting.parse(&value).map_err(|why| format!("{failed} - {why}"))?,
+                ));
+                continue;
+            }
             match FIXED.iter().find(|(fixed, _)| *fixed == name) {
                 Some((_, is)) if *is == value => {}
                 Some((_, is)) => {
-                    let failed =
-                        format!("ERR CONFIG SET failed (possibly related to argument '{name}')");
                     return Err(format!("{failed} - in Synod it is always '{is}'").into());
                 }
                 None if SETTINGS.contains(&name.as_str()) => replicated.push((name, value)),
@@ -111,6 +117,9 @@ impl Session<'_> {
             partition_stats(&self.partition_client().await?, replicated).await?;
         }
         locked(&self.service.ignored_settings).extend(ignored);
+        let settings = &self.service.settings;
+        local.into_iter().for_each(|(setting, value)| settings.set(setting, value));
+        self.service.tracking.table().shrink(settings.get(TRACKING_MAX_KEYS) as usize);
         Ok(())
     }
 }

@@ -4,10 +4,15 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
+use synod_resp::limits::MAX_COMMAND_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use crate::stats::Traffic;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -18,13 +23,29 @@ pub(super) struct Connection<'a> {
     pub input: BytesMut,
     pub output: Vec<u8>,
     written: usize,
+    traffic: Arc<Traffic>,
     /// The client has closed its side of the stream.
     pub is_eof: bool,
 }
 
 impl<'a> Connection<'a> {
-    pub fn new(stream: &'a mut dyn Stream) -> Self {
-        Connection { stream, input: BytesMut::new(), output: Vec::new(), written: 0, is_eof: false }
+    pub fn new(stream: &'a mut dyn Stream, traffic: Arc<Traffic>) -> Self {
+        Connection {
+            stream,
+            traffic,
+            input: BytesMut::new(),
+            output: Vec::new(),
+            written: 0,
+            is_eof: false,
+        }
+    }
+
+    /// Avoids copying long replies, which would hold up the other work of this thread.
+    pub fn append(&mut self, replies: Bytes) {
+        match self.output.is_empty() && replies.len() > MAX_OUTPUT_BYTES {
+            true => self.output = replies.into(),
+            false => self.output.extend_from_slice(&replies),
+        }
     }
 
     /// No further command runs until the client has read.
@@ -48,7 +69,9 @@ impl<'a> Connection<'a> {
                 self.input = BytesMut::new();
             }
             self.input.reserve(READ_BYTES);
-            self.is_eof = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context))? == 0;
+            let count = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context))?;
+            self.is_eof = count == 0;
+            self.traffic.input_bytes.fetch_add(count as u64, Relaxed);
             Poll::Ready(Ok(()))
         })
         .await
@@ -74,7 +97,10 @@ impl<'a> Connection<'a> {
             let rest = &self.output[self.written..];
             match ready!(Pin::new(&mut *self.stream).poll_write(context, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                count => self.written += count,
+                count => {
+                    self.written += count;
+                    self.traffic.output_bytes.fetch_add(count as u64, Relaxed);
+                }
             }
         }
         self.written = 0;
@@ -89,4 +115,4 @@ const RETAINED_CAPACITY_BYTES: usize = 256 * 1024;
 const MAX_OUTPUT_BYTES: usize = 1024 * 1024;
 
 /// A client that sends more than this without reading is disconnected.
-const MAX_INPUT_BYTES: usize = 256 * 1024 * 1024;
+const MAX_INPUT_BYTES: usize = MAX_COMMAND_BYTES;

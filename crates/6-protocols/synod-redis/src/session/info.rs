@@ -7,6 +7,7 @@ use synod_resp::partition::{Answer, PartitionStats, Request};
 use synod_resp::{REDIS_VERSION, Reply};
 use synod_tables::TableError;
 
+use super::info_sections::{self as sections, Partitions};
 use super::{Session, is};
 use crate::partition_client::{CommandError, PartitionClient};
 use crate::{Address, RedisMode, locked};
@@ -36,15 +37,12 @@ impl Session<'_> {
         };
         let named = |name: &str| asked.iter().any(|word| is(word, name));
         let is_wanted = |section: &str| {
-            let is_default = (asked.is_empty() || named("default")) && section != "Commandstats";
+            let is_default = (asked.is_empty() || named("default"))
+                && !matches!(section, "Commandstats" | "Latencystats");
             is_default || named(section) || named("all") || named("everything")
         };
         let mut sections = Vec::from(self.sections(&all, &own, replication));
-        let is_site = all
-            .iter()
-            .flat_map(|own| &own.counts)
-            .any(|(name, count)| name == "is_site" && *count > 0);
-        if is_site && is_wanted("Sites") {
+        if Partitions(&all).sum("is_site") > 0 && is_wanted("Sites") {
             sections.push(("Sites", self.site_info().await?));
         }
         let wanted = sections.into_iter().filter(|(name, _)| is_wanted(name));
@@ -57,30 +55,12 @@ impl Session<'_> {
         all: &[PartitionStats],
         own: &[PartitionStats],
         replication: String,
-    ) -> [(&'static str, String); 10] {
-        let sum = |name: &str| -> u64 {
-            all.iter()
-                .flat_map(|one| &one.counts)
-                .filter(|one| one.0 == name)
-                .map(|one| one.1)
-                .sum()
-        };
-        let sums =
-            |names: &[&str]| String::from_iter(names.iter().map(|n| format!("{n}:{}\n", sum(n))));
-        let (counts, mut stats) = (self.service.counts(), locked(&self.service.stats).clone());
+    ) -> [(&'static str, String); 12] {
+        let (sums, process) = (Partitions(all), self.host.process_stats());
+        let mut stats = locked(&self.service.stats).commands.clone();
         all.iter().for_each(|reported| stats.add(&reported.script_stats));
-        let mut settings = all.iter().flat_map(|reported| &reported.settings);
-        let quota = settings.find(|one| one.0 == "maxmemory").map_or("0", |one| &one.1);
-        let [server, files] = [self.host.info(), self.host.persistence()]
-            .map(|lines| String::from_iter(lines.iter().map(|(n, is)| format!("{n}:{is}\n"))));
-        let memory =
-            sums(&["used_memory", "used_memory_lua", "used_disk", "number_of_cached_scripts"]);
-        let human = format!("used_memory_human:{:.2}M", sum("used_memory") as f64 / 1_048_576.0);
-        let (open, blocked, commands) = (counts.connections, counts.blocked, counts.commands);
-        let totals = format!(
-            "total_commands_processed:{commands}\ntotal_error_replies:{}\n",
-            stats.errors()
-        );
+        let percentiles = locked(&self.service.stats).histograms.percentile_lines();
+        let [server, files] = [self.host.info(), self.host.persistence()].map(sections::lines);
         let saving = format!("loading:0\naof_enabled:1\n{files}aof_rewrite_in_progress:0\n");
         let mode = self.mode_name();
         let is_cluster = match self.mode {
@@ -90,17 +70,13 @@ impl Session<'_> {
         };
         [
             ("Server", format!("redis_version:{REDIS_VERSION}\nredis_mode:{mode}\n{server}")),
-            ("Clients", format!("connected_clients:{open}\nblocked_clients:{blocked}\n")),
-            (
-                "Memory",
-                format!("{memory}{human}\nmaxmemory:{quota}\nmaxmemory_policy:noeviction\n"),
-            ),
-            ("Persistence", sums(&["rdb_changes_since_last_save"]) + &saving),
-            (
-                "Stats",
-                totals + &sums(&["expired_keys"]) + "evicted_keys:0\nmigrate_cached_sockets:0\n",
-            ),
+            ("Clients", sections::clients(&self.service)),
+            ("Memory", sections::memory(sums, process)),
+            ("Persistence", sums.lines(&["rdb_changes_since_last_save"]) + &saving),
+            ("Stats", sections::stats(&self.service, sums, stats.errors())),
             ("Replication", replication),
+            ("CPU", process.map(sections::cpu).unwrap_or_default()),
+            ("Latencystats", percentiles),
             ("Commandstats", stats.command_lines()),
             ("Errorstats", stats.error_lines()),
             ("Cluster", format!("cluster_enabled:{}\n", u8::from(is_cluster))),

@@ -28,6 +28,21 @@ pub(super) fn command(sub: &str, args: &[Bytes]) -> Result<Reply, CommandError> 
     })
 }
 
+/// `ACL CAT`.
+pub(super) fn categories(args: &[Bytes]) -> Result<Reply, CommandError> {
+    let name = match args {
+        [] => return Ok(Reply::array(commands::category_names())),
+        [name] => name,
+        _ => return Err(super::SYNTAX.into()),
+    };
+    let known = commands::category_names().find(|own| super::is(name, own));
+    let known =
+        known.ok_or_else(|| format!("ERR Unknown category '{}'", commands::printable(name)))?;
+    Ok(Reply::array(
+        commands::all().iter().filter(|spec| spec.is_in(known.as_bytes())).map(|spec| spec.name),
+    ))
+}
+
 pub(super) fn help(container: &str) -> Reply {
     let title = format!("{} <subcommand> [<arg> ...]. Subcommands are:", container.to_uppercase());
     let names = subcommands(container).map(|spec| spec.name[container.len() + 1..].to_uppercase());
@@ -57,8 +72,10 @@ fn describe(spec: &Spec) -> Reply {
     let flags = flags.into_iter().filter(|flag| flag.1).map(|flag| Reply::status(flag.0));
     let mut all = vec![spec.name.into(), i64::from(spec.arity).into(), Reply::Set(flags.collect())];
     all.extend(positions.map(Reply::Int));
-    // Categories, tips, specifications of keys.
-    all.extend(std::iter::repeat_n(Reply::Array(Vec::new()), 3));
+    let categories = commands::category_names().filter(|name| spec.is_in(name.as_bytes()));
+    all.push(Reply::Set(categories.map(|name| Reply::Status(format!("@{name}").into())).collect()));
+    // Tips, and specifications of keys.
+    all.extend(std::iter::repeat_n(Reply::Array(Vec::new()), 2));
     all.push(Reply::array(subcommands(spec.name).map(describe)));
     Reply::Array(all)
 }

@@ -27,8 +27,15 @@ impl Session<'_> {
             _ if sub == "help" => introspection::help(name),
             _ if name.ends_with("subscribe") => return self.subscribe(name, args, out).await,
             "synod.sync" | "synod.seen" | "synod.await" => self.site_command(name, args).await,
+            "acl" if sub == "cat" => introspection::categories(args)?,
             _ if name == "acl" || name.starts_with("synod.") => self.run_on_host(spec, words).await,
             "command" => introspection::command(sub, args)?,
+            "client" if matches!(sub, "tracking" | "trackinginfo" | "caching" | "getredir") => {
+                self.tracking_command(sub, args).await?
+            }
+            "sentinel" => self.sentinel(sub, args).await?,
+            "slowlog" => self.slowlog(sub, args)?,
+            "latency" => self.latency(sub, args),
             "client" => self.client_command(sub, args)?,
             "cluster" => self.cluster(sub, args).await?,
             "role" => self.role().await?,
@@ -86,6 +93,7 @@ impl Session<'_> {
     fn reset(&mut self) -> Reply {
         self.unsubscribe_all();
         self.set_monitor(false);
+        self.stop_tracking();
         self.host.log_out();
         (self.transaction, self.watched, self.protocol, self.db, self.replies_to_skip) =
             Default::default();

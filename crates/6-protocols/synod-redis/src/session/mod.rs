@@ -7,16 +7,22 @@ mod cluster;
 mod config;
 mod connection;
 mod info;
+mod info_sections;
 mod introspection;
+mod latency;
 mod local;
 mod monitor;
 mod pubsub;
 mod rdb_transfer;
 mod routing;
+mod sentinel;
 mod sites;
 mod stats;
 mod subscribe;
+mod tracking;
 mod transaction;
+
+pub(crate) use sentinel::SentinelState;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,9 +36,11 @@ use synod_resp::{Parser, Protocol, ProtocolError, Reply};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::client::Client;
+use crate::latency::abbreviate;
 use crate::partition_client::{CommandError, PartitionClient};
 use crate::{Access, Host, RedisMode, RedisService, locked};
 use connection::{Connection, Stream};
+use tracking::{PendingWrites, TrackingState};
 use transaction::Transaction;
 
 type Words = Vec<Bytes>;
@@ -51,6 +59,8 @@ pub(crate) struct Session<'a> {
     pipeline: (Vec<&'static Spec>, Vec<Words>),
     transaction: Option<Transaction>,
     watched: Vec<Watched>,
+    tracking: Option<Box<TrackingState>>,
+    pending_writes: PendingWrites,
     topics: subscribe::Topics,
     /// Set by `CLIENT REPLY`; `u64::MAX` for `OFF`.
     replies_to_skip: u64,
@@ -73,13 +83,13 @@ impl<'a> Session<'a> {
         stream: &'a mut dyn Stream,
     ) -> Self {
         client.state().user = host.user();
-        let mode = host.mode();
+        let (mode, traffic) = (host.mode(), service.traffic.clone());
         Session {
             service,
             client,
             lane,
             host,
-            connection: Connection::new(stream),
+            connection: Connection::new(stream, traffic),
             parser: Parser::default(),
             access: Access::Unauthenticated,
             protocol: Protocol::Resp2,
@@ -87,6 +97,8 @@ impl<'a> Session<'a> {
             pipeline: Default::default(),
             transaction: None,
             watched: Vec::new(),
+            tracking: None,
+            pending_writes: PendingWrites::None,
             topics: Default::default(),
             replies_to_skip: 0,
             mode,
@@ -100,7 +112,15 @@ impl<'a> Session<'a> {
     pub async fn run(mut self) {
         let mut login_deadline = None;
         loop {
+            if self.service.tracking.is_active() {
+                // Invalidations that are already known go before the replies to new commands.
+                self.process_messages();
+            }
             self.process_commands().await;
+            let awaits_new_master = self.awaits_new_master();
+            if awaits_new_master {
+                Box::pin(self.check_master()).await;
+            }
             self.process_messages();
             if self.is_closing || (self.connection.is_eof && !self.connection.is_output_full()) {
                 break;
@@ -118,7 +138,12 @@ impl<'a> Session<'a> {
                     && !self.connection.is_output_full()
             } else {
                 login_deadline = None;
-                exchange.await
+                match awaits_new_master {
+                    true => {
+                        Box::pin(timeout(sentinel::CHECK_INTERVAL, exchange)).await.unwrap_or(true)
+                    }
+                    false => exchange.await,
+                }
             };
             if !is_open {
                 return;
@@ -143,7 +168,7 @@ impl<'a> Session<'a> {
                     continue;
                 }
             };
-            self.service.commands.fetch_add(1, Relaxed);
+            self.service.traffic.commands.fetch_add(1, Relaxed);
             let spec = match self.admit(&words) {
                 Ok(spec) => spec,
                 Err(_) if self.is_closing => break,
@@ -154,9 +179,19 @@ impl<'a> Session<'a> {
             };
             last = Some(spec);
             self.feed_monitors(spec, &words);
-            let is_plain = !spec.is(LOCAL | BLOCKS | ALL_PARTITIONS) && !self.is_local_pubsub(spec);
+            let is_plain = !spec.is(LOCAL | BLOCKS | ALL_PARTITIONS)
+                && !self.is_local_pubsub(spec)
+                && !is_kill(spec);
             if is_plain && self.transaction.is_none() && self.replies_to_skip == 0 {
-                bytes += size_of_words(&words);
+                let size = size_of_words(&words);
+                if size > BATCH_BYTES {
+                    // If it exceeds a limit, it must fail alone.
+                    Box::pin(self.flush_pipeline(Instant::now())).await;
+                }
+                if self.service.tracking.is_active() {
+                    self.note_for_tracking(spec, &words);
+                }
+                bytes += size;
                 self.pipeline.0.push(spec);
                 self.pipeline.1.push(words);
                 if bytes > BATCH_BYTES || self.pipeline.0.len() >= BATCH_COMMANDS {
@@ -205,8 +240,8 @@ impl<'a> Session<'a> {
         self.transaction.iter_mut().for_each(|transaction| transaction.is_aborted = true);
         let from = self.connection.output.len();
         self.write_reply(&error);
-        locked(&self.service.stats).on_error(&self.connection.output[from + 1..]);
-        spec.iter().for_each(|spec| locked(&self.service.stats).of(spec).rejected += 1);
+        locked(&self.service.stats).commands.on_error(&self.connection.output[from + 1..]);
+        spec.iter().for_each(|spec| locked(&self.service.stats).commands.of(spec).rejected += 1);
         self.discard_reply(from);
     }
 
@@ -216,6 +251,14 @@ impl<'a> Session<'a> {
         let controls_transaction =
             matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset");
         let is_local = spec.is(LOCAL) || self.is_local_pubsub(spec);
+        let is_queued = self.transaction.is_some() && !controls_transaction;
+        if self.service.tracking.is_active() {
+            self.note_for_tracking(spec, &words);
+            if self.transaction.is_none() || spec.name == "exec" {
+                self.track_reads().await;
+            }
+        }
+        let logged = (!is_queued && !spec.is(BLOCKS)).then(|| abbreviate(spec, &words));
         let (mut reply, started_at) = (Vec::new(), Instant::now());
         let done = match &mut self.transaction {
             Some(transaction) if !controls_transaction => {
@@ -223,6 +266,7 @@ impl<'a> Session<'a> {
                 Ok(())
             }
             _ if spec.name == "exec" => self.exec(&mut reply).await,
+            _ if is_kill(spec) => self.kill_scripts(&mut reply).await,
             _ if is_local => self.run_local(spec, &words, &mut reply).await,
             _ if spec.is(BLOCKS) => self.block(spec, words, &mut reply).await,
             _ if spec.is(ALL_PARTITIONS) => {
@@ -234,9 +278,15 @@ impl<'a> Session<'a> {
             reply.clear();
             self.error_reply(error).encode(self.protocol, &mut reply);
         }
-        stats::count(&mut locked(&self.service.stats), &[spec], &reply, started_at);
+        let micros = stats::count(&self.service, &[spec], &reply, started_at);
+        if logged.is_some() {
+            self.record_if_slow(micros, logged.into_iter());
+        }
+        if self.pending_writes != PendingWrites::None && self.transaction.is_none() {
+            self.announce_writes().await;
+        }
         let from = self.connection.output.len();
-        self.connection.output.append(&mut reply);
+        self.connection.append(reply.into());
         // Subscription confirmations are pushes, which `CLIENT REPLY` does not suppress.
         self.discard_reply(if spec.name.ends_with("subscribe") { usize::MAX } else { from });
         self.access = self.host.access();
@@ -291,8 +341,14 @@ impl Drop for Session<'_> {
     fn drop(&mut self) {
         self.unsubscribe_all();
         self.set_monitor(false);
+        self.stop_tracking();
         self.service.unregister(&self.client, self.lane);
     }
+}
+
+/// These must not wait behind the script that they stop.
+fn is_kill(spec: &Spec) -> bool {
+    matches!(spec.name, "script|kill" | "function|kill")
 }
 
 fn is(word: &[u8], wanted: &str) -> bool {

@@ -18,8 +18,7 @@ impl Session<'_> {
     /// Delivers the command as a message on [`MONITOR_TOPIC`].
     pub(super) fn feed_monitors(&self, spec: &Spec, words: &[Bytes]) {
         let monitors = locked(&self.service.monitors);
-        let has_password = || matches!(spec.name, "auth" | "hello" | "acl|setuser");
-        if monitors.is_empty() || self.is_monitor || has_password() {
+        if monitors.is_empty() || self.is_monitor || spec.may_have_password() {
             return;
         }
         let time = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();

@@ -8,12 +8,18 @@ use synod_resp::partition::{Answer, Executed, Mode};
 use synod_resp::{Reply, number, slot};
 use tokio::time::Instant;
 
-use super::{Session, Words};
+use super::{PendingWrites, Session, Words};
+use crate::RedisMode;
+use crate::latency::abbreviate;
 use crate::partition_client::{CommandError, PartitionClient};
-use crate::{RedisMode, locked};
 
 impl Session<'_> {
     pub(super) async fn flush_pipeline(&mut self, mut started_at: Instant) {
+        if self.pipeline.0.is_empty() {
+            return;
+        } else if self.tracking.is_some() {
+            Box::pin(self.track_reads()).await;
+        }
         let (mut all_specs, mut all) = std::mem::take(&mut self.pipeline);
         let (mut specs, mut failed) = (&all_specs[..], None);
         while !all.is_empty() {
@@ -26,7 +32,7 @@ impl Session<'_> {
             match done {
                 Ok(executed) => {
                     count = (executed.count as usize).clamp(1, count);
-                    self.connection.output.extend_from_slice(&executed.replies);
+                    self.connection.append(executed.replies);
                 }
                 Err(error @ CommandError::Refused(_)) => {
                     count = 1;
@@ -41,11 +47,10 @@ impl Session<'_> {
                 }
             }
             let replies = &self.connection.output[from..];
-            super::stats::count(
-                &mut locked(&self.service.stats),
-                &specs[..count],
-                replies,
-                started_at,
+            let micros = super::stats::count(&self.service, &specs[..count], replies, started_at);
+            self.record_if_slow(
+                micros,
+                specs[..count].iter().zip(&all).map(|(spec, words)| abbreviate(spec, words)),
             );
             all.drain(..count);
             specs = &specs[count..];
@@ -59,6 +64,9 @@ impl Session<'_> {
         }
         all_specs.clear();
         self.pipeline = (all_specs, all);
+        if self.pending_writes != PendingWrites::None {
+            Box::pin(self.announce_writes()).await;
+        }
     }
 
     async fn drain_output(&mut self) -> bool {
@@ -163,6 +171,17 @@ impl Session<'_> {
         Ok(())
     }
 
+    /// `SCRIPT KILL` and `FUNCTION KILL`. A script's writes are rolled back, so any script can be killed.
+    pub(super) async fn kill_scripts(&mut self, out: &mut Vec<u8>) -> Result<(), CommandError> {
+        let table = self.partition_client().await?.table;
+        let requests = table.partitions.iter().map(|own| self.service.router.interrupt(own.group));
+        if !try_join_all(Vec::from_iter(requests)).await?.contains(&true) {
+            return Err("NOTBUSY No scripts in execution right now.".into());
+        }
+        Reply::OK.encode(self.protocol, out);
+        Ok(())
+    }
+
     /// Not atomic: each partition runs the command independently.
     pub(super) async fn run_on_all_partitions(
         &mut self,
@@ -194,7 +213,7 @@ impl Session<'_> {
             self.broadcast(&partition_client, &partitions, words).await.map_err(classify)?;
         // `RANDOMKEY` uses the first non-nil reply, so vary the order.
         replies.rotate_left(
-            (self.service.commands.load(super::Relaxed) % partitions.len() as u64) as usize,
+            (self.service.traffic.commands.load(super::Relaxed) % partitions.len() as u64) as usize,
         );
         let joined = replies.into_iter().reduce(|a, b| merge_replies(spec, a, b));
         joined.unwrap_or(Reply::Nil).encode(self.protocol, out);

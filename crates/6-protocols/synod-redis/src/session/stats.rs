@@ -2,28 +2,33 @@
 
 use synod_resp::commands::Spec;
 use synod_resp::number;
-use synod_resp::stats::CommandStats;
 use tokio::time::Instant;
 
-/// The elapsed time is divided equally among the commands of a batch.
+use crate::{RedisService, locked};
+
+/// Divides the elapsed time equally among the commands of a batch, and returns that share in microseconds.
 pub(super) fn count(
-    stats: &mut CommandStats,
+    service: &RedisService,
     specs: &[&Spec],
     mut replies: &[u8],
     started_at: Instant,
-) {
-    let micros = started_at.elapsed().as_micros() as u64 / specs.len() as u64;
+) -> u64 {
+    let (now, mut stats) = (Instant::now(), locked(&service.stats));
+    let micros = (now - started_at).as_micros() as u64 / specs.len() as u64;
+    stats.update_rates(now, &service.traffic);
     for (spec, number) in specs.iter().zip(1..) {
-        let calls = stats.of(spec);
+        stats.histograms.add(spec, micros);
+        let calls = stats.commands.of(spec);
         (calls.run, calls.micros) = (calls.run + 1, calls.micros + micros);
         if let [b'-', words @ ..] = replies {
             calls.failed += 1;
-            stats.on_error(words);
+            stats.commands.on_error(words);
         }
         if number < specs.len() {
             replies = &replies[reply_length(replies)..];
         }
     }
+    micros
 }
 
 /// The length in bytes of the first reply. The input was encoded by a partition.

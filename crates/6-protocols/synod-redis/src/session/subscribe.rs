@@ -74,12 +74,16 @@ impl Session<'_> {
     pub(super) fn process_messages(&mut self) {
         let mut state = self.client.state();
         self.is_closing |= state.is_killed;
-        if state.messages.is_empty() || self.connection.is_output_full() {
+        if state.message_bytes == 0 || self.connection.is_output_full() {
             return;
         }
         state.message_bytes = 0;
+        let (messages, notices) =
+            (std::mem::take(&mut state.messages), std::mem::take(&mut state.notices));
+        drop(state);
         let access = self.host.access();
-        for Message { topic, channel, text } in std::mem::take(&mut state.messages) {
+        self.write_notices(notices, &access);
+        for Message { topic, channel, text } in messages {
             if channel.is_empty() && topic == super::monitor::MONITOR_TOPIC {
                 if self.is_monitor && access == Access::All {
                     Reply::Status(text).encode(self.protocol, &mut self.connection.output);
@@ -102,8 +106,8 @@ impl Session<'_> {
     }
 }
 
-fn may_receive(access: &Access, channel: &[u8]) -> bool {
-    matches!(access, Access::Some(permissions) if permissions.read.has(channel))
+pub(super) fn may_receive(access: &Access, channel: &[u8]) -> bool {
+    matches!(access, Access::Some(permissions) if permissions.may_subscribe(channel))
         || *access == Access::All
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_resp::commands::{LOCAL, Spec};
-use synod_resp::limits::MAX_COMMAND_BYTES;
+use synod_resp::limits::{MAX_CALL_BYTES, MAX_COMMAND_BYTES};
 use synod_resp::partition::{Answer, Mode, TermSeq, Watched};
 use synod_resp::{ProtocolError, Reply};
 
@@ -23,7 +23,7 @@ pub(super) struct Transaction {
 
 impl Transaction {
     pub fn queue(&mut self, spec: &'static Spec, words: Words) -> Reply {
-        self.bytes += size_of_words(&words);
+        self.bytes += size_of_words(&words) + size_of_val(&words[..]);
         // The objects of the SDK are not in the partition, and would not be atomic with it.
         let is_forbidden = spec.name.starts_with("synod.")
             || matches!(spec.name, "hello" | "auth" | "save" | "sync");
@@ -110,7 +110,7 @@ impl Session<'_> {
                 batch.permissions.as_ref().map(|r| r.check(spec, &words))
             {
                 refusal.encode(self.protocol, out);
-            } else if out.len() > replies.len() + MAX_COMMAND_BYTES && !is_sent(spec) {
+            } else if out.len() > replies.len() + MAX_CALL_BYTES && !is_sent(spec) {
                 Reply::error("ERR the transaction's replies are too large")
                     .encode(self.protocol, out);
             } else if let Err(error) = self.run_local(spec, &words, out).await {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Instant;
 
-use synod_resp::limits::{DATABASES, MAX_COMMAND_BYTES, MAX_KEY_BYTES};
+use synod_resp::limits::{DATABASES, DEFAULT_BULK_BYTES, MAX_KEY_BYTES};
 
 use super::connection::shown;
 use super::{Failure, Outcome};
@@ -48,7 +48,7 @@ impl Reason {
             Reason::Database => format!("in a database above {}", DATABASES - 1),
             Reason::LongName => format!("name longer than {} bytes", count(MAX_KEY_BYTES as u64)),
             Reason::LongElement => {
-                format!("element longer than {}", size(MAX_COMMAND_BYTES as u64))
+                format!("element longer than {}", size(DEFAULT_BULK_BYTES as u64))
             }
             Reason::Disturbed => "not whole when built, as beside another import".into(),
             Reason::Refused(why) => format!("refused by the target: {why}"),

@@ -7,7 +7,7 @@ use std::mem;
 use std::ops::RangeInclusive;
 
 use synod_rdb::{Key, Piece, Record, Value};
-use synod_resp::limits::{DATABASES, MAX_COMMAND_BYTES, MAX_KEY_BYTES};
+use synod_resp::limits::{DATABASES, DEFAULT_BULK_BYTES, MAX_KEY_BYTES};
 use synod_resp::{Reply, slot};
 
 use super::connection::shown;
@@ -213,7 +213,7 @@ impl Target {
 
     fn extend(&mut self, mut commands: &[Words]) -> Result<(), Stop> {
         let is_too_long =
-            commands.iter().any(|words| large_values::size(words) > MAX_COMMAND_BYTES);
+            commands.iter().any(|words| large_values::size(words) > DEFAULT_BULK_BYTES);
         unless(is_too_long, Reason::LongElement)?;
         while !commands.is_empty() {
             let mut sent = 0;

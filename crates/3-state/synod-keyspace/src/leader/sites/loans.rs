@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_resp::limits::{MAX_COMMAND_BYTES, cross_partition_limit_error};
+use synod_resp::limits::{MAX_CALL_BYTES, cross_partition_limit_error};
 use synod_resp::partition::{DbKey, KeyDump};
 
 use crate::commands::{Changed, show};
@@ -46,7 +46,7 @@ pub(crate) fn take_writes(db: &mut Db, changed: &mut Vec<KeyDump>) -> Result<()>
     }
     changed.extend(by_key.into_iter().map(|(key, writes)| (key, Some(marked(&writes.to_bytes())))));
     ensure(
-        changed.to_bytes().len() <= MAX_COMMAND_BYTES,
+        changed.to_bytes().len() <= MAX_CALL_BYTES,
         Halt::Exceeded(cross_partition_limit_error()),
     )
 }

@@ -1,0 +1,134 @@
+//! [`Settings`]: the replicated `CONFIG` settings that are not in the partition header.
+
+use std::ops::RangeInclusive;
+
+use synod_resp::limits::{DEFAULT_BULK_BYTES, MAX_CALL_BYTES, MAX_COMMAND_BYTES};
+use synod_resp::number;
+
+#[derive(Clone)]
+pub(crate) struct Settings {
+    pub policy: Policy,
+    pub samples: usize,
+    /// One argument.
+    pub bulk_bytes: usize,
+    /// One command or transaction.
+    pub command_bytes: usize,
+    /// What one command, script or transaction may change. It is in the memory of every replica at once.
+    pub change_bytes: usize,
+    /// What one command may read, including an overhead per element. It bounds the memory for its reply.
+    pub access_bytes: usize,
+    pub script_ms: usize,
+    pub script_bytes: usize,
+    master_names: String,
+}
+
+/// `maxmemory-policy`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Policy {
+    pub name: &'static str,
+    pub only_volatile: bool,
+    pub order: Option<Order>,
+}
+
+/// Which keys are evicted first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    Lru,
+    Lfu,
+    Random,
+    Ttl,
+}
+
+const POLICIES: [Policy; 8] = [
+    Policy { name: "noeviction", only_volatile: false, order: None },
+    Policy { name: "allkeys-lru", only_volatile: false, order: Some(Order::Lru) },
+    Policy { name: "allkeys-lfu", only_volatile: false, order: Some(Order::Lfu) },
+    Policy { name: "allkeys-random", only_volatile: false, order: Some(Order::Random) },
+    Policy { name: "volatile-lru", only_volatile: true, order: Some(Order::Lru) },
+    Policy { name: "volatile-lfu", only_volatile: true, order: Some(Order::Lfu) },
+    Policy { name: "volatile-random", only_volatile: true, order: Some(Order::Random) },
+    Policy { name: "volatile-ttl", only_volatile: true, order: Some(Order::Ttl) },
+];
+
+const MIB: usize = 1024 * 1024;
+
+impl Default for Settings {
+    fn default() -> Self {
+        Settings {
+            policy: POLICIES[0],
+            samples: 5,
+            bulk_bytes: DEFAULT_BULK_BYTES,
+            command_bytes: MAX_COMMAND_BYTES,
+            change_bytes: 640 * MIB,
+            access_bytes: 400 * MIB,
+            script_ms: 30_000,
+            script_bytes: 512 * MIB,
+            master_names: "mymaster".into(),
+        }
+    }
+}
+
+impl Settings {
+    /// The error says which values are allowed.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        if name == "maxmemory-policy" {
+            let known = POLICIES.into_iter().find(|own| own.name.eq_ignore_ascii_case(value));
+            let names = POLICIES.map(|own| own.name).join(", ");
+            self.policy =
+                known.ok_or(format!("argument(s) must be one of the following: {names}"))?;
+        } else if name == "sentinel-master-names" {
+            self.master_names = value.into();
+        } else {
+            let found = self.numbers().into_iter().find(|own| own.0 == name);
+            let (_, own, range) = found.ok_or("unknown setting")?;
+            let rule =
+                format!("argument must be between {} and {} inclusive", range.start(), range.end());
+            *own = amount(value)
+                .map(|new| new as usize)
+                .filter(|new| range.contains(new))
+                .ok_or(rule)?;
+        }
+        Ok(())
+    }
+
+    /// Names and values.
+    pub fn all(mut self) -> Vec<(&'static str, String)> {
+        let mut all = Vec::from(self.numbers().map(|(name, value, _)| (name, value.to_string())));
+        all.push(("maxmemory-policy", self.policy.name.into()));
+        all.push(("sentinel-master-names", self.master_names));
+        all
+    }
+
+    /// The lower bounds leave room for the leader's own work, such as expiry.
+    fn numbers(&mut self) -> [(&'static str, &mut usize, RangeInclusive<usize>); 7] {
+        [
+            ("maxmemory-samples", &mut self.samples, 1..=64),
+            ("proto-max-bulk-len", &mut self.bulk_bytes, MAX_CALL_BYTES..=MAX_COMMAND_BYTES),
+            (
+                "client-query-buffer-limit",
+                &mut self.command_bytes,
+                MAX_CALL_BYTES..=MAX_COMMAND_BYTES,
+            ),
+            ("max-change-bytes", &mut self.change_bytes, 128 * MIB..=2048 * MIB),
+            ("max-access-bytes", &mut self.access_bytes, 128 * MIB..=2048 * MIB),
+            ("max-script-time", &mut self.script_ms, 10..=3_600_000),
+            ("max-script-memory", &mut self.script_bytes, 64 * MIB..=2048 * MIB),
+        ]
+    }
+}
+
+/// `5`, `5k` for thousands, `5kb` for KiB, and so on.
+pub(crate) fn amount(text: &str) -> Option<u64> {
+    let digits = text.trim_end_matches(char::is_alphabetic);
+    let unit = match &*text[digits.len()..].to_lowercase() {
+        "" | "b" => 1,
+        "k" => 1000,
+        "m" => 1_000_000,
+        "g" => 1_000_000_000,
+        "kb" => 1 << 10,
+        "mb" => 1 << 20,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    u64::try_from(number::int(digits.as_bytes())?).ok()?.checked_mul(unit)
+}

@@ -1,0 +1,61 @@
+//! Values that would make a page too large for a frame between nodes are stored in chunks. Their entry has a
+//! reference instead: the ID of the chunks and the value's length, eight bytes each.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use synod_resp::limits::MAX_CALL_BYTES;
+
+use super::page::{REFERENCE_LENGTH, entries, entry};
+use super::page_of;
+use crate::error::{Result, corruption};
+use crate::header::chunk_of;
+use crate::patch::put_bytes;
+use crate::store::Store;
+
+const CHUNK_BYTES: usize = 256 * 1024;
+
+/// Encodes an entry of a leaf, and stores the chunks if it needs any.
+#[inline]
+pub(super) fn leaf_entry(store: &mut Store, key: &[u8], value: &[u8]) -> Result<Vec<u8>> {
+    if key.len() + value.len() <= MAX_CALL_BYTES {
+        return Ok(entry(key, value));
+    }
+    let (id, mut bytes) = (store.header.new_ids(1), Vec::new());
+    for (chunk, number) in value.chunks(CHUNK_BYTES).zip(0..) {
+        store.put_cell(&chunk_of(id, number), chunk)?;
+    }
+    put_bytes(&mut bytes, key);
+    bytes.extend(REFERENCE_LENGTH);
+    bytes.extend([id, value.len() as u64].into_iter().flat_map(u64::to_le_bytes));
+    Ok(bytes)
+}
+
+pub(super) fn read(store: &mut Store, reference: &[u8]) -> Result<Bytes> {
+    let (id, length) = decode(reference);
+    store.charge(length)?;
+    let mut value = Vec::with_capacity(length);
+    for number in 0..length.div_ceil(CHUNK_BYTES) {
+        let chunk = store.cell(&chunk_of(id, number as u64))?;
+        value.extend_from_slice(chunk.ok_or_else(|| corruption("a large element lacks a chunk"))?);
+    }
+    Ok(value.into())
+}
+
+/// Deletes the chunks of the entries in this span of a leaf.
+pub(super) fn delete_within(store: &mut Store, leaf: u64, span: Range<usize>) -> Result<()> {
+    let all = entries(page_of(store, leaf)?);
+    let large = all.filter(|entry| span.contains(&entry.span.start) && entry.is_reference());
+    for (id, length) in Vec::from_iter(large.map(|entry| decode(entry.value))) {
+        for number in 0..length.div_ceil(CHUNK_BYTES) {
+            store.delete_cell(&chunk_of(id, number as u64))?;
+        }
+    }
+    Ok(())
+}
+
+fn decode(reference: &[u8]) -> (u64, usize) {
+    let both = reference.first_chunk().zip(reference.last_chunk());
+    let (id, length) = both.expect("a reference has 16 bytes");
+    (u64::from_le_bytes(*id), u64::from_le_bytes(*length) as usize)
+}
