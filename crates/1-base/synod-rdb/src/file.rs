@@ -88,6 +88,12 @@ impl FilePart {
         self.0.field(field, earliest);
     }
 
+    /// Sets the length of the element or field value that was just written as empty. Its bytes follow.
+    pub fn set_last_length(&mut self, length: u64) {
+        assert_eq!(self.0.0.pop(), Some(0), "the last string is not empty");
+        self.0.number(length);
+    }
+
     /// The next entries of a stream.
     pub fn stream_entries(&mut self, entries: &[StreamEntry]) {
         self.0.stream_nodes(entries);

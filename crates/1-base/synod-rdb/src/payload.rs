@@ -9,7 +9,7 @@ use crate::input::Input;
 use crate::template::Templates;
 
 /// What a payload may expand to, with 32 bytes for every element.
-pub const MAX_RESTORED_BYTES: u64 = 128 * 1024 * 1024;
+pub const MAX_RESTORED_BYTES: u64 = 512 * 1024 * 1024;
 
 /// A payload that Redis 7.0 restores; with a field that expires it takes 7.4.
 pub fn dump(value: &Value) -> Vec<u8> {

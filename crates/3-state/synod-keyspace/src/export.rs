@@ -20,6 +20,7 @@ use crate::leader::cross_partition::{committed_change, committed_keys, loans};
 use crate::pubsub::PubSub;
 use crate::store::Store;
 use crate::system_trees::LIBRARIES;
+use crate::tree::LargeValue;
 
 /// What is asked of one partition.
 #[derive(Clone, Debug)]
@@ -75,7 +76,8 @@ wire!(enum Response {
 /// Answers from a state that has no buffered changes. It does not write to the engine.
 pub fn respond(state: Arc<dyn Engine>, request: Request) -> Result<Response, EngineError> {
     let db = Db::new(Store::open(state, 0)?, 0, PubSub::new(0, 0, 0));
-    let mut export = Export { db, out: FilePart::default(), has_expiring_fields: false };
+    let mut export =
+        Export { db, out: FilePart::default(), tail: None, has_expiring_fields: false };
     export.respond(request).or_else(|error| match error {
         CommandError::Reply(why) => Ok(Response::Failed(String::from_utf8_lossy(&why).into())),
         CommandError::Halt(halt) => match *halt {
@@ -89,6 +91,8 @@ pub fn respond(state: Arc<dyn Engine>, request: Request) -> Result<Response, Eng
 struct Export {
     db: Db,
     out: FilePart,
+    /// Follows `out`. Each response reads only the bytes that it sends.
+    tail: Option<LargeValue>,
     has_expiring_fields: bool,
 }
 
@@ -106,12 +110,11 @@ impl Export {
             Source::KeysExcept(keys) => next = self.keys(&cursor, &keys)?,
             Source::Borrowed { id, key } => self.borrowed(id, &key)?,
         }
-        let rest = self.out.bytes().get(cursor.sent_bytes as usize..).unwrap_or_default();
-        if rest.len() > MAX_RESPONSE_BYTES {
-            let sent_bytes = cursor.sent_bytes + MAX_RESPONSE_BYTES as u64;
+        let bytes = self.bytes_from(cursor.sent_bytes as usize)?;
+        let sent_bytes = cursor.sent_bytes + bytes.len() as u64;
+        if sent_bytes < self.length() as u64 {
             next = Some(Cursor { sent_bytes, ..cursor });
         }
-        let bytes = Bytes::copy_from_slice(&rest[..rest.len().min(MAX_RESPONSE_BYTES)]);
         Ok(Response::Part { bytes, has_expiring_fields: self.has_expiring_fields, next })
     }
 
@@ -128,7 +131,7 @@ impl Export {
             self.db.list(start.as_slice().max(&cursor.cell[..]), &end, KEYS_PER_PART)?;
         for cell in cells {
             let name = cell.slice(start.len() + SCAN_HASH_BYTES..);
-            if self.out.bytes().len() >= PART_BYTES {
+            if self.length() >= PART_BYTES {
                 return at(cell, 0);
             } else if except.contains(&(db, name.clone())) {
                 continue;
@@ -156,13 +159,31 @@ impl Export {
     fn key(&mut self, name: Bytes, offset: u64, max_bytes: usize) -> Result<Option<u64>> {
         self.db.end_command();
         let Some(object) = self.db.peek(&name)? else { return Ok(None) };
-        let key = RdbKey::new(&mut self.db, name, object)?;
+        let mut key = RdbKey::new(&mut self.db, name, object)?;
         self.has_expiring_fields |= matches!(key.layout, Layout::Hash(Some(_)));
         let mut next = key.write(&mut self.db, offset, &mut self.out)?;
-        while let Some(offset) = next.filter(|_| self.out.bytes().len() < max_bytes) {
+        while let Some(offset) =
+            next.filter(|_| key.unwritten.is_none() && self.length() < max_bytes)
+        {
             next = key.write(&mut self.db, offset, &mut self.out)?;
         }
+        self.tail = key.unwritten;
         Ok(next)
+    }
+
+    fn length(&self) -> usize {
+        self.out.bytes().len() + self.tail.map_or(0, |tail| tail.length)
+    }
+
+    /// The bytes of one response.
+    fn bytes_from(&mut self, from: usize) -> Result<Bytes> {
+        let rest = self.out.bytes().get(from..).unwrap_or_default();
+        let mut bytes = rest[..rest.len().min(MAX_RESPONSE_BYTES)].to_vec();
+        if let Some(tail) = self.tail {
+            let unsent = tail.skip(from.saturating_sub(self.out.bytes().len()).min(tail.length));
+            bytes.extend_from_slice(&unsent.read(&mut self.db, MAX_RESPONSE_BYTES - bytes.len())?);
+        }
+        Ok(bytes.into())
     }
 }
 

@@ -79,7 +79,8 @@ impl SlowLog {
 
 /// A copy of a command for the slow log, shortened as Redis does and without passwords.
 pub(crate) fn abbreviate(spec: &Spec, words: &[Bytes]) -> Vec<Bytes> {
-    if spec.may_have_password() {
+    // Locks and queues have permissions of their own, which a reader of the log may lack.
+    if spec.may_have_password() || spec.name.starts_with("synod.") {
         return vec![Bytes::copy_from_slice(&words[0]), "(redacted)".into()];
     }
     let shorten = |word: &Bytes| match word.len().saturating_sub(MAX_WORD_BYTES) {

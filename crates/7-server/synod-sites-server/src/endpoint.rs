@@ -138,7 +138,7 @@ impl RestrictedCaller {
     }
 
     fn check_prefixes(&self, prefixes: &BTreeSet<Bytes>) -> Result<(), SiteError> {
-        let Permissions { read, write } = &self.permissions;
+        let Permissions { read, write, .. } = &self.permissions;
         match prefixes.iter().find(|own| !read.has_prefix(own) || !write.has_prefix(own)) {
             None => Ok(()),
             Some(prefix) => Err(refused(format!(

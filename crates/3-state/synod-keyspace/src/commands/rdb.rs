@@ -9,10 +9,12 @@ use super::{sorted_sets, streams};
 use crate::db::{Db, Object};
 use crate::error::Result;
 use crate::kind::Kind;
-use crate::tree::Item;
+use crate::tree::{Item, LargeValue};
 
 pub(crate) struct RdbKey {
     pub layout: Layout,
+    /// The bytes that must follow the last write. They are too many to read at once.
+    pub unwritten: Option<LargeValue>,
     name: Bytes,
     object: Object,
     /// In elements, or in bytes for a string.
@@ -23,7 +25,13 @@ impl RdbKey {
     pub fn new(db: &mut Db, name: Bytes, object: Object) -> Result<Self> {
         let layout = match object.kind {
             Kind::String => {
-                return Ok(RdbKey { layout: Layout::String, name, object, length: object.length });
+                return Ok(RdbKey {
+                    layout: Layout::String,
+                    name,
+                    object,
+                    length: object.length,
+                    unwritten: None,
+                });
             }
             Kind::List => Layout::List,
             Kind::Set => Layout::Set,
@@ -32,11 +40,11 @@ impl RdbKey {
             Kind::Hash => Layout::Hash(object.fields_expire_at),
             Kind::Stream => Layout::Stream,
         };
-        Ok(RdbKey { layout, name, object, length: object.tree().len(db)? })
+        Ok(RdbKey { layout, name, object, length: object.tree().len(db)?, unwritten: None })
     }
 
     /// Writes the elements from `offset` on, which is 0 at first. Returns where to continue, if at all.
-    pub fn write(&self, db: &mut Db, offset: u64, out: &mut FilePart) -> Result<Option<u64>> {
+    pub fn write(&mut self, db: &mut Db, offset: u64, out: &mut FilePart) -> Result<Option<u64>> {
         let RdbKey { layout, object, length, .. } = *self;
         if offset == 0 {
             out.begin_key(&self.name, object.expires_at, layout, length);
@@ -65,17 +73,33 @@ impl RdbKey {
                 let items = self.items_from(db, offset)?;
                 end = offset + items.len() as u64;
                 self.write_items(items, out);
+                if let Some(large) = self.unwritten {
+                    out.set_last_length(large.length as u64);
+                }
             }
         }
         Ok((offset < end && end < length).then_some(end))
     }
 
-    fn items_from(&self, db: &mut Db, rank: u64) -> Result<Vec<Item>> {
+    /// An item with a large value comes alone, and without the bytes that are then `unwritten`.
+    fn items_from(&mut self, db: &mut Db, rank: u64) -> Result<Vec<Item>> {
         let mut walk = self.object.tree().walk(rank..self.length, false);
         let (mut items, mut bytes) = (Vec::new(), 0);
         while bytes < STEP_BYTES
-            && let Some(item) = walk.next(db)?
+            && let Some((item, large)) = walk.next_unread(db)?
         {
+            if let Some(large) = large {
+                if items.is_empty() {
+                    let start = large.read(db, MAX_FIELD_HEADER_BYTES)?;
+                    let header = match self.layout {
+                        Layout::Hash(_) => start.len() - Field::read(&start).value.len(),
+                        _ => 0,
+                    };
+                    items.push(Item { value: start.slice(..header), ..item });
+                    self.unwritten = Some(large.skip(header));
+                }
+                break;
+            }
             bytes += (ITEM_BYTES + item.key.len() + item.value.len()) as u64;
             items.push(item);
         }
@@ -100,5 +124,6 @@ impl RdbKey {
 }
 
 const STEP_BYTES: u64 = 128 * 1024;
+const MAX_FIELD_HEADER_BYTES: usize = 20;
 const ITEM_BYTES: usize = 16;
 const SORTED_SET_STEP: u64 = 256;

@@ -3,11 +3,11 @@
 //! They are only in this leader's memory, and only while a node asks for them. A node whose position is not
 //! among them invalidates everything, so neither a leader change nor an overflow loses an invalidation.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use synod_base::ProposalId;
-use synod_resp::partition::{Answer, DbKey, Invalidation, TermSeq};
+use synod_resp::partition::{Answer, DbKey, Invalidation, TermSeq, TxnId};
 
 use super::receipts::Lane;
 use crate::long_poll::{Answers, CALLER_TIMEOUT_MS, LONG_POLL_MS};
@@ -21,12 +21,23 @@ pub(super) struct Invalidations {
     last_poll_ms: Option<u64>,
     /// Each with its position and its time of arrival.
     waiting: Vec<(ProposalId, TermSeq, u64)>,
+    /// The loans at the last check, each with the number of checks that it has lasted.
+    loans: BTreeMap<TxnId, u32>,
+    loans_checked_ms: u64,
 }
 
 impl Invalidations {
     pub fn new(term: u64) -> Self {
         let (start, recent) = (TermSeq { term, count: 0 }, VecDeque::new());
-        Invalidations { start, recent, bytes: 0, last_poll_ms: None, waiting: Vec::new() }
+        Invalidations {
+            start,
+            recent,
+            bytes: 0,
+            last_poll_ms: None,
+            waiting: Vec::new(),
+            loans: BTreeMap::new(),
+            loans_checked_ms: 0,
+        }
     }
 
     /// Records the writes of one command.
@@ -65,6 +76,19 @@ impl Invalidations {
 
     pub fn held(&self) -> impl Iterator<Item = ProposalId> {
         self.waiting.iter().map(|(id, ..)| *id)
+    }
+
+    /// Invalidates keys that stay lent. Their command may have committed without returning them, and only
+    /// the next access would do that.
+    pub fn check_loans(&mut self, now: u64, lent: &BTreeMap<DbKey, TxnId>) {
+        if self.last_poll_ms.is_none() || now.abs_diff(self.loans_checked_ms) < LONG_POLL_MS / 2 {
+            return;
+        }
+        let age = |id: &TxnId| (*id, self.loans.get(id).map_or(0, |age| age.saturating_add(1)));
+        (self.loans, self.loans_checked_ms) = (lent.values().map(age).collect(), now);
+        let overdue = lent.iter().filter(|(_, id)| self.loans[*id] == 1);
+        let keys = Vec::from_iter(overdue.map(|(key, _)| key.clone()));
+        self.add(None, &keys, false);
     }
 
     pub fn maintain(&mut self, now: u64, answers: &mut Answers) {

@@ -34,7 +34,7 @@ use crate::store::Store;
 use blocking::Waiters;
 use invalidations::Invalidations;
 use listings::Listings;
-use receipts::{Lane, LongReply};
+use receipts::{BatchId, Lane, LongReply};
 use sites::Replication;
 use transfers::Transfers;
 
@@ -226,6 +226,7 @@ impl Leader {
         self.log_publications().map_err(fatal)?;
         self.waiters.maintain(now, &mut self.answers);
         self.db.pubsub.maintain(now, &mut self.answers);
+        self.invalidations.check_loans(now, &self.db.lent);
         self.invalidations.maintain(now, &mut self.answers);
         self.transfers.expire(now);
         self.long_replies.retain(|_, long| long.is_wanted(now));
@@ -273,7 +274,11 @@ impl Leader {
         (self.db.partition, self.db.partitions) = (partition, partitions);
         self.db.cache.budget_bytes = (CACHE_BYTES / partitions as usize).max(MIN_CACHE_BYTES);
         let now = self.db.now();
-        if is_large && let Request::Run(batch) = &request {
+        // A batch that has run gets its receipt, even if a limit was lowered since.
+        if is_large
+            && let Request::Run(batch) = &request
+            && self.receipt(BatchId::of(id, batch.ticket))?.is_none()
+        {
             transfers::check_size(&self.db.settings, batch)?;
         }
         match request {

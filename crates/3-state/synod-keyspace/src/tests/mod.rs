@@ -2,8 +2,11 @@
 //! publish the same events, and end with the same keys. `SYNOD_REDIS_SEEDS=300` tries more of them.
 
 mod equivalence;
+mod eviction;
 mod families;
 mod generator;
+mod invalidations;
+mod large;
 mod listings;
 mod partition;
 mod redis;

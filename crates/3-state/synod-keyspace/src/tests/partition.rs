@@ -70,6 +70,12 @@ impl Partition {
         }
     }
 
+    /// `CONFIG SET`.
+    pub fn configure(&mut self, name: &str, value: &str) {
+        let answer = self.request(Request::Stats(vec![(name.into(), value.into())]));
+        assert!(matches!(answer, Answer::Stats(_)), "{answer:?}");
+    }
+
     /// The new one has only what is in the engine.
     pub fn change_leader(&mut self) {
         self.write(true);

@@ -32,7 +32,7 @@ fn status(site: &mut Partition) -> PartitionStatus {
 }
 
 /// Two sites at which every key with a name merges.
-fn linked(now: u64) -> [Partition; 2] {
+pub(super) fn linked(now: u64) -> [Partition; 2] {
     let mut sites = [0, 1].map(|index| Partition::new(Protocol::Resp2, now + index));
     let prefixes = BTreeSet::from_iter((0..=u8::MAX).map(|byte| Bytes::from(vec![byte])));
     for (site, name) in sites.iter_mut().zip(["a", "b"]) {
@@ -53,7 +53,7 @@ fn read(from: &mut Partition, to: &mut Partition) -> Batch {
     batch
 }
 
-fn copy(from: &mut Partition, to: &mut Partition) {
+pub(super) fn copy(from: &mut Partition, to: &mut Partition) {
     loop {
         let batch = read(from, to);
         call(to, SiteRequest::Merge(batch.clone()));

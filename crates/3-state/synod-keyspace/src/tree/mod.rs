@@ -7,6 +7,8 @@ mod overflow;
 mod page;
 mod path;
 
+pub(crate) use overflow::LargeValue;
+
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -128,13 +130,25 @@ impl Tree {
 
 impl Walk {
     pub fn next(&mut self, store: &mut Store) -> Result<Option<Item>> {
+        Ok(match self.next_unread(store)? {
+            Some((item, Some(large))) => {
+                Some(Item { value: large.read(store, usize::MAX)?, ..item })
+            }
+            other => other.map(|(item, _)| item),
+        })
+    }
+
+    /// Like `next`, but it does not read a large value. The item's own value is then meaningless.
+    #[inline]
+    pub fn next_unread(&mut self, store: &mut Store) -> Result<Option<(Item, Option<LargeValue>)>> {
         if self.leaf.len() == 0 && !self.ranks.is_empty() {
             self.read_leaf(store)?;
         }
-        Ok(match if self.is_backwards { self.leaf.next_back() } else { self.leaf.next() } {
-            Some((item, true)) => Some(Item { value: overflow::read(store, &item.value)?, ..item }),
-            other => other.map(|(item, _)| item),
-        })
+        let next = if self.is_backwards { self.leaf.next_back() } else { self.leaf.next() };
+        Ok(next.map(|(item, is_reference)| {
+            let large = is_reference.then(|| LargeValue::of(&item.value));
+            (item, large)
+        }))
     }
 
     fn read_leaf(&mut self, store: &mut Store) -> Result<()> {

@@ -31,15 +31,44 @@ pub(super) fn leaf_entry(store: &mut Store, key: &[u8], value: &[u8]) -> Result<
     Ok(bytes)
 }
 
-pub(super) fn read(store: &mut Store, reference: &[u8]) -> Result<Bytes> {
-    let (id, length) = decode(reference);
-    store.charge(length)?;
-    let mut value = Vec::with_capacity(length);
-    for number in 0..length.div_ceil(CHUNK_BYTES) {
-        let chunk = store.cell(&chunk_of(id, number as u64))?;
-        value.extend_from_slice(chunk.ok_or_else(|| corruption("a large element lacks a chunk"))?);
+/// A value in chunks, or the end of one.
+#[derive(Clone, Copy)]
+pub(crate) struct LargeValue {
+    id: u64,
+    start: usize,
+    pub length: usize,
+}
+
+impl LargeValue {
+    pub(super) fn of(reference: &[u8]) -> Self {
+        let (id, length) = decode(reference);
+        LargeValue { id, start: 0, length }
     }
-    Ok(value.into())
+
+    pub fn skip(self, bytes: usize) -> Self {
+        LargeValue { start: self.start + bytes, length: self.length - bytes, ..self }
+    }
+
+    /// Reads at most this many of its first bytes.
+    pub fn read(self, store: &mut Store, max_bytes: usize) -> Result<Bytes> {
+        let length = self.length.min(max_bytes);
+        store.charge(length)?;
+        let mut value = Vec::with_capacity(length);
+        while value.len() < length {
+            let at = self.start + value.len();
+            let (from, missing) = (at % CHUNK_BYTES, length - value.len());
+            let chunk = store.cell(&chunk_of(self.id, (at / CHUNK_BYTES) as u64))?;
+            let part = chunk.and_then(|chunk| chunk.get(from..CHUNK_BYTES.min(from + missing)));
+            value.extend_from_slice(
+                part.ok_or_else(|| corruption("a large element lacks a chunk"))?,
+            );
+        }
+        Ok(value.into())
+    }
+}
+
+pub(super) fn read(store: &mut Store, reference: &[u8]) -> Result<Bytes> {
+    LargeValue::of(reference).read(store, usize::MAX)
 }
 
 /// Deletes the chunks of the entries in this span of a leaf.

@@ -52,6 +52,10 @@ impl Session<'_> {
                 },
             };
         }
+        if self.client.state().is_blocked {
+            // The write that ended the wait may have ended the tracking too.
+            self.invalidate_read(spec, &batch.commands[0]);
+        }
         Ok(answer)
     }
 

@@ -88,6 +88,9 @@ impl Session<'_> {
         let (pairs, []) = args.as_chunks() else { return Err(SYNTAX.into()) };
         let (mut replicated, mut ignored, mut local) = (Vec::new(), Vec::new(), Vec::new());
         for [name, value] in pairs {
+            if printable(value).as_bytes() != value {
+                return Err("ERR CONFIG SET failed - a value is too long or not UTF-8".into());
+            }
             let (name, value) =
                 (printable(name).to_lowercase().replace("ziplist", "listpack"), printable(value));
             let failed = format!("ERR CONFIG SET failed (possibly related to argument '{name}')");

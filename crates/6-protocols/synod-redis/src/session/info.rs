@@ -14,15 +14,23 @@ use crate::{Address, RedisMode, locked};
 
 impl Session<'_> {
     pub(super) async fn info(&mut self, asked: &[Bytes]) -> Result<Reply, CommandError> {
-        let (all, synced_replicas) = match self.service.router.keyspace(false).await {
-            Err(TableError::NoSuchTable(_)) => (Vec::new(), 0),
-            _ => (
+        // These sections are available without a leader, and while a long command runs.
+        let is_local = |word: &Bytes| LOCAL_SECTIONS.iter().any(|name| is(word, name));
+        let is_local = !asked.is_empty() && asked.iter().all(is_local);
+        let has_data = !is_local
+            && !matches!(
+                self.service.router.keyspace(false).await,
+                Err(TableError::NoSuchTable(_))
+            );
+        let (all, synced_replicas) = match has_data {
+            false => (Vec::new(), 0),
+            true => (
                 partition_stats(&self.partition_client().await?, Vec::new()).await?,
                 self.synced_replicas().await?,
             ),
         };
         // In cluster mode, clients add up the key counts of the masters.
-        let (mut own, master) = (all.clone(), self.master().await?);
+        let (mut own, master) = (all.clone(), if is_local { None } else { self.master().await? });
         if all.len() > 1 {
             let partition_client = self.partition_client().await?;
             let partitions = self.own_partitions(&partition_client).await?;
@@ -110,3 +118,5 @@ pub(super) async fn partition_stats(
     };
     answers.map_err(CommandError::into_retryable)?.into_iter().map(reported).collect()
 }
+
+const LOCAL_SECTIONS: [&str; 4] = ["server", "clients", "cpu", "latencystats"];

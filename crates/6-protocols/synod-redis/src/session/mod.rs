@@ -30,7 +30,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_resp::commands::{self, ALL_PARTITIONS, BLOCKS, LOCAL, Spec};
+use synod_resp::commands::{self, ALL_PARTITIONS, BLOCKS, LOCAL, SCRIPT, Spec};
+use synod_resp::limits::{MAX_CALL_BYTES, MAX_KEY_BYTES};
 use synod_resp::partition::{Batch, Mode, Topic, Watched};
 use synod_resp::{Parser, Protocol, ProtocolError, Reply};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -214,6 +215,9 @@ impl<'a> Session<'a> {
         // A web page can make a browser send HTTP to any port.
         let is_http = || is(&words[0], "post") || is(&words[0], "host:");
         let spec = commands::find(words).inspect_err(|_| self.is_closing |= is_http())?;
+        if size_of_words(words) > MAX_CALL_BYTES {
+            check_large_command(spec, words)?;
+        }
         let name = spec.name;
         match &self.access {
             Access::Unauthenticated if !matches!(name, "auth" | "hello" | "quit" | "reset") => {
@@ -238,6 +242,7 @@ impl<'a> Session<'a> {
     async fn refuse(&mut self, spec: Option<&'static Spec>, error: Reply) {
         self.flush_pipeline(Instant::now()).await;
         self.transaction.iter_mut().for_each(|transaction| transaction.is_aborted = true);
+        self.reset_caching();
         let from = self.connection.output.len();
         self.write_reply(&error);
         locked(&self.service.stats).commands.on_error(&self.connection.output[from + 1..]);
@@ -344,6 +349,22 @@ impl Drop for Session<'_> {
         self.stop_tracking();
         self.service.unregister(&self.client, self.lane);
     }
+}
+
+/// Only data may be large. Names and patterns are processed on the event loop, or sent repeatedly.
+#[cold]
+fn check_large_command(spec: &Spec, words: &[Bytes]) -> Result<(), Reply> {
+    let (what, limit) =
+        if spec.is(LOCAL | BLOCKS | ALL_PARTITIONS) || spec.name.starts_with("pubsub|") {
+            (spec.name, MAX_CALL_BYTES)
+        } else if spec.keys_in(words).any(|key| key.len() > MAX_KEY_BYTES) {
+            ("key name", MAX_KEY_BYTES)
+        } else if spec.is(SCRIPT) && words[1].len() > MAX_CALL_BYTES {
+            ("script", MAX_CALL_BYTES)
+        } else {
+            return Ok(());
+        };
+    Err(Reply::error(format!("ERR {what} exceeds the limit of {limit} bytes")))
 }
 
 /// These must not wait behind the script that they stop.

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use synod_resp::commands::Spec;
+use synod_resp::limits::MAX_CALL_BYTES;
 use synod_resp::partition::{Message, Topic};
 
-use super::Session;
+use super::{Session, size_of_words};
+use crate::latency::abbreviate;
 use crate::locked;
 
 impl Session<'_> {
@@ -23,6 +25,8 @@ impl Session<'_> {
         }
         let time = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
         let mut line = format!("{time:.6} [{} {}]", self.db, self.client.addrs.remote);
+        let short = (size_of_words(words) > MAX_CALL_BYTES).then(|| abbreviate(spec, words));
+        let words = short.as_deref().unwrap_or(words);
         line.extend(words.iter().map(|word| format!(" \"{}\"", word.escape_ascii())));
         let message = Message { topic: MONITOR_TOPIC, channel: Bytes::new(), text: line.into() };
         monitors.iter().for_each(|monitor| monitor.deliver(&message));

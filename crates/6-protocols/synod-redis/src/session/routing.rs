@@ -2,7 +2,7 @@
 //! partition form a batch, and each batch waits for the previous one.
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use synod_resp::commands::{Spec, WRITE};
 use synod_resp::partition::{Answer, Executed, Mode};
 use synod_resp::{Reply, number, slot};
@@ -175,7 +175,9 @@ impl Session<'_> {
     pub(super) async fn kill_scripts(&mut self, out: &mut Vec<u8>) -> Result<(), CommandError> {
         let table = self.partition_client().await?.table;
         let requests = table.partitions.iter().map(|own| self.service.router.interrupt(own.group));
-        if !try_join_all(Vec::from_iter(requests)).await?.contains(&true) {
+        let results = join_all(Vec::from_iter(requests)).await;
+        if !results.iter().any(|result| matches!(result, Ok(true))) {
+            results.into_iter().try_for_each(|result| result.map(drop))?;
             return Err("NOTBUSY No scripts in execution right now.".into());
         }
         Reply::OK.encode(self.protocol, out);

@@ -94,11 +94,25 @@ impl Session<'_> {
             Some("optin") => own.has_opted,
             _ => !own.has_opted,
         };
-        if is_wanted && (spec.only_reads() || spec.is(SCRIPT)) {
+        if is_wanted && is_cacheable(spec) {
             own.reads.extend(spec.keys_in(words).filter(|key| key.len() <= MAX_KEY_BYTES).cloned());
         }
         let is_queued = self.transaction.is_some() && !matches!(spec.name, "exec" | "discard");
         own.has_opted &= is_queued || spec.name == "multi" || spec.name.starts_with("client|");
+        // In a transaction it runs after the reads to which it applies.
+        own.has_opted |= is_queued && spec.name == "client|caching" && own.mode == Some("optin");
+    }
+
+    /// Ends the effect of `CLIENT CACHING`.
+    pub(super) fn reset_caching(&mut self) {
+        self.tracking.iter_mut().for_each(|own| own.has_opted = false);
+    }
+
+    /// Invalidates the keys of a read after its reply, because they may not be tracked.
+    pub(super) fn invalidate_read(&self, spec: &Spec, words: &[Bytes]) {
+        if let Some(own) = self.tracking.as_ref().filter(|_| is_cacheable(spec)) {
+            spec.keys_in(words).for_each(|key| own.tracker.send(Notice::Keys(vec![key.clone()])));
+        }
     }
 
     /// Must be called before the noted reads are sent.
@@ -241,6 +255,10 @@ impl Session<'_> {
             ("prefixes", Reply::array(prefixes)),
         ])
     }
+}
+
+fn is_cacheable(spec: &Spec) -> bool {
+    spec.only_reads() || spec.is(SCRIPT) || spec.name == "xread"
 }
 
 const INVALIDATE: &str = "invalidate";

@@ -101,7 +101,12 @@ impl Session<'_> {
         };
         let mut rest = replies.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
         Reply::begin_array(all.len(), out);
+        let mut has_changed_tracking = false;
         for (spec, words) in all {
+            has_changed_tracking |= spec.name == "client|tracking";
+            if has_changed_tracking {
+                self.invalidate_read(spec, &words);
+            }
             let length = if is_sent(spec) { reply_length(rest) } else { 0 };
             let theirs = rest.split_off(..length).unwrap_or_default();
             if !spec.is(LOCAL) {
@@ -120,6 +125,7 @@ impl Session<'_> {
                 self.error_reply(error).encode(self.protocol, out);
             }
         }
+        self.reset_caching();
         Ok(())
     }
 }

@@ -11,13 +11,20 @@ use crate::client::Client;
 pub(crate) struct TrackingTable {
     /// A connection gets a new ID whenever it turns tracking on, so `keys` may have obsolete IDs.
     trackers: BTreeMap<u64, Tracker>,
-    keys: BTreeMap<Bytes, BTreeSet<u64>>,
+    keys: BTreeMap<Bytes, Readers>,
     prefixes: BTreeMap<Bytes, BTreeSet<u64>>,
     /// The lengths of `keys`, and the number of their IDs.
     key_bytes: usize,
     items: usize,
     /// The key that was last dropped for space.
     last_dropped: Bytes,
+}
+
+#[derive(Default)]
+struct Readers {
+    ids: BTreeSet<u64>,
+    /// The key was read since everything was last invalidated.
+    may_be_cached: bool,
 }
 
 /// A connection that has tracking on.
@@ -62,7 +69,9 @@ impl TrackingTable {
     }
 
     pub fn track(&mut self, id: u64, key: &[u8]) {
-        let ids = self.keys.entry(Bytes::copy_from_slice(key)).or_default();
+        let Readers { ids, may_be_cached } =
+            self.keys.entry(Bytes::copy_from_slice(key)).or_default();
+        *may_be_cached = true;
         let before = ids.len();
         if before > 2 * self.trackers.len() {
             ids.retain(|id| self.trackers.contains_key(id));
@@ -108,13 +117,15 @@ impl TrackingTable {
     }
 
     /// Changes may have been missed. It names the keys where it can, because not every client handles the
-    /// message for all keys.
+    /// message for all keys. They stay tracked: a read that waits for a new leader gets its invalidation
+    /// right after its reply, and Lettuce then caches the value regardless.
     pub fn invalidate_all(&mut self) {
         let mut by_id = BTreeMap::<u64, Vec<Bytes>>::new();
-        for (key, ids) in std::mem::take(&mut self.keys) {
-            ids.into_iter().for_each(|id| by_id.entry(id).or_default().push(key.clone()));
+        for (key, readers) in &mut self.keys {
+            if std::mem::take(&mut readers.may_be_cached) {
+                readers.ids.iter().for_each(|id| by_id.entry(*id).or_default().push(key.clone()));
+            }
         }
-        (self.key_bytes, self.items) = (0, 0);
         for (id, tracker) in &self.trackers {
             match by_id.remove(id) {
                 Some(keys) => tracker.send(Notice::Keys(keys)),
@@ -130,7 +141,7 @@ impl TrackingTable {
     }
 
     fn invalidate_readers(&mut self, key: &Bytes, lane: Option<u32>) {
-        let Some(ids) = self.keys.remove(key) else { return };
+        let Some(Readers { ids, .. }) = self.keys.remove(key) else { return };
         (self.key_bytes, self.items) = (self.key_bytes - key.len(), self.items - ids.len());
         for id in ids {
             match self.trackers.get(&id) {
@@ -156,7 +167,7 @@ impl Tracker {
         self.ignores_own_writes && lane == Some(self.lane)
     }
 
-    fn send(&self, notice: Notice) {
+    pub fn send(&self, notice: Notice) {
         match self.target() {
             Ok(target) => target.notify_tracking(notice),
             Err(id) => self.client.notify_tracking(Notice::BrokenRedirect(id)),

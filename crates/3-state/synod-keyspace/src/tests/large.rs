@@ -1,0 +1,60 @@
+//! Elements that are stored in chunks, and calls that arrive in parts.
+
+use bytes::Bytes;
+use synod_base::Wire;
+use synod_resp::partition::{Answer, Batch, Call, Request, Ticket};
+use synod_resp::{Protocol, Reply};
+
+use super::partition::Partition;
+use super::words;
+
+fn large() -> Bytes {
+    Vec::from_iter(0..251).repeat(42_000).into()
+}
+
+#[test]
+fn no_way_of_removing_a_large_element_leaves_chunks() {
+    let (mut partition, large) = (Partition::new(Protocol::Resp2, 1000), large());
+    for lines in [
+        "rpush k _;lpush k a;linsert k after a b;?lindex k 2;?rpop k;del k",
+        "rpush k a _ b;lset k 1 c;del k",
+        "rpush k a _ b;ltrim k 2 2;lpop k",
+        "rpush k _;copy k c;lrem k 0 _;?lmove c d left left;pexpire d 1",
+        "hset k f _;hexpire k 100 fields 1 f;?hget k f;hset k f small;hdel k f",
+        "xadd k 1 f _;xadd k 2 f _;xdel k 1;flushall",
+    ] {
+        for line in lines.split(';') {
+            let command = words(line.trim_start_matches('?')).into_iter();
+            let command = command.map(|word| if word == "_" { large.clone() } else { word });
+            let reply = partition.run(&Vec::from_iter(command));
+            assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
+            assert!(!line.starts_with('?') || reply == Reply::Bulk(large.clone()), "{line}");
+            partition.change_leader();
+        }
+        let (stored, counted) = partition.bytes_at_rest();
+        assert!(stored < 200 && counted < 50, "{lines}: {stored} bytes, counted as {counted}");
+    }
+}
+
+#[test]
+fn an_uploaded_call_runs_once_however_often_it_is_sent() {
+    let mut partition = Partition::new(Protocol::Resp2, 1000);
+    let commands = vec![vec!["rpush".into(), "k".into(), large()]];
+    let batch = Batch { ticket: Ticket { lane: 1, number: 1 }, commands, ..Batch::default() };
+    let call = Call { partition: 0, partitions: 1, request: Request::Run(batch) }.to_bytes();
+    let upload = |partition: &mut Partition, parts: usize| {
+        for (from, part) in
+            [(0, call.slice(..100)), (100, call.slice(100..))].into_iter().take(parts)
+        {
+            partition.request(Request::Upload { number: 7, from, total: call.len() as u64, part });
+        }
+        partition.request(Request::Uploaded(7))
+    };
+    assert_eq!(upload(&mut partition, 1), Answer::TransferLost);
+    let first = upload(&mut partition, 2);
+    partition.change_leader();
+    partition.configure("proto-max-bulk-len", "10mb");
+    assert_eq!(upload(&mut partition, 0), Answer::TransferLost);
+    assert_eq!(upload(&mut partition, 2), first);
+    assert_eq!(partition.run(&words("llen k")), Reply::Int(1));
+}
