@@ -5,10 +5,14 @@
 mod kafka_clients;
 mod redis;
 mod redis_access;
+mod redis_caching;
 mod redis_clients;
 mod redis_import;
+mod redis_large;
+mod redis_monitoring;
 mod redis_objects;
 mod redis_rdb;
+mod redis_sentinel;
 mod redis_topology;
 mod sites;
 mod sql_admin;

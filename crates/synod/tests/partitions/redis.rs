@@ -174,10 +174,21 @@ fn fields_and_keys_expire_unasked_and_stay_gone() {
 fn what_passes_a_limit_changes_nothing_and_the_connection_goes_on() {
     let nodes = Nodes::start(1);
     let mut client = nodes.client(0);
+    let limits = "proto-max-bulk-len 10mb client-query-buffer-limit 12mb max-script-time 100";
+    assert_eq!(client.ask(&format!("config set {limits}")), Reply::OK);
+    assert_eq!(
+        client.ask("config get proto-max*"),
+        Reply::array(["proto-max-bulk-len", "10485760"])
+    );
+    let large = "v".repeat(11 << 20);
+    let part = &large[..7 << 20];
+    refuses(client.call(&["set", "k", &large]), "ERR an argument exceeds the limit");
     refuses(
-        client.call(&["set", "k", &"v".repeat(11 << 20)]),
+        client.call(&["rpush", "k", part, part]),
         "ERR command or transaction exceeds the limit",
     );
+    refuses(client.call(&["client", "setname", &large]), "ERR client|setname exceeds the limit");
+    refuses(client.call(&["keys", &large]), "ERR keys exceeds the limit");
     refuses(client.call(&["set", &"k".repeat(70_000), "v"]), "ERR key name exceeds the limit");
     let endless = "redis.call('set', 'k', 'v') while true do end";
     refuses(client.call(&["eval", endless, "0"]), "ERR Script exceeded");

@@ -1,5 +1,6 @@
 //! How Redis's clients get in: ports, addresses, TLS, users and their rights.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use synod_resp::Reply;
@@ -7,30 +8,9 @@ use synod_testkit::certificates::Authority;
 use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::redis::{Client, Nodes};
+use synod_testkit::redis::{Client, Nodes, RealRedis, talk, text};
 use synod_testkit::{TIMEOUT, http, leave_out, refused, succeed, synod, wait_for};
 use tempfile::TempDir;
-
-fn text(reply: &Reply) -> String {
-    match reply {
-        Reply::Int(number) => number.to_string(),
-        Reply::Bulk(text) | Reply::Error(text) | Reply::Status(text) => {
-            String::from_utf8_lossy(text).into_owned()
-        }
-        Reply::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(" "),
-        other => format!("{other:?}"),
-    }
-}
-
-/// Each line is a command, an arrow, and how its reply begins.
-#[track_caller]
-fn talk(client: &mut Client, lines: &str) {
-    for line in lines.lines() {
-        let (command, wanted) = line.trim().split_once(" -> ").unwrap();
-        let printed = text(&client.ask(command));
-        assert!(printed.starts_with(wanted), "{command}: {printed}");
-    }
-}
 
 /// Through etcd's API, as the operator does.
 fn ask_for_users(nodes: &Nodes) -> Client {
@@ -162,13 +142,13 @@ fn a_rule_that_roles_cannot_express_changes_nothing() {
         talk(root, r"ACL SETUSER ann on >a %R~a* %W~a* %R~b\* +@all -> OK");
     }
     let rules =
-        "off nopass >second resetpass reset +get -@dangerous ~a*b ~? &* resetchannels (~a) x";
+        "off nopass >second resetpass reset +nosuch -@nosuch ~a*b ~? &* resetchannels (~a) x";
     for rule in rules.split(' ') {
         talk(root, &format!("ACL SETUSER ann ~more {rule} -> ERR Error in ACL SETUSER"));
     }
     talk(
         root,
-        r"ACL SETUSER bob on >b ~* -> ERR
+        r"ACL SETUSER root -get -> ERR
           ACL SETUSER bob >b ~* +@all -> ERR
           ACL SETUSER root resetkeys -> ERR
           ACL DELUSER ann root -> ERR
@@ -234,4 +214,61 @@ fn redis_cli_speaks_tls_and_is_who_its_certificate_says() {
     assert_eq!(cli(&certified, "GET b"), "1\n");
     assert!(cli(&certified, "GET c").starts_with("NOPERM"));
     assert!(cli(&certified, "--user root --pass r ACL LIST").starts_with("user ann on %R~[a,c) "));
+}
+
+#[test]
+fn command_rules_apply_in_order_and_also_in_scripts_and_transactions() {
+    let nodes = Nodes::start(1);
+    let (root, shop) = (&mut ask_for_users(&nodes), &mut nodes.client(0));
+    talk(root, "ACL SETUSER shop on >s ~* +@all -@dangerous +config|get -del -> OK");
+    talk(
+        shop,
+        "AUTH shop s -> OK
+         SET a 1 -> OK
+         FLUSHALL -> NOPERM
+         CONFIG GET maxmemory -> maxmemory 0
+         CONFIG SET maxmemory 1 -> NOPERM
+         EVAL return(redis.call('flushall')) 0 -> NOPERM
+         EVAL return(redis.pcall('DEL','a')) 0 -> NOPERM
+         MULTI -> OK
+         SET a 2 -> QUEUED",
+    );
+    talk(
+        root,
+        "ACL SETUSER shop -@write +incr -> OK
+         ACL SETUSER shop resetkeys ~a* -> OK
+         ACL GETUSER shop -> flags on passwords  commands +@all -@dangerous +config|get -del -@write +incr keys
+         ACL SETUSER idle on >i ~* -> OK",
+    );
+    talk(
+        shop,
+        "EXEC -> NOPERM
+         INCR a -> 2
+         CLIENT TRACKING ON BCAST -> NOPERM
+         CLIENT TRACKING ON BCAST PREFIX a -> OK
+         SCRIPT KILL -> NOPERM
+         AUTH idle i -> OK
+         GET a -> NOPERM",
+    );
+    talk(root, "ACL SETUSER idle allcommands -> OK");
+    talk(shop, "DEL a -> 1");
+}
+
+#[test]
+fn the_commands_that_redis_has_too_are_in_the_same_categories() {
+    let Some(redis) = RealRedis::start(&[]) else { return };
+    let nodes = Nodes::start(1);
+    let mut clients = [nodes.client(0), redis.client()];
+    let mut ask = |line: &str| {
+        let names = |own: &mut Client| text(&own.ask(line)).split(' ').map(String::from).collect();
+        clients.each_mut().map::<_, BTreeSet<_>>(names)
+    };
+    let ([ours, theirs], [categories, expected]) = (ask("COMMAND LIST"), ask("ACL CAT"));
+    let common = &ours & &theirs;
+    assert!(common.contains("config|get") && common.len() > 250, "{common:?}");
+    assert_eq!(categories, expected);
+    for category in categories {
+        let [ours, theirs] = ask(&format!("ACL CAT {category}"));
+        assert_eq!(&(&ours ^ &theirs) & &common, BTreeSet::new(), "{category}");
+    }
 }

@@ -5,16 +5,22 @@
 //! Its work is `exact`: no error, no retry, nothing lost or doubled. Or, where its connection is to break,
 //! `acknowledged`: errors are let pass, and what was answered must have stayed.
 //!
+//! With CLIENT `sentinel`, PORT lists the Sentinels. With `caching`, it has a port to read from and one to
+//! write to, and a round does not end while the client's cache is stale.
+//!
 //! The libraries are where `.ci/run packages python clients` puts them. A program that lacks its own is
 //! left out aloud, unless SYNOD_TEST_REQUIRE_CLIENTS=1.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use Program::{BullMq, Celery, GoRedis, Ioredis, RedisCli, RedisPy, Redsync, Rueidis};
+use Program::{
+    BullMq, Celery, GoRedis, Ioredis, Lettuce, NodeRedis, RedisCli, RedisPy, Redsync, Rueidis,
+};
 use synod_resp::Reply;
-use synod_testkit::clients::{build_go, node, python, script, works};
+use synod_testkit::clients::{build_go, libraries, node, program, python, script, works};
 use synod_testkit::process::Process;
 use synod_testkit::redis::{Nodes, RealRedis};
 use synod_testkit::{TIMEOUT, leave_out};
@@ -87,6 +93,33 @@ fn nothing_acknowledged_is_lost_when_the_clients_own_node_is_killed() {
     }
 }
 
+#[test]
+fn sentinel_clients_find_a_new_master_and_lose_no_acknowledged_write() {
+    let mut nodes = Nodes::start(3);
+    let master = leader(&nodes);
+    let ports = [0, 1, 2].map(|next| nodes.port((master + next) % 3).to_string()).join(",");
+    let running =
+        Running::start(&[GoRedis, RedisPy, Ioredis, Lettuce], ports, "sentinel", "acknowledged");
+    nodes.kill(master);
+    running.finish();
+}
+
+#[test]
+fn client_side_caches_see_every_write_across_a_leader_kill() {
+    let mut nodes = Nodes::start_with(3, &["--self-tuning", "none"]);
+    let leader = leader(&nodes);
+    let ports = [1, 2].map(|next| nodes.port((leader + next) % 3).to_string()).join(",");
+    let running = Running::start(&[Rueidis, NodeRedis, Lettuce], ports, "caching", "acknowledged");
+    nodes.kill(leader);
+    running.finish();
+}
+
+#[test]
+fn celery_passes_an_argument_of_12_mib_and_a_result_of_24() {
+    let nodes = Nodes::start(1);
+    Running::start(&[Celery], nodes.port(0), "plain", "large").finish();
+}
+
 /// Cluster clients talk to the leader itself, so their connections break with it.
 fn over_the_death_of_a_leader(start: fn() -> Nodes, programs: &[Program]) {
     for _ in 0..3 {
@@ -129,7 +162,7 @@ struct Running {
 }
 
 impl Running {
-    fn start(programs: &[Program], port: u16, client: &str, work: &str) -> Running {
+    fn start(programs: &[Program], port: impl Display, client: &str, work: &str) -> Running {
         let folder = TempDir::new().unwrap();
         let mut processes = Vec::new();
         // None is to load the machine while another is still being built.
@@ -178,6 +211,8 @@ enum Program {
     Celery,
     Ioredis,
     BullMq,
+    NodeRedis,
+    Lettuce,
 }
 
 impl Program {
@@ -192,6 +227,14 @@ impl Program {
             Celery => python("celery", "python/celery_tasks.py"),
             Ioredis => node("ioredis", "node/redis_client.js"),
             BullMq => node("bullmq", "node/bullmq_jobs.js"),
+            NodeRedis => node("@redis/client", "node/redis_cache.js"),
+            Lettuce => {
+                let (jars, mut java) = (libraries("redis-java"), Command::new("java"));
+                java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
+                    .arg(jars.join("*"));
+                java.arg(program("redis-java/Client.java"));
+                jars.join("filled-by").exists().then_some(java)
+            }
         }
     }
 }

@@ -268,11 +268,22 @@ fn what_is_left_out_is_named_with_its_reason() {
         b"\xfe\x10",
         &plain("far"),
     ]);
-    let expected =
-        ["1 key in", "1: expired", "ReJSON-RL", "name longer", "MiB (wide)", "15 (far)", "4 could"];
+    let expected = [
+        "1 key in",
+        "1: expired",
+        "ReJSON-RL",
+        "name longer",
+        "(proto-max-bulk-len) (wide)",
+        "15 (far)",
+        "4 could",
+    ];
     let target = target();
+    target.run("CONFIG SET proto-max-bulk-len 10mb");
     import(file.to_str().unwrap(), &target.url(), &[], 1, &expected);
     assert_eq!(target.run("KEYS *"), Reply::array(["fine"]));
+    target.run("FLUSHALL; CONFIG SET proto-max-bulk-len 256mb");
+    import(file.to_str().unwrap(), &target.url(), &[], 1, &["2 keys in"]);
+    assert_eq!(target.run("LLEN wide"), Reply::Int(3));
 }
 
 /// Valkey 9.1.0 saved the file while slots 3000 to 4000, with the key `b`, were being migrated to

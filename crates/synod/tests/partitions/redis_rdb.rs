@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use synod_resp::Reply;
-use synod_testkit::redis::{Client, Nodes, RealRedis};
+use synod_testkit::redis::{Client, Nodes, RealRedis, large_value};
 use synod_testkit::{TIMEOUT, wait_for};
 
 fn load(file: &Path) -> Option<RealRedis> {
@@ -141,4 +141,19 @@ fn a_file_has_no_half_of_a_command_over_several_partitions() {
     });
     assert!(sums.iter().all(|sum| *sum == Reply::Int(0)), "{sums:?}");
     assert_ne!(load(&file).unwrap().client().ask("dbsize"), Reply::Int(0));
+}
+
+#[test]
+fn a_real_redis_loads_elements_that_are_stored_in_chunks() {
+    let Some(_installed) = RealRedis::start(&[]) else { return };
+    let (nodes, large) = (Nodes::start(1), large_value(11));
+    let (mut synod, file) = (nodes.client(0), nodes.folder().join("copy.rdb"));
+    assert_eq!(synod.call(&[&b"rpush"[..], b"list", b"a", &large, b"z"]), Reply::Int(3));
+    assert_eq!(synod.call(&[&b"hset"[..], b"hash", b"a", b"1", b"b", &large]), Reply::Int(2));
+    assert_eq!(synod.call(&[&b"xadd"[..], b"stream", b"1-1", b"f", &large]), "1-1".into());
+    download(nodes.port(0), &file);
+    let real = load(&file).unwrap();
+    for line in ["lrange list 0 -1", "hmget hash a b", "xrange stream - +"] {
+        assert!(real.client().ask(line) == synod.ask(line), "{line}");
+    }
 }

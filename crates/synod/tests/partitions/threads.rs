@@ -6,7 +6,7 @@ use synod_resp::Reply;
 use synod_testkit::redis::Nodes;
 use synod_testkit::succeed;
 
-/// The work limit does not count these conversions, so it runs for ten seconds.
+/// The work limit does not count these conversions, so it runs for minutes.
 const LONG_SCRIPT: &str = "local s = string.rep('1', 1000000) while true do local n = s + 1 end";
 
 fn put(nodes: &Nodes) {

@@ -25,6 +25,7 @@ enum Victim {
 
 #[test]
 fn no_acknowledged_write_is_lost_by_kills_and_writes_resume() {
+    let _exclusive = crate::exclusive();
     let cycles = std::env::var("SYNOD_KILL_CYCLES").map_or(2, |n| n.parse().expect("a number"));
     let mut cluster = Cluster::start(3);
     let load = Load::start(CLIENTS, &cluster.clients());

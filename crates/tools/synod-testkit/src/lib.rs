@@ -23,6 +23,7 @@ pub mod process;
 pub mod proxy;
 pub mod pty;
 pub mod redis;
+pub mod redis_large;
 pub mod s3;
 pub mod text;
 pub mod unpack;

@@ -188,6 +188,21 @@ impl Client {
         self.try_receive()
     }
 
+    /// Like `call`, but repeats the command while it fails with `TRYAGAIN`.
+    pub fn call_until_executed(&mut self, words: &[impl AsRef<[u8]>]) -> Reply {
+        wait_for("a leader", TIMEOUT, || match self.call(words) {
+            Reply::Error(why) if why.starts_with(b"TRYAGAIN") => None,
+            reply => Some(reply),
+        })
+    }
+
+    /// A numeric field of `INFO`. The connection must use RESP2.
+    pub fn info(&mut self, field: &str) -> f64 {
+        let all = text(&self.call_until_executed(&["INFO"]));
+        let value = all.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+        value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no {field} in {all}"))
+    }
+
     /// Sends a command and does not wait.
     pub fn send(&mut self, words: &[impl AsRef<[u8]>]) {
         self.try_send(words).expect("the server reads");
@@ -234,4 +249,35 @@ impl Client {
             u16::try_from(*port).ok().filter(|_| (*first..=*last).contains(&i64::from(slot)))
         })
     }
+}
+
+/// A reply as text, with spaces between its parts.
+pub fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Int(number) => number.to_string(),
+        Reply::Bulk(text) | Reply::Error(text) | Reply::Status(text) => {
+            String::from_utf8_lossy(text).into_owned()
+        }
+        Reply::Array(items) | Reply::Push(items) => {
+            Vec::from_iter(items.iter().map(text)).join(" ")
+        }
+        other => format!("{other:?}"),
+    }
+}
+
+/// Each line is a command, an arrow, and how its reply begins.
+#[track_caller]
+pub fn talk(client: &mut Client, lines: &str) {
+    for line in lines.lines() {
+        let (command, wanted) = line.trim().split_once(" -> ").expect("it has an arrow");
+        let printed = text(&client.call_until_executed(&Vec::from_iter(command.split(' '))));
+        assert!(printed.starts_with(wanted), "{command}: {printed:.300}");
+    }
+}
+
+/// A value whose parts cannot be reordered unnoticed.
+pub fn large_value(mebibytes: usize) -> Vec<u8> {
+    let mut value = Vec::from_iter(0..251).repeat((mebibytes << 20) / 251 + 1);
+    value.truncate(mebibytes << 20);
+    value
 }

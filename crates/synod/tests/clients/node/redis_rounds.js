@@ -5,6 +5,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Redis, Cluster } = require('ioredis');
 
 const [port, client, work, stop] = process.argv.slice(2);
+const addresses = port.split(',').map((own) => ({ host: '127.0.0.1', port: Number(own) }));
 
 function fail(error) {
   console.error(error);
@@ -16,7 +17,7 @@ function letPass(error) {
 }
 
 function connect() {
-  const address = { host: '127.0.0.1', port: Number(port) };
+  const address = client === 'sentinel' ? { sentinels: addresses, name: 'mymaster' } : addresses[0];
   const options = { maxRetriesPerRequest: null };
   if (work === 'exact') options.retryStrategy = () => fail('a connection was lost');
   const redis = client === 'cluster'
@@ -40,4 +41,4 @@ function run(program) {
   program().then(() => process.stdout.write('all held\n', () => process.exit(0)), fail);
 }
 
-module.exports = { client, work, connect, fail, rounds, run, sleep };
+module.exports = { addresses, client, work, connect, fail, rounds, run, sleep };

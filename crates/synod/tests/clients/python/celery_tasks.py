@@ -42,6 +42,11 @@ def flaky(task):
 
 
 @app.task
+def double(text):
+    return 2 * text
+
+
+@app.task
 def count_runs():
     return {name: runs.count(name) for name in set(runs)}
 
@@ -62,6 +67,9 @@ def work():
 
 
 def order():
+    if WORK == "large":
+        half = "x" * (12 << 20)
+        assert double.delay(half).get(timeout=PATIENCE) == 2 * half
     n = 0
     while not os.path.exists(STOP):
         n += 1

@@ -110,7 +110,10 @@ sys.excepthook = fail
 faulthandler.dump_traceback_later(300, exit=True)
 connect = redis.RedisCluster if CLIENT == "cluster" else redis.Redis
 options = {"decode_responses": True, "socket_timeout": 60}
-if WORK == "exact":
+if CLIENT == "sentinel":
+    sentinels = redis.Sentinel([("127.0.0.1", int(port)) for port in PORT.split(",")])
+    acknowledged(sentinels.master_for("mymaster", **options))
+elif WORK == "exact":
     exact(connect(host="127.0.0.1", port=int(PORT), retry=Retry(NoBackoff(), 0), **options))
 else:
     acknowledged(connect(host="127.0.0.1", port=int(PORT), **options))

@@ -1,5 +1,5 @@
 // go-redis: counters, WATCH, scripts, a stream with a group, and messages. redsync: a lock.
-// rueidis: commands on keys of different slots.
+// rueidis: commands on keys of different slots, and its client-side cache.
 //
 // The first argument is the library; the others are in redis_clients.rs.
 package main
@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,7 +30,8 @@ var (
 func main() {
 	time.AfterFunc(5*time.Minute, func() { log.Fatal("nobody has told it to stop") })
 	r := redis.NewUniversalClient(&redis.UniversalOptions{
-		Addrs:         []string{"127.0.0.1:" + port},
+		Addrs:         addresses(),
+		MasterName:    map[string]string{"sentinel": "mymaster"}[client],
 		IsClusterMode: client == "cluster",
 		MaxRetries:    -1,
 		ReadTimeout:   time.Minute,
@@ -37,6 +39,8 @@ func main() {
 	switch {
 	case library == "redsync":
 		locks(r)
+	case client == "caching":
+		cacheReads()
 	case library == "rueidis":
 		detectMode()
 	case work == "exact":
@@ -169,6 +173,13 @@ func rounds(round func(n int64, tag string) error) (n int64) {
 		time.Sleep(20 * time.Millisecond)
 	}
 	return n
+}
+
+func addresses() (all []string) {
+	for _, own := range strings.Split(port, ",") {
+		all = append(all, "127.0.0.1:"+own)
+	}
+	return all
 }
 
 func key(tag, name string) string {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/rueidis"
@@ -11,7 +12,6 @@ import (
 func detectMode() {
 	r := must(rueidis.NewClient(rueidis.ClientOption{
 		InitAddress:      []string{"127.0.0.1:" + port},
-		DisableCache:     true,
 		DisableRetry:     true,
 		ConnWriteTimeout: time.Minute,
 	}))
@@ -38,4 +38,27 @@ func detectMode() {
 		expect("DEL", 2, must(r.Do(ctx, r.B().Del().Key(one, other).Build()).AsInt64()))
 		return nil
 	})
+}
+
+func cacheReads() {
+	reader := must(rueidis.NewClient(rueidis.ClientOption{InitAddress: addresses()[:1]}))
+	writer := must(rueidis.NewClient(rueidis.ClientOption{InitAddress: addresses()[1:]}))
+	var hasHit atomic.Bool
+	rounds(func(n int64, tag string) error {
+		name := key(tag, fmt.Sprint(n))
+		get := func() rueidis.RedisResult {
+			return reader.DoCache(ctx, reader.B().Get().Key(name).Cache(), time.Hour)
+		}
+		if get(); get().IsCacheHit() {
+			hasHit.Store(true)
+		}
+		if err := writer.Do(ctx, writer.B().Set().Key(name).Value("new").Build()).Error(); err != nil {
+			return err
+		}
+		for value := ""; value != "new"; value, _ = get().ToString() {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return nil
+	})
+	expect("a cache hit", true, hasHit.Load())
 }

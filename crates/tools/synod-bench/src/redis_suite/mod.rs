@@ -4,6 +4,7 @@
 //! Each unit gets a fresh server, as an external one. It is measured by what Redis itself passes with the
 //! same flags, so a case that is never reached has failed.
 
+mod eviction;
 mod known;
 mod outcome;
 
@@ -22,8 +23,8 @@ use crate::work_dir::{WorkDir, target};
 use known::Known;
 use outcome::Outcome;
 
-/// The core units, and how many of their cases redis-server 7.0.15 passes; `--port` counts them again.
-const UNITS: [(&str, usize); 26] = [
+/// The units, and how many of their cases redis-server 7.0.15 passes; `--port` counts them again.
+const UNITS: [(&str, usize); 28] = [
     ("type/hash", 72),
     ("type/incr", 23),
     ("type/list", 220),
@@ -52,13 +53,16 @@ const UNITS: [(&str, usize); 26] = [
     ("protocol", 19),
     ("quit", 3),
     ("other", 15),
+    ("tracking", 51),
+    (eviction::UNIT, 20),
 ];
 
 /// Cases that look into Redis's replication, files and memory.
 const TAGS: &str = "-needs:repl -needs:debug -needs:pfdebug -needs:save -needs:config-maxmemory";
 
-/// Of all units together.
+/// Of all units together, except those about caching, which are judged only by the list of known failures.
 const TARGET_PERCENT: usize = 99;
+const CACHING_UNITS: [&str; 2] = ["tracking", eviction::UNIT];
 
 /// A unit mostly waits for timeouts and syncs, so more of them run at a time than there are cores.
 const PARALLEL_UNITS: u16 = 3;
@@ -115,6 +119,7 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
     let is_wanted = |unit: &str| is_whole || arguments.unit.iter().any(|wanted| wanted == unit);
     let units: Vec<_> = UNITS.into_iter().filter(|(unit, _)| is_wanted(unit)).collect();
     let (mut all, mut all_due, mut unexpected_results) = (Outcome::default(), 0, 0);
+    let (mut core_passed, mut core_due) = (0, 0);
     for UnitResult { unit, due, outcome, seconds } in suite.run(&units)? {
         let known = suite.known_in(unit);
         println!("{unit:20} {:3} of {due:3} pass {seconds:4} s", outcome.passed);
@@ -128,6 +133,9 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
         for surprise in outcome.unexpected_results(due, &known) {
             println!("  FAILED: {surprise}");
             unexpected_results += 1;
+        }
+        if !CACHING_UNITS.contains(&unit) {
+            (core_passed, core_due) = (core_passed + outcome.passed, core_due + due);
         }
         all_due += due;
         all.passed += outcome.passed;
@@ -147,9 +155,9 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
         suite.logs.display()
     );
     if is_whole {
-        let is_met = 100 * passed >= TARGET_PERCENT * all_due;
+        let is_met = 100 * core_passed >= TARGET_PERCENT * core_due;
         let verdict = if is_met { "met" } else { "NOT MET" };
-        println!("redis-suite: target {TARGET_PERCENT} %: {verdict}");
+        println!("redis-suite: target {TARGET_PERCENT} % without the caching units: {verdict}");
         ensure!(is_met, "less than {TARGET_PERCENT} % pass");
     }
     Ok(())
@@ -225,6 +233,11 @@ impl Suite<'_> {
 
     fn run_tcl(&self, unit: &str, port: u16, worker: u16) -> Result<Outcome> {
         let Arguments { source, timeout, .. } = self.arguments;
+        let copy = self.logs.join("adapted");
+        let source = match unit {
+            eviction::UNIT => eviction::adapt(source, &copy).map(|()| &copy)?,
+            _ => source,
+        };
         let mut tcl = Command::new("tclsh");
         tcl.current_dir(source).env("TERM", "dumb").arg(RUNNER);
         tcl.args(["--host", "127.0.0.1", "--port", &port.to_string(), "--tags", TAGS]);

@@ -36,6 +36,9 @@ synod.lock <w:semaphore> <n:30> permits <n:1000> take <n:1>
 synod.add <w:counter> <n:1> once <w:request>
 synod.id count <n:2>
 synod.submit <w:q> <w:p> delay <n:0> priority <n:1> attempts <n:1>
+client tracking on bcast prefix <w:p> ; set <w:p> v
+client tracking on ; get <w:k> ; slowlog get <n:1>
+config set maxmemory-policy <w:allkeys-lfu> maxmemory-samples <n:5> slowlog-max-len <n:5>
 config set notify-keyspace-events <w:KEA> ; set <w:k> v
 config set stream-node-max-entries <n:1> ; xadd stream maxlen ~ 1 * f v
 config set maxmemory <n:1000>gb ; set k v

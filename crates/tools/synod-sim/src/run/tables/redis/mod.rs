@@ -2,8 +2,9 @@
 //!
 //! Each process has the real [`RedisService`], and clients (`work.rs`) that speak RESP to it
 //! (`connection.rs`). Their accounts are checked as those of tables are, the rest in `registers.rs`,
-//! `observations.rs` and `pairs.rs`.
+//! `observations.rs`, `cache.rs` and `pairs.rs`.
 
+mod cache;
 mod connection;
 mod observations;
 mod pairs;
@@ -28,7 +29,7 @@ use work::Work;
 
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "gets sets swaps increments pops transfers audits fences \
-    pairs listings moves alterations backups replacements tryagains unknowns";
+    pairs listings invalidations moves alterations backups replacements tryagains unknowns";
 
 /// What the clients of one process share.
 #[derive(Clone)]
@@ -54,10 +55,15 @@ impl Endpoint {
                 work.run(Connection::new(&endpoint), rng).await;
             });
         }
+        let (endpoint, mut own) = (self.clone(), rng.fork());
+        tasks.spawn(async move {
+            endpoint.wait_for_table(&mut own).await;
+            work::count_together([(); 3].map(|()| Connection::new(&endpoint)), own).await;
+        });
         let (endpoint, mut rng) = (self.clone(), rng.fork());
         tasks.spawn(async move {
             endpoint.wait_for_table(&mut rng).await;
-            work::count_together([(); 3].map(|()| Connection::new(&endpoint)), rng).await;
+            cache::run([(); 2].map(|()| Connection::new(&endpoint)), rng).await;
         });
     }
 

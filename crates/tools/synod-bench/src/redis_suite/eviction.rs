@@ -1,0 +1,48 @@
+//! Adapts the unit `maxmemory`, which the suite never runs against an external server.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+/// The unit's name.
+pub const UNIT: &str = "maxmemory";
+
+/// Groups with these words inspect Redis's client buffers, replicas or hash tables, and stay skipped.
+const INTERNALS: [&str; 4] =
+    ["maxmemory-clients", "slaveof", "rehash", "attach_to_replication_stream"];
+
+/// Settings that Synod lacks. They only make Redis's memory use predictable.
+const TUNING: [&str; 2] = ["latency-tracking", "maxmemory-eviction-tenacity"];
+
+/// Copies the suite to `copy`, with the groups about eviction enabled.
+pub fn adapt(source: &Path, copy: &Path) -> Result<()> {
+    copy_directory(&source.join("tests"), &copy.join("tests")).context("cannot copy the suite")?;
+    let file = copy.join(format!("tests/unit/{UNIT}.tcl"));
+    let enable = |group: &str| match INTERNALS.iter().any(|word| group.contains(word)) {
+        true => group.to_owned(),
+        false => group.replacen("external:skip", "", 1),
+    };
+    // Each top-level block ends with a brace in the first column.
+    let text = String::from_iter(fs::read_to_string(&file)?.split_inclusive("\n}").map(enable));
+    let lines =
+        text.split_inclusive('\n').filter(|line| !TUNING.iter().any(|name| line.contains(name)));
+    Ok(fs::write(file, String::from_iter(lines))?)
+}
+
+fn copy_directory(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to)?;
+    // Other units are writing to it.
+    if from.ends_with("tmp") {
+        return Ok(());
+    }
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        let (from, to) = (from.join(&name), to.join(&name));
+        match from.is_dir() {
+            true => copy_directory(&from, &to)?,
+            false => drop(fs::copy(from, to)?),
+        }
+    }
+    Ok(())
+}
