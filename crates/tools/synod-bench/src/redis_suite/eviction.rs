@@ -27,7 +27,11 @@ pub fn adapt(source: &Path, copy: &Path) -> Result<()> {
     let text = String::from_iter(fs::read_to_string(&file)?.split_inclusive("\n}").map(enable));
     let lines =
         text.split_inclusive('\n').filter(|line| !TUNING.iter().any(|name| line.contains(name)));
-    Ok(fs::write(file, String::from_iter(lines))?)
+    // A case derives its limit from the size after a flush, which Synod frees in the background.
+    let text = String::from_iter(lines).replace("r flushall", "r flushall; wait_lazyfree_done r");
+    // One case expects the counters of a new server.
+    let text = text.replace("set used [s ", "r config resetstat; set used [s ");
+    Ok(fs::write(file, text)?)
 }
 
 fn copy_directory(from: &Path, to: &Path) -> Result<()> {
