@@ -8,8 +8,8 @@ use crate::format::{CHECKSUM, HASH_TTL, REDIS_7_0, REDIS_7_4, known_version};
 use crate::input::Input;
 use crate::template::Templates;
 
-/// What a payload may expand to, with 32 bytes for every element.
-pub const MAX_RESTORED_BYTES: u64 = 512 * 1024 * 1024;
+/// By how much a payload may expand, with 32 bytes for every element.
+pub const MAX_RESTORED_BYTES: u64 = 128 * 1024 * 1024;
 
 /// A payload that Redis 7.0 restores; with a field that expires it takes 7.4.
 pub fn dump(value: &Value) -> Vec<u8> {
@@ -23,7 +23,7 @@ pub fn dump(value: &Value) -> Vec<u8> {
 /// Decodes a payload and checks the invariants of [`Value`].
 pub fn restore(payload: &[u8]) -> Result<Value> {
     let (body, version) = open(payload)?;
-    let mut input = Input::new(body, MAX_RESTORED_BYTES);
+    let mut input = Input::new(body, MAX_RESTORED_BYTES + body.len() as u64);
     let (rdb_type, templates) = (payload_type(version, &mut input)?, Templates::default());
     let mut decoder = Decoder::begin(rdb_type, version, &templates, &mut input)?;
     let value = decoder.piece(&templates, &mut input, u64::MAX)?;

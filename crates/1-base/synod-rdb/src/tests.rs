@@ -253,3 +253,9 @@ fn a_file_that_is_cut_or_changed_anywhere_is_refused() {
         assert!(read(&changed).is_err(), "{at}");
     }
 }
+
+#[test]
+fn a_large_payload_that_does_not_expand_is_restored() {
+    let value = Value::String(vec![0; crate::MAX_RESTORED_BYTES as usize + 1].into());
+    assert!(restore(&dump(&value)).is_ok_and(|restored| restored == value));
+}

@@ -140,7 +140,8 @@ pub struct LinkStatus {
 }
 
 wire!(enum SiteRequest {
-    0 => Status, 1 => Name(name), 2 => Declare { prefixes, is_dry_run }, 3 => Link { link, name, site },
+    0 => Status, 1 => Name(name), 2 => Declare { prefixes, is_dry_run },
+    3 => Link { link, name, site },
     4 => Unlink(name), 5 => Cursor(link), 6 => Read { link, after, version }, 7 => Merge(batch),
     8 => Progress(site),
 });

@@ -10,7 +10,7 @@
 //!
 //! | modules | role |
 //! |---|---|
-//! | `leader`, `export` | batches, receipts, blocked clients, cross-partition transactions, sites; RDB files |
+//! | `leader`, `export` | batches, receipts, blocked clients, cross-partition commands, sites; RDB files |
 //! | `commands` | one handler per Redis command |
 //! | `db` | keys with their types, expiry and keyspace events |
 //! | `merging`, `restore` | the CRDT of merging keys, the change index, links; adapting a restored state |

@@ -237,7 +237,8 @@ fn command_rules_apply_in_order_and_also_in_scripts_and_transactions() {
         root,
         "ACL SETUSER shop -@write +incr -> OK
          ACL SETUSER shop resetkeys ~a* -> OK
-         ACL GETUSER shop -> flags on passwords  commands +@all -@dangerous +config|get -del -@write +incr keys
+         ACL GETUSER shop -> flags on passwords  commands +@all -@dangerous +config|get \
+            -del -@write +incr keys
          ACL SETUSER idle on >i ~* -> OK",
     );
     talk(

@@ -25,7 +25,7 @@ impl PartitionClient {
             match Box::pin(self.request(partition, request)).await {
                 Ok(Answer::Part(part)) => all.extend_from_slice(&part),
                 _ => {
-                    return Err(TableError::Unknown("the reply was lost in a leader change".into()));
+                    return Err(TableError::Unknown(REPLY_LOST.into()));
                 }
             }
         }
@@ -81,6 +81,7 @@ fn decode(answer: Bytes) -> Result<Answer, TableError> {
     Answer::from_bytes(answer).map_err(|error| TableError::Unknown(error.to_string()))
 }
 
+const REPLY_LOST: &str = "the reply was lost in a leader change";
 const OLD_LEADER: &str = "commands above 10 MiB need all nodes to be upgraded";
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 const UPLOAD_BACKOFF: Duration = Duration::from_millis(100);
