@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_resp::limits::{MAX_CHANGE_BYTES, MAX_COMMAND_BYTES, cross_partition_limit_error};
+use synod_resp::limits::{MAX_CALL_BYTES, cross_partition_limit_error};
 use synod_resp::partition::{DbKey, KeyDump};
 
 use crate::commands::{Changed, show};
@@ -17,6 +17,9 @@ const MARKER: u8 = 0xff;
 
 /// About what one write adds to a patch, besides its names and value.
 const ROW_BYTES: usize = 256;
+
+/// The most that the writes of one command may add to the patches of the keys' owners.
+const MAX_ROWS_BYTES: usize = 32 << 20;
 
 pub(crate) fn is_marked(dump: &KeyDump) -> bool {
     dump.1.as_ref().is_some_and(|bytes| bytes.first() == Some(&MARKER))
@@ -50,12 +53,12 @@ pub(crate) fn take_writes(db: &mut Db, changed: &mut Vec<KeyDump>) -> Result<()>
     // The owners cannot refuse later, and store the key's name with each member.
     let row_bytes = by_key.iter().map(|(key, writes)| writes.len() * (key.1.len() + ROW_BYTES));
     ensure(
-        row_bytes.sum::<usize>() <= MAX_CHANGE_BYTES / 2,
+        row_bytes.sum::<usize>() <= MAX_ROWS_BYTES,
         Halt::Exceeded(cross_partition_limit_error()),
     )?;
     changed.extend(by_key.into_iter().map(|(key, writes)| (key, Some(marked(&writes.to_bytes())))));
     ensure(
-        changed.to_bytes().len() <= MAX_COMMAND_BYTES,
+        changed.to_bytes().len() <= MAX_CALL_BYTES,
         Halt::Exceeded(cross_partition_limit_error()),
     )
 }
