@@ -11,7 +11,7 @@ use hyper::{HeaderMap, Version};
 
 use crate::network::Network;
 use crate::route::{RequestKey, Route};
-use crate::table::{is_host_name, without_port};
+use crate::table::{is_host_name, lenient_path, without_port};
 
 /// The other end of a client connection.
 #[derive(Clone, Debug)]
@@ -55,11 +55,7 @@ impl Peer {
             headers.entry(X_FORWARDED_PROTO).or_insert(scheme);
             headers.entry(X_FORWARDED_HOST).or_insert_with(|| host.clone());
         } else {
-            remove_if(headers, |name| {
-                name == FORWARDED
-                    || name.as_str() == "x-real-ip"
-                    || name.as_str().starts_with("x-forwarded-")
-            });
+            remove_if(headers, is_forwarding_header);
             headers.insert(X_FORWARDED_FOR, self.address.clone());
             headers.insert(X_FORWARDED_PROTO, scheme);
             headers.insert(X_FORWARDED_HOST, host.clone());
@@ -100,6 +96,19 @@ pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
     });
 }
 
+/// Removes the fields that the gateway controls from a request's trailers. Some servers merge trailers into
+/// the headers.
+pub fn sanitize_trailers(trailers: &mut HeaderMap) {
+    remove_hop_by_hop(trailers);
+    remove_if(trailers, |name| {
+        matches!(*name, HOST | CONTENT_LENGTH) || is_forwarding_header(name)
+    });
+}
+
+fn is_forwarding_header(name: &HeaderName) -> bool {
+    name == FORWARDED || name.as_str() == "x-real-ip" || name.as_str().starts_with("x-forwarded-")
+}
+
 /// Whether a request has passed through so many gateways that it must be in a loop.
 #[must_use]
 pub fn is_looping(headers: &HeaderMap) -> bool {
@@ -123,14 +132,11 @@ pub fn is_idempotent(route: &Route, request: &Parts) -> bool {
 
 /// The value of `key` in a request from `client`.
 #[must_use]
-pub fn key_of<'a>(
-    key: &RequestKey,
-    request: &'a Parts,
-    client: &'a HeaderValue,
-) -> Option<&'a [u8]> {
-    match key {
+pub fn key_of(key: &RequestKey, request: &Parts, client: &HeaderValue) -> Option<Vec<u8>> {
+    let value = match key {
         RequestKey::Client => Some(client.as_bytes()),
-        RequestKey::Path => Some(request.uri.path().as_bytes()),
+        // Another spelling must not get a rate limit of its own.
+        RequestKey::Path => return Some(lenient_path(request.uri.path()).into()),
         RequestKey::Header(name) => request.headers.get(name).map(HeaderValue::as_bytes),
         RequestKey::Cookie(name) => {
             let lines = request.headers.get_all(COOKIE).into_iter();
@@ -139,7 +145,8 @@ pub fn key_of<'a>(
                 pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"=")
             })
         }
-    }
+    };
+    value.map(<[u8]>::to_vec)
 }
 
 /// Whether a comma-separated header lists `token`, in any case.

@@ -93,6 +93,16 @@ impl RouteTable {
         self.by_host.get(host).and_then(first).into_iter().chain(first(&self.any_host)).min()
     }
 
+    /// Whether a request would take an earlier route, or have one at all, if its path were read leniently.
+    /// Services differ in that, so neither route is safe.
+    #[must_use]
+    pub fn is_ambiguous(&self, host: &str, path: &str, request: &Parts) -> bool {
+        let lenient = || self.find(host, &lenient_path(request.uri.path()), request);
+        path.contains([';', '\\'])
+            && lenient()
+                .is_some_and(|other| self.find(host, path, request).is_none_or(|own| other < own))
+    }
+
     /// The position of the route for connections to a TCP port.
     #[must_use]
     pub fn find_tcp(&self, port: u16) -> Option<usize> {
@@ -184,12 +194,27 @@ pub fn normalize_path(path: &str) -> Option<Cow<'_, str>> {
     if !path.as_bytes().windows(2).any(is_special) {
         return Some(path.into());
     }
-    let mut path = percent_decode_str(path).decode_utf8_lossy().into_owned();
-    let mut previous = '\0';
-    path.retain(|next| std::mem::replace(&mut previous, next) != '/' || next != '/');
+    let path = merge_slashes(percent_decode_str(path).decode_utf8_lossy().into_owned());
     // Some servers read a backslash as a slash, and ignore what follows a semicolon.
     let is_dots = |segment: &str| matches!(segment.split(';').next(), Some("." | ".."));
     (!path.split(['/', '\\']).any(is_dots)).then_some(path.into())
+}
+
+/// Normalizes a path as the most lenient servers do: without `;parameters`, and with backslashes as slashes.
+pub(crate) fn lenient_path(path: &str) -> String {
+    let without_parameters = |path: &str| {
+        let names = path.split(['/', '\\']).flat_map(|segment| segment.split(';').next());
+        names.collect::<Vec<_>>().join("/")
+    };
+    // Some remove the parameters before decoding, and some after.
+    let encoded = without_parameters(path);
+    merge_slashes(without_parameters(&percent_decode_str(&encoded).decode_utf8_lossy()))
+}
+
+fn merge_slashes(mut path: String) -> String {
+    let mut previous = '\0';
+    path.retain(|next| std::mem::replace(&mut previous, next) != '/' || next != '/');
+    path
 }
 
 /// Removes a route's prefix from a path that matched it, however the client spelled the prefix.

@@ -14,6 +14,7 @@ use synod_routing::table::RouteTable;
 use tokio::time::Instant;
 
 use crate::metrics::RouteMetrics;
+use crate::proxy::Rejection;
 use crate::state::State;
 use crate::upstream::{Endpoint, OpenRequest, UpstreamError};
 
@@ -66,21 +67,30 @@ impl LiveRoutes {
     }
 
     /// The route of a request. `host` and `path` are normalized.
-    pub fn find(state: &State, host: &str, path: &str, request: &Parts) -> Option<Arc<LiveRoute>> {
+    pub fn find(
+        state: &State,
+        host: &str,
+        path: &str,
+        request: &Parts,
+    ) -> Result<Arc<LiveRoute>, Rejection> {
         let routes = state.routes();
+        if routes.table.is_ambiguous(host, path, request) {
+            return Err(Rejection::Malformed("a semicolon or backslash makes the route ambiguous"));
+        }
         if let Some(position) = routes.table.find(host, path, request) {
-            return Some(routes.explicit[position].clone());
+            return Ok(routes.explicit[position].clone());
         }
         if routes.version.is_none() || routes.table.names_host(host) {
-            return None;
+            return Err(Rejection::NoRoute);
         }
         if let Some(route) = routes.implicit.get(host) {
-            return Some(route.clone());
+            return Ok(route.clone());
         }
         drop(routes);
-        let service = state.services.read(|catalog| opted_in(catalog, host).cloned())?;
+        let service = state.services.read(|catalog| opted_in(catalog, host).cloned());
+        let service = service.ok_or(Rejection::NoRoute)?;
         let create = || LiveRoute::new(state, Route::implicit(&service));
-        Some(state.routes_mut().implicit.entry(host.to_owned()).or_insert_with(create).clone())
+        Ok(state.routes_mut().implicit.entry(host.to_owned()).or_insert_with(create).clone())
     }
 
     pub fn find_tcp(&self, port: u16) -> Option<Arc<LiveRoute>> {

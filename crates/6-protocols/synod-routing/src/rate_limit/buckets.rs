@@ -66,7 +66,11 @@ impl Buckets {
 
     pub(crate) fn set_share(&mut self, share: u32, valid_until: Duration, now: Duration) {
         self.advance(now);
-        (self.share, self.valid_until) = (share, valid_until);
+        self.valid_until = valid_until;
+        // After an outage the others hold the whole limit, and take a moment to make room.
+        if share > 0 || !self.limit.fail_open {
+            self.share = share;
+        }
     }
 
     /// Only for a limit that no gateway has used.

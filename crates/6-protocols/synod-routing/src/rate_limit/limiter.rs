@@ -109,7 +109,8 @@ impl Limiter {
         let others: Vec<Claims> = records.iter().map(decode).collect();
         let claim = |(route, limit): (&String, &Arc<Limit>)| {
             let others: Vec<_> = others.iter().filter_map(|all| all.get(route).copied()).collect();
-            (route.clone(), Claim::next(lock(&limit.buckets).measure_demand(now), &others))
+            let held = stored.get(route).copied().unwrap_or_default();
+            (route.clone(), held.next(lock(&limit.buckets).measure_demand(now), &others))
         };
         let claims: Claims = limits.iter().map(claim).collect();
         let any_claim = |test: fn(Claim, Claim) -> bool| {

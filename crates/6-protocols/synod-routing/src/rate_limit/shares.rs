@@ -12,7 +12,10 @@ pub(crate) struct Claim {
 impl Claim {
     /// The fair share for `demand`, as far as the others have left it free. Spare capacity is divided
     /// evenly, and a shortage in proportion to demand.
-    pub(crate) fn next(demand: u32, others: &[Claim]) -> Claim {
+    ///
+    /// A gateway without a share waits until half of its fair share is free. It starts serving once it has
+    /// any, and would reject nearly all requests with what the others' rounding has left.
+    pub(crate) fn next(self, demand: u32, others: &[Claim]) -> Claim {
         let (whole, count) = (u64::from(WHOLE), others.len() as u64 + 1);
         let need = |demand: u32| u64::from(demand) * 5 / 4 + RESERVE / count;
         let total = need(demand) + others.iter().map(|other| need(other.demand)).sum::<u64>();
@@ -20,8 +23,10 @@ impl Claim {
             Some(spare) => need(demand) + spare / count,
             None => need(demand) * whole / total,
         };
-        let free = whole.saturating_sub(others.iter().map(|other| u64::from(other.share)).sum());
-        Claim { share: fair.min(free) as u32, demand }
+        let free: u64 =
+            whole.saturating_sub(others.iter().map(|other| u64::from(other.share)).sum());
+        let share = if self.share == 0 && free < fair / 2 { 0 } else { fair.min(free) };
+        Claim { share: share as u32, demand }
     }
 
     /// Whether the difference is worth a write before the next renewal.

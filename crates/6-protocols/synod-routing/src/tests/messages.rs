@@ -1,10 +1,11 @@
 //! Request framing, WebSocket frames, and client addresses.
 
-use hyper::HeaderMap;
+use hyper::{HeaderMap, Request};
 
 use crate::framing::FramingScanner;
-use crate::headers::Peer;
+use crate::headers::{Peer, key_of};
 use crate::network::Network;
+use crate::route::RequestKey;
 use crate::websocket::FrameTracker;
 
 #[test]
@@ -62,4 +63,12 @@ fn the_client_is_the_nearest_address_that_is_not_trusted() {
         ["192.0.2.2", "192.0.2.2", "192.0.2.3"]
     );
     assert!("10.0.0.0/33".parse::<Network>().is_err());
+}
+
+#[test]
+fn all_spellings_of_a_path_have_one_key() {
+    for path in ["/a/b", "//a/%62", "/a;1/b;2?3"] {
+        let request = Request::get(path).body(()).unwrap().into_parts().0;
+        assert_eq!(key_of(&RequestKey::Path, &request, &"::1".parse().unwrap()).unwrap(), b"/a/b");
+    }
 }

@@ -27,6 +27,9 @@ fn a_bucket_fills_at_its_share_while_that_is_valid() {
         buckets.reduce_share(WHOLE / 10, at(3_000));
         assert_eq!(drain(&mut buckets, 1, 3_000), 6);
         assert_eq!(drain(&mut buckets, 1, 6_000), if fail_open { 6 } else { 0 });
+        // It has reached the store again, and found its record deleted.
+        buckets.reduce_share(0, at(9_000));
+        assert_eq!(drain(&mut buckets, 1, 9_000), if fail_open { 6 } else { 0 });
     }
 }
 
@@ -38,9 +41,15 @@ fn shares_follow_demand_and_never_exceed_the_whole() {
     {
         for own in [0, 1, 2].repeat(3) {
             let others = [claims[(own + 1) % 3], claims[(own + 2) % 3]];
-            claims[own] = Claim::next(demands[own] * WHOLE / 100, &others);
+            claims[own] = claims[own].next(demands[own] * WHOLE / 100, &others);
             assert!(claims.iter().map(|claim| claim.share).sum::<u32>() <= WHOLE);
         }
         assert_eq!(claims.map(|claim| claim.share * 100 / WHOLE), percents);
     }
+}
+
+#[test]
+fn a_new_gateway_waits_for_a_usable_share() {
+    let beside = |share| Claim::default().next(0, &[Claim { share, demand: 0 }; 3]).share;
+    assert_eq!([WHOLE / 3, WHOLE / 4].map(beside), [0, WHOLE / 4]);
 }

@@ -42,6 +42,23 @@ fn the_first_matching_route_wins_however_the_request_is_spelled() {
 }
 
 #[test]
+fn a_semicolon_or_backslash_cannot_bypass_a_route() {
+    for last in ["path_prefix = '/'", "path = '/other'"] {
+        let table = parse(&["path = '/admin;own'", "path_prefix = '/admin'", last]).unwrap();
+        let is_ambiguous = |path: &str| {
+            let request = Request::get(path).body(()).unwrap().into_parts().0;
+            table.is_ambiguous("web", &normalize_path(path).unwrap(), &request)
+        };
+        for path in ["/admin;x", "/admin%3Bx/a", "/;%2fx/admin", "/admin\\a", "/%5cadmin"] {
+            assert!(is_ambiguous(path), "{path}");
+        }
+        for path in ["/admin", "/admin/a;x", "/admin;own", "/shop;x/a\\b"] {
+            assert!(!is_ambiguous(path), "{path}");
+        }
+    }
+}
+
+#[test]
 fn a_prefix_is_stripped_and_the_rest_is_kept_as_written() {
     let table = parse(&["path_prefix = '/a/b'"]).unwrap();
     let paths = ["/a/b", "/a/b/", "//%61%2Fb/c%20//d", "/a/b%2fc"];

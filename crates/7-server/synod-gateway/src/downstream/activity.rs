@@ -99,9 +99,9 @@ impl Activity {
     }
 }
 
-pub(super) const TICK: Duration = Duration::from_secs(1);
+pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// Lets a request's own timeout, which sends a response, come first.
-const STALL_GRACE: Duration = Duration::from_secs(10);
+pub(crate) const STALL_GRACE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

@@ -25,7 +25,7 @@ use super::stream::ObservedStream;
 use crate::proxy::limits::{
     CONNECTION_WINDOW_BYTES, MAX_BUFFER_BYTES, MAX_HEADER_BYTES, MAX_STREAMS, STREAM_WINDOW_BYTES,
 };
-use crate::proxy::{Proxy, forward_tcp};
+use crate::proxy::{OpenResponses, Proxy, forward_tcp};
 use crate::state::{Phase, State};
 
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +38,7 @@ pub(crate) enum PortKind {
 pub(crate) struct Client {
     pub state: Arc<State>,
     pub peer: Peer,
+    pub responses: OpenResponses,
     activity: Mutex<Activity>,
 }
 
@@ -50,7 +51,7 @@ impl Client {
     pub fn key_of(&self, key: &RequestKey, request: &Parts) -> Option<Vec<u8>> {
         let address =
             self.peer.client_address(&request.headers, &self.state.options.trusted_proxies);
-        headers::key_of(key, request, &address).map(<[u8]>::to_vec)
+        headers::key_of(key, request, &address)
     }
 }
 
@@ -70,7 +71,8 @@ pub(crate) async fn serve(
     let (Ok(address), Ok(())) = (socket.peer_addr(), socket.set_nodelay(true)) else { return };
     let peer = Peer::new(address.ip(), acceptor.is_some(), &state.options.trusted_proxies);
     state.metrics.connections.inc();
-    let client = Arc::new(Client { state, peer, activity: Mutex::default() });
+    let client =
+        Arc::new(Client { state, peer, responses: Default::default(), activity: Mutex::default() });
     let stream = match acceptor {
         None => Stream::Plain(socket),
         Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
@@ -192,6 +194,7 @@ async fn serve_http2(client: &Arc<Client>, stream: ObservedStream) {
     let mut remaining_age = MAX_HTTP2_AGE.mul_f64(1.0 - fastrand::f64() / 4.0);
     while timeout(TICK, &mut connection).await.is_err() {
         remaining_age = remaining_age.saturating_sub(TICK);
+        client.responses.on_tick();
         let (verdict, max_idle) = {
             let mut activity = client.activity();
             let is_used = activity.has_had_requests();

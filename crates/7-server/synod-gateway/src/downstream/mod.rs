@@ -5,4 +5,5 @@ mod activity;
 mod connection;
 mod stream;
 
+pub(crate) use activity::{STALL_GRACE, TICK};
 pub(crate) use connection::{Client, PortKind, serve};

@@ -17,5 +17,7 @@ mod tunnel;
 mod websocket;
 
 pub(crate) use outgoing::Outgoing;
+pub(crate) use rejection::Rejection;
+pub(crate) use response_body::OpenResponses;
 pub(crate) use service::Proxy;
 pub(crate) use tcp::forward_tcp;

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use http_body::{Body, Frame};
 use hyper::Version;
 use hyper::body::Incoming;
-use synod_routing::lock;
 use synod_routing::route::Route;
+use synod_routing::{headers, lock};
 use synod_rpc::shared::ReplayBuffer;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -123,7 +123,12 @@ impl Body for ClientBody {
             Poll::Ready(None) if self.version == Version::HTTP_2 && !self.is_end_stream() => {
                 Poll::Ready(Some(Err(MALFORMED)))
             }
-            polled => polled.map_err(|_| MALFORMED),
+            polled => polled.map_err(|_| MALFORMED).map_ok(|mut frame| {
+                if let Some(trailers) = frame.trailers_mut() {
+                    headers::sanitize_trailers(trailers);
+                }
+                frame
+            }),
         }
     }
 

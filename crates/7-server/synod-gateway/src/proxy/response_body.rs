@@ -2,10 +2,14 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use hyper::Version;
+use synod_routing::lock;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::exchange::Exchange;
@@ -13,10 +17,23 @@ use super::grpc;
 use super::prefetch::Prefetched;
 use super::rejection::Rejection;
 use super::request_body::RequestBody;
+use crate::downstream::{STALL_GRACE, TICK};
 use crate::upstream::UpstreamBody;
 
-/// `None` for a response that starts a tunnel. Boxed because hyper moves a response many times.
-pub(crate) struct ResponseBody(pub(super) Option<Box<Relay>>);
+pub(crate) struct ResponseBody(Source);
+
+enum Source {
+    Tunnel,
+    /// Boxed because hyper moves a response many times.
+    Owned(Box<Relay>),
+    /// Listed in its connection's [`OpenResponses`].
+    Shared(Arc<Mutex<Box<Relay>>>),
+}
+
+/// The incomplete responses of an HTTP/2 connection. hyper does not poll one whose window is full, so it
+/// cannot time out by itself, while pings or other streams keep the connection alive.
+#[derive(Default)]
+pub(crate) struct OpenResponses(Mutex<Vec<Weak<Mutex<Box<Relay>>>>>);
 
 pub(super) struct Relay {
     pub exchange: Exchange,
@@ -25,16 +42,60 @@ pub(super) struct Relay {
     /// Since when the instance has sent nothing.
     waiting_since: Option<Instant>,
     timer: Option<Pin<Box<Sleep>>>,
+    /// How long an HTTP/2 client has not asked for the next frame.
+    unread_for: Duration,
+    is_abandoned: bool,
+}
+
+impl OpenResponses {
+    /// Cancels the requests whose responses the client has stopped reading.
+    pub fn on_tick(&self) {
+        lock(&self.0)
+            .retain(|relay| relay.upgrade().inspect(|relay| lock(relay).on_tick()).is_some());
+    }
 }
 
 impl Relay {
     pub fn new(exchange: Exchange) -> Box<Relay> {
         let (request, response) =
             (RequestBody::Complete(Bytes::new()), Prefetched::complete(Bytes::new()));
-        Box::new(Relay { exchange, request, response, waiting_since: None, timer: None })
+        Box::new(Relay {
+            exchange,
+            request,
+            response,
+            waiting_since: None,
+            timer: None,
+            unread_for: Duration::ZERO,
+            is_abandoned: false,
+        })
+    }
+
+    fn on_tick(&mut self) {
+        let (Some(route), Some(_), None) =
+            (&self.exchange.route, &self.response.rest, self.waiting_since)
+        else {
+            return;
+        };
+        let limit = route.config.idle_timeout + STALL_GRACE;
+        self.unread_for += TICK;
+        if self.unread_for > limit
+            && self.request.progress().is_none_or(|upload| upload.last_frame_at.elapsed() > limit)
+        {
+            (self.response.rest, self.exchange.rejection) = (None, Some(Rejection::Timeout));
+            self.is_abandoned = true;
+        }
+    }
+
+    /// Known once the instance has sent everything.
+    fn remaining_bytes(&self) -> Option<u64> {
+        (self.response.is_complete() && !self.is_abandoned)
+            .then_some(self.response.data.len() as u64)
     }
 
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if self.is_abandoned {
+            return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
+        }
         let frame = match self.response.poll_frame(context) {
             Poll::Ready(None) => return Poll::Ready(None),
             Poll::Ready(Some(Ok(frame))) => frame,
@@ -51,7 +112,7 @@ impl Relay {
                 self.fail(Rejection::Timeout)?
             }
         };
-        self.waiting_since = None;
+        (self.waiting_since, self.unread_for) = (None, Duration::ZERO);
         self.exchange.response_bytes += frame.data_ref().map_or(0, Bytes::len) as u64;
         if let Some(trailers) = frame.trailers_ref() {
             self.exchange.grpc_status = grpc::status(trailers);
@@ -83,6 +144,29 @@ impl Relay {
     }
 }
 
+impl ResponseBody {
+    pub(super) const TUNNEL: Self = ResponseBody(Source::Tunnel);
+
+    pub(super) fn new(relay: Box<Relay>, version: Version) -> Self {
+        if version != Version::HTTP_2 || relay.response.rest.is_none() {
+            return ResponseBody(Source::Owned(relay));
+        }
+        let (client, relay) = (relay.exchange.client.clone(), Arc::new(Mutex::new(relay)));
+        let mut open = lock(&client.responses.0);
+        open.pop_if(|last| last.strong_count() == 0);
+        open.push(Arc::downgrade(&relay));
+        ResponseBody(Source::Shared(relay))
+    }
+
+    fn remaining_bytes(&self) -> Option<u64> {
+        match &self.0 {
+            Source::Tunnel => None,
+            Source::Owned(relay) => relay.remaining_bytes(),
+            Source::Shared(relay) => lock(relay).remaining_bytes(),
+        }
+    }
+}
+
 impl Body for ResponseBody {
     type Data = Bytes;
     type Error = io::Error;
@@ -91,21 +175,18 @@ impl Body for ResponseBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        self.0.as_mut().map_or(Poll::Ready(None), |relay| relay.poll_frame(context))
+        match &mut self.0 {
+            Source::Tunnel => Poll::Ready(None),
+            Source::Owned(relay) => relay.poll_frame(context),
+            Source::Shared(relay) => lock(relay).poll_frame(context),
+        }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|relay| relay.response.data.is_empty() && relay.response.is_complete())
+        matches!(self.0, Source::Tunnel) || self.remaining_bytes() == Some(0)
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.0 {
-            Some(relay) if relay.response.is_complete() => {
-                SizeHint::with_exact(relay.response.data.len() as u64)
-            }
-            _ => SizeHint::default(),
-        }
+        self.remaining_bytes().map(SizeHint::with_exact).unwrap_or_default()
     }
 }

@@ -112,7 +112,7 @@ fn admit(
     let path = normalize_path(target.path())
         .ok_or(Rejection::Malformed("the path has a . or .. segment"))?;
     let (client, name) = (&exchange.client, normalize_host(host.to_str().unwrap_or_default()));
-    let route = LiveRoutes::find(&client.state, &name, &path, request).ok_or(Rejection::NoRoute)?;
+    let route = LiveRoutes::find(&client.state, &name, &path, request)?;
     exchange.route = Some(route.clone());
     let config = &route.config;
     if let (Some(limit), Some(options)) = (&route.limit, &config.rate_limit) {
@@ -146,5 +146,5 @@ fn respond(
     {
         response.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    Response::from_parts(response, ResponseBody(Some(relay)))
+    Response::from_parts(response, ResponseBody::new(relay, version))
 }

@@ -84,7 +84,7 @@ impl Handshake {
             // Until here, drains wait for the WebSocket.
             drop(relay);
         });
-        Response::from_parts(response, ResponseBody(None))
+        Response::from_parts(response, ResponseBody::TUNNEL)
     }
 }
 

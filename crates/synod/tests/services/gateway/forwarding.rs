@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, Read, Write};
 use std::net::TcpListener;
+use std::time::Duration;
 
 use axum::body::Body;
 use hyper::Request;
@@ -86,8 +87,37 @@ fn bodies_of_any_size_and_framing_arrive_whole() {
         assert_eq!(connection.write("ok").reply().body, "ok");
         connection.send("PUT /", "", "first").send("PUT /", "", "second");
         assert_eq!([connection.reply().body, connection.reply().body], ["first", "second"]);
-        assert!(backend.connections() < 5, "connections are reused: {settings}");
+        assert!(backend.connections() < 10, "connections are reused: {settings}");
     }
+}
+
+#[test]
+fn a_request_that_cannot_be_retried_avoids_a_connection_that_may_be_closing() {
+    for (settings, length) in [("retries = 0", 0), ("", 1_000_000)] {
+        let setup = Setup::new();
+        let backend = setup.backend("a", "");
+        setup.route(settings);
+        let gateway = setup.gateway("--threads 1");
+        assert_eq!(gateway.get("/").status, 200);
+        std::thread::sleep(Duration::from_millis(1_100));
+        assert_eq!(gateway.request("PUT /", "", &"x".repeat(length)).status, 200);
+        assert_eq!(backend.connections(), 2, "{settings}");
+    }
+}
+
+#[test]
+fn trailers_cannot_carry_the_headers_that_the_gateway_controls() {
+    let (setup, service) = (Setup::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    setup.run(&format!("services register web {} --tag gateway", service.local_addr().unwrap()));
+    let gateway = setup.gateway("");
+    let mut client = gateway.connect();
+    client.write(
+        "POST / HTTP/1.1\r\nHost: web\r\nTrailer: sum\r\nTransfer-Encoding: chunked\r\n\r\n\
+         0\r\nHost: other\r\nSum: 1\r\nX-Forwarded-For: 192.0.2.1\r\nUpgrade: h2c\r\n\r\n",
+    );
+    let lines = std::io::BufReader::new(service.accept().unwrap().0).lines().map(Result::unwrap);
+    let end = lines.skip_while(|line| line != "0").take_while(|line| !line.is_empty());
+    assert_eq!(end.collect::<Vec<_>>(), ["0", "sum: 1"]);
 }
 
 #[test]

@@ -1,7 +1,11 @@
 //! Retries, timeouts, ejection, the circuit breaker, drains and shutdown.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use axum::body::Body;
+use http_body_util::BodyExt;
+use hyper::Request;
 use rustix::process::{Pid, Signal, kill_process};
 use synod_testkit::{TIMEOUT, http};
 
@@ -142,6 +146,27 @@ fn a_drain_waits_for_the_end_of_open_responses() {
     old.release();
     assert_contains(&open.rest(), "end");
     setup.run("services drain old --wait");
+}
+
+#[test]
+fn an_unread_stream_on_a_busy_http2_connection_does_not_hold_a_drain_forever() {
+    let setup = Setup::new();
+    let _backend = setup.backend("a", "");
+    setup.route("host = 'web'\nidle_timeout = '3s'");
+    let gateway = setup.gateway("");
+    block_on(async {
+        let mut sender = http2(&gateway.address).await;
+        let request = Request::get("http://web/endless").body(Body::empty()).unwrap();
+        let unread = sender.send_request(request).await.unwrap();
+        let mut drain = setup.command("services drain a --wait=60s");
+        let drain = std::thread::spawn(move || drain.output().unwrap());
+        while !drain.is_finished() {
+            assert_eq!(grpc(&mut sender, "http://other/", "1H").await["grpc-status"], "12");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        assert!(drain.join().unwrap().status.success());
+        assert!(unread.into_body().collect().await.is_err(), "it must not look complete");
+    });
 }
 
 #[test]

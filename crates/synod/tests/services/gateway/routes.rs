@@ -22,6 +22,7 @@ fn routes_change_and_roll_back_on_open_connections() {
     let (mut connection, mut held) = (gateway.connect(), gateway.connect());
     let mut get = || connection.send("GET /api/x?y", "", "").reply();
     assert_eq!(get().header("got"), "GET /x?y HTTP/1.1");
+    assert_eq!(gateway.get("/api;x").error(), (400, "malformed-request"));
     held.send("POST /api/hold", "", "");
     old.wait_for_held(1);
 

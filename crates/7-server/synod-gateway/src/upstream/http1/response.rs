@@ -70,6 +70,7 @@ impl ResponseParser {
             let (status, is_http11) = (head.code.unwrap_or(0), head.version == Some(1));
             let mut headers = header_map(head.headers, &self.input).ok_or(MALFORMED)?;
             self.input.advance(length);
+            let is_contradictory = has_contradictory_framing(status, &headers);
             self.state = match status {
                 101 => State::UntilClose,
                 100..200 => continue,
@@ -78,6 +79,7 @@ impl ResponseParser {
                     .ok_or(UpstreamError::Http1("the response has an ambiguous length"))?,
             };
             self.is_keep_alive = is_http11
+                && !is_contradictory
                 && self.state != State::UntilClose
                 && !has_token(&headers, CONNECTION, "close");
             let mut response = Response::new(());
@@ -152,6 +154,15 @@ fn header_map(fields: &[httparse::Header<'_>], input: &Bytes) -> Option<HeaderMa
     Some(headers)
 }
 
+/// Such a response may be followed by bytes that would be taken for the next client's response.
+fn has_contradictory_framing(status: u16, headers: &HeaderMap) -> bool {
+    match (headers.contains_key(TRANSFER_ENCODING), status) {
+        (true, _) => status == 204 || headers.contains_key(CONTENT_LENGTH),
+        (false, 204) => headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0"),
+        (false, _) => false,
+    }
+}
+
 /// Also removes the lengths that are redundant.
 fn framing(headers: &mut HeaderMap) -> Option<State> {
     let mut codings = headers.get_all(TRANSFER_ENCODING).iter();
@@ -199,9 +210,20 @@ mod tests {
     }
 
     #[test]
+    fn a_204_that_announces_a_body_ends_its_connection() {
+        let allows_reuse = |header| {
+            let mut parser = ResponseParser::default();
+            parser.on_input(format!("HTTP/1.1 204 OK\r\n{header}\r\n\r\n").as_bytes()).unwrap();
+            parser.head(false).unwrap().unwrap();
+            parser.allows_reuse()
+        };
+        let headers = ["Content-Length: 0", "Content-Length: 4", "Transfer-Encoding: chunked"];
+        assert_eq!(headers.map(allows_reuse), [true, false, false]);
+    }
+
+    #[test]
     fn a_response_ends_at_the_same_byte_however_it_arrives() {
-        let chunked =
-            |body| format!("Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n{body}");
+        let chunked = |body| format!("Transfer-Encoding: chunked\r\n\r\n{body}");
         for (text, expected) in [
             (
                 "Content-Length: 2\r\nContent-Length: 2\r\nEmpty:\r\n\r\nab".into(),
@@ -211,6 +233,7 @@ mod tests {
             ("\r\nab".into(), Some(("ab", false))),
             (chunked("1;x=y\r\na\r\nA\r\n0123456789\r\n0\r\n\r\n"), Some(("a0123456789", true))),
             (chunked("0\r\nA: b\r\n\r\n"), Some((r#"{"a": "b"}"#, true))),
+            (format!("Content-Length: 9\r\n{}", chunked("0\r\n\r\n")), Some(("", false))),
             (chunked("1\r\nab\r\n0\r\n\r\n"), None),
             (chunked("1\r\na\r\n"), None),
             (chunked("\r\n\r\n"), None),

@@ -33,7 +33,10 @@ pub(crate) async fn send(
     body: OutgoingBody,
     now: Instant,
 ) -> Result<Response<UpstreamBody>, UpstreamError> {
-    let max_idle = if outgoing.is_idempotent { Duration::MAX } else { MAX_IDLE_UNLESS_IDEMPOTENT };
+    let can_retry = outgoing.is_idempotent
+        && outgoing.route.config.retries > 0
+        && matches!(body, OutgoingBody::Complete(_));
+    let max_idle = if can_retry { Duration::MAX } else { MAX_IDLE_WITHOUT_RETRY };
     let stream = match open.0.pools().http1.take(max_idle, now) {
         Some(stream) => stream,
         None => {
@@ -96,4 +99,4 @@ impl Drop for Transfer {
 const READ_BYTES: usize = 32 * 1024;
 /// A request fails if the instance closes the idle connection at the same moment. Common servers wait at
 /// least two seconds.
-const MAX_IDLE_UNLESS_IDEMPOTENT: Duration = Duration::from_secs(1);
+const MAX_IDLE_WITHOUT_RETRY: Duration = Duration::from_secs(1);
