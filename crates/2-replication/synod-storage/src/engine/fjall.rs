@@ -13,6 +13,7 @@
 //! sync is unknown, and the WAL is authoritative.
 
 mod journal;
+mod journal_sync;
 mod long_snapshot;
 mod reclaim;
 mod trees;
@@ -29,6 +30,7 @@ use fjall::config::PartitioningPolicy;
 use fjall::{Database, KeyspaceCreateOptions, PersistMode, Readable, Snapshot};
 
 use super::{Engine, EngineError, EngineRead, ReclaimControl, Space, Visit, WriteBatch, WriteOp};
+use journal_sync::JournalSync;
 use long_snapshot::LongSnapshot;
 use reclaim::{Outcome, Reclaim};
 use trees::{StoredRange, Trees, has_own_tree, stored_key};
@@ -58,6 +60,7 @@ pub struct FjallEngine {
     options: FjallOptions,
     /// `None` only after a failed reopen. Calls then fail, and a write tries to reopen again.
     open: RwLock<Option<Open>>,
+    journal_sync: JournalSync,
     /// Bytes written since the free space was last checked.
     unchecked_bytes: AtomicU64,
     /// The disk has been full since the last successful batch, which explains a poisoned database.
@@ -78,6 +81,7 @@ impl FjallEngine {
             path: path.to_owned(),
             options,
             open: RwLock::new(Some(open)),
+            journal_sync: JournalSync::start(path.to_owned()).map_err(|e| from_io(&e))?,
             unchecked_bytes: AtomicU64::new(u64::MAX / 2),
             was_full: AtomicBool::new(false),
             failed: AtomicBool::new(false),
@@ -91,7 +95,7 @@ impl FjallEngine {
     }
 
     /// Refuses a write while there is less than the reserve free. Looks it up once per
-    /// [`CHECK_EVERY_BYTES`], and on every write once it was short.
+    /// [`CHECK_EVERY_BYTES`], and on every write once it was short. The journal is synced as often.
     fn check_free_space(&self, batch_bytes: u64) -> Result<(), EngineError> {
         let unchecked = self.unchecked_bytes.fetch_add(batch_bytes, Ordering::Relaxed);
         if unchecked < CHECK_EVERY_BYTES {
@@ -105,6 +109,7 @@ impl FjallEngine {
             return Err(EngineError::NoSpace(format!("{free} bytes free, {reserve} reserved")));
         }
         self.unchecked_bytes.store(0, Ordering::Relaxed);
+        self.journal_sync.request();
         Ok(())
     }
 
@@ -215,6 +220,9 @@ impl Engine for FjallEngine {
             return Ok(());
         }
         batch.check_keys()?;
+        if self.journal_sync.take_failure() {
+            self.persist()?;
+        }
         // Success says nothing about a full disk that another writer finds meanwhile.
         let was_full = self.was_full.load(Ordering::Relaxed);
         self.check_free_space(batch.ops.iter().map(op_bytes).sum())?;
@@ -361,7 +369,7 @@ impl Open {
             database.keyspace(name, create).map_err(from_fjall)
         };
         let small_bytes = options.memtable_bytes.min(SMALL_MEMTABLE_BYTES);
-        let history = tree("history", options.memtable_bytes)?;
+        let history = tree("history", small_bytes)?;
         let others = tree("others", small_bytes)?;
         // Folders of the first format get it here, empty.
         let data = database.keyspace("data", || for_data(options)).map_err(from_fjall)?;
@@ -439,7 +447,7 @@ const CHECK_EVERY_BYTES: u64 = MIB;
 /// fjall flushes idle trees when its journals exceed this. A restart reads all journals.
 const MAX_JOURNAL_BYTES: u64 = 64 * MIB;
 
-/// Memtable of the spaces that share a tree.
+/// For all spaces but partition data. A sync of the WAL waits while the disk writes a flushed table.
 const SMALL_MEMTABLE_BYTES: u64 = 4 * MIB;
 
 /// Background threads: one writes tables while the others merge them. With only one, a long merge holds up

@@ -118,7 +118,7 @@ fn write_over(path: &Path) -> io::Result<()> {
 }
 
 /// The journals by number, oldest first. None where there is no engine yet.
-fn list(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+pub(super) fn list(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut journals = Vec::new();
     let entries = match fs::read_dir(folder) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(journals),
