@@ -19,6 +19,7 @@ use synod_state::auth::AuthRefusal;
 use synod_state::kv::{Event, EventKind, KeyRange, Kv, Refusal};
 use synod_storage::engine::EngineError;
 
+use super::range_index::RangeIndex;
 use super::{StreamId, WatchDelivery, WatchEvent, WatchKind, WatchRequest, WatchSpec};
 use crate::request::Header;
 
@@ -62,7 +63,7 @@ pub struct WatchHub {
     /// Synced watchers of one key.
     by_key: BTreeMap<Bytes, BTreeSet<WatcherKey>>,
     /// Synced watchers of a range.
-    by_range: BTreeSet<WatcherKey>,
+    by_range: RangeIndex<WatcherKey>,
     unsynced: BTreeSet<WatcherKey>,
     /// Where the round-robin over `unsynced` resumes.
     unsynced_cursor: Option<WatcherKey>,
@@ -91,7 +92,7 @@ impl WatchHub {
             }
         }
         self.by_key.clear();
-        self.by_range.clear();
+        self.by_range = RangeIndex::default();
         self.seen = revision;
     }
 
@@ -245,7 +246,7 @@ impl WatchHub {
         if range.is_single() {
             self.by_key.entry(range.key.clone()).or_default().insert(key);
         } else {
-            self.by_range.insert(key);
+            self.by_range.insert(range, key);
         }
     }
 
@@ -259,7 +260,7 @@ impl WatchHub {
                 }
             }
         } else {
-            self.by_range.remove(&key);
+            self.by_range.remove(range, key);
         }
     }
 
@@ -302,6 +303,7 @@ impl WatchHub {
                     return Ok(());
                 }
             };
+            self.by_range.refresh();
             let mut wanted: BTreeMap<WatcherKey, Vec<WatchEvent>> = BTreeMap::new();
             for event in &history.events {
                 for key in self.synced_watchers_of(event) {
@@ -329,12 +331,9 @@ impl WatchHub {
         Ok(())
     }
 
-    fn synced_watchers_of(&self, event: &Event) -> Vec<WatcherKey> {
-        let mut keys: Vec<WatcherKey> =
-            self.by_key.get(&event.kv.key).into_iter().flatten().copied().collect();
-        let in_range = |key: &&WatcherKey| self.watchers[*key].spec.range.contains(&event.kv.key);
-        keys.extend(self.by_range.iter().filter(in_range));
-        keys
+    fn synced_watchers_of(&self, event: &Event) -> impl Iterator<Item = WatcherKey> {
+        let of_key = self.by_key.get(&event.kv.key).into_iter().flatten().copied();
+        of_key.chain(self.by_range.containing(&event.kv.key))
     }
 
     /// Advances some unsynced watchers, round-robin, by a bounded step of history.
