@@ -1,8 +1,8 @@
 //! Redis's protocol beside a redis-server that syncs every write: the same generator and disk, in turns.
 //!
 //! A run is: one system on fresh folders, each case in turn; then the same with the others, so that none
-//! pays for what another does in the background. The order alternates. Ratios are of runs, and all are to
-//! the Redis that has no replicas.
+//! pays for what another does in the background. The order alternates. Ratios are of runs, and are to the
+//! Redis with as many servers.
 
 mod bare;
 pub mod cases;
@@ -43,6 +43,9 @@ pub struct RedisOptions {
     /// Only memory and disk per key.
     #[arg(long, conflicts_with = "only")]
     only_memory: bool,
+    /// Also measure a server that only syncs what it receives.
+    #[arg(long)]
+    bare: bool,
 }
 
 /// Who is measured, and with how many nodes.
@@ -60,6 +63,11 @@ impl System {
             System::Synod(nodes) => Servers::synod(synod, nodes.into(), work),
             System::Bare(_) => bail!("a bare server has no processes"),
         }
+    }
+
+    fn peer(self) -> System {
+        let (System::Redis(nodes) | System::Synod(nodes) | System::Bare(nodes)) = self;
+        System::Redis(nodes)
     }
 
     fn takes(self, case: Case) -> bool {
@@ -120,11 +128,12 @@ pub fn run(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value
 fn speed(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let mut cases = Case::value_variants().to_vec();
     cases.retain(|case| options.only.is_empty() || options.only.contains(case));
-    // The machine's speed drifts, so those that are compared with the lone Redis run next to it.
-    let mut systems = Vec::from_iter(options.nodes.iter().copied().map(System::Bare));
-    systems.push(System::Redis(1));
-    systems.extend(options.nodes.iter().copied().map(System::Synod));
-    systems.extend(options.nodes.iter().copied().filter(|&nodes| nodes > 1).map(System::Redis));
+    // The machine's speed drifts, so the systems that are compared run next to each other.
+    let mut systems = Vec::new();
+    for &nodes in &options.nodes {
+        systems.extend(options.bare.then_some(System::Bare(nodes)));
+        systems.extend([System::Redis(nodes), System::Synod(nodes)]);
+    }
     systems.retain(|system| cases.iter().any(|case| system.takes(*case)));
     let (mut order, mut measured) = (systems.clone(), Vec::new());
     for run in 1..=options.runs {
@@ -138,9 +147,9 @@ fn speed(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value> 
     println!(
         "redis has appendfsync always, and does not wait for its replicas; CPU is of all nodes"
     );
-    println!(
-        "bare stores nothing: it syncs writes on a majority, and asks one before it answers reads"
-    );
+    if options.bare {
+        println!("bare stores nothing: it syncs writes on a majority, and asks one before a read");
+    }
     report(&cases, &systems, &measured).context("nothing was measured")
 }
 
@@ -160,7 +169,7 @@ fn report(
             let rate = Spread::of(runs(system).map(|run| run.per_second))?;
             let p99 = Spread::of(runs(system).map(|run| run.p99_milliseconds))?;
             let cpu = Spread::of(runs(system).filter_map(|run| run.cpu_microseconds));
-            let pairs = runs(system).zip(runs(System::Redis(1)));
+            let pairs = runs(system).zip(runs(system.peer()));
             let ratio = Spread::of(pairs.map(|(run, redis)| run.per_second / redis.per_second))?;
             let mut row = vec![
                 case.name().to_owned(),
@@ -170,8 +179,8 @@ fn report(
                 cpu.as_ref().map_or_else(String::new, |cpu| format!("{:.1} µs", cpu.median)),
             ];
             match system {
-                System::Redis(1) => {}
-                System::Redis(_) | System::Bare(_) => row.push(ratio.to_string()),
+                System::Redis(_) => {}
+                System::Bare(_) => row.push(ratio.to_string()),
                 System::Synod(_) => {
                     row.extend([ratio.to_string(), OVER_REDIS.verdict(ratio.median)])
                 }
