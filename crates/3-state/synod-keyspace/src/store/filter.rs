@@ -68,7 +68,7 @@ impl Filter {
         self.scans.retain(|id, _| databases.iter().any(|database| database.id == *id));
         let due = self.scans.iter_mut().find(|(_, scan)| scan.misses >= MISSES_PER_STEP);
         let Some((&database, scan)) = due else { return Ok(()) };
-        let credit = std::mem::take(&mut scan.misses).min(MAX_MISSES) * BYTES_PER_MISS;
+        let misses = std::mem::take(&mut scan.misses).min(MAX_MISSES);
         if self.added >= self.words.len() * KEYS_PER_WORD {
             let keys: usize = databases.iter().map(|database| database.keys as usize).sum();
             let max_words = max_bytes / size_of::<u64>();
@@ -79,8 +79,12 @@ impl Filter {
                 };
             }
         } else if !scan.is_done {
-            let from = scan.frontier.clone();
-            let next = self.step(engine, database, &from, credit)?;
+            let (mut next, steps) = (Some(scan.frontier.clone()), misses / MISSES_PER_STEP);
+            for _ in 0..steps.min(MAX_STEPS) {
+                let Some(from) = &next else { break };
+                let credit = misses * BYTES_PER_MISS / steps.min(MAX_STEPS);
+                next = self.step(engine, database, from, credit)?;
+            }
             self.scans.insert(
                 database,
                 Scan { is_done: next.is_none(), frontier: next.unwrap_or_default(), misses: 0 },
@@ -132,6 +136,7 @@ const KEYS_PER_WORD: usize = 8;
 
 /// A step of the scan takes about as long as the searches before it, and at most some milliseconds.
 const MISSES_PER_STEP: usize = 16;
+const MAX_STEPS: usize = 16;
 const MAX_MISSES: usize = 1024;
 const BYTES_PER_MISS: usize = 4096;
 const CELL_BYTES: usize = 512;
