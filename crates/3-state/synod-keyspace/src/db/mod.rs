@@ -195,9 +195,12 @@ impl Db {
 
     /// Deletes a key, with the event `del`. Whether it was there.
     pub fn delete(&mut self, name: &Bytes) -> Result<bool> {
-        let Some(object) = self.find(name)? else { return Ok(false) };
+        let found = self.find(name)?;
+        if found.is_some() || self.may_be_hidden(name)? {
+            self.report(name, || Write::Delete);
+        }
+        let Some(object) = found else { return Ok(false) };
         self.remove(name, object)?;
-        self.report(name, || Write::Delete);
         self.signal_modified(name, EventClass::Generic, "del");
         Ok(true)
     }

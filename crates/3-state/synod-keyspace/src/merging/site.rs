@@ -173,6 +173,13 @@ impl Site {
         self.writers.values().fold(own, |sum, writer| sum.wrapping_add(writer.seen))
     }
 
+    /// Whether other sites would accept this site's version vector after it has merged this one.
+    pub fn can_merge(&self, seen: &VersionVector) -> bool {
+        let is_new = |site: &&SiteId| **site != self.config.id && !self.writers.contains_key(site);
+        self.writers.len() + seen.keys().filter(is_new).count() < MAX_SITES
+            && seen.values().all(|number| *number <= MAX_NUMBER)
+    }
+
     pub fn merge_version_vector(&mut self, store: &mut Store, seen: &VersionVector) -> Result<()> {
         let own = self.config.id;
         for (site, number) in seen.iter().filter(|(site, _)| **site != own) {
@@ -220,6 +227,11 @@ impl Site {
         Ok(())
     }
 }
+
+/// Includes the sites that no longer exist.
+const MAX_SITES: usize = 32 * 1024;
+/// The change index has keys of six bytes.
+const MAX_NUMBER: u64 = (1 << 48) - 1;
 
 fn load_cell<T: Wire + Default>(store: &mut Store, key: u8) -> Result<T> {
     let cell = store.cell(&[key])?.map(Bytes::copy_from_slice);

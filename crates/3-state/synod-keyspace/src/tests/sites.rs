@@ -56,8 +56,8 @@ fn read(from: &mut Partition, to: &mut Partition) -> Batch {
 pub(super) fn copy(from: &mut Partition, to: &mut Partition) {
     loop {
         let batch = read(from, to);
-        call(to, SiteRequest::Merge(batch.clone()));
-        if batch.is_complete {
+        let response = call(to, SiteRequest::Merge(batch.clone()));
+        if batch.is_complete && response != SiteResponse::Pending {
             return;
         }
     }
@@ -179,4 +179,63 @@ fn a_site_that_was_found_rolled_back_takes_no_new_link() {
     call(&mut older_a, SiteRequest::Unlink("b".into()));
     let link = SiteRequest::Link { link: LINK + 1, name: "b".into(), site: status(&mut b).site };
     assert_eq!(try_call(&mut older_a, link), Err(refusal));
+}
+
+#[test]
+fn a_deadline_does_not_apply_to_a_concurrent_write_after_it() {
+    let [mut a, mut b] = linked(1000);
+    a.run(&words("sadd k old"));
+    a.run(&words("expire k 1"));
+    b.wall_clock_ms += 5000;
+    b.run(&words("sadd k new"));
+    copy(&mut a, &mut b);
+    b.run(&words("sadd k third"));
+    a.wall_clock_ms += 5000;
+    copy(&mut b, &mut a);
+    copy(&mut a, &mut b);
+    for site in [&mut a, &mut b] {
+        assert_eq!(site.run(&words("scard k")), Reply::Int(2));
+        assert_eq!(site.run(&words("sismember k new")), Reply::Int(1));
+    }
+}
+
+#[test]
+fn a_late_extension_does_not_revive_a_key_that_was_deleted_while_hidden() {
+    let [mut a, mut b] = linked(1000);
+    a.run(&words("set session v ex 1"));
+    copy(&mut a, &mut b);
+    a.run(&words("expire session 100"));
+    b.wall_clock_ms += 5000;
+    assert_eq!(b.run(&words("del session")), Reply::Int(0));
+    copy(&mut a, &mut b);
+    assert_eq!(b.run(&words("get session")), Reply::Nil);
+}
+
+#[test]
+fn a_version_vector_that_could_not_be_relayed_is_refused() {
+    let [mut a, mut b] = linked(1000);
+    let mut merge = |sites: std::ops::Range<u64>, number| {
+        let seen = sites.map(|site| (site << 32, number)).collect();
+        let batch = Batch { seen, ..read(&mut a, &mut b) };
+        try_call(&mut b, SiteRequest::Merge(batch)).is_ok()
+    };
+    assert!(!merge(1..2, u64::MAX));
+    assert!(merge(1..20_000, 1));
+    assert!(!merge(20_000..40_000, 1));
+}
+
+#[test]
+fn an_expiry_in_steps_ends_before_a_later_member_is_merged() {
+    let [mut a, mut b] = linked(1000);
+    let members = (0..110_000).map(|member| Bytes::from(format!("m{member}")));
+    a.run(&Vec::from_iter(words("sadd large").into_iter().chain(members)));
+    a.run(&words("expire large 1"));
+    b.wall_clock_ms += 5000;
+    b.run(&words("sadd large later"));
+    let merge = SiteRequest::Merge(read(&mut b, &mut a));
+    a.wall_clock_ms += 5000;
+    assert_eq!(call(&mut a, merge), SiteResponse::Pending);
+    copy(&mut b, &mut a);
+    assert_eq!(a.run(&words("scard large")), Reply::Int(1));
+    assert_eq!(a.run(&words("sismember large later")), Reply::Int(1));
 }

@@ -62,6 +62,14 @@ impl Db {
         result
     }
 
+    /// Whether this may be an expired merging key that is not yet deleted.
+    pub(super) fn may_be_hidden(&mut self, name: &Bytes) -> Result<bool> {
+        Ok(match self.borrowed_as_merging(name) {
+            Some(is_merging) => is_merging,
+            None => self.is_merging(name) && KeyRecord::load(self, name)?.is_hidden,
+        })
+    }
+
     /// Called before the visible key is removed.
     pub(super) fn expire_merging(&mut self, name: &Bytes) -> Result<()> {
         if self.borrowed_as_merging(name).is_some() {

@@ -17,7 +17,8 @@ use crate::system_trees::HIDDEN_KEYS;
 pub(crate) struct KeyRecord {
     pub name: Bytes,
     pub value: Element,
-    /// Its values are Unix milliseconds in eight bytes, big-endian, or empty for "never".
+    /// Its values are Unix milliseconds in eight bytes, big-endian, or empty for "never". With the bit
+    /// [`WRITTEN_AT`], a value is the time of a write to the key while it had no deadline.
     pub deadline: Element,
     /// The key has expired, and is not yet deleted.
     pub is_hidden: bool,
@@ -31,6 +32,8 @@ pub(crate) struct KeyRecord {
     pub(super) change: Option<LinkId>,
     pub(super) has_changed_members: bool,
 }
+
+pub(super) const WRITTEN_AT: u64 = 1 << 63;
 
 const IS_HIDDEN: u8 = 1;
 const IS_VALUE_OMITTED: u8 = 2;
@@ -99,10 +102,16 @@ impl KeyRecord {
         self.value.drop_tombstones(seen) | self.deadline.drop_tombstones(seen)
     }
 
-    /// The deadline that applies.
+    /// The latest deadline, unless a site that did not know it has written the key after it passed.
     pub fn expires_at(&self) -> Option<u64> {
-        let latest = self.deadline.values().map(|(_, value)| deadline_in(value)).max();
-        latest.filter(|at| *at < u64::MAX)
+        let times = self.deadline.values().map(|(_, value)| deadline_in(value));
+        let latest = times.max_by_key(|at| (at & !WRITTEN_AT, *at < WRITTEN_AT));
+        latest.filter(|at| *at < WRITTEN_AT && !self.is_persistent())
+    }
+
+    /// Whether "never" is assigned.
+    pub(super) fn is_persistent(&self) -> bool {
+        self.deadline.values().any(|(_, value)| value.is_empty())
     }
 
     /// Whether it is this site's job to delete the key when it expires.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::KeyRecord;
+use super::record::WRITTEN_AT;
 use crate::db::Db;
 use crate::error::Result;
 use crate::kind::Kind;
@@ -65,7 +66,7 @@ impl KeyRecord {
             Write::Increment(amount) => {
                 self.value.increment(id, |sum| sum.plus(*amount, Kind::String));
                 self.change = Some(0);
-                self.renew_deadline(id);
+                self.renew_deadline(id, now);
             }
             Write::SetMember { member, value } => {
                 let (time_ms, sum) = match member.kind() {
@@ -74,12 +75,12 @@ impl KeyRecord {
                     _ => (now, Amount::ZERO),
                 };
                 self.change_member(db, member, |own| own.assign(id, time_ms, value.clone(), sum))?;
-                self.renew_deadline(id);
+                self.renew_deadline(id, now);
             }
             Write::IncrementMember { member, amount } => {
                 let add = |sum: Amount| sum.plus(*amount, member.kind());
                 self.change_member(db, member, |own| own.increment(id, add))?;
-                self.renew_deadline(id);
+                self.renew_deadline(id, now);
             }
             Write::DeleteMember(member) => {
                 self.change_member(db, member, |own| _ = own.delete())?
@@ -106,10 +107,13 @@ impl KeyRecord {
         self.save_member(db, &mut own, 0).map(|()| true)
     }
 
-    /// Otherwise a write that survives a concurrent expiry would never expire.
-    fn renew_deadline(&mut self, id: WriteId) {
+    /// Otherwise a write that survives a concurrent expiry would never expire, and a deadline from
+    /// another site would delete writes that were made after it passed.
+    fn renew_deadline(&mut self, id: WriteId, now: u64) {
         if let at @ Some(_) = self.expires_at() {
             self.assign_deadline(id, at);
+        } else if !self.is_persistent() {
+            self.assign_deadline(id, Some(WRITTEN_AT | now));
         }
     }
 

@@ -1,5 +1,5 @@
 //! Merges a batch from another site. Everything is checked first, and its elements and the cursor then go
-//! into one patch.
+//! into one patch. A batch that meets an unfinished expiry is merged in part, and is then sent again.
 
 use bytes::Bytes;
 use synod_resp::limits::{DATABASES, MAX_KEY_BYTES};
@@ -34,15 +34,21 @@ impl Leader {
         if acknowledged > db.site.position.number {
             check_history(db, Position { epoch: 0, number: acknowledged })?;
         }
-        ensure(batch.up_to.number >= cursor.number && batch.seen.len() <= MAX_SITES, INVALID)?;
+        ensure(batch.up_to.number >= cursor.number && db.site.can_merge(&batch.seen), INVALID)?;
         if db.is_full && !batch.changes.is_empty() {
             return Err(format!("ERR site {} is out of space", db.site.config.name).into());
         }
         let states = batch.changes.iter().map(|change| check(db, change));
         for (state, change) in states.collect::<Result<Vec<_>>>()?.into_iter().zip(&batch.changes) {
-            let merge = |db: &mut Db| merge_state(db, &change.key, state, batch.link);
-            self.db.without_limits(|db| db.with_db(change.db, merge))?;
+            let merge = |db: &mut Db| {
+                let record = load_after_expiry(db, &change.key)?;
+                record.map(|record| merge_state(db, record, state, batch.link)).transpose()
+            };
+            let merged = self.db.without_limits(|db| db.with_db(change.db, merge))?;
             self.publish_effects();
+            if merged.is_none() {
+                return Ok(SiteResponse::Pending);
+            }
         }
         advance(&mut self.db, batch, acknowledged).map(|()| SiteResponse::Cursor(batch.up_to))
     }
@@ -58,8 +64,7 @@ fn check(db: &mut Db, change: &Change) -> Result<State> {
     db.with_db(change.db, |db| db.check_key_access(&change.key))?;
     if change.member.is_empty() {
         let elements: [Element; 2] = decode_elements(&change.state).ok_or(INVALID)?;
-        // Redis keeps deadlines in 63 bits.
-        let is_time = |at: &[u8]| at.is_empty() || (at.len() == 8 && at[0] < 0x80);
+        let is_time = |at: &[u8]| at.is_empty() || at.len() == 8;
         ensure(elements[1].values().all(|(_, at)| is_time(at)), INVALID)?;
         return Ok(State::Key(elements));
     }
@@ -67,10 +72,20 @@ fn check(db: &mut Db, change: &Change) -> Result<State> {
     Ok(State::Member(Member::parse(change.member.clone()).ok_or(INVALID)?, element))
 }
 
-fn merge_state(db: &mut Db, name: &Bytes, state: State, link: LinkId) -> Result<()> {
-    // An expiry that is due comes first, as before a command.
+/// An expiry that is due comes first, as before a command. `None` while it needs further steps, which would
+/// also delete what is merged.
+fn load_after_expiry(db: &mut Db, name: &Bytes) -> Result<Option<KeyRecord>> {
+    let is_expiring = |db: &Db, record: &KeyRecord| record.is_hidden && record.is_deleted_here(db);
     db.find(name)?;
     let mut record = KeyRecord::load_with_value(db, name)?;
+    if is_expiring(db, &record) {
+        show(db, record, Changed::NoMember)?;
+        record = KeyRecord::load_with_value(db, name)?;
+    }
+    Ok((!is_expiring(db, &record)).then_some(record))
+}
+
+fn merge_state(db: &mut Db, mut record: KeyRecord, state: State, link: LinkId) -> Result<()> {
     match state {
         State::Key(theirs) if record.merge(db, &theirs, link) => {
             show(db, record, Changed::NoMember)
@@ -109,9 +124,6 @@ fn advance(db: &mut Db, batch: &Batch, acknowledged: u64) -> Result<()> {
 }
 
 const INVALID: &str = "ERR the other site sent an invalid batch";
-
-/// Includes the sites that no longer exist.
-const MAX_SITES: usize = 32 * 1024;
 
 /// An idle link is stored this often, so a new leader overestimates its lag by at most this much.
 const LAG_PRECISION_MS: u64 = 30_000;

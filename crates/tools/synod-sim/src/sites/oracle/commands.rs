@@ -4,7 +4,7 @@ use std::fmt;
 
 use synod_resp::Reply;
 
-use super::writes::{Element, KeyHistory, NEVER, Operation, Type, Value, Visible, Writes};
+use super::writes::{Element, KeyHistory, NEVER, Operation, Type, UNSET, Value, Visible, Writes};
 
 /// A command on one key. Members are numbered.
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +112,11 @@ impl Command {
                     (Operation::Increment(_), Some(Value::Text(_))) => return unchanged("ERR"),
                 };
                 let mut writes = vec![(Element::Member(kind, member), operation)];
-                writes.extend((old_deadline_ms != NEVER).then(|| deadline(old_deadline_ms)));
+                if !key.is_some_and(|key| key.is_deadline_assigned) {
+                    writes.push(deadline(UNSET));
+                } else if old_deadline_ms != NEVER {
+                    writes.push(deadline(old_deadline_ms));
+                }
                 (reply.to_string(), write(kind, writes))
             }
             (Self::Remove(kind, member), Some(key)) if key.members.contains_key(&member) => {
@@ -121,13 +125,12 @@ impl Command {
                 if key.members.len() == 1 { deleted() } else { ("1".into(), effect) }
             }
             (Self::Delete, Some(_)) => deleted(),
+            (Self::Delete, None) => ("0".into(), deleted().1),
             (Self::ExpireAt(at), Some(key)) => ("1".into(), write(key.kind, vec![deadline(at)])),
             (Self::Persist, Some(key)) if key.deadline_ms != NEVER => {
                 ("1".into(), write(key.kind, vec![deadline(NEVER)]))
             }
-            (Self::Remove(..) | Self::Delete | Self::ExpireAt(_) | Self::Persist, _) => {
-                unchanged("0")
-            }
+            (Self::Remove(..) | Self::ExpireAt(_) | Self::Persist, _) => unchanged("0"),
         }
     }
 }
@@ -164,7 +167,7 @@ fn deadline(at_ms: i64) -> (Element, Operation) {
 }
 
 fn describe_key(key: Option<&Visible>) -> String {
-    let Some(Visible { kind, members, deadline_ms }) = key else { return ABSENT.into() };
+    let Some(Visible { kind, members, deadline_ms, .. }) = key else { return ABSENT.into() };
     let members = members.iter().map(|(member, value)| match kind {
         Type::String => value.to_string(),
         Type::Set => member.to_string(),

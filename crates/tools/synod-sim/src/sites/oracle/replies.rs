@@ -32,7 +32,7 @@ impl Oracle {
     /// The command is a read, a `DEL`, or one that [`Oracle::can_predict`].
     pub fn on_reply(&mut self, site: &mut SiteModel, key: usize, command: Command, reply: &str) {
         let Some(candidates) = self.candidates(site, key) else {
-            if matches!((command, reply), (Command::Delete, "1")) {
+            if matches!(command, Command::Delete) {
                 site.keys[key].cancel(!0);
             }
             return self.count("replies_unchecked");

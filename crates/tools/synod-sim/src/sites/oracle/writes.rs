@@ -58,12 +58,16 @@ pub enum Value {
 /// The deadline of a key that does not expire.
 pub const NEVER: i64 = i64::MAX;
 
+/// What a write assigns to the deadline of a key that has none, not even [`NEVER`].
+pub const UNSET: i64 = -1;
+
 /// A key as clients see it.
 #[derive(Debug)]
 pub struct Visible {
     pub kind: Type,
     pub members: BTreeMap<u8, Value>,
     pub deadline_ms: i64,
+    pub is_deadline_assigned: bool,
 }
 
 impl KeyHistory {
@@ -88,11 +92,18 @@ impl KeyHistory {
         let members = members().filter(|member| member.0 == kind);
         let value = |(_, member)| (member, self.value(uncancelled, Element::Member(kind, member)));
         let members = members.map(value).collect();
-        (now_ms as i64 <= deadline_ms).then_some(Visible { kind, members, deadline_ms })
+        let is_deadline_assigned =
+            self.iter(uncancelled).any(|write| write.deadline_ms() == Some(deadline_ms));
+        let key = Visible { kind, members, deadline_ms, is_deadline_assigned };
+        (now_ms as i64 <= deadline_ms).then_some(key)
     }
 
     pub fn deadline_ms(&self, uncancelled: Writes) -> i64 {
-        self.iter(uncancelled).filter_map(Write::deadline_ms).max().unwrap_or(NEVER)
+        let latest = self.iter(uncancelled).filter_map(Write::deadline_ms).max().unwrap_or(NEVER);
+        let mut unset = self
+            .iter(uncancelled)
+            .filter(|write| write.element == Element::Deadline && write.deadline_ms().is_none());
+        if unset.any(|write| write.time_ms as i64 > latest) { NEVER } else { latest }
     }
 
     /// Those of `writes` after which their site has made one of `increments` to the same element.
@@ -125,7 +136,9 @@ impl KeyHistory {
 impl Write {
     pub fn deadline_ms(&self) -> Option<i64> {
         match (self.element, self.operation) {
-            (Element::Deadline, Operation::Assign(Value::Number(at_ms))) => Some(at_ms),
+            (Element::Deadline, Operation::Assign(Value::Number(at_ms))) if at_ms != UNSET => {
+                Some(at_ms)
+            }
             _ => None,
         }
     }
