@@ -18,6 +18,7 @@ pub mod log_entry;
 pub mod position;
 pub mod protocol;
 pub mod readable;
+pub mod request_stats;
 pub mod time;
 pub mod units;
 pub mod wire;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
+use synod_base::request_stats::RequestCounters;
 use synod_base::{GroupId, NodeId, Wire};
 use synod_groups::Readers;
 use synod_kafka_wire::ErrorCode;
@@ -64,6 +65,8 @@ pub struct Counters {
     pub produced_bytes: AtomicU64,
     pub failed_batches: AtomicU64,
     pub fetched_bytes: AtomicU64,
+    /// Only Produce has latencies and errors: consumers wait by design.
+    pub api: Arc<RequestCounters>,
 }
 
 impl Broker {

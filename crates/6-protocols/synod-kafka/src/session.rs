@@ -78,6 +78,9 @@ impl<'a> Session<'a> {
             }
             let (header, body) = RequestHeader::decode(request)?;
             let RequestHeader { api_key: key, version, .. } = header;
+            if key != ProduceRequest::KEY {
+                self.broker.counters.api.add(1, None);
+            }
             let api = APIS.iter().find(|api| api.key == key);
             let is_known =
                 api.is_some_and(|api| (api.min_version..=api.max_version).contains(&version));

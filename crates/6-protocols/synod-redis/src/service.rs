@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use synod_base::NodeId;
+use synod_base::request_stats::RequestCounters;
 use synod_tables::Router;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
@@ -35,6 +36,7 @@ pub struct RedisService {
     /// Values given to `CONFIG SET` for settings that have no effect in Synod.
     pub(crate) ignored_settings: Mutex<BTreeMap<String, String>>,
     pub(crate) traffic: Arc<Traffic>,
+    pub requests: Arc<RequestCounters>,
     pub(crate) unavailable: AtomicU64,
     numbers: AtomicU64,
     registry: Mutex<ClientRegistry>,
@@ -68,6 +70,7 @@ impl RedisService {
             settings: NodeSettings::default(),
             ignored_settings: Mutex::default(),
             traffic: Arc::default(),
+            requests: Arc::default(),
             unavailable: AtomicU64::default(),
             registry: Mutex::default(),
             numbers: AtomicU64::new(1),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use prometheus_client::registry::Registry;
+use synod_base::request_stats::RequestCounters;
 use synod_client::Kv;
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::listen::{Bound, addresses, urls};
@@ -76,6 +77,11 @@ impl Gateway {
             access_log,
             metrics,
         })
+    }
+
+    /// The requests of all routes together.
+    pub fn request_counters(&self) -> Arc<RequestCounters> {
+        self.metrics.requests.clone()
     }
 
     /// Exports its metrics through another registry as well.

@@ -11,6 +11,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use synod_base::request_stats::RequestCounters;
 use synod_routing::lock;
 use synod_routing::status::{LATENCY_BOUNDS_MICROS, Traffic};
 
@@ -21,6 +22,8 @@ pub(crate) struct Metrics {
     pub malformed_requests: Counter,
     pub access_log_dropped: Counter,
     pub routes_version: Gauge,
+    /// Of all routes.
+    pub requests: Arc<RequestCounters>,
     routes: Mutex<BTreeMap<String, Arc<RouteMetrics>>>,
 }
 
@@ -30,6 +33,7 @@ pub(crate) struct RouteMetrics {
     pub rate_limited: Counter,
     pub retries: Counter,
     pub ejections: Counter,
+    all_routes: Arc<RequestCounters>,
     /// From 1xx to 5xx.
     by_class: [Counter; 5],
     latencies: [Counter; BUCKETS],
@@ -47,7 +51,9 @@ struct Reported {
 
 impl Metrics {
     pub fn route(&self, name: &str) -> Arc<RouteMetrics> {
-        lock(&self.routes).entry(name.to_owned()).or_default().clone()
+        let new =
+            || Arc::new(RouteMetrics { all_routes: self.requests.clone(), ..Default::default() });
+        lock(&self.routes).entry(name.to_owned()).or_insert_with(new).clone()
     }
 
     pub fn register(self: &Arc<Self>, registry: &mut Registry) {
@@ -79,6 +85,7 @@ impl Metrics {
 
 impl RouteMetrics {
     pub fn on_response(&self, status: u16, latency: Duration) {
+        self.all_routes.add_one(Some(latency), status >= 500);
         let micros = latency.as_micros() as u64;
         self.by_class[usize::from(status / 100).clamp(1, 5) - 1].inc();
         self.latencies[LATENCY_BOUNDS_MICROS.partition_point(|bound| *bound < micros)].inc();

@@ -45,6 +45,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         users: context.users.clone(),
         port: TcpPort::new("Kafka", context),
     });
+    context.apis.register("kafka", context.broker.counters.api.clone());
     context.metrics.with(|registry| metrics::register(registry, &server));
     let routes = Router::new().route(CALL_PATH, post(grpc::answer)).with_state(server.clone());
     let maintained = server.clone();

@@ -53,6 +53,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         port: TcpPort::new("MySQL", context),
         job_runtime: OnceCell::new(),
     });
+    context.apis.register("mysql", server.router.counters.api.clone());
     context.metrics.with(|registry| metrics::register(registry, &server));
     context.sql.get_or_init(|| server.clone());
     let service = Service::new(api::routes(server.clone())).with_task(server.clone().maintain());

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use synod_base::request_stats::RequestCounters;
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
 use synod_net::tls::Acceptor;
@@ -39,6 +40,8 @@ pub struct Counters {
     pub errors: AtomicU64,
     /// Two-phase commits.
     pub xa_commits: AtomicU64,
+    /// Results sent to clients. Only those of statements have a latency.
+    pub api: Arc<RequestCounters>,
 }
 
 /// A session as `KILL` sees it.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use synod_mysql_shards::Row;
 use synod_mysql_wire::{SqlError, capability, code, status};
@@ -24,6 +25,7 @@ pub(crate) struct Session<'a> {
     pub diagnostics: Diagnostics,
     /// The session ends after the current response.
     pub is_closing: bool,
+    pub statement_started: Option<Instant>,
 }
 
 /// What a client can ask about its earlier statements, whose connections others may be using by then.
@@ -55,6 +57,7 @@ impl<'a> Session<'a> {
             last_statement_id: 0,
             diagnostics: Diagnostics::default(),
             is_closing: false,
+            statement_started: None,
         }
     }
 
@@ -74,6 +77,8 @@ impl<'a> Session<'a> {
     /// Writes the last packet of a result, and gives up the connections that are no longer needed.
     pub async fn respond(&mut self, result: Result<Outcome, SqlError>, has_more_results: bool) {
         self.handle.end_statement().await;
+        let latency = self.statement_started.take().map(|started| started.elapsed());
+        self.router.counters.api.add_one(latency, result.is_err());
         match result {
             Ok(mut outcome) => {
                 let own =

@@ -1,6 +1,7 @@
 //! Runs a statement by its kind. Those about the session itself are answered here.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use synod_mysql_wire::{Column, ColumnType, Format, Parameter, SqlError, code};
 use synod_sql::{Kind, Statement};
@@ -21,6 +22,7 @@ pub(crate) struct Request<'a> {
 impl Session<'_> {
     pub async fn run_statement(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
         self.router.counters.statements.fetch_add(1, Relaxed);
+        self.statement_started = Some(Instant::now());
         if self.shards.has_lost_session_state() {
             let message =
                 "the connection to a shard was lost, with this session's variables or locks";

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use axum::Router;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use synod_alerts::Overview;
 use synod_base::NodeId;
@@ -23,7 +24,7 @@ use tokio::sync::watch;
 use crate::objects::Objects;
 use crate::sites::SiteSource;
 use crate::sql::SqlSource;
-use crate::{Service, Settings};
+use crate::{ApiMetrics, Service, Settings};
 
 /// The node, its limits, and the state that all protocols share. A protocol clones what it needs.
 pub struct Context {
@@ -49,6 +50,9 @@ pub struct Context {
     pub objects: Objects,
     pub peers: Arc<dyn PeerExchange>,
     pub metrics: MetricRegistry,
+    pub apis: ApiMetrics,
+    /// `synod_leader_changes_total`, which the node increments.
+    pub leader_changes: Counter,
     pub passwords: Arc<Passwords>,
     pub users: watch::Receiver<AuthSnapshot>,
     /// The advertised URLs of the client port.

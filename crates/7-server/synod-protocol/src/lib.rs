@@ -5,6 +5,7 @@
 //! the node starts, and then starts the protocol with a [`Context`].
 
 mod api_guard;
+mod api_metrics;
 mod context;
 mod listener;
 pub mod objects;
@@ -16,6 +17,7 @@ pub mod sql;
 mod tcp_port;
 
 pub use api_guard::{ApiGuard, json_response};
+pub use api_metrics::ApiMetrics;
 pub use context::{AlertSource, Context, MetricRegistry, PeerExchange, Topic};
 pub use listener::{DefaultPort, Listener, Security, Transport};
 pub use protocol::{Protocol, Service};

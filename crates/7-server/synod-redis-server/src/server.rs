@@ -33,6 +33,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let Some(first) = sockets.first() else { return Ok(Service::default()) };
     let most = context.port_options.max_connections;
     let service = RedisService::new(context.tables.clone(), context.node_id, most);
+    context.apis.register("redis", service.requests.clone());
     context.metrics.with(|registry| metrics::register(registry, &service));
     let slots = most.saturating_add(MAX_REJECTING).min(Semaphore::MAX_PERMITS);
     let server = Arc::new(RedisServer {

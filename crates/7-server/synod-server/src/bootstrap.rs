@@ -7,10 +7,11 @@ use synod_node::{Member, Start};
 
 use crate::cluster_naming::{cluster_id, first_members};
 use crate::data_folder::{DataFolder, Identity, Stage};
-use crate::error::ServerError;
+use crate::error::{JoinError, ServerError};
+use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::options::{InitialState, ServerOptions};
-use crate::peer::{Dialer, check_founder, join_cluster};
+use crate::peer::{Dialer, check_founder, join_cluster, request_addition};
 
 /// What the folder, or the first start, says.
 pub(crate) struct Origin {
@@ -23,7 +24,7 @@ pub(crate) struct Origin {
 /// Whose folder is it? A new one gets an identity, worked out or asked for.
 pub(crate) async fn find_origin(
     options: &ServerOptions,
-    protocol: ConsensusProtocol,
+    extra: &ExtraOptions,
     folder: &DataFolder,
     listeners: &Listeners,
     dialer: &Dialer,
@@ -43,28 +44,32 @@ pub(crate) async fn find_origin(
         .map(|(_, url)| url.clone())
         .filter(|url| own_urls.iter().all(|u| host_and_port(u) != host_and_port(url)))
         .collect();
-    let origin = match options.initial_state {
-        InitialState::New => {
-            let origin = bootstrap_cluster(options, own_urls, protocol);
-            check_founder(origin.identity.cluster, origin.identity.node, &others, dialer).await?;
-            origin
+    if options.initial_state == InitialState::New {
+        let origin =
+            bootstrap_cluster(options, own_urls.clone(), extra.consensus.unwrap_or_default());
+        match check_founder(origin.identity.cluster, origin.identity.node, &others, dialer).await {
+            Ok(()) => {
+                folder.store(&origin.identity)?;
+                return Ok(origin);
+            }
+            Err(JoinError::Removed { .. }) if extra.auto_join => {}
+            Err(error) => return Err(error.into()),
         }
-        InitialState::Existing => {
-            let timeout = options.join_timeout;
-            let (answer, member) = join_cluster(&own_urls, &others, dialer, timeout).await?;
-            let identity = Identity {
-                cluster: answer.cluster,
-                cluster_token: options.cluster_token.clone(),
-                node: member.id,
-                name: options.name.clone(),
-                peer_urls: own_urls,
-                stage: Stage::Starting,
-            };
-            Origin { identity, start: Start::Join, known: answer.members }
-        }
+    }
+    if extra.auto_join {
+        request_addition(options, &own_urls, &others, dialer).await?;
+    }
+    let (answer, member) = join_cluster(&own_urls, &others, dialer, options.join_timeout).await?;
+    let identity = Identity {
+        cluster: answer.cluster,
+        cluster_token: options.cluster_token.clone(),
+        node: member.id,
+        name: options.name.clone(),
+        peer_urls: own_urls,
+        stage: Stage::Starting,
     };
-    folder.store(&origin.identity)?;
-    Ok(origin)
+    folder.store(&identity)?;
+    Ok(Origin { identity, start: Start::Join, known: answer.members })
 }
 
 /// The cluster that these options found, and this member of it.

@@ -31,6 +31,9 @@ pub struct ExtraOptions {
     pub consensus: Option<ConsensusProtocol>,
     /// Of the nodes that have a schedule, one takes each backup.
     pub backups: Option<BackupSchedule>,
+    /// At its first start, a node adds itself if it joins a cluster, or was removed from the one that it
+    /// would create. While it is a learner, it tries to promote itself.
+    pub auto_join: bool,
 }
 
 /// Regular backups of the whole cluster.
@@ -55,6 +58,7 @@ impl Default for ExtraOptions {
             network_threads: None,
             consensus: None,
             backups: None,
+            auto_join: false,
         }
     }
 }

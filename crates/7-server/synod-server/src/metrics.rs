@@ -16,7 +16,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use synod_base::ConsensusProtocol;
 use synod_node::{Header, NodeStatus};
-use synod_protocol::MetricRegistry;
+use synod_protocol::{ApiMetrics, MetricRegistry};
 
 use crate::node_loop::RequestKind;
 pub(crate) use calls::CallMetrics;
@@ -60,6 +60,7 @@ pub(crate) struct Metrics {
     pub(crate) etcd: EtcdMetrics,
     /// Calls of gRPC, by the names of Go's servers.
     pub(crate) calls: CallMetrics,
+    pub(crate) apis: ApiMetrics,
     gauges: NodeGauges,
 }
 
@@ -172,7 +173,9 @@ impl Metrics {
             .map(|own| (own, protocols.get_or_create(&[("protocol", own.name())]).clone()));
         let gauges = NodeGauges::register(&mut registry);
         let etcd = EtcdMetrics::register(&mut registry, &leader_changes);
-        let calls = CallMetrics::register(&mut registry);
+        let apis = ApiMetrics::default();
+        registry.register_collector(Box::new(apis.clone()));
+        let calls = CallMetrics::register(&mut registry, &apis.counters("etcd"));
         Metrics {
             registry: MetricRegistry::new(registry),
             requests,
@@ -192,6 +195,7 @@ impl Metrics {
             consensus,
             etcd,
             calls,
+            apis,
             gauges,
         }
     }

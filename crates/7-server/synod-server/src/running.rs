@@ -38,7 +38,7 @@ use crate::node_loop::{Clock, LoopParts, NodeLoop};
 use crate::options::ServerOptions;
 use crate::peer::{
     Dialer, Directories, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Replacer, Topic,
-    Transport, refuse_all,
+    Transport, promote_self, refuse_all,
 };
 use crate::protocols::alerts::AlertState;
 use crate::protocols::{self, PeerPort, ServerContext};
@@ -79,11 +79,10 @@ impl Running {
         let peer_tls = peer_tls(&options, &folder)?;
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
         let early = peer_sockets(&listeners, peer_tls.as_ref())?;
-        let protocol = extra.consensus.unwrap_or_default();
         let origin = async {
             let rejoining = repair::prepare(&options, &folder, &dialer).await?;
             let options = rejoining.as_ref().unwrap_or(&options);
-            find_origin(options, protocol, &folder, &listeners, &dialer).await
+            find_origin(options, &extra, &folder, &listeners, &dialer).await
         };
         let origin = tokio::select! {
             // A restart knows its identity at once, so it refuses no peer.
@@ -120,6 +119,9 @@ impl Running {
             tokio::spawn(node.peers.listener.clone().run(socket, acceptor));
         }
         let protocol_tasks = startup.start_protocols(&node, listeners)?;
+        if extra.auto_join {
+            tokio::spawn(promote_self(node.handle.clone()));
+        }
         let Startup { is_ready, stop_protocols, .. } = startup;
         let BootedNode { handle: node, node_loop, storage, .. } = node;
         Ok(Some(Running {
@@ -296,7 +298,9 @@ impl Startup<'_> {
             AlertState::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
         let shared = self.context(node, alerts.clone())?;
         let (kv, router) = (Embedded::new(node.handle.clone()), shared.tables.clone());
-        let replacer = Replacer { local: *local, dialer: dialer.clone(), kv, router };
+        let cluster_token = self.options.cluster_token.clone();
+        let replacer =
+            Replacer { local: *local, cluster_token, dialer: dialer.clone(), kv, router };
         let context = ServerContext {
             shared,
             replacer: &replacer,
@@ -327,6 +331,8 @@ impl Startup<'_> {
         let broker = Broker::new(tables.clone(), broker);
         Ok(Context {
             settings: self.extra.settings.clone(),
+            apis: metrics.apis.clone(),
+            leader_changes: metrics.leader_changes.clone(),
             name: options.name.clone(),
             node_id: node.peers.local.node,
             data_directory: self.folder.path().to_owned(),

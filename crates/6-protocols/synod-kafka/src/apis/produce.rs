@@ -12,6 +12,7 @@ use synod_kafka_wire::{Compression, ErrorCode, KafkaError, MAX_UNCOMPRESSED_BYTE
 use synod_request::groups::CallError;
 use synod_tables::MAX_PARTITIONS;
 use synod_topic_log::{Append, Command, LogReader};
+use tokio::time::Instant;
 
 use super::respond;
 use super::routing::Route;
@@ -34,6 +35,7 @@ impl Session<'_> {
         header: RequestHeader,
         body: Bytes,
     ) -> Result<Response<'_>, CloseReason> {
+        let started = Instant::now();
         let request: ProduceRequest = header.decode_body(body)?;
         let (acks, asked) = (request.acks, ByTopic::map(&request.topics, |_, own| own.index));
         let now_ms = self.broker.now_ms();
@@ -69,6 +71,8 @@ impl Session<'_> {
             }));
             let mut errors = results.iter().filter_map(|result| result.as_ref().err());
             self.broker.counters.failed_batches.fetch_add(errors.clone().count() as u64, Relaxed);
+            let has_failed = errors.clone().next().is_some();
+            self.broker.counters.api.add_one(Some(started.elapsed()), has_failed);
             match errors.next() {
                 _ if acks != 0 => Ok(encode(&header, &asked, results)),
                 Some(error) => Err(CloseReason::Unacknowledged(error.code)),
@@ -84,6 +88,7 @@ impl Session<'_> {
         let asked = ByTopic::map(&request.topics, |_, own| own.index);
         let count = ByTopic::flatten(&asked).len();
         self.broker.counters.failed_batches.fetch_add(count as u64, Relaxed);
+        self.broker.counters.api.add_one(None, true);
         Some(encode(&header, &asked, vec![Err(ErrorCode::MESSAGE_TOO_LARGE.into()); count]))
     }
 

@@ -245,6 +245,7 @@ impl<'a> Session<'a> {
         self.reset_caching();
         let from = self.connection.output.len();
         self.write_reply(&error);
+        self.service.requests.add_one(None, true);
         locked(&self.service.stats).commands.on_error(&self.connection.output[from + 1..]);
         spec.iter().for_each(|spec| locked(&self.service.stats).commands.of(spec).rejected += 1);
         self.discard_reply(from);

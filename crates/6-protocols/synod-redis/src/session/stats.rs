@@ -1,6 +1,6 @@
 //! Command statistics, derived from encoded replies.
 
-use synod_resp::commands::Spec;
+use synod_resp::commands::{BLOCKS, Spec};
 use synod_resp::number;
 use tokio::time::Instant;
 
@@ -15,6 +15,9 @@ pub(super) fn count(
 ) -> u64 {
     let (now, mut stats) = (Instant::now(), locked(&service.stats));
     let micros = (now - started_at).as_micros() as u64 / specs.len() as u64;
+    // Every command of a batch waits for the whole batch. A blocking command runs alone.
+    let latency = (!specs[0].is(BLOCKS)).then(|| now - started_at);
+    service.requests.add(specs.len() as u64, latency);
     stats.update_rates(now, &service.traffic);
     for (spec, number) in specs.iter().zip(1..) {
         stats.histograms.add(spec, micros);
@@ -22,6 +25,7 @@ pub(super) fn count(
         (calls.run, calls.micros) = (calls.run + 1, calls.micros + micros);
         if let [b'-', words @ ..] = replies {
             calls.failed += 1;
+            service.requests.add_error();
             stats.commands.on_error(words);
         }
         if number < specs.len() {

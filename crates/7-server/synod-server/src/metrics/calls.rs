@@ -17,6 +17,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use synod_api::etcd::schema::{self, methods};
+use synod_base::request_stats::RequestCounters;
 use tonic::{Code, Status};
 
 type Labels<const N: usize> = [(&'static str, String); N];
@@ -28,6 +29,9 @@ pub(crate) struct CallMetrics {
 
 struct Method {
     labels: Labels<3>,
+    api: Arc<RequestCounters>,
+    /// Streams, locks and campaigns last as long as their clients want.
+    may_wait: bool,
     started: Counter,
     seconds: Histogram,
     handled: Family<Labels<4>, Counter>,
@@ -37,7 +41,7 @@ struct Method {
 
 impl CallMetrics {
     /// All at zero.
-    pub(super) fn register(registry: &mut Registry) -> Self {
+    pub(super) fn register(registry: &mut Registry, api: &Arc<RequestCounters>) -> Self {
         let started = Family::<Labels<3>, Counter>::default();
         let handled = Family::<Labels<4>, Counter>::default();
         let seconds =
@@ -53,6 +57,9 @@ impl CallMetrics {
         let method = |method: &schema::Method| {
             let labels = labels(method);
             let metrics = Method {
+                api: api.clone(),
+                may_wait: method.is_server_streaming
+                    || matches!(&*method.name, "Lock" | "Campaign"),
                 started: started.get_or_create(&labels).clone(),
                 seconds: seconds.get_or_create(&labels).clone(),
                 handled: handled.clone(),
@@ -123,7 +130,11 @@ impl CountedCall {
     fn end(&mut self, code: Code) {
         if !std::mem::replace(&mut self.is_over, true) {
             self.method.of_code(code).inc();
-            self.method.seconds.observe(self.since.elapsed().as_secs_f64());
+            let took = self.since.elapsed();
+            self.method.seconds.observe(took.as_secs_f64());
+            // Canceling is how a client ends a call that waits.
+            let is_ok = code == Code::Ok || code == Code::Cancelled && self.method.may_wait;
+            self.method.api.add_one((!self.method.may_wait).then_some(took), !is_ok);
         }
     }
 }

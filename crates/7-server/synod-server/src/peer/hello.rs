@@ -52,12 +52,14 @@ pub(super) enum Hello {
     Gossip { topic: Topic, cluster: ClusterId, from: NodeId, to: NodeId },
     /// A member with corrupt files asks to be removed, and added again under a new ID (`replace.rs`).
     Replace { cluster: ClusterId, member: NodeId, peer_urls: Vec<String> },
+    /// A new node asks to be added as a learner (`auto_join.rs`).
+    Add { cluster_token: String, peer_urls: Vec<String> },
 }
 
 /// What the dialled node answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum HelloAnswer {
-    /// Frames may come, or the member has been replaced.
+    /// Frames may come, or the member has been replaced or added.
     Welcome,
     /// The response to `Hello::Join`.
     Members(JoinAnswer),
@@ -100,9 +102,9 @@ pub(super) enum HelloRefusal {
     /// One of the two has another data directory than the other has recorded.
     #[error("member {0} has lost its data directory")]
     LostData(NodeId),
-    /// The response to `Hello::Replace`, with the reason.
+    /// The response to `Hello::Replace` or `Hello::Add`, with the reason.
     #[error("{0}")]
-    NotReplaced(String),
+    MembersUnchanged(String),
 }
 
 impl Hello {
@@ -124,6 +126,7 @@ impl Hello {
             Hello::Join => {
                 out.u8(1);
             }
+            Hello::Add { cluster_token, peer_urls } => peer_urls.put(out.u8(7).str(cluster_token)),
             Hello::Replace { cluster, member, peer_urls } => {
                 peer_urls.put(out.u8(5).u64(cluster.0).u64(member.0));
             }
@@ -159,6 +162,10 @@ impl Hello {
             5 => Hello::Replace {
                 cluster: ClusterId(input.u64("cluster")?),
                 member: NodeId(input.u64("member")?),
+                peer_urls: Wire::take(&mut input)?,
+            },
+            7 => Hello::Add {
+                cluster_token: Wire::take(&mut input)?,
                 peer_urls: Wire::take(&mut input)?,
             },
             kind @ (2 | 3 | 6) => Hello::Gossip {
@@ -225,7 +232,7 @@ impl HelloAnswer {
             HelloAnswer::Refused(HelloRefusal::TooMany) => out.u8(6),
             HelloAnswer::Refused(HelloRefusal::Starting) => out.u8(7),
             HelloAnswer::Refused(HelloRefusal::LostData(member)) => out.u8(8).u64(member.0),
-            HelloAnswer::Refused(HelloRefusal::NotReplaced(why)) => out.u8(9).str(why),
+            HelloAnswer::Refused(HelloRefusal::MembersUnchanged(why)) => out.u8(9).str(why),
         };
         out.into_bytes()
     }
@@ -254,7 +261,7 @@ impl HelloAnswer {
             6 => HelloAnswer::Refused(HelloRefusal::TooMany),
             7 => HelloAnswer::Refused(HelloRefusal::Starting),
             8 => HelloAnswer::Refused(HelloRefusal::LostData(NodeId(input.u64("member")?))),
-            9 => HelloAnswer::Refused(HelloRefusal::NotReplaced(input.str("reason")?)),
+            9 => HelloAnswer::Refused(HelloRefusal::MembersUnchanged(input.str("reason")?)),
             v => return Err(DecodeError::Invalid { what: "answer kind", value: u64::from(v) }),
         };
         input.finish()?;

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::PeerEvent;
+use super::auto_join::add_learner;
 use super::directories::Directories;
 use super::error::ServeError;
 use super::frame::{FrameReadError, FrameReader, put_frame};
@@ -210,7 +211,20 @@ impl Shared {
                 let replacer = self.replacer.get().ok_or(ServeError::NodeStopped)?;
                 let response = match replacer.replace(member, peer_urls).await {
                     Ok(()) => HelloAnswer::Welcome,
-                    Err(why) => HelloAnswer::Refused(HelloRefusal::NotReplaced(why.to_string())),
+                    Err(why) => {
+                        HelloAnswer::Refused(HelloRefusal::MembersUnchanged(why.to_string()))
+                    }
+                };
+                answer(reader, &response).await?;
+                Ok(Session::Done)
+            }
+            Ok(Hello::Add { cluster_token, peer_urls }) => {
+                let replacer = self.replacer.get().ok_or(ServeError::NodeStopped)?;
+                let response = match add_learner(replacer, &cluster_token, peer_urls).await {
+                    Ok(()) => HelloAnswer::Welcome,
+                    Err(why) => {
+                        HelloAnswer::Refused(HelloRefusal::MembersUnchanged(why.to_string()))
+                    }
                 };
                 answer(reader, &response).await?;
                 Ok(Session::Done)
@@ -288,7 +302,7 @@ pub(super) fn describe(refusal: &HelloRefusal) -> &'static str {
         HelloRefusal::TooMany => "too many connections",
         HelloRefusal::Starting => "this node is starting for the first time",
         HelloRefusal::LostData(_) => "the sender or this node has lost its data directory",
-        HelloRefusal::NotReplaced(_) => "the sender cannot be replaced now",
+        HelloRefusal::MembersUnchanged(_) => "the sender cannot be replaced or added now",
     }
 }
 

@@ -13,6 +13,7 @@
 //! before anything is allocated for it, memory grows with the bytes that came, a connection that does
 //! not say who it is in time is closed, and one bad frame ends its connection, never the node.
 
+mod auto_join;
 mod dialer;
 mod directories;
 mod error;
@@ -27,6 +28,7 @@ mod starting;
 mod transport;
 mod wire;
 
+pub(crate) use auto_join::{promote_self, request_addition};
 pub(crate) use dialer::Dialer;
 pub(crate) use directories::Directories;
 pub(crate) use gossip::{Gossip, GossipClient};

@@ -34,11 +34,21 @@ pub(crate) async fn request_replacement(
 ) -> Result<(), String> {
     let (cluster, member) = (identity.cluster, identity.node);
     let hello = Hello::Replace { cluster, member, peer_urls: peer_urls.to_vec() };
+    request_change(&hello, others, dialer, time_limit).await
+}
+
+/// Sends a request for a membership change to the peers in turn, until one has made the change.
+pub(super) async fn request_change(
+    hello: &Hello,
+    others: &[String],
+    dialer: &Dialer,
+    time_limit: Duration,
+) -> Result<(), String> {
     let deadline = Instant::now() + time_limit;
     loop {
         let mut reasons = Vec::new();
         for other in others {
-            let answer = timeout(ASK_TIMEOUT, ask(dialer, other, &hello)).await;
+            let answer = timeout(ASK_TIMEOUT, ask(dialer, other, hello)).await;
             match answer.unwrap_or(Err(DialError::JoinTimeout)) {
                 Ok(()) => return Ok(()),
                 Err(error) => reasons.push(format!("{other}: {error}")),
@@ -56,7 +66,9 @@ async fn ask(dialer: &Dialer, url: &str, hello: &Hello) -> Result<(), DialError>
     match exchange(&mut stream, hello).await? {
         HelloAnswer::Welcome => Ok(()),
         HelloAnswer::Refused(refusal) => Err(DialError::Refused(refusal)),
-        HelloAnswer::Members(_) => Err(DialError::UnexpectedResponse { request: "replacement" }),
+        HelloAnswer::Members(_) => {
+            Err(DialError::UnexpectedResponse { request: "membership change" })
+        }
     }
 }
 
@@ -64,6 +76,7 @@ async fn ask(dialer: &Dialer, url: &str, hello: &Hello) -> Result<(), DialError>
 #[derive(Clone, Debug)]
 pub(crate) struct Replacer {
     pub local: Local,
+    pub cluster_token: String,
     pub dialer: Dialer,
     pub kv: Embedded,
     pub router: Router,

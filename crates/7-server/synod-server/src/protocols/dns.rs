@@ -4,10 +4,11 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_api::consul::services::{CatalogScope, CatalogSnapshot};
 use synod_api::dns::{Answer, Code, Name, Question, Transport};
+use synod_base::request_stats::RequestCounters;
 use synod_client::{ClientError, NodeHandle};
 use synod_net::accept::accept;
 use synod_net::auth::pages::authorize;
@@ -69,7 +70,9 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
 fn serve(context: &Context, tcp: TcpListener, udp: UdpSocket) -> impl Future<Output = ()> + use<> {
     let user = Identity::User { name: USER.into(), proved_at: AuthRevision(u64::MAX) };
     let directory = Directory::new(context);
-    let resolver = Arc::new(Resolver { node: context.node.on_behalf_of(user), directory });
+    let requests = context.apis.counters("dns");
+    let resolver =
+        Arc::new(Resolver { node: context.node.on_behalf_of(user), directory, requests });
     let mut stop = context.stop.clone();
     async move {
         let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
@@ -86,6 +89,7 @@ fn serve(context: &Context, tcp: TcpListener, udp: UdpSocket) -> impl Future<Out
 struct Resolver {
     node: NodeHandle,
     directory: Directory,
+    requests: Arc<RequestCounters>,
 }
 
 impl Resolver {
@@ -128,7 +132,10 @@ impl Resolver {
             Ok(question) => question,
             Err(refusal) => return refusal,
         };
-        Some(match timeout(TIMEOUT, self.resolve(&question)).await {
+        let started = Instant::now();
+        let resolved = timeout(TIMEOUT, self.resolve(&question)).await;
+        self.requests.add_one(Some(started.elapsed()), !matches!(resolved, Ok(Ok(_))));
+        Some(match resolved {
             Ok(Ok(answer)) => answer,
             Ok(Err(ClientError::Request(RequestError::Forbidden(_)))) => {
                 question.refusal(Code::Refused)

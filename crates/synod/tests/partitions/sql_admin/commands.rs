@@ -88,6 +88,8 @@ fn split_tables(deployment: &Deployment) {
     client.error("SELECT * FROM users a JOIN users b USING (name)");
     let metrics = web(routers).get("/metrics").html;
     assert_contains(&metrics, "synod_sql_multi_shard_statements_total 1 ");
+    let timed = "synod_api_request_seconds_count{api=\"mysql\"} ";
+    assert!(metrics.contains(timed) && !metrics.contains(&format!("{timed}0")), "{metrics}");
     assert_contains(&metrics, "synod_sql_refused_statements_total 1 ");
 }
 

@@ -91,6 +91,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     // The second is what clients send whose base URL ends in a slash.
     let routes = Router::new().route("/v1/{*rest}", any(serve)).route("//v1/{*rest}", any(serve));
     let routes = routes.route(Endpoint::PROMETHEUS, any(serve)).with_state(consul.clone());
+    let routes = context.apis.count_http("consul", routes, is_blocking_query);
     let mut stop = context.stop.clone();
     let options = PortOptions { name: "Consul port", ..context.port_options.clone() };
     let own_port = context.serve_http(options, routes.clone(), sockets.take_tcp(&LISTENER))?;
@@ -103,6 +104,13 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
                     () = consul.end_lost_sessions() => {}
         }
     }))
+}
+
+fn is_blocking_query(request: &Request) -> bool {
+    request
+        .uri()
+        .query()
+        .is_some_and(|query| query.split('&').any(|pair| pair.starts_with("index=")))
 }
 
 /// What all requests share.

@@ -44,7 +44,13 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .route("/synod/v1/tasks/{queue}/take", post(tasks::take))
         .route("/synod/v1/tasks/{queue}/{id}", put(tasks::end))
         .with_state(api);
-    Ok(Service::new(routes))
+    Ok(Service::new(context.apis.count_http("coordination", routes, may_wait)))
+}
+
+/// Whether it acquires a lock or a task.
+fn may_wait(request: &Request) -> bool {
+    let path = request.uri().path();
+    request.method() == "POST" && (path.starts_with("/synod/v1/locks/") || path.ends_with("/take"))
 }
 
 /// What the routes share.

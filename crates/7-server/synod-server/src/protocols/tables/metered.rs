@@ -7,19 +7,21 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+use synod_base::request_stats::RequestCounters;
 use synod_tables::{Ask, Reply, Router, TableError, Tables};
 
 /// Tables' names are no labels: there may be thousands.
 #[derive(Clone)]
 pub(super) struct MeteredRouter {
     pub router: Router,
+    api: Arc<RequestCounters>,
     kinds: Arc<[(Histogram, Counter); 4]>,
 }
 
 type Labels = [(&'static str, &'static str); 1];
 
 impl MeteredRouter {
-    pub(super) fn new(router: Router, registry: &mut Registry) -> Self {
+    pub(super) fn new(router: Router, api: Arc<RequestCounters>, registry: &mut Registry) -> Self {
         let seconds = Family::<Labels, Histogram>::new_with_constructor(|| {
             Histogram::new(exponential_buckets(0.000_25, 4.0, 8))
         });
@@ -32,7 +34,7 @@ impl MeteredRouter {
             let labels = [("kind", kind)];
             (seconds.get_or_create(&labels).clone(), failed.get_or_create(&labels).clone())
         });
-        MeteredRouter { router, kinds: Arc::new(kinds) }
+        MeteredRouter { router, api, kinds: Arc::new(kinds) }
     }
 }
 
@@ -47,7 +49,9 @@ impl Tables for MeteredRouter {
         };
         let began = Instant::now();
         let result = self.router.ask(ask).await;
-        seconds.observe(began.elapsed().as_secs_f64());
+        let took = began.elapsed();
+        self.api.add_one(Some(took), result.is_err());
+        seconds.observe(took.as_secs_f64());
         failed.inc_by(result.is_err().into());
         result
     }

@@ -26,9 +26,12 @@ pub(super) const PROTOCOL: Protocol =
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let (router, mut stop) = (context.tables.clone(), context.stop.clone());
+    let counters = context.apis.counters("tables");
     let api = TableApi {
         node: context.node.clone(),
-        router: context.metrics.with(|registry| MeteredRouter::new(router.clone(), registry)),
+        router: context
+            .metrics
+            .with(|registry| MeteredRouter::new(router.clone(), counters, registry)),
         logins: Logins::new(context.passwords.clone()),
     };
     let healing = healing(&context.settings).map_err(io::Error::other)?;
