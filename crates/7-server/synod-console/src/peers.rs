@@ -1,5 +1,5 @@
-//! The health of each member. For other members it is read from their metrics, which needs neither a
-//! leader nor authentication.
+//! The health and history of each member. For other members they are read from their metrics, which needs
+//! neither a leader nor authentication.
 
 use std::io;
 use std::time::Duration;
@@ -9,12 +9,13 @@ use axum::http::header::{CONNECTION, HOST};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::address::host_and_port;
-use synod_client::Access;
 use synod_net::http_client::HttpClient;
 use synod_node::Member;
 use tokio::time::timeout;
 
+use super::history::{Period, Report};
 use super::request::PageRequest;
+use super::sampler::history_path;
 
 /// What a member says of itself.
 pub(super) struct MemberHealth {
@@ -45,15 +46,8 @@ async fn ask(page_request: &PageRequest, member: &Member) -> io::Result<MemberHe
             disk_bytes: status.disk_bytes,
         });
     }
-    let url = member
-        .client_urls
-        .first()
-        .ok_or_else(|| io::Error::other("the member has never started"))?;
-    if page_request.console.client_urls.contains(url) {
-        // `localhost` of another machine, say: this node would answer in its place.
-        return Err(io::Error::other("the member advertises the same client URL as this node"));
-    }
-    let metrics = timeout(TIMEOUT, metrics(url, &page_request.console.access)).await??;
+    let metrics = fetch(page_request, member, "/metrics").await?;
+    let metrics = String::from_utf8_lossy(&metrics);
     let gauge = |name: &str| {
         let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok();
         metrics
@@ -71,13 +65,34 @@ async fn ask(page_request: &PageRequest, member: &Member) -> io::Result<MemberHe
     })
 }
 
-async fn metrics(url: &str, access: &Access) -> io::Result<String> {
-    let request = Request::get("/metrics").header(HOST, host_and_port(url));
+/// What the member has recorded in this period.
+pub(super) async fn history(
+    request: &PageRequest,
+    member: &Member,
+    period: Period,
+) -> io::Result<Report> {
+    if member.id == request.header.member {
+        return Ok(request.console.sampler.sample().await.report(period));
+    }
+    let report = serde_json::from_slice(&fetch(request, member, &history_path(period)).await?);
+    report.map_err(|_| io::Error::other("its version keeps no history"))
+}
+
+async fn fetch(page_request: &PageRequest, member: &Member, path: &str) -> io::Result<Bytes> {
+    let url = member
+        .client_urls
+        .first()
+        .ok_or_else(|| io::Error::other("the member has never started"))?;
+    if page_request.console.client_urls.contains(url) {
+        // `localhost` of another machine, say: this node would answer in its place.
+        return Err(io::Error::other("the member advertises the same client URL as this node"));
+    }
+    let request = Request::get(path).header(HOST, host_and_port(url));
     let request =
         request.header(CONNECTION, "close").body(Bytes::new()).map_err(io::Error::other)?;
-    let response = HttpClient::new(access).fetch(url, request, MAX_BYTES).await;
-    let body = response.map_err(io::Error::other)?.into_body();
-    Ok(String::from_utf8_lossy(&body).into_owned())
+    let client = HttpClient::new(&page_request.console.access);
+    let response = timeout(TIMEOUT, client.fetch(url, request, MAX_BYTES)).await?;
+    Ok(response.map_err(io::Error::other)?.into_body())
 }
 
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,8 +8,8 @@ use super::error::PageError;
 use super::fields::Link;
 use super::layout::Page;
 use super::pages::{
-    alerts, gateway, instance, jobs, key, keys, locks, nodes, overview, services, sites, sql,
-    tables, tasks, topics,
+    alerts, charts, gateway, instance, jobs, key, keys, locks, nodes, overview, placement,
+    services, sites, sql, tables, tasks, topics,
 };
 use super::request::PageRequest;
 
@@ -61,6 +61,8 @@ pub(super) const ROUTES: &[Route] = &[
         "Member promoted to voter."
     ),
     route!(Nodes, nodes::REMOVE, nodes::confirm_remove, nodes::remove, "Member removed."),
+    route!(Charts, "/console/charts", charts::show),
+    route!(Placement, "/console/placement", placement::show),
     route!(Keys, "/console/keys", keys::list),
     route!(Keys, key::VIEW, key::show),
     route!(Keys, key::DOWNLOAD, key::download),

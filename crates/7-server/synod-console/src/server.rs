@@ -29,6 +29,7 @@ use super::error::PageError;
 use super::fields::Fields;
 use super::request::PageRequest;
 use super::routes::{ROUTES, Route};
+use super::sampler::Sampler;
 use super::{cross_site, layout};
 
 /// What all requests share.
@@ -51,6 +52,7 @@ pub(super) struct Console {
     /// Those that this node advertises.
     pub client_urls: Vec<String>,
     pub tuning: tokio::sync::watch::Receiver<synod_node::TuningStatus>,
+    pub sampler: Arc<Sampler>,
     logins: Logins,
     permits: Arc<Semaphore>,
     max_form_bytes: usize,
@@ -60,6 +62,7 @@ pub(super) struct Console {
 pub const PROTOCOL: Protocol = Protocol::new(start);
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
+    let sampler = Sampler::new(context);
     let console = Arc::new(Console {
         name: context.name.clone(),
         services: context.services.clone(),
@@ -72,6 +75,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         node: context.node.clone(),
         client_urls: context.client_urls.clone(),
         tuning: context.tuning.clone(),
+        sampler: sampler.clone(),
         logins: Logins::new(context.passwords.clone()),
         permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
         // In a form a byte may take three.
@@ -89,7 +93,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         let console = console.clone();
         routes = routes.route(route.path, any(move |request| console.serve(route, request)));
     }
-    Ok(Service::new(routes.route_layer(from_fn(for_browsers))))
+    Ok(Service::new(routes.route_layer(from_fn(for_browsers))).merge(sampler.service(context)))
 }
 
 /// What is not meant for the console is answered as if there were none.

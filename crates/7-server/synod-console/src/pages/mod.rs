@@ -1,6 +1,7 @@
 //! The pages, each with its actions and its summary for the overview.
 
 pub(super) mod alerts;
+pub(super) mod charts;
 pub(super) mod gateway;
 pub(super) mod instance;
 pub(super) mod jobs;
@@ -9,6 +10,7 @@ pub(super) mod keys;
 pub(super) mod locks;
 pub(super) mod nodes;
 pub(super) mod overview;
+pub(super) mod placement;
 pub(super) mod services;
 pub(super) mod sites;
 pub(super) mod sql;

@@ -222,7 +222,7 @@ fn about(path: &'static str, member: &Member) -> Link {
 }
 
 /// It has none until it was started.
-fn name(member: &Member) -> String {
+pub(super) fn name(member: &Member) -> String {
     if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
 }
 

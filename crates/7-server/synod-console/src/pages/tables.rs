@@ -118,7 +118,7 @@ pub(super) async fn problems(request: &PageRequest, member: &Member) -> Option<P
 }
 
 /// `None` without a leader.
-async fn overview(request: &PageRequest) -> Result<Option<Overview>, PageError> {
+pub(super) async fn overview(request: &PageRequest) -> Result<Option<Overview>, PageError> {
     let range = KeyRange::prefix(CATALOG_PREFIX);
     authorize(&request.node, Permission { access: Access::Read, range }).await?;
     Ok(if request.is_current { Some(request.console.tables.overview().await?) } else { None })

@@ -8,6 +8,8 @@ use crate::html;
 pub enum Section {
     Overview,
     Nodes,
+    Charts,
+    Placement,
     Keys,
     Tables,
     Topics,
@@ -27,6 +29,8 @@ impl Section {
         match self {
             Section::Overview => ("Overview", "/"),
             Section::Nodes => ("Nodes", "/console/nodes"),
+            Section::Charts => ("Charts", "/console/charts"),
+            Section::Placement => ("Placement", "/console/placement"),
             Section::Keys => ("Keys", "/console/keys"),
             Section::Tables => ("Tables", "/console/tables"),
             Section::Topics => ("Topics", "/console/topics"),
@@ -44,12 +48,12 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Services, Sites, Sql, Tables,
-            Tasks, Topics,
+            Alerts, Charts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Placement, Services,
+            Sites, Sql, Tables, Tasks, Topics,
         };
         let all = [
-            Overview, Nodes, Keys, Tables, Topics, Sql, Sites, Services, Gateway, Locks, Tasks,
-            Jobs, Alerts,
+            Overview, Nodes, Charts, Placement, Keys, Tables, Topics, Sql, Sites, Services,
+            Gateway, Locks, Tasks, Jobs, Alerts,
         ];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();

@@ -126,7 +126,7 @@ impl Chromium {
         self.call("Input.insertText", json!({ "text": text }));
     }
 
-    fn key(&mut self, key: &str, code: u8, text: &str) {
+    pub fn key(&mut self, key: &str, code: u8, text: &str) {
         let event =
             json!({ "type": "keyDown", "key": key, "windowsVirtualKeyCode": code, "text": text });
         self.call("Input.dispatchKeyEvent", event);

@@ -3,6 +3,7 @@
 mod alerts;
 mod bench;
 mod browser;
+mod charts;
 mod chromium;
 mod guards;
 mod keys;
