@@ -20,7 +20,9 @@ mod etcd;
 mod explain;
 mod failure;
 mod gateway;
+mod generate;
 mod get;
+mod health;
 mod http;
 mod id;
 mod import;
@@ -137,9 +139,11 @@ enum Command {
     Recover(recover::Recover),
     Import(import::Import),
     Status(status::Status),
+    Health(health::Health),
     Alerts(alerts::AlertsCommand),
     Doctor(doctor::Doctor),
     Explain(explain::Explain),
+    Generate(generate::Generate),
 }
 
 /// Does what the arguments say.
@@ -201,9 +205,11 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Recover(command) => command.run(),
         Command::Import(command) => command.run(),
         Command::Status(command) => command.run(),
+        Command::Health(command) => command.run(),
         Command::Alerts(command) => command.run(),
         Command::Doctor(command) => command.run(),
         Command::Explain(command) => command.run(),
+        Command::Generate(command) => command.run(Cli::command()),
     };
     outcome.map_or_else(Failure::report, |()| ExitCode::SUCCESS)
 }

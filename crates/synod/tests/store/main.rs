@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod auto_join;
 mod backups;
 mod bad_input;
 mod cli;
@@ -13,6 +14,7 @@ mod etcd_clients;
 mod etcdctl;
 mod examples;
 mod explain;
+mod generate;
 mod growth;
 mod ids;
 mod json_api;

@@ -9,6 +9,7 @@ use clap::Parser;
 
 mod check;
 mod launch;
+mod package;
 mod planted;
 mod step;
 mod tidy;
@@ -32,6 +33,8 @@ enum Command {
     Check(check::Arguments),
     /// Format the code and apply the lints' suggestions.
     Fix,
+    /// Build a tarball and a Debian package in target/dist. Needs cargo-deb.
+    Package(package::Arguments),
     /// Check that the simulator and the tests detect every planted bug.
     #[command(alias = "planted-jobs")]
     Planted {
@@ -61,6 +64,7 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => launch::bench(&arguments),
         Command::Check(arguments) => check::check(&arguments),
         Command::Fix => check::fix(),
+        Command::Package(arguments) => package::package(&arguments),
         Command::Planted { only } | Command::Sim { planted: true, only, .. } => {
             planted::planted(only.as_deref())
         }

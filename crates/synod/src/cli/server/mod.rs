@@ -78,6 +78,10 @@ pub struct Flags {
     /// Addresses to listen on for peer traffic [default: 127.0.0.1:2380]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_peer: Option<Vec<String>>,
+    /// Addresses that serve only health checks and metrics; with http:// they need no certificate
+    /// [default: disabled]
+    #[arg(long, env = "SYNOD_LISTEN_METRICS", value_name = "HOST:PORT,..", value_delimiter = ',')]
+    listen_metrics: Option<Vec<String>>,
     #[command(flatten)]
     protocols: ProtocolFlags,
     /// Addresses to advertise to clients [default: the listen addresses]
@@ -96,6 +100,10 @@ pub struct Flags {
     /// Token that distinguishes clusters with the same member names and addresses
     #[arg(long, value_name = "TOKEN")]
     initial_cluster_token: Option<String>,
+    /// If this node is new and not a member, have the nodes in --initial-cluster add it, and become a
+    /// voter after catching up
+    #[arg(long)]
+    auto_join: bool,
     /// Consensus protocol of a new cluster; used only on the first start [default: raft]
     #[arg(long, env = "SYNOD_CONSENSUS", value_name = "PROTOCOL", value_parser = protocol_parser())]
     consensus: Option<ConsensusProtocol>,
@@ -180,16 +188,36 @@ impl ServerCommand {
         extra.network_threads = self.flags.network_threads.or(settings.network_threads);
         extra.consensus = self.flags.consensus.or(settings.consensus);
         extra.backups = self.flags.backups.schedule(&settings)?;
+        extra.auto_join = self.flags.auto_join || settings.auto_join == Some(true);
         let tls = self.flags.tls.clone().or(settings.tls());
         let wal_dir = self.flags.wal_dir.clone().or(settings.wal_dir.clone());
         let mut options = settings.overridden(self.flags).into_options()?;
         tls.apply(&mut options)?;
+        if extra.auto_join {
+            join_unless_listed(&mut options)?;
+        }
         options.skip_taken_ports = self.skip_taken_ports;
         if self.stop_with_stdin {
             stop_when_stdin_ends()?;
         }
         serve_with(options, extra, wal_dir, start_log, || {})
     }
+}
+
+/// Lets all nodes share one `--initial-cluster`: those that it names create the cluster, and the others join.
+fn join_unless_listed(options: &mut ServerOptions) -> Outcome {
+    if options.initial_cluster.iter().any(|(name, _)| *name == options.name) {
+        return Ok(());
+    }
+    if options.initial_cluster.is_empty() || options.advertise_peer.is_empty() {
+        return Err(Failure::WrongUse(
+            "--auto-join requires --initial-cluster and --advertise-peer".into(),
+        ));
+    }
+    let own = options.advertise_peer.iter().map(|url| (options.name.clone(), url.clone()));
+    options.initial_cluster.extend(own);
+    options.initial_state = InitialState::Existing;
+    Ok(())
 }
 
 /// Runs a node in this thread until it is told to stop. Prints a line with the word `ready`.
@@ -342,6 +370,7 @@ impl Settings {
             data: flags.data.or(self.data),
             listen_client: flags.listen_client.or(self.listen_client),
             listen_peer: flags.listen_peer.or(self.listen_peer),
+            listen_metrics: flags.listen_metrics.or(self.listen_metrics),
             advertise_client: flags.advertise_client.or(self.advertise_client),
             advertise_peer: flags.advertise_peer.or(self.advertise_peer),
             initial_cluster: flags.initial_cluster.or(self.initial_cluster),
@@ -371,6 +400,7 @@ impl Settings {
         let mut options = ServerOptions::new(data, name);
         options.listen_client = self.listen_client.unwrap_or_else(|| vec![DEFAULT_CLIENT.into()]);
         options.listen_peer = self.listen_peer.unwrap_or_else(|| vec![DEFAULT_PEER.into()]);
+        options.listen_metrics = self.listen_metrics.unwrap_or_default();
         options.advertise_client = self.advertise_client.unwrap_or_default();
         options.advertise_peer = self.advertise_peer.unwrap_or_default();
         if let Some(cluster) = self.initial_cluster {

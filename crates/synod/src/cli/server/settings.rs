@@ -24,6 +24,7 @@ pub struct Settings {
     pub wal_dir: Option<PathBuf>,
     pub listen_client: Option<Vec<String>>,
     pub listen_peer: Option<Vec<String>>,
+    pub listen_metrics: Option<Vec<String>>,
     /// The keys that protocols declare.
     #[serde(skip)]
     pub protocols: protocol::Settings,
@@ -35,6 +36,7 @@ pub struct Settings {
     pub initial_cluster: Option<String>,
     pub initial_cluster_state: Option<ClusterState>,
     pub initial_cluster_token: Option<String>,
+    pub auto_join: Option<bool>,
     #[serde(default, deserialize_with = "consensus")]
     pub consensus: Option<ConsensusProtocol>,
     #[serde(default, deserialize_with = "size")]
@@ -243,6 +245,15 @@ mod tests {
         let read = Settings::parse("listen_redis = []\npartition_threads = 64").unwrap();
         assert_eq!(read.protocols, protocol::Settings::default());
         assert_eq!(read.partition_threads, NonZeroUsize::new(64));
+    }
+
+    #[test]
+    fn the_packaged_file_is_valid_with_every_example_enabled() {
+        let text = include_str!("../../../../../packaging/synod.toml");
+        assert!(Settings::parse(text).unwrap().initial_cluster.is_none());
+        let examples = text.lines().filter(|line| !line.starts_with("# "));
+        let enabled = Vec::from_iter(examples.map(|line| line.trim_start_matches('#')));
+        assert!(Settings::parse(&enabled.join("\n")).unwrap().initial_cluster.is_some());
     }
 
     #[test]

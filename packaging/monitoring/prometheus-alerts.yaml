@@ -1,0 +1,109 @@
+# Alert rules for Prometheus. Scrape each cluster as one job, with "synod" in its name.
+groups:
+  - name: synod
+    rules:
+      - alert: SynodNodeDown
+        expr: up{job=~".*synod.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond"
+          description: Start the node. Its cluster tolerates one failure less until then.
+
+      - alert: SynodClusterDown
+        expr: max by (job) (up{job=~".*synod.*"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} responds"
+          description: Start a majority of the nodes.
+
+      - alert: SynodNoLeader
+        expr: synod_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no leader"
+          description: It cannot reach a majority, and rejects writes. Run synod doctor.
+
+      - alert: SynodPartitionsUnavailable
+        expr: max by (job) (synod_partitions_unavailable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions of {{ $labels.job }} are unavailable"
+          description: Some rows, Redis keys or topics cannot be used. synod doctor lists them.
+
+      - alert: SynodFrequentLeaderChanges
+        expr: max by (job) (increase(synod_leader_changes_total[15m])) > 8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} keeps changing"
+          description: Look for slow disks, CPU limits and packet loss.
+
+      - alert: SynodDiskAlmostFull
+        expr: synod_disk_free_bytes / synod_disk_size_bytes < 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has less than 15% of its disk free"
+          description: Enlarge the disk, delete data, or compact the key history.
+
+      - alert: SynodDiskFull
+        expr: synod_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full"
+          description: Writes fail once no majority has space. Enlarge the disk or delete data.
+
+      - alert: SynodQuotaAlmostUsed
+        expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.9 and synod_has_leader
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has used 90% of its quota"
+          description: Raise --quota-bytes, delete data, or compact the key history.
+
+      - alert: SynodSlowDisk
+        expr: histogram_quantile(0.99, rate(synod_log_write_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "WAL writes on {{ $labels.instance }} are slow"
+          description: Use a faster disk, or give the WAL its own with --wal-dir.
+
+      - alert: SynodManyErrors
+        expr: |
+          sum by (job, api) (rate(synod_api_errors_total[5m]))
+            / (sum by (job, api) (rate(synod_api_requests_total[5m])) > 1) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over 5% of the {{ $labels.api }} requests to {{ $labels.job }} fail"
+          description: Run synod doctor, and check the clients' logs for invalid requests.
+
+      - alert: SynodSlowRequests
+        expr: histogram_quantile(0.99, sum by (job, api, le) (rate(synod_api_request_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over 1% of the {{ $labels.api }} requests to {{ $labels.job }} take more than a second"
+          description: The console's charts show which nodes are slow.
+
+      - alert: SynodDataDamaged
+        expr: synod_storage_damaged > 0 or synod_replicas_differ > 0 or synod_member_lost_data > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports corrupt, differing or lost data"
+          description: No automatic repair has fixed it. Run synod doctor.
+
+      - alert: SynodBackupOverdue
+        expr: min by (job) (synod_backup_age_seconds) > 2 * max by (job) (synod_backup_interval_seconds > 0)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has missed two scheduled backups"
+          description: The nodes' logs say why the backups fail.
