@@ -1,0 +1,23 @@
+# docker build -t synod:0.2.0 .
+FROM rust:1.95-bookworm AS build
+WORKDIR /source
+COPY . .
+RUN cargo build --locked --release -p synod && strip target/release/synod
+
+FROM debian:bookworm-slim
+# For S3, webhooks and health checks over HTTPS.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /source/target/release/synod /usr/local/bin/
+RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/synod
+# A number, so that Kubernetes can verify that it is not root.
+USER 10001:10001
+WORKDIR /var/lib/synod
+VOLUME /var/lib/synod
+EXPOSE 2379 2380 2381
+# A variable, so that the health check keeps working when the command is replaced.
+ENV SYNOD_LISTEN_METRICS=http://0.0.0.0:2381
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s \
+    CMD ["synod", "health", "--endpoints=http://127.0.0.1:2381"]
+ENTRYPOINT ["synod"]
+CMD ["server", "--data=/var/lib/synod", "--listen-client=0.0.0.0:2379", "--auto-tls", \
+    "--keep-history=24h", "--jobs=false"]

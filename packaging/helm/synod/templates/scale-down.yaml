@@ -1,0 +1,54 @@
+{{- /* Drains and removes members while their pods still run. If it fails, Helm stops no pod. */}}
+{{- if gt (int .Values.replicas) 1 }}
+{{- $name := include "synod.name" . }}
+{{- $domain := include "synod.domain" . }}
+{{- $endpoints := list }}
+{{- range until (include "synod.initialMembers" . | int) }}
+{{- $endpoints = append $endpoints (printf "%s://%s-%d.%s:2379" (include "synod.scheme" $) $name . $domain) }}
+{{- end }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "synod.name" . }}-scale-down
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 3
+  template:
+    metadata:
+      labels: {{- include "synod.labels" . | nindent 8 }}
+    spec:
+      {{- include "synod.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: remove-members
+          {{- include "synod.container" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - | {{- .Files.Get "remove-members.sh" | trim | nindent 14 }}
+            - remove-members.sh
+          args: {{ list $name $domain (toString .Values.replicas) | toJson }}
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+          env:
+            - {name: SYNOD_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
+            {{- with .Values.rootPasswordSecret }}
+            - {name: SYNOD_USER, value: root}
+            - name: SYNOD_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password}}
+            {{- end }}
+      {{- if .Values.tls.enabled }}
+            - {name: SYNOD_CACERT, value: /etc/synod/client/ca.crt}
+            - {name: SYNOD_CERT, value: /etc/synod/client/tls.crt}
+            - {name: SYNOD_KEY, value: /etc/synod/client/tls.key}
+          volumeMounts:
+            - {name: client, mountPath: /etc/synod/client, readOnly: true}
+      volumes:
+        - name: client
+          secret: {secretName: {{ include "synod.secret" (list . "client") | quote }}, defaultMode: 0440}
+      {{- end }}
+{{- end }}

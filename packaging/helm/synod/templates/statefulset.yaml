@@ -1,0 +1,147 @@
+{{- $name := include "synod.name" . }}
+{{- $domain := include "synod.domain" . }}
+{{- $scheme := include "synod.scheme" . }}
+{{- $members := list }}
+{{- range until (include "synod.initialMembers" . | int) }}
+{{- $members = append $members (printf "%s-%d=%s://%s-%d.%s:2380" $name . $scheme $name . $domain) }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "synod.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "synod.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-peers
+  # No pod is ready before a majority runs.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{- include "synod.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "synod.selector" . | nindent 8 }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "synod.pod" . | nindent 6 }}
+      topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
+      {{- if .Values.affinity }}
+      affinity: {{ toJson .Values.affinity }}
+      {{- else }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "synod.selector" . | nindent 20 }}
+      {{- end }}
+      containers:
+        - name: synod
+          {{- include "synod.container" . | nindent 10 }}
+          args:
+            - server
+            - --name=$(POD_NAME)
+            - --data=/var/lib/synod
+            - --initial-cluster={{ join "," $members }}
+            - --initial-cluster-token={{ $domain }}
+            {{- if gt (len $members) 1 }}
+            - --auto-join
+            {{- end }}
+            - --listen-client={{ $scheme }}://0.0.0.0:2379
+            - --listen-peer={{ $scheme }}://0.0.0.0:2380
+            - --listen-metrics=http://0.0.0.0:2381
+            - --advertise-client={{ $scheme }}://$(POD_NAME).{{ $domain }}:2379
+            - --advertise-peer={{ $scheme }}://$(POD_NAME).{{ $domain }}:2380
+            {{- range $protocol, $port := .Values.ports }}
+            - --listen-{{ $protocol }}=0.0.0.0:{{ $port }}
+            {{- if has $protocol (list "redis" "kafka") }}
+            - --advertise-{{ $protocol }}=$(POD_NAME).{{ $domain }}:{{ $port }}
+            {{- end }}
+            {{- end }}
+            {{- if .Values.tls.enabled }}
+            - --cert=/etc/synod/server/tls.crt
+            - --key=/etc/synod/server/tls.key
+            {{- if .Values.tls.clientAuth }}
+            - --client-ca=/etc/synod/server/ca.crt
+            {{- end }}
+            - --peer-cert=/etc/synod/peer/tls.crt
+            - --peer-key=/etc/synod/peer/tls.key
+            - --peer-ca=/etc/synod/peer/ca.crt
+            {{- else }}
+            - --insecure
+            {{- end }}
+            - --jobs={{ .Values.jobs }}
+            {{- with .Values.keepHistory }}
+            - {{ printf "--keep-history=%s" . | quote }}
+            {{- end }}
+            {{- range .Values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if .Values.tls.enabled }}
+            # For commands in `kubectl exec`.
+            - {name: SYNOD_ENDPOINTS, value: "https://$(POD_NAME).{{ $domain }}:2379"}
+            - {name: SYNOD_CACERT, value: /etc/synod/server/ca.crt}
+            - {name: SYNOD_CERT, value: /etc/synod/server/tls.crt}
+            - {name: SYNOD_KEY, value: /etc/synod/server/tls.key}
+            {{- end }}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: client, containerPort: 2379}
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+            {{- range $protocol, $port := .Values.ports }}
+            - {name: {{ $protocol }}, containerPort: {{ $port }}}
+            {{- end }}
+          # /metrics needs the node's event loop, but no quorum. A restart would not restore a quorum.
+          startupProbe:
+            httpGet: {path: /metrics, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 360
+          livenessProbe:
+            httpGet: {path: /metrics, port: metrics}
+            periodSeconds: 20
+            timeoutSeconds: 10
+            failureThreshold: 9
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 3
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/synod}
+            - {name: tmp, mountPath: /tmp}
+            {{- if .Values.tls.enabled }}
+            - {name: server, mountPath: /etc/synod/server, readOnly: true}
+            - {name: peer, mountPath: /etc/synod/peer, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- if .Values.tls.enabled }}
+        {{- range list "server" "peer" }}
+        - name: {{ . }}
+          secret: {secretName: {{ include "synod.secret" (list $ .) | quote }}, defaultMode: 0440}
+        {{- end }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        annotations:
+          # Kubernetes rejects changes here, and so an upgrade that would split or disconnect the cluster.
+          synod/initial-cluster: {{ join "," $members | quote }}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size | quote }}

@@ -1,0 +1,46 @@
+"""The commands of the Dockerfile and of the Compose file, as processes."""
+
+import json
+
+from containers import ENTRYPOINT, HEALTH_CHECK, Container, Network, instruction, new_volume
+from processes import ROOT, TOOLS, CommandFailed, IsolatedTest, get, main, run, wait_for
+
+
+class Compose(IsolatedTest):
+    def test_the_default_command_of_the_image_serves_over_tls_without_root(self) -> None:
+        command = ENTRYPOINT + json.loads(instruction("CMD"))
+        node = Container(Network(self), "node", command, {instruction("VOLUME"): new_volume()}, {})
+        wait_for("health", node.exec, *HEALTH_CHECK)
+        self.assertNotEqual(node.exec("id", "-u"), "0\n")
+        self.assertIn("OK", node.synod("put a 1 --cacert /var/lib/synod/fixtures/client/cert.pem"))
+        self.assertEqual(node.process.stop(), 0)
+
+    def test_three_nodes_find_each_other_after_their_addresses_change(self) -> None:
+        compose = TOOLS / "containers/bin/docker-compose"
+        rendered = run(compose, "-f", ROOT / "packaging/compose.yaml", "config", "--format=json")
+        project, network = json.loads(rendered), Network(self)
+        volumes = {name: new_volume() for name in project["volumes"]}
+
+        def start(name: str) -> Container:
+            service = project["services"][name]
+            mounts = {mount["target"]: volumes[mount["source"]] for mount in service["volumes"]}
+            mounts |= {path: new_volume() for path in service["tmpfs"]}
+            return Container(network, name, service["entrypoint"] + service["command"], mounts, {})
+
+        n1, n2, n3 = map(start, project["services"])
+        n1.synod("put greeting hello")
+        wait_for("Redis", lambda: n2.exec("redis-cli", "set", "color", "red") == "OK\n")
+        wait_for("health", n3.exec, *HEALTH_CHECK)
+        n2.power_off()
+        n3.power_off()
+        self.assertRaisesRegex(CommandFailed, "not ready", n1.exec, *HEALTH_CHECK)
+
+        for node in [start("n2"), start("n3"), n1]:
+            wait_for("health", node.exec, *HEALTH_CHECK)
+            self.assertIn("hello", node.synod("get greeting"))
+        wait_for("Redis", lambda: n1.exec("redis-cli", "get", "color") == "red\n")
+        wait_for("the console", lambda: "3 of 3 up" in get(f"http://{n1.address}:2379/"))
+
+
+if __name__ == "__main__":
+    main()
