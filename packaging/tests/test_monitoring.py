@@ -47,6 +47,7 @@ class Monitoring(IsolatedTest):
             run("redis-cli", *command.split())
         run("dig", "@127.0.0.1", "-p", "8600", "+tries=1", "+time=60", "web.service.consul")
         self.assertRaisesRegex(OSError, "404", get, "http://127.0.0.1:8080/")
+        run("curl", "-f", "-d", '{"key": "YQ=="}', "http://127.0.0.1:2379/v3/kv/put")
         get("http://127.0.0.1:2379/synod/v1/counters/visits")
         get("http://127.0.0.1:2379/v1/catalog/services?index=1&wait=10ms")
         self.assertRaises(CommandFailed, run, SYNOD, "table", "get", "missing", "1")
@@ -56,6 +57,7 @@ class Monitoring(IsolatedTest):
         wait_for("a scrape", query, 'synod_api_request_seconds_count{api="kafka"} > 0')
         names = ["requests_total", "errors_total", "request_seconds_count"]
         for api, expected in {
+            "etcd": [1, 0, 1],
             "redis": [4, 2, 2],
             "dns": [1, 0, 1],
             "gateway": [1, 0, 1],

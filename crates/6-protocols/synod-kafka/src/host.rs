@@ -24,6 +24,11 @@ pub trait Host: Send + Sync {
 
     /// The client's IP address, for descriptions of groups.
     fn client_host(&self) -> String;
+
+    /// Whether it is the node itself, whose polling is not client traffic.
+    fn is_internal(&self) -> bool {
+        false
+    }
 }
 
 /// What a right applies to.
@@ -77,5 +82,9 @@ impl Host for Unrestricted {
 
     fn client_host(&self) -> String {
         String::new()
+    }
+
+    fn is_internal(&self) -> bool {
+        true
     }
 }

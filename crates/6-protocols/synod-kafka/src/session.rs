@@ -78,7 +78,7 @@ impl<'a> Session<'a> {
             }
             let (header, body) = RequestHeader::decode(request)?;
             let RequestHeader { api_key: key, version, .. } = header;
-            if key != ProduceRequest::KEY {
+            if key != ProduceRequest::KEY && !self.host.is_internal() {
                 self.broker.counters.api.add(1, None);
             }
             let api = APIS.iter().find(|api| api.key == key);

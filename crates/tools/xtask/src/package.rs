@@ -79,6 +79,7 @@ fn lay_out(binary: &Path, prefix: &Path) -> Result<()> {
     );
 
     output(program(&synod).args(["generate", "man"]).arg(prefix.join("share/man/man1")))?;
+    output(program("gzip").arg("-9nr").arg(prefix.join("share/man")))?;
     for (shell, path) in COMPLETIONS {
         fs::write(place(path)?, output(program(&synod).args(["generate", "completions", shell]))?)?;
     }

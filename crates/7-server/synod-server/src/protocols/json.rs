@@ -90,7 +90,11 @@ async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Requ
         return respond(StatusCode::OK, JSON, Body::from_stream(lines(answers)));
     }
     match answers.next().await {
-        Ok(Some(text)) => respond(StatusCode::OK, JSON, text),
+        // A call that is dropped before its trailers would be counted as canceled.
+        Ok(Some(text)) => match answers.next().await {
+            Ok(_) => respond(StatusCode::OK, JSON, text),
+            Err(status) => error_response(&status),
+        },
         Ok(None) => error_response(&Status::internal("the call returned no response")),
         Err(status) => error_response(&status),
     }

@@ -32,16 +32,20 @@ fn the_charts_show_a_load_and_a_failover_and_agree_with_the_metrics() {
     for _ in 0..40 {
         http::send(&loaded, "PUT", "/v1/kv/color", "red").unwrap();
     }
+    let errors = metric(&loaded, "synod_api_errors_total");
     for _ in 0..7 {
+        let read = r#"{"key": "YQ==", "serializable": true}"#;
+        assert_eq!(http::send(&loaded, "POST", "/v3/kv/range", read).unwrap().0, 200);
         assert_eq!(http::send(&loaded, "POST", "/v3/kv/put", "{}").unwrap().0, 400);
     }
+    // A status request that has timed out on a busy machine may add one.
+    assert!((7..14).contains(&(metric(&loaded, "synod_api_errors_total") - errors)));
     let changes = || metric(&loaded, "synod_leader_changes_total");
     let before = wait_for("the first leader", TIMEOUT, || Some(changes()).filter(|seen| *seen > 0));
     cluster.nodes[leader].kill();
     wait_for("a failover", TIMEOUT, || {
         (changes() > before && http::is_healthy(&viewer)).then_some(())
     });
-    assert!(metric(&loaded, "synod_api_errors_total") >= 7);
 
     browser.open(&format!("http://{viewer}/"));
     browser.choose("Charts");
@@ -70,6 +74,10 @@ fn the_charts_show_a_load_and_a_failover_and_agree_with_the_metrics() {
     }
 
     browser.choose("By API");
+    assert!(
+        !legend(&mut browser, "requests").contains("kafka"),
+        "the nodes' polling is not counted"
+    );
     browser.tab_to("api");
     browser.key("ArrowDown", 40, "");
     wait_for("Consul's requests", TIMEOUT, || {
