@@ -27,6 +27,10 @@ impl PartitionKind {
     pub const TOPIC: Self = PartitionKind(3);
     /// The consumer groups and transactions of all topics.
     pub const TOPIC_COORDINATOR: Self = PartitionKind(4);
+    /// The paths of all files.
+    pub const FILE_INDEX: Self = PartitionKind(5);
+    /// A share of the chunks of all files.
+    pub const FILE_CHUNKS: Self = PartitionKind(6);
 }
 
 /// A request to one node's partition host.

@@ -4,6 +4,7 @@
 //! `synod-state` and `synod-node` execute the requests.
 
 pub mod auth;
+pub mod files;
 pub mod groups;
 pub mod kv;
 pub mod member;

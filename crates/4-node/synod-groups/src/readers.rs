@@ -20,6 +20,13 @@ impl Readers {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&group)?.clone().downcast().ok()
     }
 
+    /// The reader of a kind that has only one partition, if this node has a replica of it.
+    #[must_use]
+    pub fn find<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        let readers = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        readers.values().find(|reader| reader.is::<T>())?.clone().downcast().ok()
+    }
+
     pub(crate) fn set(&self, group: GroupId, reader: Option<Reader>) {
         let mut readers = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match reader {

@@ -9,7 +9,7 @@ use synod_request::rows::{Key, Span};
 
 use crate::error::{TableError, ensure};
 use crate::placement::{Claim, Host, place};
-use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table, belongs_to_topics};
+use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table, is_internal};
 
 /// The prefix of the catalog's keys in the key-value store.
 pub const CATALOG_PREFIX: &str = "synod/tables/";
@@ -366,7 +366,7 @@ fn check_replicas(count: u32) -> Result<(), TableError> {
 
 /// The broker validates the names of topics.
 pub(crate) fn check_table_name(name: &str) -> Result<(), TableError> {
-    if belongs_to_topics(name) { Ok(()) } else { check_name("table", name) }
+    if is_internal(name) { Ok(()) } else { check_name("table", name) }
 }
 
 pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {

@@ -42,6 +42,6 @@ pub use synod_request::rows::{
     Span, Summary, Txn, TxnResult,
 };
 pub use table::{
-    COORDINATOR_TABLE, Handover, Partition, REDIS_TABLE, Scheme, Settings, Splitting, TOPIC_PREFIX,
-    Table, TableChange, hash_of,
+    COORDINATOR_TABLE, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, Handover, Partition, REDIS_TABLE,
+    Scheme, Settings, Splitting, TOPIC_PREFIX, Table, TableChange, hash_of,
 };

@@ -65,7 +65,7 @@ impl RestoredCatalog {
     /// The command with which an empty partition takes the place of the one with this index.
     #[must_use]
     pub fn first_command(table: &Table, index: usize) -> Bytes {
-        if table.belongs_to_topics() {
+        if table.is_internal() {
             return Bytes::from_static(NOOP_COMMAND);
         }
         let span = match table.settings.scheme {
@@ -76,5 +76,5 @@ impl RestoredCatalog {
     }
 }
 
-/// Of a topic's partition, and of the coordinator.
+/// Of all partitions of topics and files.
 const NOOP_COMMAND: &[u8] = &[0];

@@ -11,11 +11,17 @@ use crate::error::{TableError, ensure};
 /// The name of the table that holds the Redis keys.
 pub const REDIS_TABLE: &str = "redis";
 
-/// The partitions of a topic form a table with this prefix and its name. No other table's name has a colon.
+/// The partitions of a topic form a table with this prefix and its name. No user's table name has a colon.
 pub const TOPIC_PREFIX: &str = "topic:";
 
 /// The table whose only partition holds the consumer groups and transactions of all topics.
 pub const COORDINATOR_TABLE: &str = "topics:coordinator";
+
+/// The table whose only partition holds the paths of all files.
+pub const FILE_INDEX_TABLE: &str = "files:index";
+
+/// The table whose partitions hold the contents of all files.
+pub const FILE_CHUNKS_TABLE: &str = "files:chunks";
 
 /// Table settings. Only `replicas` can be changed after creation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -131,6 +137,8 @@ impl Table {
         match self.settings.scheme {
             _ if self.name == COORDINATOR_TABLE => PartitionKind::TOPIC_COORDINATOR,
             _ if self.topic_name().is_some() => PartitionKind::TOPIC,
+            _ if self.name == FILE_INDEX_TABLE => PartitionKind::FILE_INDEX,
+            _ if self.name == FILE_CHUNKS_TABLE => PartitionKind::FILE_CHUNKS,
             Scheme::Slots(_) => PartitionKind::REDIS,
             Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
         }
@@ -146,6 +154,12 @@ impl Table {
     #[must_use]
     pub fn belongs_to_topics(&self) -> bool {
         belongs_to_topics(&self.name)
+    }
+
+    /// Whether it belongs to topics or files, and so is not accessed as a table.
+    #[must_use]
+    pub fn is_internal(&self) -> bool {
+        is_internal(&self.name)
     }
 
     /// How many of its partitions have started serving. A topic can grow, so its scheme records that number.
@@ -224,7 +238,11 @@ impl Table {
     }
 }
 
-pub(crate) fn belongs_to_topics(name: &str) -> bool {
+pub(crate) fn is_internal(name: &str) -> bool {
+    belongs_to_topics(name) || [FILE_INDEX_TABLE, FILE_CHUNKS_TABLE].contains(&name)
+}
+
+fn belongs_to_topics(name: &str) -> bool {
     name.starts_with(TOPIC_PREFIX) || name == COORDINATOR_TABLE
 }
 

@@ -1,6 +1,8 @@
 //! The kinds of partition that a node hosts.
 
 mod coordinator;
+mod file_chunks;
+mod file_index;
 pub(crate) mod inference;
 mod redis;
 mod rows;
@@ -11,7 +13,8 @@ use synod_request::groups::PartitionKind;
 use crate::partition::Kind;
 
 /// Every kind of partition.
-pub const KINDS: &[Kind] = &[rows::KIND, redis::KIND, topic::KIND, coordinator::KIND];
+pub const KINDS: &[Kind] =
+    &[rows::KIND, redis::KIND, topic::KIND, coordinator::KIND, file_index::KIND, file_chunks::KIND];
 
 pub(crate) fn find(kinds: &[Kind], id: PartitionKind) -> Option<Kind> {
     kinds.iter().find(|kind| kind.id == id).copied()

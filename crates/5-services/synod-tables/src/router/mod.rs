@@ -23,7 +23,7 @@ use crate::ask::{Ask, Reply};
 use crate::catalog::check_name;
 use crate::client::Tables;
 use crate::error::TableError;
-use crate::table::{Table, belongs_to_topics};
+use crate::table::{Table, is_internal};
 pub use capture::{Capture, CapturedPartition, Section};
 use retry::RetryContext;
 pub use topics::{NewTopic, TopicCatalog, TopicConfig};
@@ -105,13 +105,13 @@ impl Router {
 
 impl Tables for Router {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
-        // Only the broker creates, deletes, reads and writes topics.
+        // Topics and files are created, deleted, read and written only through their own services.
         if let Ask::Txn { table, .. }
         | Ask::Scan { table, .. }
         | Ask::Create { table, .. }
         | Ask::CreateWith { table, .. }
         | Ask::Remove { table } = &ask
-            && belongs_to_topics(table)
+            && is_internal(table)
         {
             check_name("table", table)?;
         }

@@ -215,7 +215,7 @@ pub(crate) fn encode(record: &impl Wire) -> Bytes {
 }
 
 pub(crate) fn encode_table(table: &Table) -> Bytes {
-    let format = if table.belongs_to_topics() { TOPIC_FORMAT } else { FORMAT };
+    let format = if table.is_internal() { TOPIC_FORMAT } else { FORMAT };
     [&[format][..], &table.to_bytes()].concat().into()
 }
 

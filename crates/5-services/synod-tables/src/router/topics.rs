@@ -28,7 +28,7 @@ pub struct TopicCatalog {
     pub tables: Vec<(Table, TopicConfig)>,
 }
 
-/// A topic to create, or the coordinator.
+/// A topic to create, the coordinator, or a table of files.
 #[derive(Clone, Debug)]
 pub struct NewTopic {
     pub table: String,
@@ -83,7 +83,7 @@ impl Router {
         topics: &[NewTopic],
     ) -> Result<Vec<Result<(), TableError>>, TableError> {
         let view = self.roster().await?;
-        if !self.read_catalog().await?.catalog.tables.iter().any(Table::belongs_to_topics) {
+        if !self.read_catalog().await?.catalog.tables.iter().any(Table::is_internal) {
             self.check_topic_support(&view.members).await?;
         }
         let edited = self.edit_records(|Records { catalog, protocols, configs, .. }, members| {
@@ -118,7 +118,10 @@ impl Router {
             Vec::from_iter(started.iter().map(|m| self.probe(m.id, ConsensusProtocol::Paxos)));
         started.iter().zip(join_all(probes).await).try_for_each(|(Member { name, .. }, result)| {
             ensure(!matches!(result, Err(CallError::OutdatedNode(_))), || {
-                format!("member {name} runs a version of Synod without topics: upgrade it first")
+                format!(
+                    "member {name} runs an older version of Synod, without topics and files: \
+                     upgrade it first"
+                )
             })
         })
     }

@@ -19,13 +19,14 @@ use super::{cargo, switch};
 use crate::step::{self, target};
 
 /// Seeds per workload in the control run. Jobs take longer, and exercise everything that keys do.
-const CONTROL: [(&str, u64); 9] = [
+const CONTROL: [(&str, u64); 10] = [
     ("keys", 20),
     ("jobs", 5),
     ("programs", 5),
     ("tables", 5),
     ("redis", 5),
     ("topics", 5),
+    ("files", 5),
     ("sql", 5),
     ("sites", 50),
     ("redis-sites", 2),

@@ -15,18 +15,18 @@ const LEVELS: &[&[&str]] = &[
     &["synod-request", "synod-resp", "synod-rdb", "synod-kafka-wire", "synod-mysql-wire"],
     &["synod-storage", "synod-consensus", "synod-lua", "synod-sql"],
     &["synod-state", "synod-keyspace", "synod-explain"],
-    &["synod-topic-log", "synod-topic-coordinator"],
+    &["synod-topic-log", "synod-topic-coordinator", "synod-file-store"],
     &["synod-groups"],
     &["synod-node", "synod-backup"],
     &["synod-client"],
-    &["synod-testkit", "synod-topics"],
+    &["synod-testkit", "synod-topics", "synod-files"],
     &["synod-jobs", "synod-tasks", "synod-registry", "synod-tables", "synod-sql-store"],
-    &["synod-api", "synod-rpc", "synod-alerts", "synod-redis", "synod-kafka"],
+    &["synod-api", "synod-rpc", "synod-alerts", "synod-redis", "synod-kafka", "synod-file-service"],
     &["synod-net", "synod-routing"],
     &["synod-mysql-shards", "synod-gateway"],
     &["synod-mysql-jobs"],
     &["synod-protocol", "synod-worker", "synod-mysql"],
-    &["synod-mysql-server"],
+    &["synod-mysql-server", "synod-files-server"],
     &["synod-redis-server", "synod-kafka-server", "synod-console", "synod-archive"],
     &["synod-sites-server"],
     &["synod-server", "synod-sim"],
@@ -40,8 +40,15 @@ const FEATURES: &str = "synod-features";
 const WITHOUT_FEATURES: [&str; 3] = [FEATURES, "synod-testkit", "xtask"];
 
 /// Linked by programs that are only clients of a cluster, so they must not depend on `NODE_INTERNALS`.
-const CLIENT_CRATES: [&str; 6] =
-    ["synod-client", "synod-topics", "synod-tables", "synod-jobs", "synod-tasks", "synod-rpc"];
+const CLIENT_CRATES: [&str; 7] = [
+    "synod-client",
+    "synod-topics",
+    "synod-files",
+    "synod-tables",
+    "synod-jobs",
+    "synod-tasks",
+    "synod-rpc",
+];
 
 /// Needed only by a node, and slow to compile because of fjall and the raft crate.
 const NODE_INTERNALS: [&str; 2] = ["synod-storage", "synod-consensus"];

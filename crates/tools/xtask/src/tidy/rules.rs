@@ -226,6 +226,8 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-tables/src/reconciler/preferred_leaders.rs", &["clock"], "the deadline of a call"),
     ("synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),
     ("synod-kafka/src/", &["clock"], "timeouts of clients, and periodic maintenance"),
+    ("synod-files/src/", &["clock"], "renewals, and pauses between retries"),
+    ("synod-file-service/src/collector.rs", &["clock"], "pauses between rounds"),
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     (
@@ -233,6 +235,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
         &["thread::sleep"],
         "fjall does not signal the end of a compaction, so a background thread polls for it",
     ),
+    ("synod-bench/src/files/", &["thread::sleep"], "times a kill, and waits for other processes"),
     ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep"], "it names them"),
 ];
 

@@ -1,0 +1,9 @@
+//! A partition that holds blocks of files. Each block is one segment file, so a deletion needs no compaction.
+
+mod command;
+mod machine;
+mod reader;
+
+pub use command::{BlockKey, ChunkCommand, ChunkKey, ChunkQuery};
+pub use machine::ChunkStore;
+pub use reader::ChunkReader;

@@ -1,0 +1,89 @@
+//! The commands in the index's log entries, and its queries. Each returns an encoded `Result<T, FileError>`.
+
+use std::collections::BTreeMap;
+
+use synod_base::wire;
+use synod_request::files::{Commit, ContentId, Layout, List, Rename, Version};
+
+use crate::Fence;
+
+/// A change to the index. The proposer has validated its paths. Unless noted, it returns `true`.
+#[derive(Clone, Debug)]
+pub enum IndexCommand {
+    /// Shows that a new partition commits.
+    Noop,
+    /// Opens an upload, and returns its ID and layout.
+    Begin {
+        path: String,
+        layout: Layout,
+    },
+    /// Shows that the upload's client is alive.
+    Renew(Version),
+    /// Returns the `FileInfo`. The proposer has checked that all chunks are stored.
+    Commit {
+        commit: Commit,
+        now_ms: u64,
+    },
+    Abort(Version),
+    /// Aborts the uploads that still have this number of renewals.
+    Expire(Vec<(ContentId, u64)>),
+    /// Removes those of these versions that are current.
+    Remove(Vec<Version>),
+    Rename(Rename),
+    /// All chunk partitions have deleted this garbage.
+    Forget(Vec<ContentId>),
+}
+
+impl IndexCommand {
+    /// Whether a full disk refuses it. Uploads must still end, and files must still be removable.
+    #[must_use]
+    pub fn needs_space(&self) -> bool {
+        match self {
+            IndexCommand::Commit { commit, .. } => commit.inline.is_some(),
+            other => matches!(other, IndexCommand::Begin { .. }),
+        }
+    }
+}
+
+/// A linearizable read.
+#[derive(Clone, Debug)]
+pub enum IndexQuery {
+    /// Returns the `FileInfo`.
+    Stat(String),
+    /// Returns the `FileInfo` of a current version, and an `Option` of its inline chunk.
+    Open(Version),
+    /// Returns the layout of an open upload.
+    Upload(Version),
+    /// Returns a `Page`.
+    List(List),
+    /// Returns the [`Backlog`], with the garbage from this ID on.
+    Backlog(ContentId),
+}
+
+/// The work for a collector, as of one moment.
+#[derive(Clone, Debug)]
+pub struct Backlog {
+    pub last: ContentId,
+    /// All open uploads, each with its number of renewals.
+    pub uploads: BTreeMap<ContentId, u64>,
+    /// One page, in ascending order.
+    pub garbage: Vec<ContentId>,
+}
+
+impl Backlog {
+    /// It covers all of the garbage.
+    #[must_use]
+    pub fn fence(&self) -> Fence {
+        Fence { last: self.last, open: self.uploads.keys().copied().collect() }
+    }
+}
+
+wire!(enum IndexCommand {
+    0 => Noop, 1 => Begin { path, layout }, 2 => Renew(upload), 3 => Commit { commit, now_ms },
+    4 => Abort(upload), 5 => Expire(uploads), 6 => Remove(files), 7 => Rename(rename),
+    8 => Forget(ids),
+});
+wire!(enum IndexQuery {
+    0 => Stat(path), 1 => Open(file), 2 => Upload(upload), 3 => List(list), 4 => Backlog(from),
+});
+wire!(struct Backlog { last, uploads, garbage });

@@ -1,0 +1,298 @@
+//! [`Index`]: applies commands and answers queries. Only the open uploads are kept in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+use synod_request::files::{
+    Chunk, Commit, Condition, ContentId, FileError, FileInfo, Layout, Rename, Version,
+    directory_prefix,
+};
+use synod_request::rows::Summary;
+use synod_storage::engine::{Engine, EngineError, WriteBatch};
+
+use super::{Backlog, IndexCommand, IndexQuery, listing};
+use crate::records::{Records, Section};
+
+/// One replica of the index. Its methods correspond to those of a `Partition`.
+pub struct Index {
+    records: Records,
+    header: Header,
+    uploads: BTreeMap<ContentId, Upload>,
+    activity: Arc<IndexActivity>,
+}
+
+/// Lets the node's collector leave an idle index alone, so that its group can quiesce.
+#[derive(Default)]
+pub struct IndexActivity(AtomicBool);
+
+impl IndexActivity {
+    /// Whether this replica knows of open uploads or garbage.
+    pub fn has_backlog(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Header {
+    last: ContentId,
+    file_count: u64,
+    size_bytes: u64,
+    garbage_count: u64,
+}
+
+#[derive(Clone)]
+struct Upload {
+    path: String,
+    layout: Layout,
+    renewals: u64,
+}
+
+wire!(struct Header { last, file_count, size_bytes, garbage_count });
+wire!(struct Upload { path, layout, renewals });
+
+/// The inner error goes to the client, and means that nothing has changed.
+type Answer<T> = Result<Result<T, FileError>, EngineError>;
+
+impl Index {
+    /// Loads the open uploads.
+    pub fn open(engine: Arc<dyn Engine>) -> Result<Self, EngineError> {
+        let records = Records::new(engine);
+        let header = records.get(Section::Header, [])?.unwrap_or_default();
+        let uploads = records.load(Section::Uploads)?;
+        let index = Index { records, header, uploads, activity: Arc::default() };
+        index.publish_activity();
+        Ok(index)
+    }
+
+    /// Returns the encoded result.
+    pub fn apply(&mut self, command: IndexCommand) -> Result<Bytes, EngineError> {
+        match command {
+            IndexCommand::Noop => {}
+            IndexCommand::Begin { path, layout } => return Ok(self.begin(path, layout).to_bytes()),
+            IndexCommand::Renew(upload) => return Ok(self.renew(&upload).to_bytes()),
+            IndexCommand::Commit { commit, now_ms } => {
+                return Ok(self.commit(commit, now_ms)?.to_bytes());
+            }
+            IndexCommand::Rename(rename) => return Ok(self.rename(&rename)?.to_bytes()),
+            IndexCommand::Abort(upload) => self.abort_if(upload.id, |own| own.path == upload.path),
+            IndexCommand::Expire(uploads) => {
+                for (id, renewals) in uploads {
+                    self.abort_if(id, |own| own.renewals == renewals);
+                }
+            }
+            IndexCommand::Remove(versions) => {
+                for version in versions {
+                    self.current(&version)?.iter().for_each(|file| self.remove(file));
+                }
+            }
+            IndexCommand::Forget(ids) => ids.into_iter().try_for_each(|id| self.forget(id))?,
+        }
+        Ok(Ok::<_, FileError>(true).to_bytes())
+    }
+
+    fn begin(&mut self, path: String, layout: Layout) -> Result<(ContentId, Layout), FileError> {
+        if self.uploads.len() >= MAX_UPLOADS {
+            return Err(FileError::Unavailable(format!("{MAX_UPLOADS} uploads are already open")));
+        }
+        self.header.last.0 += 1;
+        self.save_upload(self.header.last, Upload { path, layout, renewals: 0 });
+        Ok((self.header.last, layout))
+    }
+
+    fn renew(&mut self, version: &Version) -> Result<bool, FileError> {
+        let upload = self.upload(version)?.clone();
+        self.save_upload(version.id, Upload { renewals: upload.renewals + 1, ..upload });
+        Ok(true)
+    }
+
+    fn commit(&mut self, commit: Commit, now_ms: u64) -> Answer<FileInfo> {
+        let Commit { upload, size_bytes, inline, condition } = commit;
+        let layout = match self.upload(&upload) {
+            Ok(open) => open.layout,
+            Err(closed) => return Ok(self.current(&upload)?.ok_or(closed)),
+        };
+        match condition {
+            Condition::Vacant(path) if self.is_occupied(&path)? => {
+                return Ok(Err(FileError::Exists(path)));
+            }
+            Condition::Exists(path) if self.file(&path)?.is_none() => {
+                return Ok(Err(FileError::NotFound(path)));
+            }
+            _ => {}
+        }
+        let Version { path, id } = upload;
+        if let Some(replaced) = self.file(&path)? {
+            self.remove(&replaced);
+        }
+        if let Some(chunk) = inline {
+            self.records.put(Section::Inline, key(id), &chunk);
+        }
+        self.close_upload(id);
+        let file = FileInfo { path, id, size_bytes, modified_ms: now_ms, layout };
+        self.link(&file);
+        Ok(Ok(file))
+    }
+
+    fn rename(&mut self, rename: &Rename) -> Answer<bool> {
+        let (mut sources, mut targets) = (BTreeSet::new(), BTreeSet::new());
+        let mut moves = Vec::new();
+        for ((source, target), [from, to]) in rename.pairs.iter().zip(rename.paths()) {
+            let Some(file) = self.file(&from)?.filter(|_| sources.insert(source)) else {
+                return Ok(Err(FileError::NotFound(from)));
+            };
+            if self.file(&to)?.is_some() || !targets.insert(target) {
+                return Ok(Err(FileError::Exists(to)));
+            }
+            moves.push((file, to));
+        }
+        for (file, path) in moves {
+            self.unlink(&file);
+            self.link(&FileInfo { path, ..file });
+        }
+        Ok(Ok(true))
+    }
+
+    fn abort_if(&mut self, id: ContentId, is_meant: impl FnOnce(&Upload) -> bool) {
+        if self.uploads.get(&id).is_some_and(is_meant) {
+            self.close_upload(id);
+            self.add_garbage(id);
+        }
+    }
+
+    /// An inline file becomes garbage too, because nothing kept its client from also writing chunks.
+    fn remove(&mut self, file: &FileInfo) {
+        self.unlink(file);
+        self.records.delete(Section::Inline, key(file.id));
+        self.add_garbage(file.id);
+    }
+
+    fn link(&mut self, file: &FileInfo) {
+        self.records.put(Section::Files, &file.path, file);
+        self.header.file_count += 1;
+        self.header.size_bytes += stored_bytes(file);
+    }
+
+    fn unlink(&mut self, file: &FileInfo) {
+        self.records.delete(Section::Files, &file.path);
+        self.header.file_count -= 1;
+        self.header.size_bytes -= stored_bytes(file);
+    }
+
+    fn save_upload(&mut self, id: ContentId, upload: Upload) {
+        self.records.put(Section::Uploads, key(id), &(id, upload.clone()));
+        self.uploads.insert(id, upload);
+    }
+
+    fn close_upload(&mut self, id: ContentId) {
+        self.records.delete(Section::Uploads, key(id));
+        self.uploads.remove(&id);
+    }
+
+    fn add_garbage(&mut self, id: ContentId) {
+        self.records.put(Section::Garbage, key(id), &id);
+        self.header.garbage_count += 1;
+    }
+
+    fn forget(&mut self, id: ContentId) -> Result<(), EngineError> {
+        if self.records.get::<ContentId>(Section::Garbage, key(id))?.is_some() {
+            self.records.delete(Section::Garbage, key(id));
+            self.header.garbage_count -= 1;
+        }
+        Ok(())
+    }
+
+    /// Adds all changes to the batch, which must be written before the next command or query.
+    pub fn flush(&mut self, batch: &mut WriteBatch) {
+        if self.records.has_changes() {
+            self.records.put(Section::Header, [], &self.header);
+            self.records.flush(batch);
+            self.publish_activity();
+        }
+    }
+
+    fn publish_activity(&self) {
+        self.activity.0.store(self.header.garbage_count > 0 || !self.uploads.is_empty(), Relaxed);
+    }
+
+    /// Skips the IDs that the cluster may have issued after the backup.
+    pub fn on_restored(&self, first_id: u64, batch: &mut WriteBatch) {
+        let last = self.header.last.max(ContentId(first_id));
+        Section::Header.save([], Some(&Header { last, ..self.header }), batch);
+    }
+
+    /// Returns the encoded result.
+    pub fn query(&self, query: IndexQuery) -> Result<Bytes, EngineError> {
+        Ok(match query {
+            IndexQuery::Stat(path) => self.file(&path)?.ok_or(FileError::NotFound(path)).to_bytes(),
+            IndexQuery::Open(version) => {
+                let inline: Option<Chunk> = self.records.get(Section::Inline, key(version.id))?;
+                let file = self.current(&version)?.ok_or(FileError::Changed(version.path));
+                file.map(|file| (file, inline)).to_bytes()
+            }
+            IndexQuery::Upload(version) => self.upload(&version).map(|open| open.layout).to_bytes(),
+            IndexQuery::List(list) => {
+                Ok::<_, FileError>(listing::page(&self.records, &list)?).to_bytes()
+            }
+            IndexQuery::Backlog(from) => Ok::<_, FileError>(self.backlog(from)?).to_bytes(),
+        })
+    }
+
+    fn backlog(&self, from: ContentId) -> Result<Backlog, EngineError> {
+        let mut garbage = Vec::new();
+        if self.header.garbage_count > 0 {
+            self.records.scan(Section::Garbage, &key(from), None, |id| {
+                garbage.push(id);
+                garbage.len() < GARBAGE_PER_PAGE
+            })?;
+        }
+        let uploads = self.uploads.iter().map(|(id, upload)| (*id, upload.renewals)).collect();
+        Ok(Backlog { last: self.header.last, uploads, garbage })
+    }
+
+    fn file(&self, path: &str) -> Result<Option<FileInfo>, EngineError> {
+        self.records.get(Section::Files, path)
+    }
+
+    fn current(&self, version: &Version) -> Result<Option<FileInfo>, EngineError> {
+        Ok(self.file(&version.path)?.filter(|file| file.id == version.id))
+    }
+
+    fn is_occupied(&self, path: &str) -> Result<bool, EngineError> {
+        Ok(self.file(path)?.is_some()
+            || self.records.has_prefix(Section::Files, &directory_prefix(path))?)
+    }
+
+    /// The path must match, because permissions were checked for it and not for the ID.
+    fn upload(&self, version: &Version) -> Result<&Upload, FileError> {
+        let found = self.uploads.get(&version.id).filter(|upload| upload.path == version.path);
+        found.ok_or(FileError::UploadClosed)
+    }
+
+    /// For other threads.
+    #[must_use]
+    pub fn activity(&self) -> Arc<IndexActivity> {
+        self.activity.clone()
+    }
+
+    /// The number of files, and the size of their records.
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        Summary { rows: self.header.file_count, bytes: self.header.size_bytes, open: Vec::new() }
+    }
+}
+
+fn key(id: ContentId) -> [u8; 8] {
+    id.0.to_be_bytes()
+}
+
+fn stored_bytes(file: &FileInfo) -> u64 {
+    let inline_bytes = if file.layout.is_inline(file.size_bytes) { file.size_bytes } else { 0 };
+    (file.path.len() + file.to_bytes().len()) as u64 + inline_bytes
+}
+
+/// It bounds the size of a fence. All replicas must have the same limit.
+const MAX_UPLOADS: usize = 50_000;
+const GARBAGE_PER_PAGE: usize = 4096;

@@ -1,0 +1,8 @@
+//! The partition that maps paths to contents, and tracks uploads and garbage.
+
+mod command;
+mod listing;
+mod machine;
+
+pub use command::{Backlog, IndexCommand, IndexQuery};
+pub use machine::{Index, IndexActivity};

@@ -1,0 +1,16 @@
+//! The state machines of files.
+//!
+//! One [`Index`] maps paths to contents, and several [`ChunkStore`]s hold the contents. The index records an
+//! ID before any chunk has it, and forgets the ID only after all stores have deleted its chunks and refuse
+//! further ones. In between, the ID is exactly one of an open upload, a file, or garbage.
+
+mod chunks;
+mod fence;
+mod index;
+mod records;
+#[cfg(test)]
+mod tests;
+
+pub use chunks::{BlockKey, ChunkCommand, ChunkKey, ChunkQuery, ChunkReader, ChunkStore};
+pub use fence::Fence;
+pub use index::{Backlog, Index, IndexActivity, IndexCommand, IndexQuery};

@@ -1,0 +1,8 @@
+//! Files on a node, without sockets. [`FileService`] serves calls from the index and the chunk partitions,
+//! and collects the chunks that no file needs. The simulator runs the same code.
+
+mod collector;
+mod partitions;
+mod service;
+
+pub use service::{FileService, ServiceOptions};

@@ -1,0 +1,100 @@
+//! [`Partitions`]: finds or creates the two tables of files, and sends typed calls to their leaders.
+
+use synod_base::{GroupId, Wire};
+use synod_file_store::{BlockKey, ChunkCommand, ChunkQuery, IndexCommand, IndexQuery};
+use synod_files::FileError;
+use synod_request::groups::LeaderCall;
+use synod_tables::{
+    Ask, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, NewTopic, Reply, Router, Settings, TableError, Tables,
+};
+
+/// The tables cannot be removed or resized, so their groups never change.
+pub(crate) struct Partitions {
+    router: Router,
+    index: GroupId,
+    pub chunks: Vec<GroupId>,
+}
+
+impl Partitions {
+    /// `None` until the first upload.
+    pub async fn find(router: &Router) -> Result<Option<Self>, FileError> {
+        let Some(index) = groups_of(router, FILE_INDEX_TABLE).await? else { return Ok(None) };
+        let chunks = groups_of(router, FILE_CHUNKS_TABLE).await?;
+        Ok(chunks.map(|chunks| Partitions { router: router.clone(), index: index[0], chunks }))
+    }
+
+    /// Fails if a member runs a version without files.
+    pub async fn create(router: &Router, chunk_partitions: u32) -> Result<(), FileError> {
+        let tables = [(FILE_INDEX_TABLE, 1), (FILE_CHUNKS_TABLE, chunk_partitions)];
+        let tables = tables.map(|(name, partitions)| NewTopic {
+            table: name.into(),
+            partitions,
+            replicas: Settings::default().replicas,
+            config: Default::default(),
+        });
+        router.create_topics(&tables).await.into_iter().try_for_each(|result| match result {
+            Ok(()) | Err(TableError::Exists(_)) => Ok(()),
+            Err(error) => Err(to_file_error(error.into_retryable())),
+        })
+    }
+
+    pub fn group_of(&self, block: BlockKey) -> GroupId {
+        self.chunks[block.partition(self.chunks.len())]
+    }
+
+    pub async fn read_index<T: Wire>(&self, query: IndexQuery) -> Result<T, FileError> {
+        self.call(FILE_INDEX_TABLE, self.index, LeaderCall::Read(query.to_bytes())).await
+    }
+
+    pub async fn write_index<T: Wire>(&self, command: IndexCommand) -> Result<T, FileError> {
+        self.call(FILE_INDEX_TABLE, self.index, LeaderCall::Write(command.to_bytes())).await
+    }
+
+    pub async fn read_chunks<T: Wire>(
+        &self,
+        group: GroupId,
+        query: ChunkQuery,
+    ) -> Result<T, FileError> {
+        self.call(FILE_CHUNKS_TABLE, group, LeaderCall::Read(query.to_bytes())).await
+    }
+
+    pub async fn write_chunks(
+        &self,
+        group: GroupId,
+        command: &ChunkCommand,
+    ) -> Result<bool, FileError> {
+        self.call(FILE_CHUNKS_TABLE, group, LeaderCall::Write(command.to_bytes())).await
+    }
+
+    async fn call<T: Wire>(
+        &self,
+        table: &str,
+        group: GroupId,
+        call: LeaderCall,
+    ) -> Result<T, FileError> {
+        let is_read = matches!(call, LeaderCall::Read(_));
+        match self.router.call_partition(table, group, call).await {
+            Ok(answer) => Result::<T, FileError>::from_bytes(answer)
+                .map_err(|error| FileError::Unknown(error.to_string()))?,
+            Err(error) => Err(to_file_error(if is_read { error.into_retryable() } else { error })),
+        }
+    }
+}
+
+async fn groups_of(router: &Router, table: &str) -> Result<Option<Vec<GroupId>>, FileError> {
+    match router.ask(Ask::Describe { table: table.into() }).await {
+        Ok(Reply::Table(table)) => Ok(Some(table.partitions.iter().map(|own| own.group).collect())),
+        Ok(_) => Err(FileError::Unavailable("the response does not match the request".into())),
+        Err(TableError::NoSuchTable(_)) => Ok(None),
+        Err(error) => Err(to_file_error(error)),
+    }
+}
+
+fn to_file_error(error: TableError) -> FileError {
+    match error {
+        TableError::NoRoom => FileError::NoSpace,
+        TableError::Unavailable(why) => FileError::Unavailable(why),
+        TableError::Unknown(why) => FileError::Unknown(why),
+        other => FileError::Invalid(other.to_string()),
+    }
+}

@@ -1,0 +1,213 @@
+//! [`FileService`]: executes a [`Call`]. It keeps nothing between calls, so a transfer can change nodes.
+//!
+//! Permissions are checked elsewhere, and by path. So each access to a chunk first asks the index whether
+//! its ID belongs to that path.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, try_join_all};
+use synod_base::Wire;
+use synod_file_store::{
+    BlockKey, ChunkCommand, ChunkKey, ChunkQuery, ChunkReader, IndexCommand, IndexQuery,
+};
+use synod_files::{
+    Call, Chunk, Commit, ContentId, FileError, FileInfo, Layout, Page, Transport, Version,
+};
+use synod_groups::Readers;
+use synod_tables::Router;
+use tokio::sync::{Mutex, oneshot};
+
+use crate::partitions::Partitions;
+
+/// What the executor provides.
+pub struct ServiceOptions {
+    pub readers: Readers,
+    /// Of new files.
+    pub layout: Layout,
+    /// Used when the cluster's first upload creates them.
+    pub chunk_partitions: u32,
+    /// An upload expires when it has not been renewed for this long.
+    pub upload_timeout_seconds: u32,
+    /// Milliseconds since 1970. It only dates files.
+    pub wall_clock: fn() -> u64,
+    /// Runs a read from the disk where it delays nothing else.
+    pub run_blocking: fn(Box<dyn FnOnce() + Send>),
+}
+
+/// A [`Transport`] with all permissions. Clones share their state.
+#[derive(Clone)]
+pub struct FileService {
+    router: Router,
+    pub(crate) options: Arc<ServiceOptions>,
+    partitions: Arc<OnceLock<Partitions>>,
+    /// Keeps concurrent first uploads from competing for the catalog.
+    creation: Arc<Mutex<()>>,
+}
+
+impl FileService {
+    /// It writes nothing before the first upload.
+    #[must_use]
+    pub fn new(router: Router, options: ServiceOptions) -> Self {
+        FileService {
+            router,
+            options: Arc::new(options),
+            partitions: Arc::default(),
+            creation: Arc::default(),
+        }
+    }
+
+    pub(crate) async fn partitions(&self) -> Result<Option<&Partitions>, FileError> {
+        if let Some(known) = self.partitions.get() {
+            return Ok(Some(known));
+        }
+        let found = Box::pin(Partitions::find(&self.router)).await?;
+        Ok(found.map(|found| self.partitions.get_or_init(|| found)))
+    }
+
+    async fn execute(&self, call: Call) -> Result<Bytes, FileError> {
+        call.check()?;
+        if matches!(call, Call::Begin(_)) && self.partitions().await?.is_none() {
+            let _alone = self.creation.lock().await;
+            if self.partitions().await?.is_none() {
+                Box::pin(Partitions::create(&self.router, self.options.chunk_partitions)).await?;
+            }
+        }
+        let Some(all) = self.partitions().await? else { return answer_without_files(call) };
+        let change = async |command| all.write_index::<bool>(command).await.to_bytes();
+        Ok(match call {
+            Call::Begin(path) => {
+                let begin = IndexCommand::Begin { path, layout: self.options.layout };
+                all.write_index::<(ContentId, Layout)>(begin).await.to_bytes()
+            }
+            Call::Write { upload, index, chunk } => {
+                write(all, upload, index, chunk).await.to_bytes()
+            }
+            Call::Commit(commit) => self.commit(all, commit).await.to_bytes(),
+            Call::Read { file, index } => self.read(all, file, index).await.to_bytes(),
+            Call::Stat(path) => all.read_index::<FileInfo>(IndexQuery::Stat(path)).await.to_bytes(),
+            Call::List(list) => all.read_index::<Page>(IndexQuery::List(list)).await.to_bytes(),
+            Call::Renew(upload) => change(IndexCommand::Renew(upload)).await,
+            Call::Abort(upload) => change(IndexCommand::Abort(upload)).await,
+            Call::Remove(files) => change(IndexCommand::Remove(files)).await,
+            Call::Rename(rename) => change(IndexCommand::Rename(rename)).await,
+        })
+    }
+
+    /// Chunks are deleted only after their upload has ended, so they are all there if the index accepts this.
+    async fn commit(&self, all: &Partitions, commit: Commit) -> Result<FileInfo, FileError> {
+        match all.read_index(IndexQuery::Upload(commit.upload.clone())).await {
+            Ok(layout) => check_complete(all, &commit, layout).await?,
+            // This may be the repetition of a commit that has succeeded.
+            Err(FileError::UploadClosed) => {
+                return match open(all, commit.upload).await {
+                    Err(FileError::Changed(_)) => Err(FileError::UploadClosed),
+                    found => found.map(|(file, _)| file),
+                };
+            }
+            Err(error) => return Err(error),
+        }
+        all.write_index(IndexCommand::Commit { commit, now_ms: (self.options.wall_clock)() }).await
+    }
+
+    async fn read(
+        &self,
+        all: &Partitions,
+        version: Version,
+        index: u64,
+    ) -> Result<Chunk, FileError> {
+        let (file, inline) = open(all, version.clone()).await?;
+        if index >= file.size_bytes.div_ceil(file.layout.chunk_bytes) {
+            return Err(FileError::Invalid(format!("the file has no chunk {index}")));
+        } else if let Some(chunk) = inline {
+            return Ok(chunk);
+        }
+        let key = ChunkKey::new(file.id, file.layout, index);
+        if let Some(reader) = self.local_reader(all, key) {
+            let (sender, result) = oneshot::channel();
+            (self.options.run_blocking)(Box::new(move || drop(sender.send(reader.read(key)))));
+            if let Ok(Ok(Some(chunk))) = result.await {
+                return Ok(chunk);
+            }
+        }
+        match all.read_chunks(all.group_of(key.block), ChunkQuery::Read(key)).await? {
+            Some(chunk) => Ok(chunk),
+            None => open(all, version).await.and(Err(FileError::MissingChunk(file.path))),
+        }
+    }
+
+    fn local_reader(&self, all: &Partitions, key: ChunkKey) -> Option<Arc<ChunkReader>> {
+        self.options.readers.get::<ChunkReader>(all.group_of(key.block)).filter(|own| own.has(key))
+    }
+}
+
+impl Transport for FileService {
+    fn send(&self, call: Call) -> BoxFuture<'_, Result<Bytes, FileError>> {
+        Box::pin(self.execute(call))
+    }
+
+    fn is_local(&self, id: ContentId, layout: Layout, offset: u64) -> BoxFuture<'_, bool> {
+        let key = ChunkKey::new(id, layout, offset / layout.chunk_bytes);
+        Box::pin(async move {
+            let Ok(Some(all)) = self.partitions().await else { return false };
+            self.local_reader(all, key).is_some()
+        })
+    }
+}
+
+async fn open(all: &Partitions, file: Version) -> Result<(FileInfo, Option<Chunk>), FileError> {
+    all.read_index(IndexQuery::Open(file)).await
+}
+
+async fn write(
+    all: &Partitions,
+    upload: Version,
+    index: u64,
+    chunk: Chunk,
+) -> Result<bool, FileError> {
+    let layout: Layout = all.read_index(IndexQuery::Upload(upload.clone())).await?;
+    if chunk.bytes.len() as u64 > layout.chunk_bytes || !chunk.is_intact() {
+        return Err(FileError::Invalid(format!("chunk {index} is too long or fails its checksum")));
+    }
+    let key = ChunkKey::new(upload.id, layout, index);
+    all.write_chunks(all.group_of(key.block), &ChunkCommand::Write { key, chunk }).await
+}
+
+async fn check_complete(
+    all: &Partitions,
+    commit: &Commit,
+    layout: Layout,
+) -> Result<(), FileError> {
+    let (id, size_bytes) = (commit.upload.id, commit.size_bytes);
+    let is_complete = match (&commit.inline, layout.is_inline(size_bytes)) {
+        (Some(chunk), true) => chunk.bytes.len() as u64 == size_bytes && chunk.is_intact(),
+        (None, false) => {
+            let chunk_count = size_bytes.div_ceil(layout.chunk_bytes);
+            let blocks = (0..chunk_count.div_ceil(layout.chunks_per_block)).take(all.chunks.len());
+            let query = ChunkQuery::Count { id, size_bytes, layout };
+            let count =
+                |number| all.read_chunks::<u64>(all.group_of(BlockKey { id, number }), query);
+            try_join_all(Vec::from_iter(blocks.map(count))).await?.iter().sum::<u64>()
+                == chunk_count
+        }
+        _ => false,
+    };
+    let incomplete = || format!("the upload does not have {size_bytes} bytes; nothing was stored");
+    if is_complete { Ok(()) } else { Err(FileError::Invalid(incomplete())) }
+}
+
+fn answer_without_files(call: Call) -> Result<Bytes, FileError> {
+    let done = Ok::<_, FileError>(true).to_bytes();
+    match call {
+        Call::List(_) => Ok(Ok::<_, FileError>(Page::default()).to_bytes()),
+        Call::Stat(path) => Err(FileError::NotFound(path)),
+        Call::Read { file, .. } => Err(FileError::Changed(file.path)),
+        Call::Rename(rename) => {
+            rename.paths().next().map_or(Ok(done), |[from, _]| Err(FileError::NotFound(from)))
+        }
+        Call::Abort(_) | Call::Remove(_) => Ok(done),
+        Call::Begin(_) | Call::Write { .. } | Call::Renew(_) | Call::Commit(_) => {
+            Err(FileError::UploadClosed)
+        }
+    }
+}
