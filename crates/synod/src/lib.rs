@@ -11,6 +11,7 @@ pub use synod_alerts as alerts;
 pub use synod_archive as backup;
 pub use synod_base::{ConsensusProtocol, LeaseId, NodeId, Revision, Term};
 pub use synod_client as client;
+pub use synod_files as files;
 pub use synod_jobs as jobs;
 pub use synod_registry as registry;
 pub use synod_rpc as rpc;

@@ -8,9 +8,8 @@ use crate::error::JobError;
 use crate::input::codec::Codec;
 use crate::manifest::ReduceOutput;
 use crate::progress::Progress;
-use crate::side_files::SideFile;
+use crate::side_files::{SideFile, check_all};
 use crate::spec::JobSpec;
-use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -130,14 +129,7 @@ impl OutputFolder {
         };
         let mut parts = Vec::with_capacity(tasks.len());
         let mut side_files = Vec::new();
-        let mut names = BTreeSet::new();
-        for file in tasks.iter().flat_map(|task| task.side.0) {
-            file.check()?;
-            if !names.insert(&file.name) {
-                let message = format!("more than one task wrote the side file {}", file.name);
-                return Err(JobError::Task { message, permanent: true, bad_record: None });
-            }
-        }
+        check_all(tasks.iter().flat_map(|task| task.side.0))?;
         for TaskFiles { part, side: (files, folder) } in tasks {
             go_on()?;
             if let Some((output, file)) = part

@@ -252,7 +252,8 @@ impl Attempt<'_> {
     /// Like `run`, for any job in the given registry.
     pub fn run_with(&self, jobs: &Jobs, fetch: &dyn Fetch) -> Result<TaskOutput, AttemptError> {
         let run = RunAttempt { attempt: self, fetch };
-        jobs.run_attempt(self.spec, run).inspect_err(|_| self.remove_output())
+        self.run_and_stage(|| jobs.run_attempt(self.spec, run))
+            .inspect_err(|_| self.remove_output())
     }
 }
 

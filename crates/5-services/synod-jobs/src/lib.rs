@@ -79,7 +79,7 @@ pub use jobs::{Jobs, PlannedJob, only_pass, run_built_in, run_built_in_with, run
 pub use local::{JobSummary, LocalOptions, run_local, run_local_with};
 pub use map_input::{InputRange, MapInput};
 pub use named_job::{JobInfo, JobOption, JobVisitor, NamedJob, Options};
-pub use output_store::{OutputStore, Publication};
+pub use output_store::{AttemptStore, OutputStore, Publication};
 pub use plan::{JobPlan, plan};
 pub use priority::Priority;
 pub use progress::{Phase, Progress, Snapshot};

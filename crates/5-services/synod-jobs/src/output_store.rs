@@ -4,6 +4,8 @@
 //! a cluster. When all winners are known, that folder is published like any output and then copied to the
 //! store. Attempts thus leave nothing in the store, and a commit that is repeated after a crash has the
 //! same files. `_SUCCESS` or its equivalent is written last.
+//!
+//! An [`AttemptStore`] needs no shared folder, because each attempt sends it its own files.
 
 use crate::error::JobError;
 use crate::ids::JobId;
@@ -42,6 +44,33 @@ pub trait OutputStore: Send + Sync {
         mark: &str,
         progress: &Progress,
     ) -> Result<Option<Manifest>, JobError>;
+
+    /// On a cluster, this takes the place of the staging folder and of `publish`.
+    fn for_attempts(&self) -> Option<&dyn AttemptStore> {
+        None
+    }
+}
+
+/// A store that can rename many files atomically. Calls block, and fail unless `mark` owns the output.
+pub trait AttemptStore {
+    /// Copies a local file to a temporary name. [`OutputStore::clean`] removes those that remain.
+    fn stage(
+        &self,
+        output: &Path,
+        mark: &str,
+        name: &str,
+        file: &Path,
+        progress: &Progress,
+    ) -> Result<(), JobError>;
+
+    /// In one step, gives staged files their names in the output, and adds the manifest.
+    fn commit(
+        &self,
+        output: &Path,
+        mark: &str,
+        renames: Vec<(String, String)>,
+        manifest: &Manifest,
+    ) -> Result<(), JobError>;
 }
 
 /// The arguments of [`OutputStore::publish`].

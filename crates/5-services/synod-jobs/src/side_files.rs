@@ -3,6 +3,7 @@
 
 use crate::error::JobError;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs;
 use std::io;
@@ -36,6 +37,19 @@ impl SideFile {
             None => Ok(()),
         }
     }
+}
+
+/// Checks the side files of all winners, whose names must also differ.
+pub(crate) fn check_all<'a>(files: impl Iterator<Item = &'a SideFile>) -> Result<(), JobError> {
+    let mut names = BTreeSet::new();
+    for file in files {
+        file.check()?;
+        if !names.insert(&file.name) {
+            let message = format!("more than one task wrote the side file {}", file.name);
+            return Err(JobError::Task { message, permanent: true, bad_record: None });
+        }
+    }
+    Ok(())
 }
 
 fn bad(name: impl Display, what: &str) -> JobError {

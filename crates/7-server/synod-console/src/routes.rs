@@ -8,8 +8,8 @@ use super::error::PageError;
 use super::fields::Link;
 use super::layout::Page;
 use super::pages::{
-    alerts, gateway, instance, jobs, key, keys, locks, nodes, overview, services, sites, sql,
-    tables, tasks, topics,
+    alerts, files, gateway, instance, jobs, key, keys, locks, nodes, overview, services, sites,
+    sql, tables, tasks, topics,
 };
 use super::request::PageRequest;
 
@@ -72,6 +72,7 @@ pub(super) const ROUTES: &[Route] = &[
     route!(Topics, topics::VIEW, topics::show),
     route!(Topics, topics::GROUPS, topics::list_groups),
     route!(Topics, topics::GROUP, topics::show_group),
+    route!(Files, "/console/files", files::list),
     route!(Sql, "/console/sql", sql::show),
     route!(Sites, "/console/sites", sites::show),
     route!(Services, "/console/services", services::list),

@@ -42,6 +42,8 @@ pub(super) struct Console {
     pub tables: synod_tables::Router,
     /// Has all permissions, too.
     pub topics: synod_topics::TopicClient,
+    /// Has all permissions, too.
+    pub files: synod_files::Files,
     pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
     pub sites: Arc<OnceLock<Arc<dyn SiteSource>>>,
     /// For the client ports of other nodes.
@@ -66,6 +68,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         alerts: context.alerts.clone(),
         tables: context.tables.clone(),
         topics: context.topics.clone(),
+        files: synod_files::Files::new(context.file_service.clone()),
         sql: context.sql.clone(),
         sites: context.sites.clone(),
         access: Access { tls: context.tls.clone(), credentials: None },

@@ -38,15 +38,18 @@ impl ApiGuard {
         }
     }
 
+    /// Until the node has caught up after its start, its users and roles may be outdated.
+    pub async fn wait_until_ready(&self) -> Result<(), RequestError> {
+        if wait_until_ready(&self.is_ready).await { Ok(()) } else { Err(RequestError::NoLeader) }
+    }
+
     /// Returns the sender and the unread body. A password takes precedence over a certificate.
     pub async fn identify(&self, request: Request) -> Result<(Identity, Body), ObjectError> {
         if is_cross_site(&request) {
             let why = "cross-site requests are not allowed";
             return Err(ObjectError::new(StatusCode::FORBIDDEN, why));
         }
-        if !wait_until_ready(&self.is_ready).await {
-            return Err(RequestError::NoLeader.into());
-        }
+        self.wait_until_ready().await?;
         let (parts, body) = request.into_parts();
         let who = match basic(&parts.headers).filter(|_| self.users.borrow().enabled) {
             Some((name, password)) => self.logins.log_in(name, password).await?,

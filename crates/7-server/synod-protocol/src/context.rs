@@ -41,6 +41,8 @@ pub struct Context {
     pub broker: Arc<synod_kafka::Broker>,
     /// A client of `broker` with all permissions.
     pub topics: synod_topics::TopicClient,
+    /// It checks no permissions.
+    pub file_service: synod_file_service::FileService,
     pub alerts: Arc<dyn AlertSource>,
     /// Set when the MySQL protocol starts.
     pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,

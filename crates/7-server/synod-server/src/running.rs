@@ -332,6 +332,10 @@ impl Startup<'_> {
             data_directory: self.folder.path().to_owned(),
             node: handle.clone(),
             services: View::start(&Embedded::new(handle.clone()), synod_registry::keys::all()),
+            file_service: synod_file_service::FileService::new(
+                tables.clone(),
+                synod_files_server::service_options(node.readers.clone()),
+            ),
             tables,
             topics: broker.client(),
             broker,

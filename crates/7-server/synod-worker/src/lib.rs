@@ -40,8 +40,8 @@ pub use options::{JobsOptions, TooLittleMemory};
 pub use permissions::check_job_records;
 pub use query::{read_job, read_jobs};
 pub use stores::{
-    Folder, NewFile, fix_topic_offsets, local_stores, local_stores_with, open_bucket_folder,
-    stores_of_job,
+    ClusterData, Folder, NewFile, fix_topic_offsets, local_stores, local_stores_with,
+    open_bucket_folder, stores_of_job,
 };
 pub use submit::{
     Cancelling, SubmitError, cancel_job, follow_job, retry_job, retry_job_with, submit, submit_job,

@@ -6,7 +6,7 @@
 //! the log is applied alike by all versions.
 //!
 //! Only the record is checked. The other records of a job, its plan among them, grant nothing,
-//! because a worker reads no keys or topics outside the inputs that the record names (`stores/`).
+//! because a worker reads nothing outside the inputs that the record names (`stores/`).
 
 use synod_jobs::JobSpec;
 use synod_jobs::cluster::JobRecord;
@@ -15,7 +15,9 @@ use synod_jobs::cluster::records::decode;
 use synod_state::auth::{Access, Auth, AuthRefusal, Identity, Permission};
 use synod_state::kv::{Command, KeyRange, Kv, PutRequest, RangeRequest, TxnOp, TxnRequest};
 
-use super::stores::{input_range, output_range, topic_range};
+use super::stores::{
+    file_input_ranges, file_output_range, input_range, output_range, table_range, topic_range,
+};
 
 /// Refuses a command that writes the record of a job which needs more permissions than `who` has.
 pub fn check_job_records(
@@ -38,7 +40,7 @@ pub fn check_job_records(
     }
 }
 
-/// The permissions that a job's key ranges and topics need, each with the URL that needs it.
+/// The permissions that a job's keys, topics, tables and files need, each with the URL that needs it.
 pub(super) fn needed_for_urls(spec: &JobSpec) -> impl Iterator<Item = (String, Permission)> {
     let inputs = spec.inputs.iter().map(|url| (url, Access::Read, input_range(url)));
     // The job checks that its output is empty, and that each key is new.
@@ -46,10 +48,17 @@ pub(super) fn needed_for_urls(spec: &JobSpec) -> impl Iterator<Item = (String, P
     let topics = spec.inputs.iter().map(|url| (url, Access::Read));
     let topics = topics.chain([(&spec.output, Access::Write)]);
     let topics = topics.map(|(url, access)| (url, access, topic_range(url)));
-    inputs.chain([output]).chain(topics).filter_map(|(url, access, range)| {
-        let range = range?;
-        Some((url.display().to_string(), Permission { access, range }))
-    })
+    let tables_and_files = spec.inputs.iter().flat_map(|url| {
+        let ranges = file_input_ranges(url).into_iter().chain(table_range(url));
+        ranges.map(move |range| (url, Access::Read, Some(range)))
+    });
+    let directory = (&spec.output, Access::ReadWrite, file_output_range(&spec.output));
+    inputs.chain([output, directory]).chain(topics).chain(tables_and_files).filter_map(
+        |(url, access, range)| {
+            let range = range?;
+            Some((url.display().to_string(), Permission { access, range }))
+        },
+    )
 }
 
 struct Writer<'a> {

@@ -26,7 +26,7 @@ use super::host::build_of_this_program;
 use super::permissions::needed_for_urls;
 use super::retry::with_retries;
 use super::sending::{Stored, gone, remove, send};
-use super::stores::local_stores;
+use super::stores::{is_file_url, local_stores};
 use super::threads::unix_ms;
 
 /// Why a submitted job has no result.
@@ -255,7 +255,7 @@ fn for_cluster(spec: &JobSpec, jobs: &Jobs) -> Result<JobSpec, JobError> {
     if spec.sent.is_none() || !is_planned_with_its_files(spec) {
         jobs.check(spec)?;
     }
-    if spec.output_is_in_store() && spec.staging_folder.is_none() {
+    if spec.output_is_in_store() && !is_file_url(&spec.output) && spec.staging_folder.is_none() {
         return Err(no_staging_folder(spec));
     }
     // Reject an invalid output URL without contacting the cluster.

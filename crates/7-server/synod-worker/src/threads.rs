@@ -147,7 +147,7 @@ impl StoredPlan {
         StoredPlan { pieces: job.plan.values().cloned().collect(), parsed: OnceLock::new() }
     }
 
-    fn get(&self) -> Result<&JobPlan, JobError> {
+    pub(super) fn get(&self) -> Result<&JobPlan, JobError> {
         let parsed = self.parsed.get_or_init(|| decode(&self.pieces.concat()));
         let what = || "its stored plan cannot be parsed: submit the job again".to_owned();
         parsed.as_ref().ok_or_else(|| JobError::BadSpec { what: what() })

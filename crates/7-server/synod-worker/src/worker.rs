@@ -20,13 +20,12 @@ use synod_net::html::{Html, Section};
 use synod_net::port::{ClientBytes, ClientPort, PortOptions};
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
-use synod_topics::TopicClient;
 use tokio::sync::{oneshot, watch};
 
 use super::failpoints::Failpoints;
 use super::host::host_of_this_process;
 use super::serve::JobFiles;
-use super::{JobMetrics, JobService, JobsOptions, NodeFacts, page};
+use super::{ClusterData, JobMetrics, JobService, JobsOptions, NodeFacts, page};
 
 /// The status pages of a node, for users who may read the job records.
 pub fn status_pages(node: &NodeHandle, passwords: Arc<Passwords>, name: String) -> Router {
@@ -59,12 +58,12 @@ impl Worker {
     pub fn in_node(
         self,
         node: NodeHandle,
-        topics: TopicClient,
+        data: ClusterData,
         protected: Vec<PathBuf>,
         metrics: JobMetrics,
     ) -> (Router, BoxFuture<'static, ()>) {
         let service = JobService::new(Embedded::new(node), self.facts(), self.options, self.stop);
-        let task = service.with_topics(topics).protecting(protected).counting_in(metrics).run();
+        let task = service.with_data(data).protecting(protected).counting_in(metrics).run();
         (JobFiles::new(self.folder).routes(), Box::pin(task))
     }
 
@@ -81,7 +80,7 @@ impl Worker {
         let (keep_serving, stop_port) = watch::channel(false);
         let port = port_of_worker(kv.clone(), &facts, stop_port);
         let service = JobService::new(kv.clone(), facts, self.options, self.stop)
-            .with_topics(TopicClient::new(kv))
+            .with_data(kv.into())
             .draining_when(drain)
             .notifying_when_following(ready);
         let task = async move {

@@ -19,6 +19,7 @@ mod elect;
 mod etcd;
 mod explain;
 mod failure;
+mod files;
 mod gateway;
 mod get;
 mod http;
@@ -124,6 +125,7 @@ enum Command {
     Elect(elect::Elect),
     Table(table::TableCommand),
     Topics(topics::Topics),
+    Files(files::FileCommands),
     Sql(sql::Sql),
     Site(site::Site),
     Locate(partitions::Locate),
@@ -188,6 +190,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Elect(command) => command.run(),
         Command::Table(command) => command.run(),
         Command::Topics(command) => command.run(),
+        Command::Files(command) => command.run(),
         Command::Sql(command) => command.run(),
         Command::Site(command) => command.run(),
         Command::Locate(command) => command.run(),

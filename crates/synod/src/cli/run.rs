@@ -32,10 +32,11 @@ pub struct Run {
     /// Job to run; the built-in jobs are listed below
     job: String,
     /// Inputs: files, directories, glob patterns, kv://PREFIX for keys and values in a key-value store,
-    /// topic://NAME for the records of a topic, or s3://BUCKET/KEY for objects
+    /// synod://PATH for files in a cluster, topic://NAME, table://NAME, or s3://BUCKET/KEY for objects
     #[arg(required = true, value_name = "INPUT")]
     inputs: Vec<PathBuf>,
-    /// Output directory, kv://PREFIX or s3://BUCKET/KEY, which must not exist; or topic://NAME to append to
+    /// Output directory, synod://PATH, kv://PREFIX or s3://BUCKET/KEY, which must not exist; or topic://NAME
+    /// to append to
     #[arg(long, value_name = "DIR")]
     output: PathBuf,
     /// Number of reduce tasks, and therefore of output part files

@@ -16,8 +16,8 @@ pub const ENDPOINTS_VARIABLE: &str = "SYNOD_ENDPOINTS";
 /// Where the stores are.
 #[derive(Args, Debug)]
 pub struct StoreFlags {
-    /// Store for kv:// and topic:// paths when the job runs locally; a job on a cluster uses that
-    /// cluster's store
+    /// Store for synod://, kv://, table:// and topic:// paths when the job runs locally; a job on a cluster
+    /// uses that cluster's store
     #[arg(long, env = ENDPOINTS_VARIABLE, value_delimiter = ',', value_name = "HOST:PORT,..")]
     store: Vec<String>,
     /// Directory that holds part files until they are published to a kv://, topic:// or s3:// output; on a
@@ -40,6 +40,11 @@ impl StoreFlags {
         }
         Ok(())
     }
+}
+
+/// Whether a URL names data that other engines cannot reach.
+pub fn is_in_synod(url: &str) -> bool {
+    matches!(url.split_once("://"), Some(("synod" | "kv" | "table" | "topic", _)))
 }
 
 /// The inputs that are topics.

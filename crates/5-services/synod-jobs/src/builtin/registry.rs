@@ -87,6 +87,7 @@ registry! {
     crate::builtin::kmeans::KMeansStart,
     crate::builtin::kmeans::KMeansCentres,
     crate::builtin::kmeans::KMeansAssign,
+    crate::builtin::export::Export,
     crate::streaming::Streaming,
 }
 

@@ -10,6 +10,7 @@ use crate::cluster::names::{JobId, TaskId, TaskKind};
 use crate::cluster::output;
 use crate::cluster::records::{AttemptFailure, BadRecord, Span, TaskOutput, shortened};
 use crate::cluster::shuffle::{Fetch, MapLocation, Shuffle, ShuffleSources, map_file_name};
+use crate::cluster::staged;
 use crate::cluster::worker::{ClaimedTask, WorkerIdentity};
 use crate::commit::Naming;
 use crate::error::JobError;
@@ -17,6 +18,7 @@ use crate::fan_in::fan_in;
 use crate::job::Job;
 use crate::map_task::{MapContext, Skips, run_map_only_task, run_map_task_to_file};
 use crate::named_job::JobVisitor;
+use crate::output_store::AttemptStore;
 use crate::plan::JobPlan;
 use crate::progress::Progress;
 use crate::quarantine::SkipList;
@@ -98,8 +100,46 @@ pub fn remove_output(job: &JobId, task: TaskId, attempt: u32, folder: &Path, out
 impl Attempt<'_> {
     /// Removes the partial output of a failed attempt.
     pub(crate) fn remove_output(&self) {
-        let output = self.spec.working_folder(self.job);
+        let output = self.working_folder();
         remove_output(self.job, self.task, self.number, self.folder, &output);
+    }
+
+    fn attempt_store(&self) -> Option<&dyn AttemptStore> {
+        let store =
+            self.spec.output_is_in_store().then(|| self.stores.output_of(&self.spec.output));
+        store?.ok()??.for_attempts()
+    }
+
+    fn working_folder(&self) -> PathBuf {
+        match self.attempt_store() {
+            Some(_) => self.folder.join("output"),
+            None => self.spec.working_folder(self.job),
+        }
+    }
+
+    /// Runs the task. If the output's store takes the files of attempts, they are written to the worker's
+    /// disk and then moved there.
+    pub(crate) fn run_and_stage(
+        &self,
+        run: impl FnOnce() -> Result<TaskOutput, AttemptError>,
+    ) -> Result<TaskOutput, AttemptError> {
+        let Some(store) = self.attempt_store() else { return run() };
+        let (local, mark) = (self.working_folder(), self.job.to_string());
+        let own = output::attempt_path(&local, self.job, self.task, self.number);
+        fs::create_dir_all(&own).map_err(|error| JobError::io("create", &own, error))?;
+        let made = run()?;
+        let stage = |folder: &Path, name: &str| {
+            let staged = staged::name_of(self.task, self.number, name);
+            store.stage(&self.spec.output, &mark, &staged, &folder.join(name), self.progress)
+        };
+        if let TaskOutput::Reduce(part) = &made {
+            stage(&own, &Naming::of(self.spec).part(part.partition))?;
+        }
+        for file in made.side_files() {
+            stage(&output::side_folder(&own), &file.name)?;
+        }
+        output::remove_attempt(&local, self.job, self.task, self.number);
+        Ok(made)
     }
 
     fn map_file(&self) -> PathBuf {
@@ -108,7 +148,7 @@ impl Attempt<'_> {
 
     /// Creates the attempt's folder and returns the path of its part file.
     fn part_file(&self, partition: u32) -> Result<PathBuf, JobError> {
-        let output = self.spec.working_folder(self.job);
+        let output = self.working_folder();
         let folder = output::create_attempt(&output, self.job, self.task, self.number)?;
         Ok(folder.join(Naming::of(self.spec).part(partition)))
     }
@@ -116,7 +156,7 @@ impl Attempt<'_> {
     fn context<'c, J: Job>(&'c self, job: &J, id: &'c str) -> TaskContext<'c> {
         let tasks = (self.plan.splits.len() as u32, self.plan.reduces);
         let (kind, number) = (self.task.kind, self.task.number);
-        let output = self.spec.working_folder(self.job);
+        let output = self.working_folder();
         let own = output::attempt_path(&output, self.job, self.task, self.number);
         let scratch = self.folder.join(format!("{}-scratch", self.prefix()));
         let folders = (scratch, output::side_folder(&own));

@@ -8,6 +8,8 @@
 //! of its own share of the partitions, whose input it has largely prefetched. It takes other reduces only
 //! after a short delay (delay scheduling), unless it holds most of their input. When no task is pending, it
 //! runs backup attempts of the stragglers that the coordinator has marked.
+//!
+//! Among the maps, a worker first takes those whose input its node stores.
 
 use crate::cluster::attempt_slot::AttemptSlot;
 use crate::cluster::capacity::Capacity;
@@ -73,12 +75,24 @@ pub struct TaskSelector {
     share_empty_since: BTreeMap<JobId, Duration>,
     /// Also holds the task's failure count at that time.
     deferred_since: BTreeMap<(JobId, TaskId), (usize, Duration)>,
+    local_maps: BTreeMap<JobId, BTreeSet<u32>>,
 }
 
 impl TaskSelector {
+    /// Names the maps of a job whose input is stored on this worker's node.
+    pub fn set_local_maps(&mut self, job: JobId, maps: BTreeSet<u32>) {
+        self.local_maps.insert(job, maps);
+    }
+
+    /// Whether [`TaskSelector::set_local_maps`] was called for this job.
+    pub fn knows_local_maps(&self, job: &JobId) -> bool {
+        self.local_maps.contains_key(job)
+    }
+
     /// The next task to claim.
     pub fn next(&mut self, view: &View, ask: ClaimRequest<'_>) -> Option<Claim> {
-        let TaskSelector { share_empty_since, deferred_since } = self;
+        let TaskSelector { share_empty_since, deferred_since, local_maps } = self;
+        local_maps.retain(|id, _| view.jobs.contains_key(id));
         share_empty_since.retain(|id, _| view.jobs.contains_key(id));
         deferred_since.retain(|(id, _), _| view.jobs.contains_key(id));
         for EligibleJob { id, job_view, job, free_slots } in eligible_jobs(view, ask) {
@@ -105,7 +119,7 @@ impl TaskSelector {
                 first_not_failed(job_view, suiting, ask.me)
             };
             let task = match kind {
-                TaskKind::Map => first(queue_of_maps(view, job_view, ask.me)),
+                TaskKind::Map => first(queue_of_maps(view, job_view, ask.me, local_maps.get(id))),
                 TaskKind::Reduce => {
                     let shares = free_slots.shares(job_view);
                     let share = shares.of(&ask.me.id);
@@ -190,11 +204,19 @@ fn may_succeed(view: &JobView, task: TaskId, job: &JobRecord) -> bool {
 }
 
 /// The maps that wait. Workers start at different places of the queue, so they seldom want the same one.
-fn queue_of_maps(view: &View, job: &JobView, me: &WorkerIdentity) -> Vec<TaskId> {
+fn queue_of_maps(
+    view: &View,
+    job: &JobView,
+    me: &WorkerIdentity,
+    local: Option<&BTreeSet<u32>>,
+) -> Vec<TaskId> {
     let mut queue: Vec<TaskId> = job.waiting(TaskKind::Map).collect();
     let rank = view.workers.keys().position(|worker| *worker == me.id).unwrap_or(0);
     let start = rank * queue.len() / view.workers.len().max(1);
     queue.rotate_left(start);
+    if let Some(local) = local {
+        queue.sort_by_cached_key(|task| !local.contains(&task.number));
+    }
     queue
 }
 

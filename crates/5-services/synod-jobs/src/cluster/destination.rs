@@ -3,9 +3,10 @@
 
 use crate::cluster::names::JobId;
 use crate::cluster::output::{self, Winner};
+use crate::cluster::staged;
 use crate::commit::{JobStats, Manifest, sync_names};
 use crate::error::JobError;
-use crate::output_store::{OutputStore, Publication};
+use crate::output_store::{AttemptStore, OutputStore, Publication};
 use crate::progress::Progress;
 use crate::spec::JobSpec;
 use crate::stores::Stores;
@@ -17,16 +18,19 @@ pub struct Destination<'a> {
     job: &'a JobId,
     folder: PathBuf,
     store: Option<&'a dyn OutputStore>,
+    /// If the store has this, `folder` is not used.
+    attempts: Option<&'a dyn AttemptStore>,
 }
 
 impl<'a> Destination<'a> {
     /// Resolves the output that a job's spec names.
     pub fn of(spec: &'a JobSpec, job: &'a JobId, stores: &'a Stores) -> Result<Self, JobError> {
         let store = stores.output_of(&spec.output)?;
-        if store.is_some() && spec.staging_folder.is_none() {
+        let attempts = store.and_then(OutputStore::for_attempts);
+        if store.is_some() && attempts.is_none() && spec.staging_folder.is_none() {
             return Err(no_staging_folder(spec));
         }
-        Ok(Destination { spec, job, folder: spec.working_folder(job), store })
+        Ok(Destination { spec, job, folder: spec.working_folder(job), store, attempts })
     }
 
     /// Fails if the output exists.
@@ -35,7 +39,7 @@ impl<'a> Destination<'a> {
             store.check(self.spec)?;
             store.check_absent(&self.spec.output)?;
         }
-        output::check_absent(&self.folder)
+        if self.attempts.is_some() { Ok(()) } else { output::check_absent(&self.folder) }
     }
 
     /// Creates the output and marks it as owned by the job.
@@ -43,7 +47,7 @@ impl<'a> Destination<'a> {
         if let Some(store) = self.store {
             store.claim(&self.spec.output, Some(self.job))?;
         }
-        output::create(&self.folder, self.job)
+        if self.attempts.is_some() { Ok(()) } else { output::create(&self.folder, self.job) }
     }
 
     /// Publishes the winners' files. It can be cancelled until the output is visible as complete; after
@@ -61,6 +65,11 @@ impl<'a> Destination<'a> {
         if let Some(manifest) = store.published(output, &mark)? {
             return Ok(manifest);
         }
+        if let Some(attempts) = self.attempts {
+            let (manifest, renames) = staged::plan_commit(self.spec, self.job, winners, account)?;
+            progress.step()?;
+            return attempts.commit(output, &mark, renames, &manifest).map(|()| manifest);
+        }
         let staged = JobSpec { output: self.folder.clone(), ..self.spec.clone() };
         let manifest = output::commit(&staged, self.job, winners, account, progress)?;
         let folder = self.folder.as_path();
@@ -72,6 +81,7 @@ impl<'a> Destination<'a> {
     /// Removes the temporary files of a committed output. A failure does not affect the output.
     pub fn remove_temporary(&self, progress: &Progress) -> Result<(), JobError> {
         match self.store {
+            Some(_) if self.attempts.is_some() => self.clean(progress).map(drop),
             Some(_) => self.remove_folder(),
             None => output::remove_temporary(&self.folder, self.job, progress),
         }
@@ -83,8 +93,10 @@ impl<'a> Destination<'a> {
     pub fn clean(&self, progress: &Progress) -> Result<Option<Manifest>, JobError> {
         let found = match self.store {
             Some(store) => {
-                // This makes a concurrent commit fail. Files that cannot be removed only waste space.
-                let _ = self.remove_folder();
+                if self.attempts.is_none() {
+                    // This makes a concurrent commit fail. Files that cannot be removed only waste space.
+                    let _ = self.remove_folder();
+                }
                 store.clean(&self.spec.output, &self.job.to_string(), progress)?
             }
             None => output::clean(&self.folder, self.job, progress)?,

@@ -30,6 +30,7 @@ mod failures;
 mod fetch_failure;
 mod index;
 mod map_output;
+mod staged;
 mod work_meter;
 
 pub use attempt_slot::AttemptSlot;

@@ -5,7 +5,7 @@ use crate::error::JobError;
 use crate::input::codec::{FIRST_BYTES, detect_codec, unpack};
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{Read, Seek};
+use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -84,13 +84,20 @@ impl JobFile {
 
 /// The content of a file, unpacked if its name or its first bytes say that it is compressed.
 pub fn open_text(path: &Path) -> Result<Box<dyn Read + Send>, JobError> {
+    decompressed(path, File::open(path).map_err(|error| JobError::io("read", path, error))?)
+}
+
+/// Like [`open_text`], for a file of this name that is already open.
+pub fn decompressed(
+    path: &Path,
+    mut file: impl Read + Send + 'static,
+) -> Result<Box<dyn Read + Send>, JobError> {
     let bad = |error| JobError::io("read", path, error);
-    let mut file = File::open(path).map_err(bad)?;
     let mut first = Vec::new();
     file.by_ref().take(FIRST_BYTES as u64).read_to_end(&mut first).map_err(bad)?;
-    file.rewind().map_err(bad)?;
-    let file: Box<dyn Read + Send> = Box::new(file);
-    match detect_codec(path, &first)? {
+    let codec = detect_codec(path, &first)?;
+    let file: Box<dyn Read + Send> = Box::new(Cursor::new(first).chain(file));
+    match codec {
         Some(codec) => unpack(codec, file, Arc::new(AtomicU64::new(0))).map_err(bad),
         None => Ok(file),
     }

@@ -15,8 +15,15 @@ pub const HDFS_ROOT_VARIABLE: &str = "SYNOD_HDFS_ROOT";
 const CLUSTER_SCHEMES: &[&str] = &["hdfs", "viewfs", "webhdfs", "har"];
 
 /// Schemes of stores that jobs read and write, see [`crate::input`], and what they are called here.
-const STORE_SCHEMES: &[(&str, &str)] =
-    &[("kv", "kv"), ("topic", "topic"), ("s3", "s3"), ("s3a", "s3"), ("s3n", "s3")];
+const STORE_SCHEMES: &[(&str, &str)] = &[
+    ("kv", "kv"),
+    ("topic", "topic"),
+    ("table", "table"),
+    ("synod", "synod"),
+    ("s3", "s3"),
+    ("s3a", "s3"),
+    ("s3n", "s3"),
+];
 
 /// How paths are understood.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! The pages, each with its actions and its summary for the overview.
 
 pub(super) mod alerts;
+pub(super) mod files;
 pub(super) mod gateway;
 pub(super) mod instance;
 pub(super) mod jobs;

@@ -126,7 +126,7 @@ async fn overview(request: &PageRequest) -> Result<Option<Overview>, PageError> 
 
 /// Topics have their own pages.
 fn listed_tables(overview: &Overview) -> Vec<&Table> {
-    overview.catalog.tables.iter().filter(|table| !table.belongs_to_topics()).collect()
+    overview.catalog.tables.iter().filter(|table| !table.is_internal()).collect()
 }
 
 fn leaderless() -> Page {

@@ -11,6 +11,7 @@ pub enum Section {
     Keys,
     Tables,
     Topics,
+    Files,
     Sql,
     Sites,
     Services,
@@ -30,6 +31,7 @@ impl Section {
             Section::Keys => ("Keys", "/console/keys"),
             Section::Tables => ("Tables", "/console/tables"),
             Section::Topics => ("Topics", "/console/topics"),
+            Section::Files => ("Files", "/console/files"),
             Section::Sql => ("SQL", "/console/sql"),
             Section::Sites => ("Sites", "/console/sites"),
             Section::Services => ("Services", "/console/services"),
@@ -44,12 +46,12 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Services, Sites, Sql, Tables,
-            Tasks, Topics,
+            Alerts, Files, Gateway, Jobs, Keys, Locks, Nodes, Overview, Services, Sites, Sql,
+            Tables, Tasks, Topics,
         };
         let all = [
-            Overview, Nodes, Keys, Tables, Topics, Sql, Sites, Services, Gateway, Locks, Tasks,
-            Jobs, Alerts,
+            Overview, Nodes, Keys, Tables, Topics, Files, Sql, Sites, Services, Gateway, Locks,
+            Tasks, Jobs, Alerts,
         ];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();

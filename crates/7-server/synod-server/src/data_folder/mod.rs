@@ -9,7 +9,7 @@
 //! repair.toml, recovery.toml  a rebuild of the directory is in progress
 //! dump.rdb           the Redis keys, after `BGSAVE`
 //! engine/            the store's own files
-//! segments/          the records of topics
+//! segments/          the records of topics, and the chunks of files
 //! wal/               the write-ahead log, through `Disk`; or a link to it, see `wal_dir.rs`
 //! alerts.0, alerts.1 rules and alerts as last known, if any; see `protocols/alerts/state_file.rs`
 //! jobs/              map outputs of running jobs; removed when a node that takes jobs starts

@@ -1,7 +1,8 @@
 //! MapReduce on this node: the status pages, and the worker.
 
+use synod_files::Files;
 use synod_protocol::Service;
-use synod_worker::{JobMetrics, Worker, status_pages};
+use synod_worker::{ClusterData, JobMetrics, Worker, status_pages};
 
 use super::ServerContext;
 
@@ -25,9 +26,10 @@ pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
         options: context.options.jobs.clone(),
         stop: context.stop.clone(),
     };
-    let (node, topics) = (context.node.clone(), context.topics.clone());
+    let files = Files::new(context.file_service.clone());
+    let data = ClusterData::new(context.topics.clone(), files, context.tables.clone());
     let mut protected = context.folder.state_paths();
     protected.extend(context.extra.backups.iter().map(|schedule| schedule.location.clone().into()));
-    let (routes, task) = worker.in_node(node, topics, protected, metrics);
+    let (routes, task) = worker.in_node(context.node.clone(), data, protected, metrics);
     Some(Service::new(routes).with_task(task))
 }

@@ -42,6 +42,7 @@ pub const PROTOCOLS: &[Protocol] = &[
     coordination::PROTOCOL,
     services::PROTOCOL,
     tables::PROTOCOL,
+    synod_files_server::PROTOCOL,
     tuning::PROTOCOL,
     reflection::PROTOCOL,
     synod_console::PROTOCOL,

@@ -10,6 +10,7 @@
 mod coordinating;
 mod failure_detector;
 mod fetching_ahead;
+mod locality;
 mod membership;
 mod supervising;
 #[cfg(test)]
@@ -28,7 +29,6 @@ use synod_client::{ClientError, Consistency, Kv, WatchBatch, Watcher};
 use synod_jobs::cluster::names::PREFIX;
 use synod_jobs::cluster::{Change, JobId, TaskId, TaskSelector, View, WorkerId};
 use synod_jobs::{JobSpec, Stores};
-use synod_topics::TopicClient;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -42,7 +42,7 @@ use super::host::build_of_this_program;
 use super::memory::least_for;
 use super::pool::Pool;
 use super::records::{Applied, apply, follow};
-use super::stores::stores_for_inputs;
+use super::stores::{ClusterData, stores_for_inputs};
 use super::threads::{EndedAttempt, Results, StoredPlan, ThreadResult};
 use super::{JobMetrics, JobsOptions};
 use membership::Member;
@@ -70,7 +70,7 @@ pub(crate) struct NodeFacts {
 /// The service; `run` is all it does.
 pub(crate) struct JobService<K: Kv> {
     kv: K,
-    topics: Option<TopicClient>,
+    data: Option<ClusterData>,
     facts: NodeFacts,
     options: JobsOptions,
     /// Files and directories that no job may use as an input or output.
@@ -186,7 +186,7 @@ impl<K: Kv> JobService<K> {
             facts,
             options,
             protected: Vec::new(),
-            topics: None,
+            data: None,
             id: worker_id(),
             build: String::new(),
             building: None,
@@ -220,9 +220,9 @@ impl<K: Kv> JobService<K> {
         self
     }
 
-    /// Lets jobs read and write topics.
-    pub(crate) fn with_topics(mut self, topics: TopicClient) -> Self {
-        self.topics = Some(topics);
+    /// Lets jobs use topics, tables and files.
+    pub(crate) fn with_data(mut self, data: ClusterData) -> Self {
+        self.data = Some(data);
         self
     }
 
@@ -299,7 +299,7 @@ impl<K: Kv> JobService<K> {
     /// The stores of a job with these inputs.
     fn stores(&self, inputs: &[PathBuf]) -> Stores {
         let stores =
-            stores_for_inputs(self.kv.clone(), self.topics.clone(), Handle::current(), inputs);
+            stores_for_inputs(self.kv.clone(), self.data.clone(), Handle::current(), inputs);
         self.facts.failpoints.stores(stores.protecting(&self.protected))
     }
 

@@ -187,6 +187,7 @@ impl<K: Kv> JobService<K> {
         if self.lacks_a_claim() {
             return;
         }
+        self.find_local_maps().await;
         let mut busy: BTreeSet<(JobId, TaskId)> = self.tasks.running.keys().cloned().collect();
         busy.extend(self.tasks.ended.iter().map(|ended| (ended.held.job.clone(), ended.held.task)));
         while self.tasks.running.len() < self.tasks.slots as usize {

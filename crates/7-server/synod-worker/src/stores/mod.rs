@@ -1,14 +1,18 @@
-//! Job inputs and outputs other than files.
+//! Job inputs and outputs other than local files.
 //!
 //! `kv/` implements `kv://PREFIX`, a key range of a replicated store: the cluster's own, or for a local job
 //! the one at the given endpoints. `s3/` implements `s3://BUCKET/KEY`, objects in an S3-compatible store.
-//! `topic/` implements `topic://NAME`, on the same cluster as the keys.
+//! `topic/` implements `topic://NAME`, `table.rs` `table://NAME` and `files/` `synod://PATH`, all on the same
+//! cluster as the keys.
 
 mod background;
+mod cluster;
+mod files;
 mod folder;
 mod kv;
 #[cfg(feature = "s3")]
 mod s3;
+mod table;
 mod topic;
 
 use std::path::{Path, PathBuf};
@@ -18,11 +22,16 @@ use synod_base::address;
 use synod_client::{Access, Kv, Remote, RemoteOptions};
 use synod_jobs::input::scheme_of;
 use synod_jobs::{JobError, JobSpec, Stores};
-use synod_topics::TopicClient;
 use tokio::runtime::Handle;
 
+pub use cluster::ClusterData;
+use cluster::Connection;
+pub(super) use files::{
+    input_ranges as file_input_ranges, is_file_url, local_maps, output_range as file_output_range,
+};
 pub use folder::{Folder, NewFile, open_bucket_folder};
 pub(super) use kv::{input_range, output_range};
+pub(super) use table::permission_range as table_range;
 pub(super) use topic::permission_range as topic_range;
 
 /// What one job of a cluster may read and write: files, objects, and the keys of `store`, all at the
@@ -35,20 +44,19 @@ pub fn stores_of_job<K: Kv>(store: K, runtime: Handle) -> Stores {
     with_all(kv::KeyRanges::new(open))
 }
 
-/// The same with topics. Neither keys nor topics can be read outside these inputs, whatever the job's stored
-/// plan says.
+/// The same with topics, tables and files. Nothing in the cluster can be read outside these inputs, whatever
+/// the job's stored plan says.
 pub(super) fn stores_for_inputs<K: Kv>(
     store: K,
-    topics: Option<TopicClient>,
+    data: Option<ClusterData>,
     runtime: Handle,
     inputs: &[PathBuf],
 ) -> Stores {
-    let connection = topics.map(|client| (client, runtime.clone()));
+    let connection = data.map(|data| (data, runtime.clone()));
     let open = move |_: &Path| Ok((store.clone(), runtime.clone()));
     let stores = with_all(kv::KeyRanges::new(open).restricted_to(inputs));
     let Some(connection) = connection else { return stores };
-    let connect = Box::new(move |_: &Path| Ok(connection.clone()));
-    with_topics(stores, topic::Topics::new(connect, Some(inputs.to_vec())))
+    with_cluster(stores, &Connection::new(move |_| Ok(connection.clone())), Some(inputs))
 }
 
 /// What one job in this process may read: files, and the keys and topics of the cluster at these endpoints,
@@ -60,7 +68,7 @@ pub fn local_stores(endpoints: &[String]) -> Stores {
 /// Like [`local_stores`], for a store that requires authentication.
 pub fn local_stores_with(endpoints: &[String], access: Access) -> Stores {
     let keys = kv::KeyRanges::new(connector(endpoints, access.clone(), "key-value store"));
-    with_topics(with_all(keys), remote_topics(endpoints, access))
+    with_cluster(with_all(keys), &remote(endpoints, access), None)
 }
 
 /// Writes the current offsets into the job's `topic://` inputs. The spec then shows what is read, and every
@@ -70,18 +78,16 @@ pub fn fix_topic_offsets(
     endpoints: &[String],
     access: Access,
 ) -> Result<(), JobError> {
-    let topics = remote_topics(endpoints, access);
+    let topics = topic::Topics::new(remote(endpoints, access), None);
     for input in spec.inputs.iter_mut().filter(|input| scheme_of(input) == Some(topic::SCHEME)) {
         *input = topics.with_offsets(input)?;
     }
     Ok(())
 }
 
-fn remote_topics(endpoints: &[String], access: Access) -> topic::Topics {
-    let connect = connector(endpoints, access, "store for topics");
-    let connect =
-        move |url: &Path| connect(url).map(|(remote, runtime)| (TopicClient::new(remote), runtime));
-    topic::Topics::new(Box::new(connect), None)
+fn remote(endpoints: &[String], access: Access) -> Arc<Connection> {
+    let connect = connector(endpoints, access, "store for topics, tables and files");
+    Connection::new(move |url| connect(url).map(|(remote, runtime)| (remote.into(), runtime)))
 }
 
 fn connector(
@@ -106,9 +112,19 @@ fn connector(
     }
 }
 
-fn with_topics(stores: Stores, topics: topic::Topics) -> Stores {
-    let topics = Arc::new(topics);
-    stores.with(topic::SCHEME, topics.clone()).with_output(topic::SCHEME, topics)
+fn with_cluster(
+    stores: Stores,
+    connection: &Arc<Connection>,
+    inputs: Option<&[PathBuf]>,
+) -> Stores {
+    let topics = Arc::new(topic::Topics::new(connection.clone(), inputs.map(<[_]>::to_vec)));
+    let files = Arc::new(files::ClusterFiles::new(connection.clone(), inputs));
+    stores
+        .with(topic::SCHEME, topics.clone())
+        .with_output(topic::SCHEME, topics)
+        .with(files::SCHEME, files.clone())
+        .with_output(files::SCHEME, files)
+        .with(table::SCHEME, Arc::new(table::TableRows::new(connection.clone(), inputs)))
 }
 
 fn with_all<K: Kv>(keys: kv::KeyRanges<K>) -> Stores {

@@ -1,6 +1,6 @@
 //! `synod backup`: backups of everything in a cluster. Files are read and written on a blocking thread.
 
-mod bar;
+pub mod bar;
 mod restore;
 
 use std::io::Write;

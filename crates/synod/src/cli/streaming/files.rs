@@ -2,8 +2,9 @@
 //!
 //! Messages and exit codes are Hadoop's: `ls: \`x': No such file or directory`, 1 if something went
 //! wrong. A command goes on with its other arguments after one has failed. What each may be told is in
-//! [`options`], those that copy and move are in `copies`.
+//! [`options`], those that copy and move are in `copies`. `cluster` serves `synod://`.
 
+mod cluster;
 mod copies;
 mod options;
 
@@ -41,6 +42,9 @@ pub fn run(words: &[String]) -> Outcome {
     };
     let unknown = || Failure::WrongUse(format!("fs: unsupported command -{name}: {KNOWN}"));
     let options = Options::read(name, rest).ok_or_else(unknown)?.map_err(Failure::WrongUse)?;
+    if options.arguments.iter().any(|word| word.starts_with(synod::files::URL_PREFIX)) {
+        return cluster::run(name, options);
+    }
     let failed = std::cell::Cell::new(false);
     let shell = Shell { name, options, locations: locations(), failed };
     let done = match name {
@@ -212,7 +216,7 @@ impl Shell<'_> {
                     self.print_error(&item.shown, "cannot remove the root directory");
                 } else if is_folder && !with_folders {
                     self.print_error(&item.shown, "Is a directory");
-                } else if self.has("safely") && !may_remove(&item)? {
+                } else if self.has("safely") && !may_remove(item.files()?)? {
                     eprintln!("Delete aborted at user request.");
                 } else if let Err(error) = remove(&item.path) {
                     self.print_path_error(&item.shown, &error);
@@ -247,10 +251,6 @@ impl Shell<'_> {
 
     fn usage(&self, summed: bool) -> io::Result<()> {
         let mut rows: Vec<[String; 3]> = Vec::new();
-        if self.has("v") {
-            let names = ["SIZE", "DISK_SPACE_CONSUMED_WITH_ALL_REPLICAS", "FULL_PATH_NAME"];
-            rows.push(names.map(str::to_owned));
-        }
         self.for_each(self.arguments_or_here(), |item| {
             let items = if item.metadata()?.is_dir() && !summed {
                 item.children()?
@@ -263,13 +263,7 @@ impl Shell<'_> {
             }
             Ok(())
         })?;
-        let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-        let (first, second) = (width(0), width(1));
-        let mut out = io::stdout().lock();
-        for [bytes, on_disk, name] in &rows {
-            writeln!(out, "{bytes:first$}  {on_disk:second$}  {name}")?;
-        }
-        Ok(())
+        print_usage(rows, self.has("v"))
     }
 
     fn touch(&self) -> io::Result<()> {
@@ -290,6 +284,20 @@ impl Shell<'_> {
     }
 }
 
+fn print_usage(mut rows: Vec<[String; 3]>, with_heading: bool) -> io::Result<()> {
+    if with_heading {
+        let names = ["SIZE", "DISK_SPACE_CONSUMED_WITH_ALL_REPLICAS", "FULL_PATH_NAME"];
+        rows.insert(0, names.map(str::to_owned));
+    }
+    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+    let (first, second) = (width(0), width(1));
+    let mut out = io::stdout().lock();
+    for [bytes, on_disk, name] in &rows {
+        writeln!(out, "{bytes:first$}  {on_disk:second$}  {name}")?;
+    }
+    Ok(())
+}
+
 fn list_below(item: &Item, look: &ListOptions, out: &mut impl Write) -> io::Result<()> {
     for child in look.sorted(item.children()?)? {
         writeln!(out, "{}", child.line(look)?)?;
@@ -301,8 +309,7 @@ fn list_below(item: &Item, look: &ListOptions, out: &mut impl Write) -> io::Resu
 }
 
 /// Whether something may be removed: a folder of many files only if whoever is there says so.
-fn may_remove(item: &Item) -> io::Result<bool> {
-    let files = item.files()?;
+fn may_remove(files: u64) -> io::Result<bool> {
     if files <= SAFE_DELETE_MAX_FILES {
         return Ok(true);
     }

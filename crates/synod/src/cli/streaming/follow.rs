@@ -19,7 +19,7 @@ use crate::cli::progress::{StderrPrinter, View as Bar};
 use crate::cli::running_job::{NODE_TIMEOUT, OnInterrupt, Watcher, on_cluster};
 use crate::cli::store_flags::{ENDPOINTS_VARIABLE, topic_inputs};
 
-fn cluster(endpoints: &str) -> Cluster {
+pub fn cluster(endpoints: &str) -> Cluster {
     let access = AccessFlags::from_environment();
     Cluster { endpoints: vec![endpoints.to_owned()], timeout: NODE_TIMEOUT, access }
 }

@@ -43,7 +43,7 @@ impl List {
         let (overview, report) = (remote.overview().await?, consensus_report(&remote).await);
         let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());
         let mut lines = heading("TABLE BY PARTITIONS REPLICAS ROWS SIZE CONSENSUS");
-        let tables = overview.catalog.tables.iter().filter(|table| !table.belongs_to_topics());
+        let tables = overview.catalog.tables.iter().filter(|table| !table.is_internal());
         for Table { name, settings, partitions, .. } in tables {
             let sum = |of: fn(Summary) -> u64| -> Option<u64> {
                 partitions.iter().map(|one| Some(of(standings.get(&one.group)?.summary()))).sum()

@@ -225,6 +225,17 @@ fn a_spec_without_a_priority_is_a_normal_one_and_says_nothing_of_it() {
     assert_eq!(decode(&encode(&spec).unwrap()), Some(spec));
 }
 
+#[test]
+fn a_worker_takes_the_maps_that_its_node_stores_first_and_then_the_others() {
+    let mut cluster = TestCluster::running(4, 2, 1);
+    cluster.selectors.entry(1).or_default().set_local_maps(cluster.id.clone(), [1, 3].into());
+    for number in [1, 3, 0, 2] {
+        let held = cluster.claim(1).unwrap();
+        assert_eq!(held.task, TaskId::map(number));
+        assert!(cluster.finish(1, &held));
+    }
+}
+
 /// Workers 1 and 2 on machine `a`, worker 3 on `b`, each with a finished map; `b` has most of partition 1.
 fn on_two_machines() -> TestCluster {
     let mut cluster = TestCluster::running(3, 2, 0);

@@ -134,7 +134,7 @@ pub const OPTIONS: &[OptionInfo] = &[
     option(Generic, One, "tokenCacheFile", "<file>", "Ignored"),
     option(Own, NoValue, "check", "", "Report portability problems without running the job"),
     option(Own, One, "endpoints", "<host:port>,..", "Run on the nodes of this cluster"),
-    option(Own, One, "store", "<host:port>,..", "Cluster for kv:// and topic:// in a local job"),
+    option(Own, One, "store", "<host:port>,..", "Cluster that holds the data of a local job"),
     option(Own, One, "staging", "<dir>", "Staging directory for kv, topic or s3 output"),
     option(Own, One, "on", "<engine>", "Run the job on an installed engine: hadoop, spark"),
     option(Own, NoValue, "json", "", "Print the job summary as JSON, like synod run --json"),

@@ -288,13 +288,13 @@ impl Builder<'_> {
         if inputs.is_empty() {
             return bad("required argument: -input <path>; try -help".to_owned());
         }
-        if inputs.iter().any(|input| matches!(scheme_of(input), Some("kv" | "topic"))) {
+        if inputs.iter().any(|input| matches!(scheme_of(input), Some("kv" | "topic" | "table"))) {
             let class = "mapred.input.format.class";
             if self.properties.get(class).is_some()
                 || self.properties.raw("stream.recordreader.class").is_some()
             {
-                return bad("-input kv://.. or topic://..: key-value input cannot be used with \
-                            -inputformat or -inputreader"
+                return bad("-input kv://.., topic://.. or table://..: key-value input cannot be \
+                            used with -inputformat or -inputreader"
                     .to_owned());
             }
             self.properties.set(class, InputClass::Pairs.full_name());

@@ -9,25 +9,22 @@ mod url;
 mod writing;
 
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::Arc;
 
 use synod_client::Advice;
 use synod_jobs::JobError;
 use synod_topics::{ErrorCode, TopicClient, TopicError};
 use tokio::runtime::Handle;
 
+use super::Connection;
 pub(crate) use url::{SCHEME, permission_range};
 
 /// The topics of one job.
 pub(super) struct Topics {
-    connect: Connect,
-    /// Opened on first use.
-    connection: OnceLock<(TopicClient, Handle)>,
+    connection: Arc<Connection>,
     /// If set, only the topics of these URLs may be read, whatever the job's stored plan says.
     inputs: Option<Vec<PathBuf>>,
 }
-
-type Connect = Box<dyn Fn(&Path) -> Result<(TopicClient, Handle), JobError> + Send + Sync>;
 
 /// A blocking client for the topic of one URL.
 struct Topic {
@@ -38,8 +35,8 @@ struct Topic {
 }
 
 impl Topics {
-    pub(super) fn new(connect: Connect, inputs: Option<Vec<PathBuf>>) -> Self {
-        Topics { connect, connection: OnceLock::new(), inputs }
+    pub(super) fn new(connection: Arc<Connection>, inputs: Option<Vec<PathBuf>>) -> Self {
+        Topics { connection, inputs }
     }
 
     fn input(&self, url: &Path) -> Result<(Topic, url::Selection), JobError> {
@@ -57,9 +54,8 @@ impl Topics {
     }
 
     fn topic(&self, url: &Path, name: &str) -> Result<Topic, JobError> {
-        let connection = self.connection.get().cloned().map_or_else(|| (self.connect)(url), Ok)?;
-        let (client, runtime) = self.connection.get_or_init(|| connection).clone();
-        Ok(Topic { url: url.into(), name: name.into(), client, runtime })
+        let (data, runtime) = self.connection.get(url)?.clone();
+        Ok(Topic { url: url.into(), name: name.into(), client: data.topics, runtime })
     }
 }
 

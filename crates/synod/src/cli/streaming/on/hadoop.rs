@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::program::{EngineProgram, HANDED_TO_VARIABLE};
 use crate::cli::failure::Failure;
+use crate::cli::store_flags::is_in_synod;
 
 const MAPRED: EngineProgram = EngineProgram {
     name: "mapred",
@@ -15,11 +16,9 @@ const MAPRED: EngineProgram = EngineProgram {
 
 /// Returns only if that could not be done.
 pub fn run(words: &[String]) -> Failure {
-    if let Some(input) =
-        words.iter().find(|word| word.starts_with("kv://") || word.starts_with("topic://"))
-    {
+    if let Some(input) = words.iter().find(|word| is_in_synod(word)) {
         return Failure::WrongUse(format!(
-            "{input}: only Synod can read from a key-value store or a topic; omit --on hadoop"
+            "{input}: only Synod can read from a key-value store, topic, table or synod://; omit --on hadoop"
         ));
     }
     let program = match MAPRED.find(&[]) {

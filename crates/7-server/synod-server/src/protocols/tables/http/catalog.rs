@@ -72,7 +72,7 @@ impl Wanted {
 pub(super) async fn list(ParsedRequest(call, _): ParsedRequest) -> Answer {
     let overview = call.allowed(&Ask::Overview).await?.overview().await?;
     let protocols = protocols(&call).await;
-    let tables = overview.catalog.tables.iter().filter(|table| !table.belongs_to_topics());
+    let tables = overview.catalog.tables.iter().filter(|table| !table.is_internal());
     let tables = tables.map(|table| outline(table, protocols.as_ref()));
     let tables: Vec<_> = tables.collect();
     Ok(to_response(&json!({ "tables": tables })))

@@ -20,6 +20,7 @@ use synod::jobs::streaming::wire::Wire;
 use synod::jobs::{JobError, TaskKind};
 
 use crate::cli::failure::Failure;
+use crate::cli::store_flags::is_in_synod;
 use crate::cli::streaming::run::{Stop, submission};
 
 /// Properties that the driver implements.
@@ -136,11 +137,9 @@ impl SparkJob {
         let (Some(output), false) = (output, inputs.is_empty()) else {
             return wrong("required arguments: -input <path> and -output <path>".to_owned());
         };
-        if let Some(input) =
-            inputs.iter().find(|input| input.starts_with("kv://") || input.starts_with("topic://"))
-        {
+        if let Some(input) = inputs.iter().find(|input| is_in_synod(input)) {
             return wrong(format!(
-                "{input}: only Synod can read from a key-value store or a topic; omit --on spark"
+                "{input}: only Synod can read from a key-value store, topic, table or synod://; omit --on spark"
             ));
         }
         // Names that Spark understands may mean nothing here.

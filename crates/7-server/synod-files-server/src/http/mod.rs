@@ -1,0 +1,10 @@
+//! Files over HTTP. A URL that ends with a slash is a directory.
+
+mod download;
+mod listing;
+mod range;
+mod routes;
+mod upload;
+
+pub(crate) use routes::routes;
+pub use routes::{status_of, url_of};

@@ -1,0 +1,64 @@
+//! `PUT` of a file. A body that ends early or stalls aborts the upload.
+
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, HttpBody};
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use synod_files::Condition;
+use synod_protocol::json_response;
+use synod_protocol::objects::ObjectError;
+use tokio::time::timeout;
+
+use super::listing::describe;
+use super::routes::{FileRequest, etag, failed, invalid};
+
+pub(super) async fn put(request: &FileRequest, body: Body) -> Result<Response, ObjectError> {
+    let condition = match [IF_NONE_MATCH, IF_MATCH, CONTENT_RANGE].map(|name| request.header(name))
+    {
+        [None, None, None] => Condition::Always,
+        [Some("*"), None, None] => Condition::Vacant(request.path.clone()),
+        [.., None] => return Err(invalid("the only condition for a PUT is `If-None-Match: *`")),
+        [.., Some(_)] => return Err(invalid("a PUT must have the whole file, not a range")),
+    };
+    let declared_bytes = body.size_hint().exact();
+    let _permit = request.reserve(declared_bytes.unwrap_or(u64::MAX))?;
+    let mut upload = request.files.create(&request.path).await.map_err(failed)?;
+    let (mut body, mut size_bytes) = (body.into_data_stream(), 0);
+    while let Some(bytes) = next(&mut body).await? {
+        size_bytes += bytes.len() as u64;
+        if let Err(error) = upload.write(&bytes).await {
+            tokio::spawn(timeout(LINGER, discard(body)));
+            return Err(failed(error));
+        }
+    }
+    // hyper reports some resets of an HTTP/2 stream as the end of its body.
+    let has_ended = match declared_bytes {
+        Some(declared_bytes) => declared_bytes == size_bytes,
+        None => !request.is_http2 || body.is_end_stream(),
+    };
+    if !has_ended {
+        return Err(invalid(INCOMPLETE));
+    }
+    let file = upload.finish_if(condition).await.map_err(failed)?;
+    let described = json_response(Ok(describe(&file)));
+    Ok((StatusCode::CREATED, [(ETAG, etag(&file))], described).into_response())
+}
+
+async fn next(body: &mut BodyDataStream) -> Result<Option<Bytes>, ObjectError> {
+    let next = timeout(STALL_TIMEOUT, body.try_next()).await;
+    let next = next.map_err(|_| ObjectError::new(StatusCode::REQUEST_TIMEOUT, INCOMPLETE))?;
+    next.map_err(|_| invalid(INCOMPLETE))
+}
+
+/// Closing a connection with unread data would reset it, and the client might never see the error.
+async fn discard(mut body: BodyDataStream) {
+    while let Ok(Some(_)) = body.try_next().await {}
+}
+
+const INCOMPLETE: &str = "the body is incomplete, and nothing was stored";
+const STALL_TIMEOUT: Duration = Duration::from_mins(5);
+const LINGER: Duration = Duration::from_secs(10);

@@ -1,0 +1,65 @@
+//! Starts the routes and the collector.
+
+use std::io;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use axum::routing::post;
+use synod_client::NodeHandle;
+use synod_file_service::{FileService, ServiceOptions};
+use synod_files::{CALL_PATH, Layout};
+use synod_net::auth::AuthSnapshot;
+use synod_node::Readers;
+use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
+use tokio::sync::{Semaphore, watch};
+
+use crate::{grpc, http};
+
+/// It has no listener and no settings.
+pub const PROTOCOL: Protocol = Protocol::new(start);
+
+/// For the service of a real node.
+#[must_use]
+pub fn service_options(readers: Readers) -> ServiceOptions {
+    ServiceOptions {
+        readers,
+        layout: Layout::DEFAULT,
+        chunk_partitions: CHUNK_PARTITIONS,
+        upload_timeout_seconds: 60,
+        wall_clock: || UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
+        run_blocking: |work| drop(tokio::task::spawn_blocking(work)),
+    }
+}
+
+/// What the routes share.
+pub(crate) struct FilesServer {
+    pub service: FileService,
+    pub node: NodeHandle,
+    pub users: watch::Receiver<AuthSnapshot>,
+    pub guard: ApiGuard,
+    /// One permit for each byte that HTTP transfers may have in flight.
+    pub buffers: Arc<Semaphore>,
+}
+
+fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
+    let (service, mut stop) = (context.file_service.clone(), context.stop.clone());
+    let server = Arc::new(FilesServer {
+        service: service.clone(),
+        node: context.node.clone(),
+        users: context.users.clone(),
+        guard: ApiGuard::new(context),
+        buffers: Arc::new(Semaphore::new(MAX_BUFFER_BYTES.min(Semaphore::MAX_PERMITS))),
+    });
+    let routes = http::routes().route(CALL_PATH, post(grpc::answer)).with_state(server);
+    Ok(Service::new(routes).with_task(async move {
+        tokio::select! {
+            () = service.collect_garbage() => {}
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
+    }))
+}
+
+/// With three replicas each, they spread evenly over a few dozen nodes.
+const CHUNK_PARTITIONS: u32 = 32;
+/// Enough for 512 large transfers.
+const MAX_BUFFER_BYTES: usize = 2 << 30;

@@ -1,0 +1,254 @@
+//! Copies files between this machine and the cluster, several at a time, under one progress bar.
+//!
+//! A signal or an error stops all of them. Complete files stay, and incomplete ones leave nothing.
+
+use std::cell::{Cell, RefCell};
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use futures_util::{StreamExt, stream};
+use synod::files::{Condition, FileError, FileInfo, Files, Upload, check_path, directory_prefix};
+use tokio::sync::watch;
+
+use super::file_count;
+use super::names::{Entry, is_directory};
+use crate::cli::Outcome;
+use crate::cli::backup::bar::Bar;
+use crate::cli::backup::blocking;
+use crate::cli::failure::Failure;
+use crate::cli::output::{duration, plain, size};
+use crate::cli::signals::{INTERRUPTED, StopSignals};
+
+pub struct Transfers<'a> {
+    files: &'a Files,
+    replaces: bool,
+    bar: RefCell<Bar>,
+    total_bytes: Cell<u64>,
+    done_bytes: Cell<u64>,
+    done_files: Cell<u64>,
+    started_at: Instant,
+    stop: watch::Sender<bool>,
+}
+
+impl<'a> Transfers<'a> {
+    pub fn new(files: &'a Files, action: &'static str, replaces: bool) -> Self {
+        let (total_bytes, done_bytes, done_files, stop) = Default::default();
+        let (bar, started_at) = (RefCell::new(Bar::new(action)), Instant::now());
+        Transfers { files, replaces, bar, total_bytes, done_bytes, done_files, started_at, stop }
+    }
+
+    /// Removes the bar.
+    pub fn summary(self) -> String {
+        let (files, bytes) = (file_count(self.done_files.get()), size(self.done_bytes.get()));
+        format!("{files}, {bytes} in {}", duration(self.started_at.elapsed()))
+    }
+
+    /// All names are checked before the first upload starts.
+    pub async fn upload_all(&self, sources: &[PathBuf], target: &str) -> Outcome {
+        let goes_into = sources.len() > 1 || is_directory(self.files, target).await?;
+        let mut found = Vec::new();
+        for source in sources {
+            match (source == Path::new("-"), goes_into) {
+                (true, true) => {
+                    return Err(Failure::WrongUse(
+                        "standard input needs the path of a file".into(),
+                    ));
+                }
+                (true, false) => found.push((target.into(), source.clone())),
+                (false, true) => {
+                    self.walk(source, directory_prefix(target) + name_of(source)?, &mut found)?
+                }
+                (false, false) => self.walk(source, target.into(), &mut found)?,
+            }
+        }
+        found.sort();
+        if let Some(pair) = found.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            return Err(Failure::WrongUse(format!("two sources would become {:?}", pair[0].0)));
+        }
+        self.run_all(found.iter().map(|(path, source)| self.upload(source, path))).await
+    }
+
+    fn walk(&self, source: &Path, path: String, found: &mut Vec<(String, PathBuf)>) -> Outcome {
+        let metadata = source.metadata().map_err(at(source))?;
+        if !metadata.is_dir() {
+            check_path(&path)?;
+            self.total_bytes.update(|total| total + metadata.len());
+            found.push((path, source.into()));
+            return Ok(());
+        }
+        for entry in fs::read_dir(source).map_err(at(source))? {
+            let child = entry.map_err(at(source))?.path();
+            if !child.is_file() && (child.is_symlink() || !child.is_dir()) {
+                return Err(at(&child)(io::Error::other(
+                    "not a file, a link to a file, or a directory",
+                )));
+            }
+            self.walk(&child, directory_prefix(&path) + name_of(&child)?, found)?;
+        }
+        Ok(())
+    }
+
+    async fn upload(&self, source: &Path, path: &str) -> Outcome {
+        if !self.replaces && self.files.find(path).await?.is_some() {
+            return Err(FileError::Exists(path.into()).into());
+        }
+        let mut upload = self.files.create(path).await?;
+        if let Err(failure) = self.unless_stopped(self.send(source, &mut upload)).await {
+            upload.abort().await;
+            return Err(failure);
+        }
+        upload
+            .finish_if(if self.replaces {
+                Condition::Always
+            } else {
+                Condition::Vacant(path.into())
+            })
+            .await?;
+        Ok(())
+    }
+
+    async fn send(&self, source: &Path, upload: &mut Upload) -> Outcome {
+        let mut input: Box<dyn Read + Send> = match source == Path::new("-") {
+            true => Box::new(io::stdin()),
+            false => Box::new(File::open(source).map_err(at(source))?),
+        };
+        let mut buffer = Vec::new();
+        loop {
+            let read = move || {
+                buffer.clear();
+                input
+                    .by_ref()
+                    .take(BUFFER_BYTES as u64)
+                    .read_to_end(&mut buffer)
+                    .and(Ok((input, buffer)))
+            };
+            (input, buffer) = blocking(read).await?.map_err(at(source))?;
+            upload.write(&buffer).await?;
+            self.advance(buffer.len());
+            if buffer.len() < BUFFER_BYTES {
+                return Ok(());
+            }
+        }
+    }
+
+    pub async fn download_all(&self, entry: &Entry, target: &Path) -> Outcome {
+        let goes_into = target.is_dir() || target.as_os_str().as_encoded_bytes().ends_with(b"/");
+        let target = if goes_into { target.join(entry.name()) } else { target.into() };
+        let all = entry.files(self.files).await?;
+        self.total_bytes
+            .update(|total| total + all.iter().map(|file| file.size_bytes).sum::<u64>());
+        let download = async |file: &FileInfo| {
+            // Whatever the server says, no file may land outside the target.
+            check_path(&file.path)?;
+            let below = file.path.strip_prefix(entry.path()).filter(|below| !below.is_empty());
+            let local = below.map_or_else(|| target.clone(), |below| target.join(below));
+            self.unless_stopped(self.download(file, &local)).await
+        };
+        self.run_all(all.iter().map(&download)).await
+    }
+
+    async fn download(&self, file: &FileInfo, target: &Path) -> Outcome {
+        let copy_to = async |out| {
+            copy(self.files, file, out, |length| self.advance(length)).await?.map_err(at(target))
+        };
+        match target.metadata() {
+            Ok(_) if !self.replaces => return Err(at(target)(io::Error::other("File exists"))),
+            // A device or a pipe must not be replaced.
+            Ok(found) if !found.is_file() => {
+                return copy_to(File::create(target).map_err(at(target))?).await;
+            }
+            _ => {}
+        }
+        let target = &target.canonicalize().unwrap_or_else(|_| target.into());
+        let directory = target.parent().unwrap_or(target);
+        fs::create_dir_all(directory).map_err(at(directory))?;
+        let mode = target.metadata().map_or(Permissions::from_mode(0o666), |old| old.permissions());
+        let draft = tempfile::Builder::new().permissions(mode).tempfile_in(directory);
+        let (out, draft) = draft.map_err(at(target))?.into_parts();
+        copy_to(out).await?;
+        draft.persist(target).map_err(|failed| at(target)(failed.error))
+    }
+
+    async fn run_all(
+        &self,
+        transfers: impl Iterator<Item = impl Future<Output = Outcome>>,
+    ) -> Outcome {
+        let (mut signals, mut outcome) = (StopSignals::listen()?, Ok(()));
+        let transfers = transfers.take_while(|_| !*self.stop.borrow());
+        let mut running = stream::iter(transfers).buffer_unordered(MAX_CONCURRENT_FILES);
+        loop {
+            // Ctrl-C also ends the writer of a pipe, which must not be taken for the end of the file.
+            let result = tokio::select! {
+                biased;
+                () = signals.next() => {
+                    eprintln!("synod: interrupted; incomplete files are discarded");
+                    Err(Failure::Code(INTERRUPTED))
+                }
+                ended = running.next() => match ended {
+                    Some(result) => result,
+                    None => return outcome,
+                },
+            };
+            match result {
+                Ok(()) => self.done_files.update(|count| count + 1),
+                Err(_) => _ = self.stop.send_replace(true),
+            }
+            outcome = outcome.and(result);
+        }
+    }
+
+    async fn unless_stopped(&self, work: impl Future<Output = Outcome>) -> Outcome {
+        let mut stop = self.stop.subscribe();
+        tokio::select! {
+            biased;
+            _ = stop.wait_for(|stop| *stop) => Err(Failure::Code(INTERRUPTED)),
+            outcome = work => outcome,
+        }
+    }
+
+    fn advance(&self, length: usize) {
+        let done_bytes = self.done_bytes.get() + length as u64;
+        self.done_bytes.set(done_bytes);
+        self.bar.borrow_mut().show(done_bytes, self.total_bytes.get().max(done_bytes));
+    }
+}
+
+/// Writes a file to standard output.
+pub async fn print(files: &Files, file: &FileInfo) -> Outcome {
+    Ok(copy(files, file, io::stdout(), drop).await??)
+}
+
+/// The inner error is that of `out`.
+pub async fn copy(
+    files: &Files,
+    file: &FileInfo,
+    mut out: impl Write + Send + 'static,
+    advance: impl Fn(usize),
+) -> Result<io::Result<()>, Failure> {
+    let mut download = files.read(file, 0..u64::MAX);
+    while let Some(bytes) = download.next().await? {
+        advance(bytes.len());
+        match blocking(move || out.write_all(&bytes).and(Ok(out))).await? {
+            Ok(same) => out = same,
+            Err(error) => return Ok(Err(error)),
+        }
+    }
+    Ok(out.flush())
+}
+
+fn name_of(source: &Path) -> Result<&str, Failure> {
+    let name = source.file_name().unwrap_or_default().to_str();
+    name.ok_or_else(|| at(source)(io::Error::other("the name is not UTF-8")))
+}
+
+/// Adds the local path to an error.
+pub fn at(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::Failed(plain(&format!("{}: {error}", path.display())))
+}
+
+const BUFFER_BYTES: usize = 1024 * 1024;
+/// Small files then share the syncs of the log.
+const MAX_CONCURRENT_FILES: usize = 16;
