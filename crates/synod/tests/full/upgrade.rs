@@ -103,6 +103,7 @@ fn check_new_features_are_refused(cluster: &Cluster) {
         "table alter redis --consensus paxos",
         "table create new --consensus paxos",
         "site init paris",
+        "files put - new",
     ];
     for command in commands {
         let words: Vec<&str> = command.split(' ').chain(["--endpoints", &endpoint]).collect();

@@ -13,8 +13,8 @@ use serde_json::{Map, Value};
 
 use crate::partitions::{backup, threads};
 use crate::{
-    apart, consensus, coordination, gateway, isolation, kafka, kills, kv, mapreduce, partitions,
-    redis, services, sites, sql, work_dir,
+    apart, consensus, coordination, files, gateway, isolation, kafka, kills, kv, mapreduce,
+    partitions, redis, services, sites, sql, work_dir,
 };
 
 /// What to compare, and how.
@@ -36,6 +36,7 @@ use crate::{
     cargo xtask bench kafka --parts idle,large       10,000 partitions, and one of 10 GB\n  \
     cargo xtask bench sql                            MySQL sharding beside HAProxy\n  \
     cargo xtask bench sql --parts resharding --rows 1000000,10000000\n  \
+    cargo xtask bench files                          beside SeaweedFS; needs 12 GB of disk\n  \
     cargo xtask bench gateway                        beside nginx, HAProxy and Envoy\n  \
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \
@@ -96,6 +97,8 @@ enum Part {
     Tuning(consensus::tuning::TuningOptions),
     /// Backup and restore of a large table, and the latency of puts meanwhile.
     Backup(backup::BackupOptions),
+    /// Large and small files beside SeaweedFS, and a job on files beside one on a shared directory.
+    Files(files::FileOptions),
 }
 
 impl Part {
@@ -113,6 +116,11 @@ impl Part {
         match kafka::missing_prerequisite(&topics) {
             Some(why) => println!("bench: topics are not measured: {why}"),
             None => parts.push(Part::Kafka(topics)),
+        }
+        let stores = Parser::parse_from(["files"]);
+        match files::missing_prerequisite(&stores) {
+            Some(why) => println!("bench: files are not measured: {why}"),
+            None => parts.push(Part::Files(stores)),
         }
         match sql::missing_prerequisite() {
             Some(why) => println!("bench: MySQL sharding is not measured: {why}"),
@@ -139,6 +147,7 @@ impl Part {
             },
             Part::Sites(options) => ("sites", sites::run(options, synod, work)?),
             Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),
+            Part::Files(options) => ("files", files::run(options, synod, work)?),
             Part::Sql(options) => ("sql", sql::run(options, synod, work)?),
             Part::Gateway(options) => ("gateway", gateway::run(options, synod, work)?),
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),

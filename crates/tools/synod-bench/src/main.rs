@@ -9,6 +9,7 @@ mod apart;
 mod bench;
 mod consensus;
 mod coordination;
+mod files;
 mod gateway;
 mod isolation;
 mod kafka;

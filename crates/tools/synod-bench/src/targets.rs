@@ -49,6 +49,12 @@ pub const LARGE_TOPIC_RESTART_SECONDS: Target = Target::AtMost(1.0);
 /// The produce rate while a consumer reads a large partition from the start, over the rate without it.
 pub const PRODUCE_BESIDE_READER: Target = Target::AtLeast(0.8);
 
+/// The rate at which one node takes or serves a large file.
+pub const FILE_MEGABYTES_PER_SECOND: Target = Target::AtLeast(100.0);
+
+/// The time of a job on the cluster's files, over that on a shared directory.
+pub const JOB_ON_FILES: Target = Target::AtMost(2.0);
+
 /// sysbench's transactions per second over those through HAProxy, if each uses one shard.
 pub const OVER_HAPROXY: Target = Target::AtLeast(0.85);
 

@@ -153,6 +153,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Tables => " --tables",
             Kind::Redis => " --redis",
             Kind::Topics => " --topics",
+            Kind::Files => " --files",
             Kind::Sql => " --sql",
             Kind::Sites => " --sites",
             Kind::RedisSites => " --redis-sites",

@@ -39,6 +39,9 @@ struct Arguments {
     /// Workload: Kafka producers, transactions, consumers and groups.
     #[arg(long, group = "workload")]
     topics: bool,
+    /// Workload: clients that write, abandon, read, rename and remove files.
+    #[arg(long, group = "workload")]
+    files: bool,
     /// Workload: SQL routers that commit across shards, take IDs and pause tables.
     #[arg(long, group = "workload")]
     sql: bool,
@@ -74,6 +77,7 @@ fn main() -> ExitCode {
         Arguments { tables: true, .. } => Kind::Tables,
         Arguments { redis: true, .. } => Kind::Redis,
         Arguments { topics: true, .. } => Kind::Topics,
+        Arguments { files: true, .. } => Kind::Files,
         Arguments { sql: true, .. } => Kind::Sql,
         Arguments { sites: true, .. } => Kind::Sites,
         Arguments { redis_sites: true, .. } => Kind::RedisSites,

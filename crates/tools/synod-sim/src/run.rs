@@ -137,6 +137,8 @@ pub enum Kind {
     Redis,
     /// Kafka's clients.
     Topics,
+    /// Clients that write, read, rename and remove files.
+    Files,
     /// SQL routers and their shards.
     Sql,
     /// Sites that replicate merging keys. It simulates no cluster.
@@ -173,7 +175,10 @@ impl Run {
         let mut rng = Rng::with_seed(seed);
         let mut world = World::new(&mut rng, LinkQuality::HEALTHY);
         // Partitions need nodes to move to.
-        let moves = matches!(kind, Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics);
+        let moves = matches!(
+            kind,
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics | Kind::Files
+        );
         let counts = if moves { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
         let count = counts[rng.usize(..7)];
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
@@ -189,7 +194,9 @@ impl Run {
             Kind::Keys | Kind::Sites => 0,
             Kind::Jobs => TASK_RETRY_WINDOW,
             Kind::Programs | Kind::Sql => programs::COMPLETION_TIMEOUT,
-            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics => tables::SETTLING,
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics | Kind::Files => {
+                tables::SETTLING
+            }
         };
         Run {
             seed,
@@ -233,7 +240,9 @@ impl Run {
             Kind::Sites => unreachable!("this workload has no cluster"),
             Kind::Jobs => self.add_jobs(),
             Kind::Programs | Kind::Sql => self.add_programs(),
-            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics => self.tables_tick(),
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics | Kind::Files => {
+                self.tables_tick()
+            }
         }
         self.change_protocol();
         let at = self.plan.next_at(0);

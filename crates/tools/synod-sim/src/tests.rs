@@ -28,9 +28,16 @@ fn seeds_that_found_bugs_in_topics_pass() {
 
 #[test]
 fn a_seed_run_twice_gives_the_same_trace() {
-    for kind in
-        [Kind::Keys, Kind::Jobs, Kind::Programs, Kind::Tables, Kind::Redis, Kind::Topics, Kind::Sql]
-    {
+    for kind in [
+        Kind::Keys,
+        Kind::Jobs,
+        Kind::Programs,
+        Kind::Tables,
+        Kind::Redis,
+        Kind::Topics,
+        Kind::Files,
+        Kind::Sql,
+    ] {
         let (first, second) = (run(kind, Consensus::Raft, 5), run(kind, Consensus::Raft, 5));
         assert_eq!((first.trace, first.counters), (second.trace, second.counters), "{kind:?}");
         assert_ne!(first.trace, run(kind, Consensus::Raft, 6).trace);

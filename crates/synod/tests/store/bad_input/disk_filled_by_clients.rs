@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use synod::client::{ClientError, Kv, RequestError};
+use synod::files::Files;
 use synod::kv::PutRequest;
 use synod::tables::{Scheme, TableError, Tables};
 use synod_resp::Reply;
@@ -65,6 +66,20 @@ fn rows_fill_a_disk_and_removing_their_table_frees_it() {
     runtime.block_on(tables.delete_row("old", "k0")).unwrap();
     runtime.block_on(tables.remove_table("old")).unwrap();
     assert_freed(&disks, written, &mut |number| put("new", number));
+}
+
+#[test]
+fn a_file_that_is_larger_than_the_disk_is_refused_and_leaves_nothing() {
+    let Some((disks, _ports)) = start(&[DISK_MIB]) else { return };
+    let (client, runtime) = (disks[0].node.client(), runtime());
+    let files = Files::new(runtime.block_on(async { remote(std::slice::from_ref(&client)) }));
+    runtime.block_on(files.put("a", value(0))).unwrap();
+    let put = synod(&["files", "put", "/dev/zero", "a", "--endpoints", &client]).output().unwrap();
+    let error = String::from_utf8_lossy(&put.stderr);
+    assert!(!put.status.success() && error.contains("out of space"), "{error}");
+    assert!(runtime.block_on(files.get("a")).unwrap() == value(0));
+    let contents = vec![1; 20 * MIB as usize];
+    wait_for("free space", TIMEOUT, || runtime.block_on(files.put("b", &contents)).ok());
 }
 
 #[test]

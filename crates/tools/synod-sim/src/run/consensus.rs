@@ -58,7 +58,10 @@ impl ProtocolChanges {
     /// Adds the changes that were observed, which are a lower bound.
     pub(super) fn count(&self, kind: Kind, counters: &mut BTreeMap<&'static str, u64>) {
         counters.insert("protocol_changes", self.coordination_count);
-        if matches!(kind, Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics) {
+        if matches!(
+            kind,
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics | Kind::Files
+        ) {
             counters.insert("partition_protocol_changes", self.partition_count);
         }
     }

@@ -43,7 +43,9 @@ impl Run {
             Kind::Jobs => self.check_jobs(),
             Kind::Programs => self.check_programs(),
             Kind::Sql => self.check_sql(),
-            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics => self.check_tables(),
+            Kind::Tables | Kind::Redis | Kind::RedisSites | Kind::Topics | Kind::Files => {
+                self.check_tables()
+            }
         };
         let mut violations = std::mem::take(&mut self.world.violations);
         let watches: Vec<WatchLog> =

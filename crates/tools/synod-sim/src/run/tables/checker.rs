@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 
+use super::files::FileHistory;
 use super::redis::{Observations, Registers};
 use super::topics::Topics;
 use crate::history::Violation;
@@ -58,6 +59,7 @@ pub(super) struct TableChecker {
     pub registers: Registers,
     pub observations: Observations,
     pub topics: Topics,
+    pub files: FileHistory,
     writers: BTreeMap<(Place, u64), u64>,
     numbers: u64,
     violations: Vec<Violation>,

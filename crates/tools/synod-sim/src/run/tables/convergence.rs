@@ -9,14 +9,15 @@ use synod_tables::{Overview, Router, TableError, Tables};
 use super::checker::Shared;
 use super::corruption::unrepaired;
 use super::redis::Endpoint;
-use super::topics;
 use super::work::{TABLES, audit, scan};
+use super::{files, topics};
 
 /// Whose data the last check reads.
 pub(super) enum Workload {
     Rows,
     Redis(Endpoint),
     Topics,
+    Files(synod_files::Files),
 }
 
 /// Repeats the check once the clients have stopped.
@@ -60,6 +61,9 @@ async fn look(
         Workload::Rows => {}
         Workload::Redis(endpoint) => return Ok(Vec::from_iter(endpoint.inspect().await)),
         Workload::Topics => return Ok(Vec::from_iter(topics::inspect(checker).await)),
+        Workload::Files(all) => {
+            return Ok(Vec::from_iter(files::inspect(all, checker, &overview).await));
+        }
     }
     let standings = overview.group_statuses();
     for name in TABLES {

@@ -2,13 +2,14 @@
 //!
 //! Each host runs the real router and reconciler, and clients (`work.rs`), on a runtime whose clock follows
 //! simulated time. They crash with the host's process. `checker.rs` checks what they observe, and
-//! `convergence.rs` the final state. Redis clients (`redis/`) or Kafka clients (`topics/`) can replace the
-//! row clients.
+//! `convergence.rs` the final state. Redis clients (`redis/`), Kafka clients (`topics/`) or clients of files
+//! (`files/`) can replace the row clients.
 
 mod backups;
 mod checker;
 mod convergence;
 mod corruption;
+mod files;
 mod redis;
 mod topics;
 mod work;
@@ -115,6 +116,8 @@ impl Run {
                         nodes,
                     ));
                     Workload::Topics
+                } else if self.kind == Kind::Files {
+                    Workload::Files(files::start(&mut tasks, host, &router, checker, rng, nodes))
                 } else {
                     tasks.spawn(work::bank(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
@@ -133,6 +136,8 @@ impl Run {
         }
         if self.kind == Kind::Topics {
             self.topics_tick();
+        } else if self.kind == Kind::Files {
+            self.maybe_sync_files();
         } else {
             self.maybe_corrupt_a_replica();
         }
@@ -187,6 +192,7 @@ impl Run {
             Kind::Redis => redis::COUNTED,
             Kind::RedisSites => redis::sites::COUNTED,
             Kind::Topics => topics::COUNTED,
+            Kind::Files => files::COUNTED,
             _ => work::COUNTED,
         };
         let mut counts = BTreeMap::from_iter(counted.split(' ').map(|name| (name, 0)));

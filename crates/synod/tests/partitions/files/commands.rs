@@ -1,0 +1,100 @@
+//! `synod files`, `hadoop fs` and the SDK.
+
+use synod_testkit::pty::OnTerminal;
+
+use super::*;
+
+#[test]
+fn files_of_all_sizes_come_back_unchanged_and_their_removal_frees_the_disk() {
+    let f = Fixture::start(1, &[]);
+    assert_eq!(f.run("files ls"), "");
+    let sizes = [0, 1, 16 << 10, (16 << 10) + 1, MIB, MIB + 1, 65 * MIB + 7];
+    sizes.iter().for_each(|size| f.write(&format!("in/sub/{size}"), random(*size)));
+    let (shown, status) = OnTerminal::start(&mut f.command("files put in /"), 100).finish();
+    assert!(
+        status.success() && shown.contains("uploading") && shown.contains("uploaded 7 files"),
+        "{shown}"
+    );
+    f.run("files get synod://in out");
+    for size in sizes {
+        assert!(fs::read(f.local(&format!("out/sub/{size}"))).unwrap() == random(size), "{size}");
+    }
+    assert_eq!(f.run("files ls in").trim(), "in/sub/");
+    assert_eq!(f.run("files ls -r --json").lines().count(), sizes.len());
+    assert!(!f.run("table list").contains("files:"));
+
+    let large = f.wait(f.files.stat(&format!("in/sub/{}", sizes[6])));
+    let across_blocks = f.wait(f.files.read(&large, (64 << 20) - 2..(64 << 20) + 3).collect());
+    assert_eq!(across_blocks, random(sizes[6])[64 * MIB - 2..][..5]);
+    let mut download = f.files.read(&large, 0..u64::MAX);
+    f.wait(download.next());
+    f.wait(f.files.put(&large.path, "new"));
+    assert_eq!(f.runtime.block_on(download.next()), Err(FileError::Changed(large.path.clone())));
+    assert_eq!(f.run(&format!("files get {} -", large.path)), "new");
+
+    f.refuses("files put --no-clobber in/sub/0 in/sub/1", "already exists");
+    f.refuses("files put in out/../in x/", "two sources");
+    f.refuses("files rm in", "use -r");
+    f.refuses("files rm -r /", "root");
+    f.run("files rm -r in");
+    f.refuses("files get in", "does not exist");
+    f.wait_until_each_disk_has(0);
+}
+
+#[test]
+fn more_files_than_a_page_are_listed_and_removed() {
+    let f = Fixture::start(1, &[]);
+    (0..1010).for_each(|number| f.write(&format!("many/{number:04}"), "x"));
+    f.run("files put many many");
+    assert!(
+        f.run("files ls many")
+            .lines()
+            .map(|line| line[line.len() - 4..].parse())
+            .eq((0..1010).map(Ok))
+    );
+    f.web.get(&format!("{ROOT}/many/")).assert_contains(r#""next":"many/0999""#);
+    f.web
+        .get(&format!("{ROOT}/many/?after=many/0999"))
+        .assert_contains(r#""next":null"#)
+        .assert_lacks("0999");
+    f.web
+        .get("/console/files")
+        .follow("many/")
+        .assert_lacks("0050")
+        .follow("Next page")
+        .assert_contains("0050");
+    assert_eq!(f.wait(f.files.remove_below("many")), 1010);
+    assert_eq!(f.paths(""), "");
+}
+
+#[test]
+fn hadoop_fs_works_on_the_files_of_the_cluster() {
+    let f = Fixture::start(1, &[]);
+    let hadoop = |line: &str| f.run(&format!("hadoop fs {line}"));
+    f.write("a.txt", "one\n");
+    f.write("b.zst", zstd::encode_all(&b"two\n"[..], 1).unwrap());
+    hadoop("-mkdir -p synod://d");
+    hadoop("-put a.txt synod://d");
+    f.refuses("hadoop fs -put a.txt synod://d", "already exists");
+    hadoop("-moveFromLocal b.zst synod:///d/");
+    assert!(!f.local("b.zst").exists());
+    assert!(hadoop("-ls synod://d").starts_with("Found 2 items\n-rw"));
+    assert_eq!(hadoop("-text synod://*/*.{txt,zst}"), "one\ntwo\n");
+    hadoop("-cp synod://d/a.txt synod://e/c.txt");
+    hadoop("-touchz synod://e/empty");
+    hadoop("-mv synod://e synod://d");
+    assert_eq!(hadoop("-ls -R -C synod://d/e"), "synod://d/e/c.txt\nsynod://d/e/empty\n");
+    assert_eq!(hadoop("-du -s synod://d/e"), "4  4  synod://d/e\n");
+    hadoop("-test -z synod://d/e/empty");
+    f.refuses("hadoop fs -test -d synod://e", "");
+    hadoop("-getmerge synod://d/a.txt synod://d/e merged");
+    hadoop("-get synod://d/e");
+    assert_eq!(
+        ["merged", "e/c.txt"].map(|name| fs::read_to_string(f.local(name)).unwrap()),
+        ["one\none\n", "one\n"]
+    );
+    f.refuses("hadoop fs -cat synod://x", "cat: `synod://x': No such file or directory");
+    f.refuses("hadoop fs -rm -r synod://x d", "expected a synod:// path");
+    assert_eq!(hadoop("-rm -r synod://d"), "Deleted synod://d\n");
+    assert_eq!(f.paths(""), "");
+}

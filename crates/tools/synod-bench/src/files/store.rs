@@ -1,0 +1,127 @@
+//! One server of either system on an empty directory, and the differences between their HTTP APIs.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::http::Connection;
+use crate::kv::cluster::free_addresses;
+use crate::process::Process;
+use crate::work_dir::{WorkDir, output};
+
+#[derive(Clone, Copy)]
+pub struct Programs<'a> {
+    pub synod: &'a Path,
+    pub weed: &'a Path,
+    pub work: &'a WorkDir,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum System {
+    Synod,
+    /// By default, it acknowledges a write before it is on disk.
+    Seaweed {
+        syncs: bool,
+    },
+}
+
+pub const SYSTEMS: [(&str, System); 3] = [
+    ("Synod", System::Synod),
+    ("SeaweedFS, fsync", System::Seaweed { syncs: true }),
+    ("SeaweedFS", System::Seaweed { syncs: false }),
+];
+
+pub struct Store {
+    system: System,
+    pub address: SocketAddr,
+    pub process: Process,
+}
+
+impl Store {
+    /// Returns when it has stored a first file.
+    pub fn start(system: System, Programs { synod, weed, work }: Programs<'_>) -> Result<Store> {
+        let (folder, addresses) = (work.fresh("files")?, free_addresses(SEAWEED_PORTS.len())?);
+        // The previous server's writes and deletions must not slow this one down.
+        output(Command::new("sync").arg("-f").arg(&folder))?;
+        let (data, address) = (folder.display(), addresses[0]);
+        let mut arguments = vec!["server".to_owned()];
+        let program = if system == System::Synod {
+            arguments.extend([
+                format!("--data={data}"),
+                format!("--listen-client={address}"),
+                format!("--listen-peer={}", addresses[1]),
+            ]);
+            synod
+        } else {
+            arguments.extend(SEAWEED_FLAGS.split(' ').map(String::from));
+            arguments.extend([format!("-dir={data}"), format!("-filer.localSocket={data}/socket")]);
+            arguments.extend(
+                SEAWEED_PORTS
+                    .iter()
+                    .zip(&addresses)
+                    .map(|(flag, own)| format!("-{flag}={}", own.port())),
+            );
+            weed
+        };
+        let process =
+            Process::start(program, &arguments, folder.with_extension("log"), Stdio::null())?;
+        let (mut store, started_at) = (Store { system, address, process }, Instant::now());
+        while let Err(error) = Connection::open(address)
+            .and_then(|mut own| own.put(&store.url("first"), 1, |out| out.write_all(b"1")))
+        {
+            let may_start = started_at.elapsed() < START_TIMEOUT && !store.process.has_ended();
+            ensure!(may_start, "{error}: {}", store.process.log_tail());
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        Ok(store)
+    }
+
+    pub fn url(&self, path: &str) -> String {
+        match self.system {
+            System::Synod => format!("/synod/v1/files/{path}"),
+            System::Seaweed { syncs } => format!("/{path}?fsync={syncs}"),
+        }
+    }
+
+    /// Up to 1,000 names in a directory that follow the name `after`.
+    pub fn page(
+        &self,
+        connection: &mut Connection,
+        directory: &str,
+        after: &str,
+    ) -> Result<Vec<String>> {
+        let (query, list, field) = match self.system {
+            System::Synod if after.is_empty() => (String::new(), "files", "path"),
+            System::Synod => (format!("?after={directory}{after}"), "files", "path"),
+            System::Seaweed { .. } => {
+                (format!("&limit=1000&lastFileName={after}"), "Entries", "FullPath")
+            }
+        };
+        let mut text = Vec::new();
+        connection.get(&(self.url(directory) + &query), &mut text)?;
+        let page: Value = serde_json::from_slice(&text)?;
+        let name = |entry: &Value| Some(entry[field].as_str()?.rsplit_once('/')?.1.to_owned());
+        page[list]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|entry| name(entry).context("an entry has no path"))
+            .collect()
+    }
+}
+
+const SEAWEED_PORTS: [&str; 6] = [
+    "filer.port",
+    "filer.port.grpc",
+    "master.port",
+    "master.port.grpc",
+    "volume.port",
+    "volume.port.grpc",
+];
+const SEAWEED_FLAGS: &str =
+    "-filer -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.peers=none -master.telemetry=false";
+const START_TIMEOUT: Duration = Duration::from_secs(90);
