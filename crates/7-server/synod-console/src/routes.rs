@@ -8,7 +8,7 @@ use super::error::PageError;
 use super::fields::Link;
 use super::layout::Page;
 use super::pages::{
-    alerts, charts, gateway, instance, jobs, key, keys, locks, nodes, overview, placement,
+    alerts, charts, files, gateway, instance, jobs, key, keys, locks, nodes, overview, placement,
     services, sites, sql, tables, tasks, topics,
 };
 use super::request::PageRequest;
@@ -74,6 +74,7 @@ pub(super) const ROUTES: &[Route] = &[
     route!(Topics, topics::VIEW, topics::show),
     route!(Topics, topics::GROUPS, topics::list_groups),
     route!(Topics, topics::GROUP, topics::show_group),
+    route!(Files, "/console/files", files::list),
     route!(Sql, "/console/sql", sql::show),
     route!(Sites, "/console/sites", sites::show),
     route!(Services, "/console/services", services::list),

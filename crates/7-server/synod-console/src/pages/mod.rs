@@ -2,6 +2,7 @@
 
 pub(super) mod alerts;
 pub(super) mod charts;
+pub(super) mod files;
 pub(super) mod gateway;
 pub(super) mod instance;
 pub(super) mod jobs;

@@ -13,6 +13,7 @@ pub enum Section {
     Keys,
     Tables,
     Topics,
+    Files,
     Sql,
     Sites,
     Services,
@@ -34,6 +35,7 @@ impl Section {
             Section::Keys => ("Keys", "/console/keys"),
             Section::Tables => ("Tables", "/console/tables"),
             Section::Topics => ("Topics", "/console/topics"),
+            Section::Files => ("Files", "/console/files"),
             Section::Sql => ("SQL", "/console/sql"),
             Section::Sites => ("Sites", "/console/sites"),
             Section::Services => ("Services", "/console/services"),
@@ -48,11 +50,11 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Charts, Gateway, Jobs, Keys, Locks, Nodes, Overview, Placement, Services,
-            Sites, Sql, Tables, Tasks, Topics,
+            Alerts, Charts, Files, Gateway, Jobs, Keys, Locks, Nodes, Overview, Placement,
+            Services, Sites, Sql, Tables, Tasks, Topics,
         };
         let all = [
-            Overview, Nodes, Charts, Placement, Keys, Tables, Topics, Sql, Sites, Services,
+            Overview, Nodes, Charts, Placement, Keys, Tables, Topics, Files, Sql, Sites, Services,
             Gateway, Locks, Tasks, Jobs, Alerts,
         ];
         let links = all.map(|section| {
