@@ -18,6 +18,17 @@ groups:
           summary: "No node of {{ $labels.job }} responds"
           description: Start a majority of the nodes.
 
+      # With service discovery, a node that is gone has no target, and so is never down.
+      - alert: SynodNodeMissing
+        expr: |
+          max_over_time(count by (job) (up{job=~".*synod.*"})[6h:1m])
+            > (count by (job) (up) or 0 * count by (job) (count_over_time(up{job=~".*synod.*"}[6h])))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has fewer nodes than it had in the last six hours"
+          description: Look for pods that cannot be scheduled. After scaling down, silence this alert.
+
       - alert: SynodNoLeader
         expr: synod_has_leader == 0
         for: 1m

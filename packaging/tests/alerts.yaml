@@ -3,6 +3,8 @@ rule_files: [../monitoring/prometheus-alerts.yaml]
 tests:
   - interval: 1m
     input_series:
+      - {series: 'up{job="synod-gone"}', values: '1x10'}
+      - {series: 'up{job="synod-broken",instance="gone"}', values: '1x10'}
       - {series: 'up{job="synod-healthy"}', values: '1x70'}
       - {series: 'up{job="synod-broken"}', values: '0x70'}
       - {series: 'synod_has_leader{job="synod-healthy"}', values: '1x70'}
@@ -47,4 +49,5 @@ tests:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 13}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 14}
+          - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

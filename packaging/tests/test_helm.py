@@ -28,7 +28,11 @@ class Helm(IsolatedTest):
         wait_for("replicas on a new pod", lambda: "synod-4" in first.synod("table show users"))
         self.wait_for_charts()
 
-        self.upgrade("replicas=3")
+        self.assertNotIn("pre-upgrade", self.cluster.helm("get", "hooks", "synod"))
+        self.upgrade("replicas=4")
+        self.assertRaisesRegex(CommandFailed, "allowScaleDown", self.run_hook)
+        self.upgrade("replicas=3,allowScaleDown=true")
+        self.assertIn("pre-upgrade", self.cluster.helm("get", "hooks", "synod"))
         self.run_hook()
         for ordinal in [3, 4]:
             self.pods.pop(ordinal).power_off()
@@ -60,7 +64,7 @@ class Helm(IsolatedTest):
     def test_a_cluster_with_passwords_shrinks(self) -> None:
         secret = {"metadata": {"name": "root"}, "stringData": {"password": "a $b 'c"}}
         self.cluster.request(f"/api/v1/namespaces/{NAMESPACE}/secrets", secret)
-        self.upgrade("replicas=4,tls.clientAuth=false,rootPasswordSecret=root")
+        self.upgrade("replicas=4,tls.clientAuth=false,rootPasswordSecret=root,allowScaleDown=true")
         self.start(3, 2, 1, 0)
         self.wait_for_charts()
         first = self.pods[0]
@@ -85,6 +89,16 @@ class Helm(IsolatedTest):
         ]:
             self.assertRaisesRegex(CommandFailed, reason, self.upgrade, values)
 
+        # Reinstalling with three pods must not put a second cluster beside the single node.
+        self.cluster.helm("uninstall", "synod")
+        self.upgrade("tls.enabled=false")
+        second = self.cluster.start_pod("synod-1", self.stateful_set()).process
+        wait_for("a warning", lambda: "it is in another cluster" in second.log.read_text())
+        self.pods[0].power_off()
+        first = self.cluster.start_pod("synod-0", self.stateful_set()).process
+        self.assertNotEqual(first.child.wait(TIMEOUT_SECONDS), 0)
+        self.assertIn("belongs to cluster", first.log.read_text())
+
     def upgrade(self, values: str) -> None:
         # No controller runs here, so Helm would wait for its hook forever.
         flags = ["--install", "--no-hooks", "--reuse-values", f"--set=image.repository=synod,{values}"]
@@ -93,8 +107,11 @@ class Helm(IsolatedTest):
     def run_hook(self) -> None:
         job = yaml.safe_load(self.cluster.helm("get", "hooks", "synod"))
         self.cluster.validate("apis/batch/v1", "jobs", job)
-        attempts = (self.cluster.start_pod("job", job) for _ in range(job["spec"]["backoffLimit"] + 1))
-        self.assertTrue(any(pod.process.child.wait(TIMEOUT_SECONDS) == 0 for pod in attempts))
+        for _ in range(job["spec"]["backoffLimit"] + 1):
+            attempt = self.cluster.start_pod("job", job).process
+            if attempt.child.wait(TIMEOUT_SECONDS) == 0:
+                return
+        raise CommandFailed(attempt.log.read_text())
 
     def stateful_set(self) -> Object:
         return self.cluster.read("apis/apps/v1", "statefulsets/synod")

@@ -1,16 +1,24 @@
 #!/bin/sh
-# remove-members.sh NAME DOMAIN REPLICAS: removes the members whose pods a StatefulSet of that size lacks.
+# remove-members.sh NAME DOMAIN REPLICAS ALLOWED: removes the members whose pods a StatefulSet of that size lacks.
 set -eu
-name=$1 domain=$2 replicas=$3
+name=$1 domain=$2 replicas=$3 allowed=$4
 
 members=$(synod member list)
-printf '%s\n' "$members" | while read -r id rest; do
-    # A member that has never started has a peer URL, but no name.
-    case $rest in
-        *"://$name-"*".$domain:2380"*) ordinal=${rest#*"://$name-"} ;;
-        *) continue ;;
-    esac
-    if [ "${ordinal%%.*}" -ge "$replicas" ]; then
-        synod member remove "$id"
-    fi
+surplus=$(printf '%s\n' "$members" |
+    sed -n "s|^\([0-9a-f]*\) .*://$name-\([0-9]*\)\.$domain:2380.*|\1 \2|p" |
+    while read -r id ordinal; do
+        [ "$ordinal" -lt "$replicas" ] || echo "$id:$name-$ordinal"
+    done)
+if [ -n "$surplus" ] && [ "$allowed" != true ]; then
+    echo "replicas=$replicas would remove members; to confirm, upgrade with allowScaleDown=true" >&2
+    exit 1
+fi
+
+# All at once, so that no partition moves twice. If a drain fails, the removal repeats it or fails too.
+for member in $surplus; do
+    synod member drain "${member#*:}" &
+done
+wait
+for member in $surplus; do
+    synod member remove "${member%:*}"
 done

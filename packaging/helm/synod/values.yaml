@@ -1,5 +1,9 @@
 # 3 or more; change it with `helm upgrade`. 1 is a single node for development, which cannot grow.
 replicas: 3
+# Confirms that lowering `replicas` removes members for good.
+allowScaleDown: false
+# The pause between pods in a rolling update, in which the restarted pod's partitions catch up.
+minReadySeconds: 30
 
 image:
   # Required: where you have pushed the image that the Dockerfile builds.

@@ -11,7 +11,7 @@ use crate::error::{JoinError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::options::{InitialState, ServerOptions};
-use crate::peer::{Dialer, check_founder, join_cluster, request_addition};
+use crate::peer::{Dialer, check_founder, join_cluster, request_addition, wait_for_founders};
 
 /// What the folder, or the first start, says.
 pub(crate) struct Origin {
@@ -47,7 +47,12 @@ pub(crate) async fn find_origin(
     if options.initial_state == InitialState::New {
         let origin =
             bootstrap_cluster(options, own_urls.clone(), extra.consensus.unwrap_or_default());
-        match check_founder(origin.identity.cluster, origin.identity.node, &others, dialer).await {
+        let Identity { cluster, node, .. } = origin.identity;
+        let checked = match extra.auto_join {
+            true => wait_for_founders(cluster, node, &others, dialer).await,
+            false => check_founder(cluster, node, &others, dialer).await,
+        };
+        match checked {
             Ok(()) => {
                 folder.store(&origin.identity)?;
                 return Ok(origin);

@@ -32,7 +32,7 @@ pub struct ExtraOptions {
     /// Of the nodes that have a schedule, one takes each backup.
     pub backups: Option<BackupSchedule>,
     /// At its first start, a node adds itself if it joins a cluster, or was removed from the one that it
-    /// would create. While it is a learner, it tries to promote itself.
+    /// would create. It creates one only if all initial members respond. As a learner, it promotes itself.
     pub auto_join: bool,
 }
 

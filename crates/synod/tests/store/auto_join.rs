@@ -27,6 +27,27 @@ fn two_nodes_join_at_once_but_not_one_of_another_cluster_or_one_that_lost_its_da
 }
 
 #[test]
+fn a_majority_on_empty_directories_waits_for_the_member_that_has_the_data() {
+    let mut cluster = Cluster::start_with(3, &["--auto-join"]);
+    let first = cluster.nodes[0].client();
+    wait_for("n1 to know that all have run", TIMEOUT, || {
+        let (_, list) = http::send(&first, "POST", "/v3/cluster/member/list", "{}")?;
+        (list.matches("clientURLs").count() == 3).then_some(())
+    });
+    assert!(cluster.nodes[0].process().interrupt().success());
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    for node in &mut cluster.nodes[1..] {
+        std::fs::remove_dir_all(node.data()).unwrap();
+        node.start();
+        wait_for("a warning", TIMEOUT, || {
+            node.process().stderr().find("waiting for all initial members")
+        });
+    }
+    cluster.nodes[0].start();
+    cluster.nodes[1..].iter_mut().for_each(|node| assert_fails_with(node, "has run before"));
+}
+
+#[test]
 fn health_follows_the_quorum_on_a_port_that_serves_no_data() {
     let ports = Ports::claim(1);
     let address = ports.address(0);

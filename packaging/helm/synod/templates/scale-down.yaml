@@ -6,6 +6,9 @@
 {{- range until (include "synod.initialMembers" . | int) }}
 {{- $endpoints = append $endpoints (printf "%s://%s-%d.%s:2379" (include "synod.scheme" $) $name . $domain) }}
 {{- end }}
+{{- /* A rollback does not render again, and `helm template` cannot look anything up. */}}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $mayShrink := or (not $current) (gt (dig "spec" "replicas" 0 $current | int) (int .Values.replicas)) }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -13,7 +16,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "synod.labels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook: pre-rollback{{ if $mayShrink }},pre-upgrade{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 3
@@ -31,7 +34,7 @@ spec:
             - -c
             - | {{- .Files.Get "remove-members.sh" | trim | nindent 14 }}
             - remove-members.sh
-          args: {{ list $name $domain (toString .Values.replicas) | toJson }}
+          args: {{ list $name $domain .Values.replicas .Values.allowScaleDown | toStrings | toJson }}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
           env:

@@ -11,7 +11,7 @@
 {{- if $secret }}{{ $_ := set $secrets . $secret.data }}{{ end }}
 {{- end }}
 {{- if has (len $secrets) (list 1 2) }}
-{{- fail "a generated TLS secret is missing: restore it, or delete all three and restart all pods after the upgrade" }}
+{{- fail "a generated TLS secret is missing: restore it, or delete all three, upgrade, and then delete all pods" }}
 {{- end }}
 
 {{- if not $secrets }}
@@ -43,6 +43,9 @@ metadata:
   name: {{ include "synod.secret" (list $ $role) }}
   namespace: {{ quote $namespace }}
   labels: {{- include "synod.labels" $ | nindent 4 }}
+  annotations:
+    # Like the volumes, they outlive `helm uninstall`.
+    helm.sh/resource-policy: keep
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}
 {{- end }}

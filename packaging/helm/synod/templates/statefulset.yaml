@@ -16,7 +16,7 @@ spec:
   serviceName: {{ $name }}-peers
   # No pod is ready before a majority runs.
   podManagementPolicy: Parallel
-  minReadySeconds: 10
+  minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {{- include "synod.selector" . | nindent 6 }}
   template:
@@ -46,8 +46,11 @@ spec:
             - --name=$(POD_NAME)
             - --data=/var/lib/synod
             - --initial-cluster={{ join "," $members }}
+            {{- if eq (len $members) 1 }}
+            # Its own token, so that its volume cannot be used in a cluster of the same name.
+            - --initial-cluster-token=single.{{ $domain }}
+            {{- else }}
             - --initial-cluster-token={{ $domain }}
-            {{- if gt (len $members) 1 }}
             - --auto-join
             {{- end }}
             - --listen-client={{ $scheme }}://0.0.0.0:2379

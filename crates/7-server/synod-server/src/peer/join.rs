@@ -16,13 +16,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod_base::{ClusterId, NodeId};
+use synod_net::log_limit::LogLimit;
 use synod_node::Member;
 use synod_node::member::host_and_port;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::dialer::Dialer;
 use super::error::DialError;
-use super::hello::{Hello, HelloAnswer, JoinAnswer};
+use super::hello::{Hello, HelloAnswer, HelloRefusal, JoinAnswer};
 use super::link::exchange;
 use crate::error::JoinError;
 
@@ -93,10 +94,53 @@ pub(crate) async fn check_founder(
     dialer: &Dialer,
 ) -> Result<(), JoinError> {
     let answers = ask_all(others, dialer, FOUNDER_ASK_TIMEOUT).await;
+    check_answers(cluster, own, others, answers).map(drop)
+}
+
+/// Like [`check_founder`], but waits until all the others respond. Nodes that are restarted automatically on
+/// empty volumes would otherwise create a second cluster as soon as a member with data is unreachable.
+pub(crate) async fn wait_for_founders(
+    cluster: ClusterId,
+    own: NodeId,
+    others: &[String],
+    dialer: &Dialer,
+) -> Result<(), JoinError> {
+    let mut warnings = LogLimit::new();
+    loop {
+        let answers = ask_all(others, dialer, ASK_TIMEOUT).await;
+        let missing = check_answers(cluster, own, others, answers)?;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        if warnings.pass().is_some() {
+            tracing::warn!("waiting for all initial members: {}", missing.join("; "));
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns the peers that did not respond as initial members of this cluster, each with the reason.
+fn check_answers(
+    cluster: ClusterId,
+    own: NodeId,
+    others: &[String],
+    answers: Vec<Result<JoinAnswer, DialError>>,
+) -> Result<Vec<String>, JoinError> {
+    let mut missing = Vec::new();
     for (peer, answer) in others.iter().zip(answers) {
-        let Ok(JoinAnswer { cluster: theirs, members }) = answer else { continue };
-        // Another cluster will not talk to this node; a table not yet filled says nothing.
-        if theirs != cluster || members.is_empty() {
+        let members = match answer {
+            Ok(answer) if answer.cluster == cluster => answer.members,
+            Err(DialError::Refused(HelloRefusal::Starting)) => continue,
+            other => {
+                let reason = other
+                    .err()
+                    .map_or("it is in another cluster".into(), |error| error.to_string());
+                missing.push(format!("{peer}: {reason}"));
+                continue;
+            }
+        };
+        // A table that is not yet filled says nothing.
+        if members.is_empty() {
             continue;
         }
         let peer = peer.clone();
@@ -108,7 +152,7 @@ pub(crate) async fn check_founder(
             None => return Err(JoinError::Removed { peer, member: own }),
         }
     }
-    Ok(())
+    Ok(missing)
 }
 
 /// Queries all peers concurrently. The results are in the order of `others`.

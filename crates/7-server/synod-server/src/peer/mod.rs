@@ -34,7 +34,7 @@ pub(crate) use directories::Directories;
 pub(crate) use gossip::{Gossip, GossipClient};
 pub(crate) use hello::{JoinAnswer, Local, Topic};
 pub(crate) use incoming::{Connection, HELLO_TIMEOUT, Listener};
-pub(crate) use join::{check_founder, join_cluster};
+pub(crate) use join::{check_founder, join_cluster, wait_for_founders};
 pub(crate) use replace::{Replacer, request_replacement};
 pub(crate) use starting::refuse_all;
 pub(crate) use transport::Transport;
