@@ -117,6 +117,8 @@ fn nobody_sees_nothing_and_a_user_only_what_the_roles_allow() {
     let unused = Ports::claim(1);
     bench.run(bench.kv.member_add(vec![unused.address(0)], true));
     let others = bench.web_client.walk();
+    // During a slow walk the client answers no pings and loses its connection. A read reconnects.
+    bench.run(bench.kv.get("a"));
     bench.put("team/ann/colour", "red");
     bench.put("team/secret", "secret");
     bench.put("docs/readme", "hello");
