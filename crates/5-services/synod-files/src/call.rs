@@ -20,6 +20,11 @@ pub trait Transport: Send + Sync {
     /// Returns an encoded `Result<T, FileError>`. It must not resend a call that changes files.
     fn send(&self, call: Call) -> BoxFuture<'_, Result<Bytes, FileError>>;
 
+    /// Whether calls cross a network, which may be slow.
+    fn is_remote(&self) -> bool {
+        false
+    }
+
     /// Whether this process stores the byte at this offset.
     fn is_local(&self, _id: ContentId, _layout: Layout, _offset: u64) -> BoxFuture<'_, bool> {
         Box::pin(async { false })

@@ -10,6 +10,7 @@ use futures_util::stream::{self, BoxStream};
 use synod_base::Wire;
 use tokio::time::{Instant, sleep};
 
+use crate::window::Window;
 use crate::{
     Call, ContentId, Download, FileError, FileInfo, Layout, List, Page, Rename, Transport, Upload,
     Version,
@@ -17,12 +18,16 @@ use crate::{
 
 /// A client for the files of a cluster. Clones share the transport. It needs a tokio runtime.
 #[derive(Clone)]
-pub struct Files(Arc<dyn Transport>);
+pub struct Files {
+    transport: Arc<dyn Transport>,
+    window: Option<Arc<Window>>,
+}
 
 impl Files {
     /// Takes a [`Remote`](synod_client::Remote), for example.
     pub fn new(transport: impl Transport + 'static) -> Self {
-        Files(Arc::new(transport))
+        let window = transport.is_remote().then(|| Arc::new(Window::new()));
+        Files { transport: Arc::new(transport), window }
     }
 
     /// Starts an upload. Nothing is visible at the path until it has finished.
@@ -114,11 +119,19 @@ impl Files {
 
     /// Whether this process stores the byte at this offset. That is only possible inside a node.
     pub async fn is_local(&self, id: ContentId, layout: Layout, offset: u64) -> bool {
-        self.0.is_local(id, layout, offset).await
+        self.transport.is_local(id, layout, offset).await
     }
 
     pub(crate) async fn command(&self, call: Call) -> Result<(), FileError> {
         self.call::<bool>(call).await.map(drop)
+    }
+
+    async fn send(&self, call: &Call) -> Result<Bytes, FileError> {
+        let sent = async { self.transport.send(call.clone()).await };
+        match (&self.window, call) {
+            (Some(window), Call::Write { .. } | Call::Read { .. }) => window.run(sent).await,
+            _ => sent.await,
+        }
     }
 
     /// Sends one call, and repeats it after transient errors where that is safe.
@@ -126,7 +139,7 @@ impl Files {
         call.check()?;
         let (mut failed_at, mut unknown) = (None, None);
         loop {
-            let error = match self.0.send(call.clone()).await.and_then(decode) {
+            let error = match self.send(&call).await.and_then(decode) {
                 Ok(answer) => return Ok(answer),
                 Err(FileError::Unknown(why)) if !call.changes_files() => {
                     FileError::Unavailable(why)

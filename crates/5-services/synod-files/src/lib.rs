@@ -9,6 +9,7 @@ mod client;
 mod download;
 mod remote;
 mod upload;
+mod window;
 
 pub use call::{CALL_PATH, Call, PERMISSION_PREFIX, Transport};
 pub use client::Files;

@@ -8,6 +8,10 @@ use synod_client::{Advice, ClientError, Happened, Remote, RequestError};
 use crate::{CALL_PATH, Call, FileError, Transport};
 
 impl Transport for Remote {
+    fn is_remote(&self) -> bool {
+        true
+    }
+
     fn send(&self, call: Call) -> BoxFuture<'_, Result<Bytes, FileError>> {
         let answer = self.call_unary(CALL_PATH, call.to_bytes(), !call.changes_files(), read);
         Box::pin(async { answer.await.map_err(to_file_error) })

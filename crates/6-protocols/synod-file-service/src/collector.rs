@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use synod_file_store::{Backlog, ChunkCommand, IndexActivity, IndexCommand, IndexQuery};
 use synod_files::{ContentId, FileError};
 use tokio::time::sleep;
@@ -20,31 +20,41 @@ type Ages = BTreeMap<(ContentId, u64), u32>;
 impl FileService {
     /// Runs until it is dropped.
     pub async fn collect_garbage(&self) {
+        join(self.expire_uploads(), self.delete_garbage()).await;
+    }
+
+    async fn expire_uploads(&self) {
         let mut ages = Ages::new();
         loop {
-            sleep(Duration::from_secs(1)).await;
-            if self.options.readers.find::<IndexActivity>().is_some_and(|own| own.has_backlog()) {
-                // The next round repeats what has failed.
-                drop(self.run_round(&mut ages).await);
+            let (all, backlog) = self.next_round().await;
+            let expired = advance(&mut ages, &backlog, self.options.upload_timeout_seconds);
+            if !expired.is_empty() {
+                // If this fails, the next round repeats it.
+                drop(all.write_index::<bool>(IndexCommand::Expire(expired)).await);
             }
         }
     }
 
-    async fn run_round(&self, ages: &mut Ages) -> Result<(), FileError> {
-        let Some(all) = self.partitions().await? else { return Ok(()) };
-        let mut backlog: Backlog = all.read_index(IndexQuery::Backlog(ContentId(0))).await?;
-        let expired = advance(ages, &backlog, self.options.upload_timeout_seconds);
-        if !expired.is_empty() {
-            all.write_index::<bool>(IndexCommand::Expire(expired)).await?;
+    async fn delete_garbage(&self) {
+        loop {
+            let (all, backlog) = self.next_round().await;
+            if delete_all(all, backlog).await.is_err() {
+                sleep(FAILURE_BACKOFF).await;
+            }
         }
-        // Garbage that arises meanwhile waits for the next round, so that this one ends.
-        let newest = backlog.last;
-        while let Some(&last) = backlog.garbage.last() {
-            delete(all, backlog).await?;
-            backlog = all.read_index(IndexQuery::Backlog(ContentId(last.0 + 1))).await?;
-            backlog.garbage.retain(|id| *id <= newest);
+    }
+
+    /// Waits for a second, and then until there is work.
+    async fn next_round(&self) -> (&Partitions, Backlog) {
+        loop {
+            sleep(Duration::from_secs(1)).await;
+            if self.options.readers.find::<IndexActivity>().is_some_and(|own| own.has_backlog())
+                && let Ok(Some(all)) = self.partitions().await
+                && let Ok(backlog) = all.read_index(IndexQuery::Backlog(ContentId(0))).await
+            {
+                return (all, backlog);
+            }
         }
-        Ok(())
     }
 }
 
@@ -56,12 +66,24 @@ fn advance(ages: &mut Ages, backlog: &Backlog, max_rounds: u32) -> Vec<(ContentI
 }
 
 /// A partition that is unavailable does not keep the others from freeing their space.
+async fn delete_all(all: &Partitions, mut backlog: Backlog) -> Result<(), FileError> {
+    let (newest, mut result) = (backlog.last, Ok(()));
+    while let Some(&last) = backlog.garbage.last() {
+        result = result.and(delete(all, backlog).await);
+        backlog = all.read_index(IndexQuery::Backlog(ContentId(last.0 + 1))).await?;
+        // Newer garbage waits for the next round, so that this one ends.
+        backlog.garbage.retain(|id| *id <= newest);
+    }
+    result
+}
+
 async fn delete(all: &Partitions, backlog: Backlog) -> Result<(), FileError> {
     let command = ChunkCommand::Delete { ids: backlog.garbage.clone(), fence: backlog.fence() };
     let deletions =
         Vec::from_iter(all.chunks.iter().map(|group| all.write_chunks(*group, &command)));
-    if join_all(deletions).await.iter().all(Result::is_ok) {
-        all.write_index::<bool>(IndexCommand::Forget(backlog.garbage)).await?;
-    }
-    Ok(())
+    join_all(deletions).await.into_iter().try_for_each(|result| result.map(drop))?;
+    all.write_index::<bool>(IndexCommand::Forget(backlog.garbage)).await.map(drop)
 }
+
+/// Each retry logs all garbage again in the partitions that are available.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(5);

@@ -8,13 +8,14 @@ use axum::http::header::{
 };
 use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Datelike, Timelike};
-use futures_util::{StreamExt, stream};
+use futures_util::stream;
 use percent_encoding::utf8_percent_encode;
-use synod_files::{FileError, FileInfo};
+use synod_files::FileInfo;
 use synod_protocol::objects::ObjectError;
+use tokio::sync::mpsc;
 
 use super::range;
-use super::routes::{ESCAPED, FileRequest, etag, failed, lists};
+use super::routes::{ESCAPED, FileRequest, STALL_TIMEOUT, etag, failed, lists};
 
 pub(super) async fn get(request: &FileRequest, is_head: bool) -> Result<Response, ObjectError> {
     let mut attempts = 1;
@@ -70,13 +71,29 @@ async fn contents(
     file: &FileInfo,
     range: std::ops::Range<u64>,
 ) -> Result<Body, ObjectError> {
-    let (permit, mut download) =
-        (request.reserve(file.size_bytes)?, request.files.read(file, range));
-    let first = download.next().await.map_err(failed)?;
-    let rest = stream::try_unfold((download, permit), |(mut download, permit)| async {
-        Ok::<_, FileError>(download.next().await?.map(|bytes| (bytes, (download, permit))))
+    let mut missing_bytes = range.end - range.start;
+    let spanned_bytes = missing_bytes + file.layout.chunk_bytes;
+    let permit = request.reserve(spanned_bytes.min(file.size_bytes))?;
+    let mut download = request.files.read(file, range);
+    let mut next = download.next().await.map_err(failed)?;
+    let (sender, mut chunks) = mpsc::channel(1);
+    tokio::spawn(async move {
+        while let Some(bytes) = next
+            && sender.send_timeout(bytes, STALL_TIMEOUT).await.is_ok()
+        {
+            next = download.next().await.unwrap_or_default();
+        }
+        drop(permit);
     });
-    Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(rest)))
+    Ok(Body::from_stream(stream::poll_fn(move |task| {
+        chunks.poll_recv(task).map(|next| match next {
+            Some(bytes) => {
+                missing_bytes -= bytes.len() as u64;
+                Some(Ok(bytes))
+            }
+            None => (missing_bytes > 0).then_some(Err("the download has failed")),
+        })
+    })))
 }
 
 fn http_date(unix_ms: u64) -> String {

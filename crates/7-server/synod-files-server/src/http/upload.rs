@@ -8,15 +8,28 @@ use axum::http::header::{CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use synod_files::Condition;
+use synod_files::{Condition, FileError};
 use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 use tokio::time::timeout;
 
 use super::listing::describe;
-use super::routes::{FileRequest, etag, failed, invalid};
+use super::routes::{FileRequest, STALL_TIMEOUT, etag, failed, invalid};
 
 pub(super) async fn put(request: &FileRequest, body: Body) -> Result<Response, ObjectError> {
+    let (declared_bytes, mut body) = (body.size_hint().exact(), body.into_data_stream());
+    let result = store(request, declared_bytes, &mut body).await;
+    if result.is_err() {
+        tokio::spawn(timeout(LINGER, discard(body)));
+    }
+    result
+}
+
+async fn store(
+    request: &FileRequest,
+    declared_bytes: Option<u64>,
+    body: &mut BodyDataStream,
+) -> Result<Response, ObjectError> {
     let condition = match [IF_NONE_MATCH, IF_MATCH, CONTENT_RANGE].map(|name| request.header(name))
     {
         [None, None, None] => Condition::Always,
@@ -24,16 +37,17 @@ pub(super) async fn put(request: &FileRequest, body: Body) -> Result<Response, O
         [.., None] => return Err(invalid("the only condition for a PUT is `If-None-Match: *`")),
         [.., Some(_)] => return Err(invalid("a PUT must have the whole file, not a range")),
     };
-    let declared_bytes = body.size_hint().exact();
+    if condition != Condition::Always
+        && request.files.find(&request.path).await.map_err(failed)?.is_some()
+    {
+        return Err(failed(FileError::Exists(request.path.clone())));
+    }
     let _permit = request.reserve(declared_bytes.unwrap_or(u64::MAX))?;
     let mut upload = request.files.create(&request.path).await.map_err(failed)?;
-    let (mut body, mut size_bytes) = (body.into_data_stream(), 0);
-    while let Some(bytes) = next(&mut body).await? {
+    let mut size_bytes = 0;
+    while let Some(bytes) = next(body).await? {
         size_bytes += bytes.len() as u64;
-        if let Err(error) = upload.write(&bytes).await {
-            tokio::spawn(timeout(LINGER, discard(body)));
-            return Err(failed(error));
-        }
+        upload.write(&bytes).await.map_err(failed)?;
     }
     // hyper reports some resets of an HTTP/2 stream as the end of its body.
     let has_ended = match declared_bytes {
@@ -60,5 +74,4 @@ async fn discard(mut body: BodyDataStream) {
 }
 
 const INCOMPLETE: &str = "the body is incomplete, and nothing was stored";
-const STALL_TIMEOUT: Duration = Duration::from_mins(5);
 const LINGER: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use synod::files::{Condition, FileError, FileInfo, Files, Upload, check_path, directory_prefix};
@@ -129,6 +129,9 @@ impl<'a> Transfers<'a> {
             upload.write(&buffer).await?;
             self.advance(buffer.len());
             if buffer.len() < BUFFER_BYTES {
+                if source == Path::new("-") || !source.is_file() {
+                    tokio::time::sleep(SIGNAL_DELAY).await;
+                }
                 return Ok(());
             }
         }
@@ -151,25 +154,10 @@ impl<'a> Transfers<'a> {
     }
 
     async fn download(&self, file: &FileInfo, target: &Path) -> Outcome {
-        let copy_to = async |out| {
+        let write = async |out| {
             copy(self.files, file, out, |length| self.advance(length)).await?.map_err(at(target))
         };
-        match target.metadata() {
-            Ok(_) if !self.replaces => return Err(at(target)(io::Error::other("File exists"))),
-            // A device or a pipe must not be replaced.
-            Ok(found) if !found.is_file() => {
-                return copy_to(File::create(target).map_err(at(target))?).await;
-            }
-            _ => {}
-        }
-        let target = &target.canonicalize().unwrap_or_else(|_| target.into());
-        let directory = target.parent().unwrap_or(target);
-        fs::create_dir_all(directory).map_err(at(directory))?;
-        let mode = target.metadata().map_or(Permissions::from_mode(0o666), |old| old.permissions());
-        let draft = tempfile::Builder::new().permissions(mode).tempfile_in(directory);
-        let (out, draft) = draft.map_err(at(target))?.into_parts();
-        copy_to(out).await?;
-        draft.persist(target).map_err(|failed| at(target)(failed.error))
+        write_whole(target, self.replaces, write).await
     }
 
     async fn run_all(
@@ -180,7 +168,6 @@ impl<'a> Transfers<'a> {
         let transfers = transfers.take_while(|_| !*self.stop.borrow());
         let mut running = stream::iter(transfers).buffer_unordered(MAX_CONCURRENT_FILES);
         loop {
-            // Ctrl-C also ends the writer of a pipe, which must not be taken for the end of the file.
             let result = tokio::select! {
                 biased;
                 () = signals.next() => {
@@ -216,6 +203,31 @@ impl<'a> Transfers<'a> {
     }
 }
 
+/// Creates a local file, which gets its name only if `write` succeeds.
+pub async fn write_whole(
+    target: &Path,
+    replaces: bool,
+    write: impl AsyncFnOnce(File) -> Outcome,
+) -> Outcome {
+    match target.metadata() {
+        Ok(_) if !replaces => return Err(at(target)(io::Error::other("File exists"))),
+        // A device or a pipe must not be replaced.
+        Ok(found) if !found.is_file() => {
+            return write(File::create(target).map_err(at(target))?).await;
+        }
+        _ => {}
+    }
+    let target = &target.canonicalize().unwrap_or_else(|_| target.into());
+    let directory = target.parent().unwrap_or(target);
+    fs::create_dir_all(directory).map_err(at(directory))?;
+    let mode = target.metadata().map_or(Permissions::from_mode(0o666), |old| old.permissions());
+    let draft = tempfile::Builder::new().permissions(mode).tempfile_in(directory);
+    let (out, draft) = draft.map_err(at(target))?.into_parts();
+    write(out).await?;
+    let named = if replaces { draft.persist(target) } else { draft.persist_noclobber(target) };
+    named.map_err(|failed| at(target)(failed.error))
+}
+
 /// Writes a file to standard output.
 pub async fn print(files: &Files, file: &FileInfo) -> Outcome {
     Ok(copy(files, file, io::stdout(), drop).await??)
@@ -249,6 +261,8 @@ pub fn at(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::Failed(plain(&format!("{}: {error}", path.display())))
 }
 
+/// Ctrl-C also ends the writer of a pipe. So its end counts only if no signal follows within this time.
+const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 const BUFFER_BYTES: usize = 1024 * 1024;
 /// Small files then share the syncs of the log.
 const MAX_CONCURRENT_FILES: usize = 16;

@@ -19,6 +19,7 @@ fn invalid_paths_and_chunks_are_refused() {
         f.refuses(&format!("run sort x --output synod://{path} --endpoints ALL"), "path");
         f.web.send("PUT", &format!("{ROOT}/{}", encoded(path)), "").is(400);
     }
+    f.web.send("PUT", &format!("{ROOT}/../x"), &"x".repeat(20 * MIB)).is(400);
     for rest in ["../x", "%ff", "?limit=0", "?limit=1001", "?other=1"] {
         f.web.get(&format!("{ROOT}/{rest}")).is(400);
     }

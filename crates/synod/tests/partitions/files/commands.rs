@@ -83,6 +83,7 @@ fn hadoop_fs_works_on_the_files_of_the_cluster() {
     hadoop("-cp synod://d/a.txt synod://e/c.txt");
     hadoop("-touchz synod://e/empty");
     hadoop("-mv synod://e synod://d");
+    f.refuses("hadoop fs -mv synod://d synod://d", "subdirectory");
     assert_eq!(hadoop("-ls -R -C synod://d/e"), "synod://d/e/c.txt\nsynod://d/e/empty\n");
     assert_eq!(hadoop("-du -s synod://d/e"), "4  4  synod://d/e\n");
     hadoop("-test -z synod://d/e/empty");

@@ -1,6 +1,7 @@
 //! Exports of tables and topics, as DuckDB and polars read them.
 
 use serde_json::{Value, json};
+use synod::topics::{Record, TopicClient};
 use synod_testkit::{binary, clients, leave_out};
 
 use super::*;
@@ -43,12 +44,19 @@ fn duckdb_and_polars_read_an_exported_table_exactly() {
 #[test]
 fn a_topic_is_exported_at_fixed_offsets_and_bad_records_are_named() {
     let f = Fixture::start(1, &[]);
-    f.write("records", b"a|{}\n@b|{\"v\":\"=A1\"}\nc|{\"v\":-1.10}\nd|\xff\ne|{\"v\":[1,2]}\n");
     f.run("topics create t");
-    stdout_of(
-        f.command("topics produce t --key-separator |")
-            .stdin(fs::File::open(f.local("records")).unwrap()),
-    );
+    let values: [&[u8]; 5] =
+        [b"{}", br#"{"v":"=A1"}"#, br#"{"v":-1.10}"#, b"\xff", br#"{"v":[1,2]}"#];
+    f.runtime.block_on(async {
+        let mut producer =
+            TopicClient::new(remote(&f.cluster.clients())).producer("t").await.unwrap();
+        for (key, value) in ["a", "@b", "c", "d", "e"].into_iter().zip(values) {
+            let record =
+                Record { key: Some(key.into()), value: Some(value.into()), ..Record::default() };
+            producer.send(record).await.unwrap();
+        }
+        producer.flush().await.unwrap();
+    });
     let export = |rest: &str| {
         f.run(&format!("run export --output synod://out topic://t{rest}"));
         let text = f.run("hadoop fs -cat synod://out/part-*");

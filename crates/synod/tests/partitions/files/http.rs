@@ -43,6 +43,7 @@ fn ranges_and_conditions_follow_http() {
     assert_eq!(f.web.with("Range", "bytes=1-").with("If-Range", tag).get(url).is(200).html, "new");
     f.web.with("If-Match", tag).send("DELETE", url, "").is(412);
     f.web.with("Origin", "http://other.example").send("DELETE", url, "").is(403);
+    f.web.with("Host", "other.example").with("User-Agent", "Mozilla/5.0").get(url).is(403);
     f.web.send("DELETE", url, "").is(204);
     f.web.get(url).is(404);
 }

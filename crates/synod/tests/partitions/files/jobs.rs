@@ -13,21 +13,29 @@ use super::*;
 
 #[test]
 fn a_word_count_that_loses_a_node_equals_the_local_one() {
-    let mut f = Fixture::start(3, &[]);
+    let mut f = Fixture::start(3, &["--job-slots", "1"]);
     f.write(
         "text",
-        String::from_iter((0..300_000_u64).map(|n| format!("w{} é{}\n", n % 977, n * n % 5003))),
+        String::from_iter(
+            (0..30_000_u64).map(|n| format!("w{:0100}\né{}\n", n % 977, n * n % 5003)),
+        ),
     );
-    f.run("run wordcount text --reduces 4 --output expected");
+    let count = "streaming -numReduceTasks 4 -mapper cat";
+    stdout_of(f.command(&format!("{count} -input text -output expected -reducer")).arg("uniq -c"));
     f.run("files put text in/");
-    fs::remove_file(f.local("text")).unwrap();
-    let line =
-        "run wordcount synod://in --reduces 4 --split-mib 1 --output synod://out --endpoints ALL";
-    let mut job = Process::start("job", &mut f.command(line), f.cluster.folder());
-    wait_for("the job's start", TIMEOUT, || {
-        (!f.paths("out").is_empty() || !job.is_running()).then_some(())
+    f.write("started.hold", "");
+    let started = f.local("started");
+    let reducer = format!(
+        "sh -c 'echo >> {0}; while [ -e {0}.hold ]; do sleep 0.1; done; uniq -c'",
+        started.display()
+    );
+    let line = format!("{count} -endpoints ALL -input synod://in -output synod://out -reducer");
+    let mut job = Process::start("job", f.command(&line).arg(reducer), f.cluster.folder());
+    wait_for("a reduce task on each node", TIMEOUT, || {
+        fs::read(&started).ok().filter(|lines| lines.len() >= 3)
     });
     f.cluster.nodes[2].kill();
+    fs::remove_file(f.local("started.hold")).unwrap();
     wait_for("the job's end", 2 * TIMEOUT, || {
         let paths = f.paths("out");
         assert_eq!(
@@ -62,6 +70,9 @@ fn streaming_jobs_publish_everything_or_nothing() {
     }
     f.run("run sort synod://in/*.txt --output sorted");
     assert_eq!(parts(&f.local("sorted"))["part-00000"], b"b\n");
+    f.wait(f.files.put("i[n]/a", "literal\n"));
+    f.run("run sort synod://i[n] --output literal");
+    assert_eq!(parts(&f.local("literal"))["part-00000"], b"literal\n");
     f.refuses("run sort synod://none --output x", "synod://none");
 }
 

@@ -21,9 +21,14 @@ fn a_user_reaches_only_the_paths_of_its_roles() {
         auth("role/add", json!({ "name": name }));
         auth("user/grant", json!({ "user": name, "role": name }));
     }
-    for (access, directory) in [("READWRITE", "ann"), ("READ", "public"), ("WRITE", "inbox")] {
+    for (access, directory) in [
+        ("READWRITE", "fs/ann"),
+        ("READ", "fs/public"),
+        ("WRITE", "fs/inbox"),
+        ("READWRITE", "jobs"),
+    ] {
         let [key, end] =
-            ['/', '0'].map(|last| BASE64_STANDARD.encode(format!("synod/fs/{directory}{last}")));
+            ['/', '0'].map(|last| BASE64_STANDARD.encode(format!("synod/{directory}{last}")));
         let permission = json!({ "permType": access, "key": key, "range_end": end });
         auth("role/grant", json!({ "name": "ann", "perm": permission }));
     }

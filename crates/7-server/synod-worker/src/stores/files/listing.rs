@@ -4,14 +4,14 @@
 
 use std::path::{Path, PathBuf};
 
-use synod_files::{FileInfo, List, URL_PREFIX, check_path};
+use synod_files::{FileInfo, List, URL_PREFIX, check_path, directory_prefix};
 use synod_jobs::input::InputFile;
 use synod_jobs::input::codec::{Codec, FIRST_BYTES, reading_of};
 use synod_jobs::input::pattern::{Pattern, expand_braces, is_pattern};
 use synod_jobs::spec::MIN_AUTO_SPLIT_BYTES;
 use synod_jobs::{InputFormat, JobError, Progress};
 
-use super::{ClusterFiles, locality, url};
+use super::{ClusterFiles, job_error, locality, url};
 
 impl ClusterFiles {
     pub(super) fn matching(
@@ -25,7 +25,13 @@ impl ClusterFiles {
         {
             return Ok(vec![file]);
         }
-        let (prefix, patterns) = (url::prefix_of(path), patterns_of(url, path)?);
+        let probe = List { limit: 1, ..List::below(path) };
+        let is_literal = !is_pattern(path)
+            || !self.wait(url, async |files| files.list(probe).await)?.files.is_empty();
+        let (prefix, patterns) = match is_literal {
+            true => (directory_prefix(path), None),
+            false => (url::prefix_of(path), Some(patterns_of(url, path)?)),
+        };
         let (mut found, mut exists, mut next) = (Vec::new(), false, Some(String::new()));
         while let Some(after) = next {
             progress.step()?;
@@ -45,7 +51,7 @@ impl ClusterFiles {
         }
     }
 
-    pub(super) fn freeze(
+    pub(super) async fn freeze(
         &self,
         file: &FileInfo,
         format: &InputFormat,
@@ -60,9 +66,8 @@ impl ClusterFiles {
                 (reading_of(format, &path, b"-")?.0, true)
             }
             _ => {
-                let first = self.wait(&path, async |files| {
-                    files.read(file, 0..FIRST_BYTES as u64).collect().await
-                })?;
+                let read = self.connection.get(&path)?.0.files.read(file, 0..FIRST_BYTES as u64);
+                let first = read.collect().await.map_err(|error| job_error(&path, &error))?;
                 reading_of(format, &path, &first)?
             }
         };
@@ -72,11 +77,11 @@ impl ClusterFiles {
     }
 }
 
-fn patterns_of(url: &Path, path: &str) -> Result<Option<Vec<Pattern>>, JobError> {
+fn patterns_of(url: &Path, path: &str) -> Result<Vec<Pattern>, JobError> {
     let parse =
         || expand_braces(path)?.iter().map(|one| Pattern::parse(one)).collect::<Result<_, _>>();
     let bad = |why| JobError::BadSpec { what: format!("input pattern {}: {why}", url.display()) };
-    is_pattern(path).then(parse).transpose().map_err(bad)
+    parse().map_err(bad)
 }
 
 /// Whether the file matches, or a directory above it, with or without its slash.

@@ -4,12 +4,16 @@ use std::io::{self, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_files::{BlockingReader, FileError, FileInfo};
 use synod_jobs::input::{InputFile, InputStore};
 use synod_jobs::{InputFormat, JobError, Progress};
 
 use super::{ClusterFiles, job_error, locality, url};
 use crate::stores::cluster::not_an_input;
+
+/// Files whose first chunk is read at the same time, to detect their format.
+const CONCURRENT_READS: usize = 16;
 
 impl InputStore for ClusterFiles {
     fn list(
@@ -18,8 +22,13 @@ impl InputStore for ClusterFiles {
         format: &InputFormat,
         progress: &Progress,
     ) -> Result<Vec<InputFile>, JobError> {
-        let freeze = |file| progress.step().and_then(|()| self.freeze(&file, format));
-        self.matching(url, progress)?.into_iter().map(freeze).collect()
+        let freeze = |file: FileInfo| async move {
+            progress.step()?;
+            self.freeze(&file, format).await
+        };
+        let frozen =
+            stream::iter(self.matching(url, progress)?).map(freeze).buffered(CONCURRENT_READS);
+        self.connection.get(url)?.1.block_on(frozen.try_collect())
     }
 
     fn open(&self, input: &InputFile, range: Range<u64>) -> Result<Box<dyn Read + Send>, JobError> {

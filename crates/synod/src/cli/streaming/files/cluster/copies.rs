@@ -11,7 +11,7 @@ use super::{Shell, error, path_in};
 use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::files::names::{Entry, is_directory};
-use crate::cli::files::transfer::{Transfers, at, copy};
+use crate::cli::files::transfer::{Transfers, at, copy, write_whole};
 use crate::cli::streaming::files::remove;
 
 impl Shell<'_> {
@@ -57,7 +57,10 @@ impl Shell<'_> {
     pub(super) async fn get_merged(&self) -> Outcome {
         let (target, entries) = self.target_and_entries().await?;
         let target = &local(target)?;
-        let mut out = File::create(target).map_err(at(target))?;
+        write_whole(target, true, async |out| self.merge(entries, out, target).await).await
+    }
+
+    async fn merge(&self, entries: Vec<Entry>, mut out: File, target: &Path) -> Outcome {
         for entry in entries {
             let mut children = self.children(&entry).await?;
             children.retain(|child| !child.name().starts_with(['_', '.']));
@@ -81,6 +84,9 @@ impl Shell<'_> {
             let to =
                 if goes_into { directory_prefix(target) + entry.name() } else { target.into() };
             let to_prefix = if entry.file().is_ok() { to } else { directory_prefix(&to) };
+            if entry.file().is_err() && to_prefix.starts_with(entry.path()) {
+                return Err(error(target, "is a subdirectory of the source"));
+            }
             let all = entry.files(&self.files).await?;
             let below = |file: &FileInfo| file.path[entry.path().len()..].to_owned();
             if self.name == "mv" {
