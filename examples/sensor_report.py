@@ -49,7 +49,7 @@ def readings() -> Iterator[str]:
 
 
 def main() -> None:
-    flags = "--stop-with-stdin --listen-client 127.0.0.1:0 --listen-peer 127.0.0.1:0".split()
+    flags = ["--stop-with-stdin", "--listen-client=127.0.0.1:0", "--listen-peer=127.0.0.1:0"]
     with tempfile.TemporaryDirectory() as directory:
         server = [SYNOD, "server", "--data", f"{directory}/data", *flags]
         with subprocess.Popen(server, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as node:

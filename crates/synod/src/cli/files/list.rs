@@ -17,6 +17,9 @@ use crate::cli::output::{plain, size};
 
 /// List files with their sizes and times (UTC)
 #[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod files ls
+  synod files ls -r --json ann")]
 pub struct Ls {
     /// A directory or a file
     #[arg(default_value = "/")]

@@ -39,6 +39,9 @@ enum Command {
 
 /// Upload files or directories; each file appears when it is complete
 #[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod files put photo.jpg ann/
+  synod files put - notes/today.txt < today.txt")]
 struct Put {
     /// Local files or directories, or - for standard input
     #[arg(required = true, value_name = "SOURCE")]
@@ -54,6 +57,9 @@ struct Put {
 
 /// Download a file or a directory
 #[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod files get ann/photo.jpg
+  synod files get counts/part-00000 - | head")]
 struct Get {
     /// A file or a directory in the cluster
     path: String,
@@ -69,6 +75,9 @@ struct Get {
 
 /// Remove files
 #[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod files rm ann/photo.jpg
+  synod files rm -r counts")]
 struct Rm {
     /// Files, or with -r directories
     #[arg(required = true, value_name = "PATH")]

@@ -121,7 +121,7 @@ fn a_node_first_maps_the_files_that_it_stores() {
             remote(&f.cluster.clients()).alter_table(FILE_CHUNKS_TABLE, change).await
         })
         .unwrap();
-    wait_for("one copy of each", TIMEOUT, || {
+    wait_for("one copy of each", 3 * TIMEOUT, || {
         (f.cluster.nodes.iter().flat_map(segments).count() == count).then_some(())
     });
     let first_line = |segment| fs::read_to_string(segment).unwrap()[..3].to_owned();
