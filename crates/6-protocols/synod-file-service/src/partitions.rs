@@ -76,6 +76,10 @@ impl Partitions {
         match self.router.call_partition(table, group, call).await {
             Ok(answer) => Result::<T, FileError>::from_bytes(answer)
                 .map_err(|error| FileError::Unknown(error.to_string()))?,
+            // A leader that cannot write serves no reads, until it has space or is replaced.
+            Err(TableError::NoRoom) if is_read => {
+                Err(FileError::Unavailable("a node is out of space".into()))
+            }
             Err(error) => Err(to_file_error(if is_read { error.into_retryable() } else { error })),
         }
     }

@@ -27,6 +27,11 @@ fn seeds_that_found_bugs_in_topics_pass() {
 }
 
 #[test]
+fn a_read_of_a_file_outlasts_a_leader_with_a_full_disk() {
+    assert_eq!(run(Kind::Files, Consensus::Paxos, 2).violations, []);
+}
+
+#[test]
 fn a_seed_run_twice_gives_the_same_trace() {
     for kind in [
         Kind::Keys,

@@ -42,7 +42,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Returns when it has stored a first file.
+    /// Returns when it stores files without delay.
     pub fn start(system: System, Programs { synod, weed, work }: Programs<'_>) -> Result<Store> {
         let (folder, addresses) = (work.fresh("files")?, free_addresses(SEAWEED_PORTS.len())?);
         // The previous server's writes and deletions must not slow this one down.
@@ -70,14 +70,24 @@ impl Store {
         let process =
             Process::start(program, &arguments, folder.with_extension("log"), Stdio::null())?;
         let (mut store, started_at) = (Store { system, address, process }, Instant::now());
-        while let Err(error) = Connection::open(address)
-            .and_then(|mut own| own.put(&store.url("first"), 1, |out| out.write_all(b"1")))
-        {
+        while let Err(error) = store.warm_up() {
             let may_start = started_at.elapsed() < START_TIMEOUT && !store.process.has_ended();
             ensure!(may_start, "{error}: {}", store.process.log_tail());
             std::thread::sleep(Duration::from_millis(100));
         }
         Ok(store)
+    }
+
+    /// SeaweedFS takes a first file early, and then stalls for ten seconds while it creates its volumes.
+    fn warm_up(&self) -> Result<()> {
+        let mut connection = Connection::open(self.address)?;
+        for _ in 0..10 {
+            let started_at = Instant::now();
+            connection.put(&self.url("first"), 1, |out| out.write_all(b"1"))?;
+            ensure!(started_at.elapsed() < Duration::from_secs(1), "the server is still starting");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        Ok(())
     }
 
     pub fn url(&self, path: &str) -> String {
