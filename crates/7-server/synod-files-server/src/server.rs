@@ -53,6 +53,8 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         buffers: Arc::new(Semaphore::new(MAX_BUFFER_BYTES.min(Semaphore::MAX_PERMITS))),
     });
     let routes = http::routes().route(CALL_PATH, post(grpc::answer)).with_state(server);
+    // An HTTP upload takes as long as its file needs.
+    let routes = context.apis.count_http("files", routes, |request| request.method() == "PUT");
     Ok(Service::new(routes).with_task(async move {
         tokio::select! {
             () = service.collect_garbage() => {}
