@@ -119,6 +119,11 @@ impl PubSub {
         }
     }
 
+    /// Takes the wall clock, by which nodes stop looking for a new leader.
+    pub fn expire_backlog(&mut self, now: u64) {
+        self.backlog.take_if(|_| now.abs_diff(self.started_at_ms) > CALLER_TIMEOUT_MS);
+    }
+
     /// No node will ask for a publication before this one.
     pub fn first_needed(&self) -> u64 {
         let backlog = self.backlog.as_ref().and_then(|(backlog, _)| Some(backlog.front()?.0));
@@ -146,7 +151,6 @@ impl PubSub {
 
     /// Answers those that have messages or have waited long enough, and forgets nodes that do not keep up.
     pub fn maintain(&mut self, now: u64, answers: &mut Answers) {
-        self.backlog.take_if(|_| now.abs_diff(self.started_at_ms) > CALLER_TIMEOUT_MS);
         self.mailboxes.retain(|_, own| {
             let is_gone = own.held.is_none() && now.abs_diff(own.last_seen_ms) > CALLER_TIMEOUT_MS;
             if own.held.is_some()

@@ -50,7 +50,7 @@ impl Leader {
         words: Option<Vec<Bytes>>,
     ) -> Option<Answer> {
         let (batch_id, last_seen_ms, waiters) =
-            (BatchId::of(id, batch.ticket), self.db.now(), &mut self.waiters);
+            (BatchId::of(id, batch.ticket), self.poll_clock.now_ms, &mut self.waiters);
         match waiters.lanes.get_mut(&batch_id.lane) {
             Some(own) if own.batch_id == batch_id => {
                 own.release(&mut self.answers);

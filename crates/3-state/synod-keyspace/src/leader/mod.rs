@@ -27,7 +27,7 @@ use synod_storage::engine::{Engine, EngineError};
 use crate::db::Db;
 use crate::error::{CommandError, Halt, Result, corruption};
 use crate::hashing::Seed;
-use crate::long_poll::Answers;
+use crate::long_poll::{Answers, PollClock};
 use crate::merging::Site;
 use crate::pubsub::PubSub;
 use crate::store::Store;
@@ -46,6 +46,7 @@ pub struct Leader {
     inbox: VecDeque<(ProposalId, Bytes)>,
     inbox_bytes: usize,
     answers: Answers,
+    poll_clock: PollClock,
     waiters: Waiters,
     listings: Listings,
     transfers: Transfers,
@@ -102,6 +103,7 @@ impl Leader {
         let mut leader = Leader {
             node,
             term,
+            poll_clock: PollClock::new(store.header.time),
             db: Db::new(store, seed, pubsub),
             inbox: VecDeque::new(),
             inbox_bytes: 0,
@@ -164,10 +166,11 @@ impl Leader {
     #[must_use]
     pub fn is_due(&self, wall_clock_ms: u64) -> bool {
         let now = advance_time(self.db.now(), wall_clock_ms);
+        let poll_ms = self.poll_clock.at(now).now_ms;
         now > self.sweep_due_ms.min(self.prune_due_ms)
-            || self.db.pubsub.is_due(now)
-            || self.waiters.is_due(now)
-            || self.invalidations.is_due(now)
+            || self.db.pubsub.is_due(poll_ms)
+            || self.waiters.is_due(poll_ms)
+            || self.invalidations.is_due(poll_ms)
             || self.db.eviction.backlog.is_some()
             || !self.transfers.is_empty()
             || self.replication.is_due(&self.db, now)
@@ -181,6 +184,7 @@ impl Leader {
         let mut clients = 0;
         (self.db.header.time, self.db.is_full) =
             (advance_time(self.db.now(), wall_clock_ms), is_full);
+        self.poll_clock = self.poll_clock.at(self.db.now());
         // Before new calls, which could use up every turn.
         self.resume_listings().map_err(fatal)?;
         while !self.is_over_budget()
@@ -224,6 +228,8 @@ impl Leader {
         self.maintain_site().map_err(fatal)?;
         self.db.maintain_filter()?;
         self.log_publications().map_err(fatal)?;
+        self.db.pubsub.expire_backlog(now);
+        let now = self.poll_clock.now_ms;
         self.waiters.maintain(now, &mut self.answers);
         self.db.pubsub.maintain(now, &mut self.answers);
         self.invalidations.check_loans(now, &self.db.lent);
@@ -273,7 +279,7 @@ impl Leader {
         let Call { partition, partitions, request } = call.ok_or(MALFORMED)?;
         (self.db.partition, self.db.partitions) = (partition, partitions);
         self.db.cache.budget_bytes = (CACHE_BYTES / partitions as usize).max(MIN_CACHE_BYTES);
-        let now = self.db.now();
+        let now = self.poll_clock.now_ms;
         // A batch that has run gets its receipt, even if a limit was lowered since.
         if is_large
             && let Request::Run(batch) = &request

@@ -26,17 +26,14 @@ pub(super) struct BatchId {
 pub(super) struct LongReply {
     batch_id: BatchId,
     bytes: Bytes,
-    /// `None` until the turn after its command, which may have run for long.
-    last_seen_ms: Option<u64>,
-    created_ms: u64,
+    last_seen_ms: u64,
     is_fetched: bool,
 }
 
 impl LongReply {
     /// Whether its caller may still fetch it.
-    pub fn is_wanted(&mut self, now: u64) -> bool {
-        now == self.created_ms
-            || now.abs_diff(*self.last_seen_ms.get_or_insert(now)) <= CALLER_TIMEOUT_MS
+    pub fn is_wanted(&self, now: u64) -> bool {
+        now.abs_diff(self.last_seen_ms) <= CALLER_TIMEOUT_MS
     }
 }
 
@@ -100,16 +97,16 @@ impl Leader {
             let long = LongReply {
                 batch_id,
                 bytes: replies.clone(),
-                last_seen_ms: None,
-                created_ms: self.db.now(),
+                last_seen_ms: self.poll_clock.now_ms,
                 is_fetched: false,
             };
             while self.long_replies.values().map(|one| one.bytes.len()).sum::<usize>()
                 > RETAINED_BYTES
             {
-                let oldest = self.long_replies.values().min_by_key(|one| {
-                    (!one.is_fetched, one.last_seen_ms.unwrap_or(one.created_ms))
-                });
+                let oldest = self
+                    .long_replies
+                    .values()
+                    .min_by_key(|one| (!one.is_fetched, one.last_seen_ms));
                 let lane = oldest.expect("some have bytes").batch_id.lane;
                 self.long_replies.remove(&lane);
             }
@@ -130,7 +127,7 @@ impl Leader {
             Some(long) if long.batch_id == batch_id && from <= long.bytes.len() => {
                 let end = long.bytes.len().min(from + PART_BYTES);
                 let (replies, has_more) = (long.bytes.slice(from..end), end < long.bytes.len());
-                (long.last_seen_ms, long.is_fetched) = (Some(self.db.now()), !has_more);
+                (long.last_seen_ms, long.is_fetched) = (self.poll_clock.now_ms, !has_more);
                 self.db.cost += replies.len();
                 Answer::Executed(Executed { count: 0, replies, has_more })
             }

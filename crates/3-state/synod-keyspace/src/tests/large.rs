@@ -58,3 +58,17 @@ fn an_uploaded_call_runs_once_however_often_it_is_sent() {
     assert_eq!(upload(&mut partition, 2), first);
     assert_eq!(partition.run(&words("llen k")), Reply::Int(1));
 }
+
+#[test]
+fn a_subscriber_outlasts_a_busy_leader_but_not_its_own_silence() {
+    for (turns, gap_ms, subscribers) in [(1, 30_000, 1), (7, 1000, 0)] {
+        let mut partition = Partition::new(Protocol::Resp2, 1000);
+        // The event answers the node's poll, and the node does not poll again.
+        partition.run(&words("set k v"));
+        for _ in 0..turns {
+            partition.wall_clock_ms += gap_ms;
+            partition.answer_to(0);
+        }
+        assert_eq!(partition.run(&words("publish __keyevent x")), Reply::Int(subscribers));
+    }
+}

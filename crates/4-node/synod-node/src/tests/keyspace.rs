@@ -203,14 +203,19 @@ fn a_command_that_outlasts_its_term_has_no_effect_even_if_the_node_leads_again()
 }
 
 #[test]
-fn behind_a_long_command_local_calls_wait_and_forwarded_ones_time_out_unexecuted() {
-    let mut client = Client::new();
-    let running = client.start_long_command("dbsize");
-    let (local, forwarded) = (client.send("incr n"), client.send_through(ALL[1], "incrby n 10"));
-    client.world.advance(seconds(8));
-    let answered = [running, local, forwarded].map(|token| client.finish_command(token).is_ok());
-    assert_eq!(answered, [true, true, false]);
-    assert_eq!(client.ask("incr n"), ":2");
+fn behind_a_long_command_local_calls_wait_and_forwarded_ones_time_out_after_five_minutes() {
+    for (duration, is_answered) in [(8, true), (310, false)] {
+        let mut client = Client::new();
+        let running = client.start_long_command("dbsize");
+        let (local, forwarded) =
+            (client.send("incr n"), client.send_through(ALL[1], "incrby n 10"));
+        client.world.advance(seconds(duration));
+        let answered =
+            [running, local, forwarded].map(|token| client.finish_command(token).is_ok());
+        assert_eq!(answered, [true, true, is_answered]);
+        // The outcome of the call that timed out is unknown: it runs, but only once.
+        assert_eq!(client.ask("incr n"), ":12");
+    }
 }
 
 #[test]
