@@ -20,7 +20,7 @@ use synod_tables::{CATALOG_PREFIX, Capture, Router, Section, TableError};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::archive_writer::ArchiveWriter;
 use super::catalog::catalog_records;
@@ -160,13 +160,16 @@ impl Backups {
         records: &mpsc::Sender<Option<Record>>,
     ) -> Result<(), TableError> {
         let fetch = async |node, section: Section| {
+            let mut throttle = Throttle::default();
             for partition in capture.partitions.iter().filter(|own| own.node == node) {
                 let mut next = Some(section.start());
                 while let Some(from) = next {
                     let pairs;
+                    let started_at = Instant::now();
                     (pairs, next) =
                         self.router.read_captured(capture.id, partition, section, from).await?;
                     if !pairs.is_empty() {
+                        throttle.after_read(started_at.elapsed()).await;
                         let record = Record::Partition { group: partition.group, pairs };
                         records.send(Some(record)).await.map_err(|_| reader_gone())?;
                     }
@@ -179,6 +182,25 @@ impl Backups {
             try_join_all(fetches).await?;
         }
         Ok(())
+    }
+}
+
+/// Pauses between the reads from one node. A busy node takes longer to read, and so gets longer pauses.
+#[derive(Default)]
+struct Throttle {
+    owed: Duration,
+    /// Timers are coarser than a pause, so what was slept in excess counts towards the next ones.
+    slept: Duration,
+}
+
+impl Throttle {
+    async fn after_read(&mut self, took: Duration) {
+        self.owed += (2 * took).min(MAX_PAUSE);
+        if self.owed > self.slept {
+            let started_at = Instant::now();
+            sleep(self.owed - self.slept).await;
+            self.slept += started_at.elapsed().min(4 * MAX_PAUSE);
+        }
     }
 }
 
@@ -220,6 +242,8 @@ const READER_GONE: &str = "the client stopped reading";
 
 /// Records that wait for compression, and blocks that wait for the reader.
 const MAX_QUEUED: usize = 8;
+/// For a chunk of 128 KiB.
+const MAX_PAUSE: Duration = Duration::from_millis(1);
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Views keep the engine from freeing disk space, so a reader that takes nothing for this long loses them.
