@@ -6,6 +6,7 @@
 
 mod chunks;
 mod fence;
+mod id_range;
 mod index;
 mod records;
 #[cfg(test)]
@@ -13,4 +14,5 @@ mod tests;
 
 pub use chunks::{BlockKey, ChunkCommand, ChunkKey, ChunkQuery, ChunkReader, ChunkStore};
 pub use fence::Fence;
+pub use id_range::IdRange;
 pub use index::{Backlog, Index, IndexActivity, IndexCommand, IndexQuery};

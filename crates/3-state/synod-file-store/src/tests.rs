@@ -85,7 +85,7 @@ fn late_commands_do_not_touch_a_newer_version_or_a_renewed_upload() {
         assert_eq!(index.apply(command), Ok(true));
     }
     let backlog: Backlog = index.query(IndexQuery::Backlog(ContentId(0))).unwrap();
-    assert_eq!((backlog.garbage, backlog.uploads), (vec![old.id], [(open.id, 1)].into()));
+    assert_eq!((backlog.garbage, backlog.uploads), (vec![old.id.into()], [(open.id, 1)].into()));
     assert_eq!(index.commit(&new, Condition::Always).unwrap().version(), new);
 }
 
@@ -128,8 +128,30 @@ fn a_chunk_after_its_deletion_is_refused_whatever_the_order_of_the_fences() {
     store.apply(write(2)).unwrap();
     for (deleted, last, open) in [(2, 4, [3, 4]), (1, 3, [2, 3])] {
         let fence = Fence { last: ContentId(last), open: open.map(ContentId).into() };
-        store.apply(ChunkCommand::Delete { ids: vec![ContentId(deleted)], fence }).unwrap();
+        store.apply(ChunkCommand::Delete { ids: vec![ContentId(deleted).into()], fence }).unwrap();
     }
     assert_eq!(Vec::from_iter((1..=5).filter(|id| store.apply(write(*id)).is_ok())), [3, 4, 5]);
     assert_eq!(store.summary().rows, 3);
+}
+
+#[test]
+fn a_restore_makes_garbage_of_every_unused_id_once() {
+    let mut index = Replica::new();
+    let [forgotten, _, _, _] = ["a", "a", "b", "b"].map(|path| index.put(path));
+    index.begin("c");
+    assert_eq!(index.apply(IndexCommand::Forget(vec![forgotten.id.into()])), Ok(true));
+    let garbage = |index: &mut Replica| {
+        index.query::<Backlog>(IndexQuery::Backlog(ContentId(0))).unwrap().garbage
+    };
+    for first_id in [100, 100, 200] {
+        garbage(&mut index);
+        let mut batch = WriteBatch::default();
+        index.1.on_restored(first_id, &mut batch).unwrap();
+        index.0.write(batch).unwrap();
+    }
+    let all = garbage(&mut index);
+    let ends = Vec::from_iter(all.iter().map(|ids| (ids.first.0, ids.last.0)));
+    assert_eq!(ends, [(1, 1), (3, 3), (6, 100), (101, 200)]);
+    assert_eq!(index.apply(IndexCommand::Forget(all)), Ok(true));
+    assert_eq!(garbage(&mut index), []);
 }

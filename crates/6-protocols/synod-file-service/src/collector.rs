@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use synod_file_store::{Backlog, ChunkCommand, IndexActivity, IndexCommand, IndexQuery};
+use synod_file_store::{Backlog, ChunkCommand, IdRange, IndexActivity, IndexCommand, IndexQuery};
 use synod_files::{ContentId, FileError};
 use tokio::time::sleep;
 
@@ -68,11 +68,11 @@ fn advance(ages: &mut Ages, backlog: &Backlog, max_rounds: u32) -> Vec<(ContentI
 /// A partition that is unavailable does not keep the others from freeing their space.
 async fn delete_all(all: &Partitions, mut backlog: Backlog) -> Result<(), FileError> {
     let (newest, mut result) = (backlog.last, Ok(()));
-    while let Some(&last) = backlog.garbage.last() {
+    while let Some(&IdRange { last, .. }) = backlog.garbage.last() {
         result = result.and(delete(all, backlog).await);
         backlog = all.read_index(IndexQuery::Backlog(ContentId(last.0 + 1))).await?;
         // Newer garbage waits for the next round, so that this one ends.
-        backlog.garbage.retain(|id| *id <= newest);
+        backlog.garbage.retain(|ids| ids.last <= newest);
     }
     result
 }

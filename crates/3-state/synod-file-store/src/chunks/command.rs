@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use synod_base::wire;
 use synod_request::files::{Chunk, ContentId, Layout};
 
-use crate::Fence;
+use crate::{Fence, IdRange};
 
 /// A change to a partition. It may be repeated or delayed, and returns `true`.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ pub enum ChunkCommand {
     /// The proposer has verified the checksum. A stored chunk never changes.
     Write { key: ChunkKey, chunk: Chunk },
     /// Deletes all chunks with these IDs, which the fence covers.
-    Delete { ids: Vec<ContentId>, fence: Fence },
+    Delete { ids: Vec<IdRange>, fence: Fence },
 }
 
 /// A linearizable read.
@@ -42,8 +42,8 @@ impl BlockKey {
         (self.id.0.wrapping_add(self.number) % partition_count as u64) as usize
     }
 
-    pub(super) fn all_of(id: ContentId) -> RangeInclusive<Self> {
-        BlockKey { id, number: 0 }..=BlockKey { id, number: u64::MAX }
+    pub(super) fn all_of(ids: IdRange) -> RangeInclusive<Self> {
+        BlockKey { id: ids.first, number: 0 }..=BlockKey { id: ids.last, number: u64::MAX }
     }
 }
 

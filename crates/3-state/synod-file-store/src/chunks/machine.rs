@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::{LogStart, Wire, wire};
-use synod_request::files::{Chunk, ContentId, FileError};
+use synod_request::files::{Chunk, FileError};
 use synod_request::rows::Summary;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use synod_storage::files::FileSet;
 
 use super::reader::{Block, StoredChunk, size_of_chunks};
 use super::{BlockKey, ChunkCommand, ChunkKey, ChunkQuery, ChunkReader};
-use crate::Fence;
 use crate::records::{Records, Section};
+use crate::{Fence, IdRange};
 
 /// One replica of a chunk partition. Its methods correspond to those of a `Partition`.
 pub struct ChunkStore {
@@ -73,7 +73,7 @@ impl ChunkStore {
             ChunkCommand::Write { key, chunk } => self.write(key, &chunk)?,
             ChunkCommand::Delete { ids, fence } => {
                 self.header.fence.merge(&fence);
-                ids.into_iter().for_each(|id| self.delete(id));
+                ids.into_iter().for_each(|range| self.delete(range));
             }
         }
         Ok(true)
@@ -105,10 +105,11 @@ impl ChunkStore {
         Ok(())
     }
 
-    fn delete(&mut self, id: ContentId) {
-        let mut blocks =
-            BTreeMap::from_iter(self.reader.blocks().extract_if(BlockKey::all_of(id), |_, _| true));
-        blocks.extend(self.unwritten.extract_if(BlockKey::all_of(id), |_, _| true));
+    fn delete(&mut self, ids: IdRange) {
+        let mut blocks = BTreeMap::from_iter(
+            self.reader.blocks().extract_if(BlockKey::all_of(ids), |_, _| true),
+        );
+        blocks.extend(self.unwritten.extract_if(BlockKey::all_of(ids), |_, _| true));
         for (key, block) in blocks {
             self.header.chunk_count -= block.chunks.len() as u64;
             self.header.size_bytes -= size_of_chunks(&block.chunks);
@@ -173,7 +174,7 @@ impl ChunkStore {
                 };
                 let blocks = self.reader.blocks();
                 let chunks =
-                    blocks.range(BlockKey::all_of(id)).flat_map(|(_, block)| &block.chunks);
+                    blocks.range(BlockKey::all_of(id.into())).flat_map(|(_, block)| &block.chunks);
                 Ok::<_, FileError>(chunks.filter(fits).count() as u64).to_bytes()
             }
         }

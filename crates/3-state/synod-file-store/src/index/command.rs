@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use synod_base::wire;
 use synod_request::files::{Commit, ContentId, Layout, List, Rename, Version};
 
-use crate::Fence;
+use crate::{Fence, IdRange};
 
 /// A change to the index. The proposer has validated its paths. Unless noted, it returns `true`.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub enum IndexCommand {
     Remove(Vec<Version>),
     Rename(Rename),
     /// All chunk partitions have deleted this garbage.
-    Forget(Vec<ContentId>),
+    Forget(Vec<IdRange>),
 }
 
 impl IndexCommand {
@@ -67,7 +67,7 @@ pub struct Backlog {
     /// All open uploads, each with its number of renewals.
     pub uploads: BTreeMap<ContentId, u64>,
     /// One page, in ascending order.
-    pub garbage: Vec<ContentId>,
+    pub garbage: Vec<IdRange>,
 }
 
 impl Backlog {

@@ -14,6 +14,7 @@ use synod_request::rows::Summary;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
 use super::{Backlog, IndexCommand, IndexQuery, listing};
+use crate::IdRange;
 use crate::records::{Records, Section};
 
 /// One replica of the index. Its methods correspond to those of a `Partition`.
@@ -88,7 +89,9 @@ impl Index {
                     self.current(&version)?.iter().for_each(|file| self.remove(file));
                 }
             }
-            IndexCommand::Forget(ids) => ids.into_iter().try_for_each(|id| self.forget(id))?,
+            IndexCommand::Forget(ids) => {
+                ids.into_iter().try_for_each(|ids| self.forget(ids.last))?
+            }
         }
         Ok(Ok::<_, FileError>(true).to_bytes())
     }
@@ -192,12 +195,12 @@ impl Index {
     }
 
     fn add_garbage(&mut self, id: ContentId) {
-        self.records.put(Section::Garbage, key(id), &id);
+        self.records.put(Section::Garbage, key(id), &IdRange::from(id));
         self.header.garbage_count += 1;
     }
 
     fn forget(&mut self, id: ContentId) -> Result<(), EngineError> {
-        if self.records.get::<ContentId>(Section::Garbage, key(id))?.is_some() {
+        if self.records.get::<IdRange>(Section::Garbage, key(id))?.is_some() {
             self.records.delete(Section::Garbage, key(id));
             self.header.garbage_count -= 1;
         }
@@ -217,10 +220,23 @@ impl Index {
         self.activity.0.store(self.header.garbage_count > 0 || !self.uploads.is_empty(), Relaxed);
     }
 
-    /// Skips the IDs that the cluster may have issued after the backup.
-    pub fn on_restored(&self, first_id: u64, batch: &mut WriteBatch) {
-        let last = self.header.last.max(ContentId(first_id));
-        Section::Header.save([], Some(&Header { last, ..self.header }), batch);
+    /// Skips the IDs that the cluster may have issued after the backup. All unused IDs become garbage, because
+    /// a stale backup may have chunks that its index does not know.
+    pub fn on_restored(&self, first_id: u64, batch: &mut WriteBatch) -> Result<(), EngineError> {
+        let mut header = Header { last: self.header.last.max(ContentId(first_id)), ..self.header };
+        let mut known = Vec::from_iter(self.uploads.keys().copied().map(IdRange::from));
+        let mut add = |ids| {
+            known.push(ids);
+            true
+        };
+        self.records.scan(Section::Garbage, &[], None, &mut add)?;
+        self.records.scan(Section::Files, &[], None, |file: FileInfo| add(file.id.into()))?;
+        for gap in IdRange::gaps(known, header.last) {
+            Section::Garbage.save(key(gap.last), Some(&gap), batch);
+            header.garbage_count += 1;
+        }
+        Section::Header.save([], Some(&header), batch);
+        Ok(())
     }
 
     /// Returns the encoded result.
@@ -243,8 +259,8 @@ impl Index {
     fn backlog(&self, from: ContentId) -> Result<Backlog, EngineError> {
         let mut garbage = Vec::new();
         if self.header.garbage_count > 0 {
-            self.records.scan(Section::Garbage, &key(from), None, |id| {
-                garbage.push(id);
+            self.records.scan(Section::Garbage, &key(from), None, |ids| {
+                garbage.push(ids);
                 garbage.len() < GARBAGE_PER_PAGE
             })?;
         }

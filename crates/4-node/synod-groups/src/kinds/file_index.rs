@@ -63,8 +63,7 @@ impl Partition for IndexPartition {
     }
 
     fn on_restored(&self, first_id: u64, batch: &mut WriteBatch) -> Result<(), EngineError> {
-        self.index.on_restored(first_id, batch);
-        Ok(())
+        self.index.on_restored(first_id, batch)
     }
 
     fn status(&self) -> PartitionStatus {

@@ -24,6 +24,11 @@ fn an_upload_survives_the_loss_of_its_node_and_a_backup_restores_it() {
     f.cluster.nodes[0].start();
     f.cluster.nodes[0].wait_ready();
     assert_eq!(f.paths(""), "large small");
+    // Its deletion follows that of the IDs that the restore found unused.
+    f.wait(f.files.put("removed", random(MIB)));
+    f.run("files rm removed");
+    f.cluster.nodes.truncate(1);
+    f.wait_until_each_disk_has(contents.len());
     assert!(f.wait(f.files.get("large")) == contents);
     assert_eq!(f.wait(f.files.get("small")), "inline");
     assert!(f.wait(f.files.put("later", random(MIB))).id > later.id);
@@ -43,4 +48,27 @@ fn a_flipped_bit_in_a_chunk_is_not_served_and_its_node_is_rebuilt() {
     wait_for("the repair", TIMEOUT, || {
         fs::read(segments(node).first()?).ok().filter(|own| *own == contents)
     });
+}
+
+#[test]
+fn a_recovered_node_without_the_index_deletes_its_chunks() {
+    let mut f = Fixture::start(4, &[]);
+    for number in 0..32 {
+        f.wait(f.files.put(&number.to_string(), random(20_000)));
+    }
+    let has_chunks = |node: &Node| !segments(node).is_empty();
+    wait_for("the chunks", TIMEOUT, || f.cluster.nodes.iter().all(has_chunks).then_some(()));
+    f.cluster.nodes.iter_mut().for_each(Node::kill);
+    let lacks_index = |at: &usize| {
+        let output = f.command(&format!("recover --data n{}", at + 1)).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        format!("{output:?}").contains("files:index")
+    };
+    let survivor = (0..4).find(lacks_index).expect("the index has three replicas");
+    let node = &mut f.cluster.nodes[survivor];
+    assert!(has_chunks(node));
+    node.start();
+    node.wait_ready();
+    wait_for("the deletion", TIMEOUT, || (!has_chunks(node)).then_some(()));
+    assert_eq!(f.paths(""), "");
 }
