@@ -220,8 +220,8 @@ impl Index {
         self.activity.0.store(self.header.garbage_count > 0 || !self.uploads.is_empty(), Relaxed);
     }
 
-    /// Skips the IDs that the cluster may have issued after the backup. All unused IDs become garbage, because
-    /// a stale backup may have chunks that its index does not know.
+    /// Skips the IDs that the cluster may have issued after the backup. All unused IDs become garbage,
+    /// because a stale backup may have chunks that its index does not know.
     pub fn on_restored(&self, first_id: u64, batch: &mut WriteBatch) -> Result<(), EngineError> {
         let mut header = Header { last: self.header.last.max(ContentId(first_id)), ..self.header };
         let mut known = Vec::from_iter(self.uploads.keys().copied().map(IdRange::from));
