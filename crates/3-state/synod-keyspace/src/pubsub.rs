@@ -119,7 +119,7 @@ impl PubSub {
         }
     }
 
-    /// Takes the wall clock, by which nodes stop looking for a new leader.
+    /// `now` is wall-clock time here. `listen`, `maintain` and `is_due` take the time of the `PollClock`.
     pub fn expire_backlog(&mut self, now: u64) {
         self.backlog.take_if(|_| now.abs_diff(self.started_at_ms) > CALLER_TIMEOUT_MS);
     }

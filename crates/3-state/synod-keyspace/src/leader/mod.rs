@@ -229,16 +229,16 @@ impl Leader {
         self.db.maintain_filter()?;
         self.log_publications().map_err(fatal)?;
         self.db.pubsub.expire_backlog(now);
-        let now = self.poll_clock.now_ms;
-        self.waiters.maintain(now, &mut self.answers);
-        self.db.pubsub.maintain(now, &mut self.answers);
-        self.invalidations.check_loans(now, &self.db.lent);
-        self.invalidations.maintain(now, &mut self.answers);
-        self.transfers.expire(now);
-        self.long_replies.retain(|_, long| long.is_wanted(now));
+        let poll_ms = self.poll_clock.now_ms;
+        self.waiters.maintain(poll_ms, &mut self.answers);
+        self.db.pubsub.maintain(poll_ms, &mut self.answers);
+        self.invalidations.check_loans(poll_ms, &self.db.lent);
+        self.invalidations.maintain(poll_ms, &mut self.answers);
+        self.transfers.expire(poll_ms);
+        self.long_replies.retain(|_, long| long.is_wanted(poll_ms));
         let answered = |(id, answer): (_, Answer)| Answered {
             id,
-            bytes: self.transfers.encode(now, id, &answer),
+            bytes: self.transfers.encode(poll_ms, id, &answer),
             clients: clients_of(&answer),
         };
         let answers = self.answers.drain(..).map(answered).collect();
@@ -279,7 +279,7 @@ impl Leader {
         let Call { partition, partitions, request } = call.ok_or(MALFORMED)?;
         (self.db.partition, self.db.partitions) = (partition, partitions);
         self.db.cache.budget_bytes = (CACHE_BYTES / partitions as usize).max(MIN_CACHE_BYTES);
-        let now = self.poll_clock.now_ms;
+        let poll_ms = self.poll_clock.now_ms;
         // A batch that has run gets its receipt, even if a limit was lowered since.
         if is_large
             && let Request::Run(batch) = &request
@@ -299,7 +299,7 @@ impl Leader {
             Request::Txn(step) => self.run_txn_step(id, step).map(Some),
             Request::Site(request) => self.serve_site(id, *request),
             Request::Upload { number, from, total, part } => Ok(Some(self.transfers.upload(
-                now,
+                poll_ms,
                 id,
                 number,
                 (from as usize, total as usize),
@@ -310,16 +310,16 @@ impl Leader {
                 None => Ok(Some(Answer::TransferLost)),
             },
             Request::Download { number, from } => {
-                Ok(Some(self.transfers.download(now, id, number, from as usize)))
+                Ok(Some(self.transfers.download(poll_ms, id, number, from as usize)))
             }
             Request::Invalidations { after, waits } => {
-                Ok(self.invalidations.poll(now, id, after, waits))
+                Ok(self.invalidations.poll(poll_ms, id, after, waits))
             }
             Request::Stats(settings) => {
                 self.stats(&settings).map(|stats| Some(Answer::Stats(stats)))
             }
             Request::Listen(listen) => {
-                self.db.pubsub.listen(now, id, listen, &mut self.answers);
+                self.db.pubsub.listen(poll_ms, id, listen, &mut self.answers);
                 Ok(None)
             }
         }

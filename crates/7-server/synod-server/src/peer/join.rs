@@ -139,7 +139,7 @@ fn check_answers(
                 continue;
             }
         };
-        // A table that is not yet filled says nothing.
+        // A peer with an empty member list cannot tell whether this node was a member.
         if members.is_empty() {
             continue;
         }

@@ -40,7 +40,8 @@ impl JournalSync {
 
     /// Does not wait.
     pub(super) fn request(&self) {
-        // Elsewhere, this sync could consume the error. A full channel already has a request.
+        // On other systems, this sync could hide a write error from fjall.
+        // If the channel is full, a sync is already pending.
         if cfg!(target_os = "linux") {
             _ = self.sender.try_send(());
         }
