@@ -44,7 +44,14 @@ wire!(struct Manifest { time_ms, cluster, revision, is_stale, protocol, expected
 wire!(enum Record { 0 => Snapshot(bytes), 1 => Partition { group, pairs } });
 
 impl Manifest {
-    /// The indexes of a table's partitions that the backup lacks. Only a stale backup lacks any.
+    /// Whether it is consistent but lacks partitions. Its file's name says so.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        let tables = &self.capture.catalog.tables;
+        !self.is_stale && tables.iter().any(|table| !self.missing(table).is_empty())
+    }
+
+    /// The indexes of a table's partitions that the backup lacks. Only a stale or partial one lacks any.
     #[must_use]
     pub fn missing(&self, table: &Table) -> Vec<usize> {
         let lacks =

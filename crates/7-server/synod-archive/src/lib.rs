@@ -8,6 +8,8 @@ mod download;
 mod error;
 mod format;
 mod location;
+mod name;
+mod order;
 mod rows;
 #[cfg(test)]
 mod tests;

@@ -5,13 +5,13 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
-use std::time::Duration;
 
-use chrono::{DateTime, Datelike, Timelike};
 use synod_worker::{Folder, NewFile, open_bucket_folder};
 
 use crate::error::BackupError;
 use crate::format::{Manifest, Reader};
+use crate::name::{self, SUFFIX};
+use crate::order::{self, BackupFile};
 
 /// Where backups are stored.
 pub struct Location {
@@ -47,7 +47,8 @@ impl Location {
         Ok(Location { prefix: location.trim_end_matches('/').to_owned(), folder })
     }
 
-    /// Opens a backup file, or the newest backup in a location. Returns its path and size too.
+    /// Opens a backup file, or the newest backup in a location; a partial one only if there is no other.
+    /// Returns its path and size too.
     pub fn open_backup(backup: &str) -> Result<(Reader, String, u64), BackupError> {
         let is_file = backup.ends_with(SUFFIX) || fs::metadata(backup).is_ok_and(|m| !m.is_dir());
         let (location, name) = match backup.rsplit_once('/') {
@@ -57,8 +58,10 @@ impl Location {
             None if is_file => (Location::open(".")?, backup.to_owned()),
             _ => {
                 let location = Location::open(backup)?;
-                let (newest, _) = location.files()?.pop().ok_or(BackupError::NoBackup)?;
-                (location, newest)
+                let files = location.files()?.into_iter();
+                let newest =
+                    files.max_by_key(|file| (!name::is_partial(&file.name), file.sequence));
+                (location, newest.ok_or(BackupError::NoBackup)?.name)
             }
         };
         let (input, bytes) = location.folder.open(&name)?;
@@ -74,7 +77,10 @@ impl Location {
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<Listed, BackupError> {
         let mut reader = Reader::new(Box::new(input))?;
-        let (name, expected) = (name_of(&reader.manifest, trigger), reader.manifest.expected_bytes);
+        let Manifest { revision, expected_bytes: expected, .. } = reader.manifest;
+        // A directory may not exist yet, and a bucket's credentials may only allow writes.
+        let sequence = order::next_sequence(&self.files().unwrap_or_default(), revision);
+        let name = name::of(&reader.manifest, sequence, trigger);
         let mut file = self.folder.create(&name)?;
         reader.copy_to(&mut file, &mut |done| progress(done, expected.max(done)))?;
         file.finish()?;
@@ -84,7 +90,7 @@ impl Location {
 
     /// All backups, oldest first. Only their manifests are verified.
     pub fn list(&self) -> Result<Vec<Listed>, BackupError> {
-        let listed = self.files()?.into_iter().map(|(name, bytes)| Listed {
+        let listed = self.files()?.into_iter().map(|BackupFile { name, bytes, .. }| Listed {
             path: self.path_of(&name),
             bytes,
             manifest: self.manifest_of(&name),
@@ -92,51 +98,36 @@ impl Location {
         Ok(listed.collect())
     }
 
-    /// Deletes a cluster's scheduled backups except the newest `keep`, and the partial files that killed
-    /// nodes left before the newest. Returns their paths.
+    /// Deletes a cluster's scheduled backups except the newest `keep` and the newest `keep` complete ones,
+    /// and the unfinished files that killed nodes left before the newest. Returns their paths.
     pub fn prune(&self, cluster: u64, keep: usize) -> Result<Vec<String>, BackupError> {
-        let (suffix, mut own) = (suffix(cluster, Trigger::Schedule), self.files()?);
-        own.retain(|(name, _)| name.ends_with(&suffix));
-        let (mut partial, part_suffix) = (self.folder.list()?, format!("{suffix}.part"));
-        partial.retain(|file| file.0.ends_with(&part_suffix) && Some(file) < own.last());
-        own.truncate(own.len().saturating_sub(keep));
-        own.extend(partial);
-        let delete = |(name, _): &(String, u64)| {
+        let (listing, mut own) = (self.folder.list()?, self.files()?);
+        own.retain(|file| name::is_scheduled_by(&file.name, cluster));
+        let is_abandoned = |stem: &str| {
+            name::is_scheduled_by(stem, cluster)
+                && own.last().is_some_and(|newest| name::sequence(stem) <= Some(newest.sequence))
+        };
+        let names = listing.iter().map(|(name, _)| name.as_str());
+        let unfinished = names.filter(|name| name.strip_suffix(".part").is_some_and(is_abandoned));
+        let delete = |name: &str| {
             self.folder.delete(name)?;
             Ok(self.path_of(name))
         };
-        own.iter().map(delete).collect()
+        order::expired(&own, keep).into_iter().chain(unfinished).map(delete).collect()
     }
 
     fn manifest_of(&self, name: &str) -> Result<Manifest, BackupError> {
         Ok(Reader::new(self.folder.open(name)?.0)?.manifest)
     }
 
-    /// Names start with the time, so this is oldest first.
-    fn files(&self) -> io::Result<Vec<(String, u64)>> {
-        let mut files = self.folder.list()?;
-        files.retain(|(name, _)| name.ends_with(SUFFIX));
-        files.sort_unstable();
-        Ok(files)
+    /// Oldest first.
+    fn files(&self) -> io::Result<Vec<BackupFile>> {
+        Ok(order::sorted(self.folder.list()?, |name| self.manifest_of(name).ok()))
     }
 
     fn path_of(&self, name: &str) -> String {
         format!("{}/{name}", self.prefix)
     }
-}
-
-/// `20261227T130405.123Z-8e9e05c52164694d.backup`.
-fn name_of(manifest: &Manifest, trigger: Trigger) -> String {
-    let since_1970 = Duration::from_millis(manifest.time_ms.min(LAST_MILLISECOND));
-    let at = DateTime::UNIX_EPOCH + since_1970;
-    let date = format!("{:04}{:02}{:02}", at.year(), at.month(), at.day());
-    let time = format!("{:02}{:02}{:02}", at.hour(), at.minute(), at.second());
-    format!("{date}T{time}.{:03}Z{}", since_1970.subsec_millis(), suffix(manifest.cluster, trigger))
-}
-
-fn suffix(cluster: u64, trigger: Trigger) -> String {
-    let mark = if trigger == Trigger::Schedule { "-scheduled" } else { "" };
-    format!("-{cluster:016x}{mark}{SUFFIX}")
 }
 
 struct Directory(PathBuf);
@@ -214,8 +205,3 @@ impl Drop for PartFile {
 
 /// One large sync at the end would delay the log of a node on the same disk.
 const SYNC_EVERY_BYTES: usize = 1 << 20;
-
-const SUFFIX: &str = ".backup";
-
-/// Of the year 9999.
-const LAST_MILLISECOND: u64 = 253_402_300_799_999;

@@ -68,3 +68,78 @@ fn an_interrupted_backup_leaves_no_file_and_retention_deletes_only_its_own() {
     assert_eq!(Vec::from_iter(times), [1, 2, 4, 5]);
     assert_eq!(Location::open_backup(path).unwrap().0.manifest.time_ms, 5);
 }
+
+/// A location whose backups are identified by their times.
+struct Scheduled(tempfile::TempDir);
+
+impl Scheduled {
+    fn new() -> Self {
+        Scheduled(tempfile::tempdir().unwrap())
+    }
+
+    fn path(&self) -> &str {
+        self.0.path().to_str().unwrap()
+    }
+
+    fn save(&self, cluster: u64, revision: u64, time_ms: u64) -> String {
+        let manifest = Manifest { cluster, revision, time_ms, ..Manifest::default() };
+        let (encoder, start) = BlockEncoder::start(&manifest).unwrap();
+        let file = Cursor::new([start, encoder.finish().unwrap()].concat());
+        let location = Location::open(self.path()).unwrap();
+        location.save(file, Trigger::Schedule, &mut |_, _| {}).unwrap().path
+    }
+
+    /// With the name that 761868b gives it.
+    fn save_released(&self, cluster: u64, revision: u64, time_ms: u64) {
+        let name = format!("19700101T000000.{time_ms:03}Z-{cluster:016x}-scheduled.backup");
+        std::fs::rename(self.save(cluster, revision, time_ms), self.0.path().join(name)).unwrap();
+    }
+
+    fn keep_two(&self, cluster: u64) -> Vec<u64> {
+        let location = Location::open(self.path()).unwrap();
+        location.prune(cluster, 2).unwrap();
+        location.list().unwrap().into_iter().map(|one| one.manifest.unwrap().time_ms).collect()
+    }
+
+    fn newest(&self) -> u64 {
+        Location::open_backup(self.path()).unwrap().0.manifest.time_ms
+    }
+}
+
+#[test]
+fn backups_from_the_future_are_pruned_in_their_turn_also_with_released_names() {
+    let backups = Scheduled::new();
+    backups.save_released(1, 10, 900);
+    backups.save_released(1, 20, 1);
+    assert_eq!((backups.keep_two(1), backups.newest()), (vec![900, 1], 1));
+    backups.save(1, 30, 901);
+    backups.save(1, 40, 2);
+    assert_eq!((backups.keep_two(1), backups.newest()), (vec![901, 2], 2));
+    backups.save_released(1, 50, 3);
+    assert_eq!((backups.keep_two(1), backups.newest()), (vec![2, 3], 3));
+}
+
+#[test]
+fn the_backups_of_a_cluster_that_starts_over_with_lower_revisions_are_the_newest() {
+    let backups = Scheduled::new();
+    backups.save_released(1, 500, 10);
+    backups.save_released(2, 100, 11);
+    assert_eq!(backups.newest(), 11);
+    backups.save(2, 1, 5);
+    backups.save(2, 2, 4);
+    assert_eq!((backups.keep_two(2), backups.newest()), (vec![10, 5, 4], 4));
+}
+
+#[test]
+fn partial_backups_displace_only_each_other() {
+    let backups = Scheduled::new();
+    for time_ms in 1..=5 {
+        let path = backups.save(1, time_ms, time_ms);
+        if time_ms > 2 {
+            std::fs::rename(&path, path.replace(".backup", "-partial.backup")).unwrap();
+        }
+    }
+    assert_eq!((backups.keep_two(1), backups.newest()), (vec![1, 2, 4, 5], 2));
+    backups.save(1, 6, 6);
+    assert_eq!((backups.keep_two(1), backups.newest()), (vec![2, 5, 6], 6));
+}

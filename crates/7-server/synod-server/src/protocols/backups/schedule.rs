@@ -96,10 +96,14 @@ impl Scheduler {
                 }
                 Err(error) => tracing::warn!("cannot delete old backups: {error}"),
             }
-            Ok::<_, BackupError>(manifest.time_ms / 1000)
+            Ok::<_, BackupError>(manifest)
         });
-        let time = saved.await??.to_string();
-        let change = Change::new().put(SCHEDULED_KEY, time.clone()).put(LAST_BACKUP_KEY, time);
+        let manifest = saved.await??;
+        let time = (manifest.time_ms / 1000).to_string();
+        let mut change = Change::new().put(SCHEDULED_KEY, time.clone());
+        if !manifest.is_partial() {
+            change = change.put(LAST_BACKUP_KEY, time);
+        }
         self.kv.txn(change.into_txn()).await?;
         Ok(())
     }
