@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_base::LeaseId;
+use synod_base::{LeaseId, MemoryBudget};
 use synod_request::kv::{
     Command, CommandResult, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RangeResult,
     TxnRequest, TxnResult,
@@ -49,6 +49,7 @@ pub struct NodeHandle {
     next_stream: Arc<AtomicU64>,
     who: Identity,
     snapshots: Option<Arc<dyn SnapshotSource>>,
+    memory: MemoryBudget,
 }
 
 impl NodeHandle {
@@ -58,7 +59,16 @@ impl NodeHandle {
         let (inbox, receiver) = mpsc::channel(inbox_size);
         let next_stream = Arc::new(AtomicU64::new(1));
         let who = Identity::Node;
-        (NodeHandle { inbox, next_stream, who, snapshots: None }, receiver)
+        (
+            NodeHandle {
+                inbox,
+                next_stream,
+                who,
+                snapshots: None,
+                memory: MemoryBudget::default(),
+            },
+            receiver,
+        )
     }
 
     /// A handle for what this one may do.
@@ -71,6 +81,18 @@ impl NodeHandle {
     #[must_use]
     pub fn with_snapshots(self, snapshots: Arc<dyn SnapshotSource>) -> Self {
         NodeHandle { snapshots: Some(snapshots), ..self }
+    }
+
+    /// The same handle, for a node with this budget.
+    #[must_use]
+    pub fn with_memory(self, memory: MemoryBudget) -> Self {
+        NodeHandle { memory, ..self }
+    }
+
+    /// The node's memory budget, in which protocols reserve their connections' buffers.
+    #[must_use]
+    pub fn memory(&self) -> &MemoryBudget {
+        &self.memory
     }
 
     /// Begins a snapshot of the node's present state; `None` if nothing here makes any.

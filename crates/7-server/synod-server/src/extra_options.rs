@@ -5,7 +5,7 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use synod_base::ConsensusProtocol;
+use synod_base::{ConsensusProtocol, MemoryBudget};
 use synod_protocol::{Listener, Protocol, SettingError, Settings};
 
 use crate::error::OptionsError;
@@ -34,6 +34,15 @@ pub struct ExtraOptions {
     /// At its first start, a node adds itself if it joins a cluster, or was removed from the one that it
     /// would create. It creates one only if all initial members respond. As a learner, it promotes itself.
     pub auto_join: bool,
+    /// The memory for caches, write buffers, the retained log and connections; 256 MiB by default. A value
+    /// below 64 MiB counts as 64 MiB. Nothing is allocated in advance.
+    pub memory_budget_bytes: u64,
+}
+
+/// The default budget of `synod server`: half of the memory of the machine, or of the process's cgroup.
+pub fn machine_memory_budget_bytes() -> u64 {
+    let half = synod_worker::half_of_this_machine();
+    half.unwrap_or(MemoryBudget::DEFAULT_BYTES).max(MemoryBudget::MIN_BYTES)
 }
 
 /// Regular backups of the whole cluster.
@@ -59,6 +68,7 @@ impl Default for ExtraOptions {
             consensus: None,
             backups: None,
             auto_join: false,
+            memory_budget_bytes: MemoryBudget::DEFAULT_BYTES,
         }
     }
 }
@@ -76,6 +86,10 @@ impl ExtraOptions {
     /// The listeners of all protocols, including those without addresses.
     pub fn listeners(&self) -> impl Iterator<Item = &'static Listener> {
         self.protocols.iter().flat_map(|protocol| protocol.listeners)
+    }
+
+    pub(crate) fn new_memory_budget(&self) -> MemoryBudget {
+        MemoryBudget::new(self.memory_budget_bytes.max(MemoryBudget::MIN_BYTES))
     }
 
     pub(crate) fn partition_thread_count(&self) -> NonZeroUsize {

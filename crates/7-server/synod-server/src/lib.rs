@@ -33,7 +33,9 @@ pub use data_folder::{WalDirError, set_wal_dir};
 #[allow(deprecated, reason = "a released name")]
 pub use deprecated::run_and_tell;
 pub use error::{FolderError, JoinError, OptionsError, ServerError};
-pub use extra_options::{BackupSchedule, ExtraOptions, MAX_PARTITION_THREADS};
+pub use extra_options::{
+    BackupSchedule, ExtraOptions, MAX_PARTITION_THREADS, machine_memory_budget_bytes,
+};
 pub use listeners::Listeners;
 pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOptions};
 pub use protocols::PROTOCOLS;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_base::MemoryBudget;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_client::{Embedded, NodeHandle};
@@ -103,6 +104,7 @@ impl Running {
         let (fail, failed) = mpsc::channel(1);
         let startup = Startup {
             fail,
+            memory: extra.new_memory_budget(),
             dispatcher: network.dispatcher(),
             options: &options,
             extra: &extra,
@@ -186,6 +188,7 @@ impl Running {
 
 /// What the steps of [`Running::boot`] share.
 struct Startup<'a> {
+    memory: MemoryBudget,
     dispatcher: Dispatcher,
     fail: mpsc::Sender<EngineError>,
     options: &'a ServerOptions,
@@ -260,6 +263,7 @@ impl Startup<'_> {
             transport.learn(member.id, member.peer_urls.first().map_or("", String::as_str));
         }
         let (handle, inbox) = NodeHandle::new(MAX_WAITING_PROPOSALS);
+        let handle = handle.with_memory(self.memory.clone());
         let snapshots = Snapshots::new(engine.clone(), handle.clone());
         let handle = handle.with_snapshots(Arc::new(snapshots));
         let (users, known) = watch::channel(AuthSnapshot::of(node.auth()));

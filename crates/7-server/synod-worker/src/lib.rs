@@ -35,6 +35,7 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
+pub use memory::half_of_this_machine;
 pub use metrics::JobMetrics;
 pub use options::{JobsOptions, TooLittleMemory};
 pub use permissions::check_job_records;

@@ -18,7 +18,7 @@ pub(super) fn least_for(slots: u32) -> u64 {
 }
 
 /// Half of the memory available to this process, less if its address space is limited; `None` if unknown.
-pub(super) fn half_of_this_machine() -> Option<u64> {
+pub fn half_of_this_machine() -> Option<u64> {
     let half = memory_below(Path::new("/")).map(|bytes| bytes / 2);
     let limited = MemoryLimit::of_this_process().map(|limit| limit.for_jobs());
     half.into_iter().chain(limited).min()

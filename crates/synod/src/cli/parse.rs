@@ -31,6 +31,15 @@ pub fn size(text: &str) -> Result<u64, String> {
     units::size(text).map_err(|error| error.to_string())
 }
 
+/// A node's memory budget, in bytes.
+pub fn memory_budget(text: &str) -> Result<u64, String> {
+    const MIN_BYTES: u64 = synod_base::MemoryBudget::MIN_BYTES;
+    match size(text)? {
+        bytes @ MIN_BYTES.. => Ok(bytes),
+        _ => Err(format!("a node needs a memory budget of at least {}MiB", MIN_BYTES >> 20)),
+    }
+}
+
 /// A size, or a negative integer, which etcd's flags use for "no limit".
 pub fn signed_size(text: &str) -> Result<i64, String> {
     text.parse().or_else(|_| narrow(text, size(text)?.into()))

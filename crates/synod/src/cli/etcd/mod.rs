@@ -155,6 +155,9 @@ pub struct Etcd {
     /// Rules of self-tuning, as for `synod server` (not an etcd flag)
     #[arg(long, value_name = "RULES", default_value = "all")]
     self_tuning: String,
+    /// Memory budget, as for `synod server` (not an etcd flag)
+    #[arg(long, value_name = "SIZE", value_parser = super::parse::memory_budget)]
+    memory_budget: Option<u64>,
     /// Print the etcd version that this node reports to clients, and exit
     #[arg(long)]
     version: bool,
@@ -174,6 +177,8 @@ impl Etcd {
         // As in etcd, an empty value means the default.
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
         let mut extra = ExtraOptions::default();
+        extra.memory_budget_bytes =
+            self.memory_budget.unwrap_or_else(synod::server::machine_memory_budget_bytes);
         extra
             .set("self-tuning", &self.self_tuning)
             .map_err(|error| Failure::WrongUse(format!("--self-tuning: {error}")))?;

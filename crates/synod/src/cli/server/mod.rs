@@ -17,7 +17,7 @@ use synod::ConsensusProtocol;
 use synod::jobs::size::memory_bytes;
 use synod::server::{
     ExtraOptions, InitialState, KeepHistory, MAX_PARTITION_THREADS, ReadyInfo, ServerOptions,
-    is_repair_pending,
+    is_repair_pending, machine_memory_budget_bytes,
 };
 use synod_base::address;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
@@ -107,6 +107,10 @@ pub struct Flags {
     /// Consensus protocol of a new cluster; used only on the first start [default: raft]
     #[arg(long, env = "SYNOD_CONSENSUS", value_name = "PROTOCOL", value_parser = protocol_parser())]
     consensus: Option<ConsensusProtocol>,
+    /// Memory for caches, write buffers and connections, such as 2GiB [default: half of the memory of
+    /// the machine or cgroup]
+    #[arg(long, env = "SYNOD_MEMORY_BUDGET", value_name = "SIZE", value_parser = parse::memory_budget)]
+    memory_budget: Option<u64>,
     /// Reject writes when free disk space falls below this many bytes
     #[arg(long, value_name = "SIZE", value_parser = parse::size)]
     disk_reserve_bytes: Option<u64>,
@@ -186,6 +190,8 @@ impl ServerCommand {
         extra.settings = self.flags.protocols.0.clone().or(settings.protocols.clone());
         extra.partition_threads = self.flags.partition_threads.or(settings.partition_threads);
         extra.network_threads = self.flags.network_threads.or(settings.network_threads);
+        let memory_budget = self.flags.memory_budget.or(settings.memory_budget);
+        extra.memory_budget_bytes = memory_budget.unwrap_or_else(machine_memory_budget_bytes);
         extra.consensus = self.flags.consensus.or(settings.consensus);
         extra.backups = self.flags.backups.schedule(&settings)?;
         extra.auto_join = self.flags.auto_join || settings.auto_join == Some(true);

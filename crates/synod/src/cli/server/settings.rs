@@ -31,6 +31,8 @@ pub struct Settings {
     #[serde(default, deserialize_with = "partition_threads")]
     pub partition_threads: Option<NonZeroUsize>,
     pub network_threads: Option<u8>,
+    #[serde(default, deserialize_with = "memory_budget")]
+    pub memory_budget: Option<u64>,
     pub advertise_client: Option<Vec<String>>,
     pub advertise_peer: Option<Vec<String>>,
     pub initial_cluster: Option<String>,
@@ -109,6 +111,11 @@ fn consensus<'de, D: Deserializer<'de>>(value: D) -> Result<Option<ConsensusProt
 
 fn size<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u64>, D::Error> {
     integer_or_string(value, parse::size)
+}
+
+fn memory_budget<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u64>, D::Error> {
+    let checked = size(value)?.map(|bytes| parse::memory_budget(&bytes.to_string()));
+    checked.transpose().map_err(D::Error::custom)
 }
 
 fn milliseconds<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u64>, D::Error> {

@@ -13,11 +13,12 @@ use std::path::PathBuf;
 use clap::Args;
 use synod::ConsensusProtocol;
 use synod::server::protocol::Settings;
-use synod::server::{ExtraOptions, ServerOptions};
+use synod::server::{ExtraOptions, ServerOptions, machine_memory_budget_bytes};
+use synod_base::MemoryBudget;
 
-use super::Outcome;
 use super::consensus::protocol_parser;
 use super::server::{DEFAULT_DATA, TlsFlags, parse_partition_threads, serve};
+use super::{Outcome, parse};
 use children::Children;
 use protocols::UpProtocolFlags;
 
@@ -52,6 +53,10 @@ pub struct Up {
     /// Number of threads that run table and Redis partitions [default: the number of cores]
     #[arg(long, value_name = "N", value_parser = parse_partition_threads)]
     partition_threads: Option<NonZeroUsize>,
+    /// Memory for all nodes together, of which each gets at least 64MiB [default: half of the memory of
+    /// the machine or cgroup]
+    #[arg(long, env = "SYNOD_MEMORY_BUDGET", value_name = "SIZE", value_parser = parse::memory_budget)]
+    memory_budget: Option<u64>,
     #[command(flatten)]
     tls: TlsFlags,
 }
@@ -71,6 +76,7 @@ impl Up {
             self.partition_threads.map(|count| format!("--partition-threads={count}").into()),
         );
         arguments.extend(self.consensus.map(|name| format!("--consensus={name}").into()));
+        arguments.push(format!("--memory-budget={}", self.node_memory_bytes()).into());
         Children::start(&self.plan(), &arguments)?.supervise()
     }
 
@@ -85,7 +91,13 @@ impl Up {
         extra.settings = plan.settings;
         extra.partition_threads = self.partition_threads;
         extra.consensus = self.consensus;
+        extra.memory_budget_bytes = self.node_memory_bytes();
         serve(options, extra)
+    }
+
+    fn node_memory_bytes(&self) -> u64 {
+        let total_bytes = self.memory_budget.unwrap_or_else(machine_memory_budget_bytes);
+        (total_bytes / u64::from(self.nodes)).max(MemoryBudget::MIN_BYTES)
     }
 
     fn plan(&self) -> Vec<NodePlan> {
@@ -136,8 +148,10 @@ mod tests {
             consensus: None,
             protocols: UpProtocolFlags::default(),
             partition_threads: None,
+            memory_budget: Some(3 << 30),
             tls,
         };
+        assert_eq!(up.node_memory_bytes(), 1 << 30);
         let plan = up.plan();
         let places: Vec<(&str, &str)> =
             plan.iter().map(|node| (node.client.as_str(), node.peer.as_str())).collect();

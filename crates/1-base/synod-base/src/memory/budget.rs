@@ -1,0 +1,152 @@
+//! [`MemoryBudget`]: divides a node's memory into fixed shares, and counts what each uses.
+//!
+//! The budget allocates nothing. Caches and buffers of storage size themselves from their limits and report
+//! to their gauges. Connections share one limit, so they make reservations (`reservation.rs`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use super::pool::Pool;
+
+/// The memory that one node may use. Clones share the counters.
+#[derive(Clone, Debug)]
+pub struct MemoryBudget {
+    shared: Arc<Shared>,
+    /// The bytes that are reserved through this handle and its clones, if it is an account.
+    pub(super) account: Option<MemoryGauge>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    total_bytes: u64,
+    gauges: [MemoryGauge; MemoryUse::ALL.len()],
+    pool: Pool,
+}
+
+impl MemoryBudget {
+    /// The budget of an embedded node, and of a node that cannot tell how much memory it has.
+    pub const DEFAULT_BYTES: u64 = 256 << 20;
+    /// The smallest budget with which a server runs.
+    pub const MIN_BYTES: u64 = 64 << 20;
+
+    /// A budget of which nothing is used.
+    pub fn new(total_bytes: u64) -> Self {
+        let pool = Pool::new(MemoryUse::Connections.share_of(total_bytes));
+        let shared = Arc::new(Shared { total_bytes, gauges: Default::default(), pool });
+        MemoryBudget { shared, account: None }
+    }
+
+    /// All shares and the headroom.
+    pub fn total_bytes(&self) -> u64 {
+        self.shared.total_bytes
+    }
+
+    /// The share of one use.
+    pub fn limit_bytes(&self, of: MemoryUse) -> u64 {
+        of.share_of(self.total_bytes())
+    }
+
+    /// The value of the use's gauge. For connections, it includes the reservations.
+    pub fn used_bytes(&self, of: MemoryUse) -> u64 {
+        let reserved = if of == MemoryUse::Connections { self.pool().used_bytes() } else { 0 };
+        self.gauge(of).get().saturating_add(reserved)
+    }
+
+    /// Where the owner of a share reports its size. A gauge never makes anybody wait.
+    pub fn gauge(&self, of: MemoryUse) -> &MemoryGauge {
+        &self.shared.gauges[of as usize]
+    }
+
+    /// A handle on the same budget that also counts its own reservations, for one connection.
+    #[must_use]
+    pub fn new_account(&self) -> Self {
+        MemoryBudget { shared: self.shared.clone(), account: Some(MemoryGauge::default()) }
+    }
+
+    /// What is reserved through this account; 0 if the handle is not one.
+    pub fn account_bytes(&self) -> u64 {
+        self.account.as_ref().map_or(0, MemoryGauge::get)
+    }
+
+    pub(super) fn pool(&self) -> &Pool {
+        &self.shared.pool
+    }
+}
+
+impl Default for MemoryBudget {
+    fn default() -> Self {
+        Self::new(Self::DEFAULT_BYTES)
+    }
+}
+
+/// What has a share of the budget. The remaining 15 % are headroom for everything else.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MemoryUse {
+    BlockCache,
+    /// The Redis keyspace's decoded values.
+    CellCache,
+    /// Memtables, and writes on their way to them.
+    WriteBuffers,
+    /// Log entries that are kept for followers.
+    RetainedLog,
+    /// Requests that are being read, and responses that are not yet sent.
+    Connections,
+}
+
+impl MemoryUse {
+    /// In the order of declaration.
+    pub const ALL: [Self; 5] = [
+        Self::BlockCache,
+        Self::CellCache,
+        Self::WriteBuffers,
+        Self::RetainedLog,
+        Self::Connections,
+    ];
+
+    /// The label in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::BlockCache => "block_cache",
+            Self::CellCache => "redis_cache",
+            Self::WriteBuffers => "write_buffers",
+            Self::RetainedLog => "retained_log",
+            Self::Connections => "connections",
+        }
+    }
+
+    fn share_of(self, total_bytes: u64) -> u64 {
+        let percent = match self {
+            Self::BlockCache | Self::WriteBuffers => 15,
+            Self::CellCache => 25,
+            Self::RetainedLog => 10,
+            Self::Connections => 20,
+        };
+        total_bytes / 100 * percent
+    }
+}
+
+/// A number of bytes in use. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryGauge(Arc<AtomicU64>);
+
+impl MemoryGauge {
+    /// For a use with a single owner.
+    pub fn set(&self, bytes: u64) {
+        self.0.store(bytes, Relaxed);
+    }
+
+    /// For a use with several owners.
+    pub fn add(&self, bytes: u64) {
+        self.0.fetch_add(bytes, Relaxed);
+    }
+
+    /// Takes back what was added.
+    pub fn sub(&self, bytes: u64) {
+        self.0.fetch_sub(bytes, Relaxed);
+    }
+
+    /// The bytes in use.
+    pub fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+}

@@ -1,0 +1,11 @@
+//! A node's memory budget, and the reservations that connections make in it.
+
+mod budget;
+mod pool;
+mod reservation;
+#[cfg(test)]
+mod tests;
+
+pub use budget::{MemoryBudget, MemoryGauge, MemoryUse};
+pub use pool::SMALL_BYTES;
+pub use reservation::{MemoryExhausted, Reservation, Reserve};

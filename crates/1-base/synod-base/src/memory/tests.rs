@@ -1,0 +1,72 @@
+//! Tests of the shares and of the order in which reservations are granted.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+
+use super::*;
+
+const MB: usize = 1_000_000;
+
+/// Connections have 20 MB of it.
+fn budget() -> MemoryBudget {
+    MemoryBudget::new(100_000_000)
+}
+
+fn poll(reserve: &mut Reserve) -> Option<Reservation> {
+    match Pin::new(reserve).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(reservation) => Some(reservation),
+        Poll::Pending => None,
+    }
+}
+
+#[test]
+fn the_shares_leave_headroom() {
+    let megabytes = MemoryUse::ALL.map(|of| budget().limit_bytes(of) / 1_000_000);
+    assert_eq!(megabytes, [15, 25, 15, 10, 20]);
+}
+
+#[test]
+fn waiters_are_served_in_order_and_only_small_reservations_overtake_them() {
+    let budget = budget();
+    let held = budget.try_reserve(15 * MB).unwrap();
+    let (mut first, mut second) = (budget.reserve(8 * MB), budget.reserve(MB));
+    assert!(poll(&mut first).is_none() && poll(&mut second).is_none());
+    assert!(budget.try_reserve(SMALL_BYTES + 1).is_err());
+    assert!(budget.try_reserve(SMALL_BYTES).is_ok());
+    drop(held);
+    assert!(poll(&mut second).is_some(), "a waiter that is not polled blocks nobody");
+    drop(first);
+    assert_eq!(budget.free_bytes(), 20 * MB);
+}
+
+#[test]
+fn a_cancelled_waiter_lets_the_next_one_in() {
+    let budget = budget();
+    let _held = budget.charge(15 * MB);
+    let (mut first, mut second) = (budget.reserve(8 * MB), budget.reserve(MB));
+    assert!(poll(&mut first).is_none() && poll(&mut second).is_none());
+    drop(first);
+    assert!(poll(&mut second).is_some());
+}
+
+#[test]
+fn one_reservation_at_a_time_may_exceed_the_limit() {
+    let budget = budget();
+    let _other = budget.charge(MB);
+    let first = budget.try_reserve(500 * MB).unwrap();
+    let mut second = budget.reserve(500 * MB);
+    assert!(poll(&mut second).is_none());
+    drop(first);
+    assert!(poll(&mut second).is_some());
+}
+
+#[test]
+fn attached_data_counts_until_its_last_slice_is_dropped() {
+    let account = budget().new_account();
+    let slice = account.charge(3 * MB).split(MB).attach(Bytes::from(vec![0; MB])).slice(..1);
+    assert_eq!((account.account_bytes(), account.free_bytes()), (1_000_000, 19 * MB));
+    drop(slice);
+    assert_eq!((account.account_bytes(), account.used_bytes(MemoryUse::Connections)), (0, 0));
+}
