@@ -20,4 +20,5 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=60s \
     CMD ["synod", "health", "--endpoints=http://127.0.0.1:2381"]
 ENTRYPOINT ["synod"]
 CMD ["server", "--data=/var/lib/synod", "--listen-client=0.0.0.0:2379", "--auto-tls", \
+    "--advertise-client=https://{hostname}:2379", \
     "--keep-history=24h", "--jobs=false"]

@@ -114,7 +114,9 @@ pub fn resolve_protected(
 pub fn listen_addresses(url: &str, may_be_open: bool) -> Result<Vec<SocketAddr>, BindError> {
     let bad = |why| BindError::BadAddress { address: url.to_owned(), why };
     address::check(url).map_err(|error| bad(error.to_string()))?;
-    let resolved = host_and_port(url).to_socket_addrs().map_err(|error| bad(error.to_string()))?;
+    // A name that does not resolve is no configuration error: DNS may be down, or lack the record so far.
+    let unresolved = |source| BindError::Listen { address: url.to_owned(), source };
+    let resolved = host_and_port(url).to_socket_addrs().map_err(unresolved)?;
     let addresses: Vec<SocketAddr> = resolved.collect();
     match addresses.iter().find(|address| !address.ip().is_loopback()) {
         Some(_) if !may_be_open => Err(BindError::InsecureAddress { address: url.to_owned() }),

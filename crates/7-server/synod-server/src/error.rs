@@ -277,6 +277,6 @@ fn advice_on_address(error: &io::Error) -> &'static str {
         io::ErrorKind::AddrNotAvailable => {
             "the address is not assigned to this machine, so use a local address or 127.0.0.1"
         }
-        _ => "choose another address",
+        _ => "check that it resolves to this machine, or choose another address",
     }
 }

@@ -11,6 +11,7 @@ mod deprecated;
 mod engine_watch;
 mod error;
 mod extra_options;
+mod health;
 mod listeners;
 mod metrics;
 mod node_loop;

@@ -33,6 +33,7 @@ use crate::data_folder::{DataFolder, Identity, Rebuild, Stage};
 use crate::engine_watch::WatchedEngine;
 use crate::error::{OptionsError, ServerError};
 use crate::extra_options::ExtraOptions;
+use crate::health::NodeHealth;
 use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
@@ -305,9 +306,12 @@ impl Startup<'_> {
         let cluster_token = self.options.cluster_token.clone();
         let replacer =
             Replacer { local: *local, cluster_token, dialer: dialer.clone(), kv, router };
+        let health = NodeHealth::new(&shared, self.folder).map_err(ServerError::Runtime)?;
+        listener.set_health(health.clone());
         let context = ServerContext {
             shared,
             replacer: &replacer,
+            health: &health,
             options: self.options,
             extra: self.extra,
             engine: &node.storage.engine,

@@ -237,7 +237,7 @@ const STUCK: &str = "a write to the storage engine has been stuck for more than 
 /// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, the file
 /// scrub, and snapshots and backups, which must not take the places of the others. Passwords have more of
 /// their own.
-const BLOCKING_THREADS: usize = 5 + MAX_SNAPSHOTS + MAX_BACKUPS;
+const BLOCKING_THREADS: usize = 6 + MAX_SNAPSHOTS + MAX_BACKUPS;
 
 /// A persist may be under way when the server stops; it is not waited for longer than this.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);

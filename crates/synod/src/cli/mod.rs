@@ -7,6 +7,7 @@ mod admin_api;
 mod alerts;
 mod background;
 mod backup;
+mod can_stop;
 mod child;
 mod compact;
 mod connect;
@@ -142,6 +143,7 @@ enum Command {
     Import(import::Import),
     Status(status::Status),
     Health(health::Health),
+    CanStop(can_stop::CanStop),
     Alerts(alerts::AlertsCommand),
     Doctor(doctor::Doctor),
     Explain(explain::Explain),
@@ -209,6 +211,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Import(command) => command.run(),
         Command::Status(command) => command.run(),
         Command::Health(command) => command.run(),
+        Command::CanStop(command) => command.run(),
         Command::Alerts(command) => command.run(),
         Command::Doctor(command) => command.run(),
         Command::Explain(command) => command.run(),

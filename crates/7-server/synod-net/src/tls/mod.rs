@@ -19,7 +19,7 @@ pub use dialing::client_tls;
 pub use handshake::{Accepted, Acceptor, HandshakeError};
 pub use options::{AllowedNames, IdentityFiles, TlsOptions, TlsRules, TlsVersion};
 pub use port::PortTls;
-pub use self_signed::Port;
+pub use self_signed::{Port, self_signed_lacks};
 pub use stream::Stream;
 
 use thiserror::Error;

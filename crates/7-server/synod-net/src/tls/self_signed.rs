@@ -8,7 +8,8 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use synod_base::address::host_and_port;
 use synod_client::tls::{certified_key, provider};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
@@ -42,6 +43,18 @@ pub fn self_signed(
         .map_err(|error| TlsError::NotMade { path: folder, what: error.to_string() })?;
     tracing::info!("generated a self-signed certificate: {}", files.certificate.display());
     Ok(files)
+}
+
+/// Whether this data directory has a self-signed certificate for clients that is not valid for `host`.
+pub fn self_signed_lacks(data: &Path, host: &str) -> bool {
+    let lacks = || {
+        let pem = fs::read(data.join("fixtures/client/cert.pem")).ok()?;
+        let der = CertificateDer::from_pem_slice(&pem).ok()?;
+        let (certificate, name) =
+            (EndEntityCert::try_from(&der).ok()?, ServerName::try_from(host).ok()?);
+        Some(certificate.verify_is_valid_for_subject_name(&name).is_err())
+    };
+    lacks() == Some(true)
 }
 
 fn is_usable(files: &IdentityFiles) -> bool {

@@ -22,11 +22,13 @@
 mod directory_ids;
 mod identity;
 mod lock;
+mod presence;
 mod rebuild;
 mod wal_dir;
 
 pub(crate) use directory_ids::{DirectoryId, DirectoryIds};
 pub(crate) use identity::{Identity, Stage};
+pub(crate) use presence::Presence;
 pub(crate) use rebuild::{FormerMember, Rebuild, load_peer_urls, store_peer_urls};
 pub(crate) use wal_dir::wal_path;
 pub use wal_dir::{WalDirError, set_wal_dir};

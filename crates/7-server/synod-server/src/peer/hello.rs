@@ -54,12 +54,14 @@ pub(super) enum Hello {
     Replace { cluster: ClusterId, member: NodeId, peer_urls: Vec<String> },
     /// A new node asks to be added as a learner (`auto_join.rs`).
     Add { cluster_token: String, peer_urls: Vec<String> },
+    /// Asks whether the node is healthy (`probe.rs`). If it is not, it closes the connection.
+    Probe { cluster: ClusterId, to: NodeId },
 }
 
 /// What the dialled node answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum HelloAnswer {
-    /// Frames may come, or the member has been replaced or added.
+    /// Frames may come, the node is healthy, or the member has been replaced or added.
     Welcome,
     /// The response to `Hello::Join`.
     Members(JoinAnswer),
@@ -123,6 +125,9 @@ impl Hello {
             Hello::Gossip { topic, cluster, from, to } => {
                 out.u8(*topic as u8).u64(cluster.0).u64(from.0).u64(to.0);
             }
+            Hello::Probe { cluster, to } => {
+                out.u8(55).u64(cluster.0).u64(to.0);
+            }
             Hello::Join => {
                 out.u8(1);
             }
@@ -159,6 +164,10 @@ impl Hello {
                 },
             },
             1 => Hello::Join,
+            55 => Hello::Probe {
+                cluster: ClusterId(input.u64("cluster")?),
+                to: NodeId(input.u64("to")?),
+            },
             5 => Hello::Replace {
                 cluster: ClusterId(input.u64("cluster")?),
                 member: NodeId(input.u64("member")?),
@@ -189,6 +198,7 @@ impl Hello {
         match self {
             Hello::Peer { cluster, .. }
             | Hello::Gossip { cluster, .. }
+            | Hello::Probe { cluster, .. }
             | Hello::Replace { cluster, .. }
                 if *cluster != local.cluster =>
             {
@@ -197,6 +207,9 @@ impl Hello {
             Hello::Peer { to, from, .. } | Hello::Gossip { to, from, .. }
                 if *to != local.node || *from == local.node =>
             {
+                Err(HelloRefusal::OtherNode(local.node))
+            }
+            Hello::Probe { to, .. } if *to != local.node => {
                 Err(HelloRefusal::OtherNode(local.node))
             }
             _ => Ok(()),

@@ -23,6 +23,7 @@ use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::gossip::Gossip;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
 use super::replace::Replacer;
+use crate::health::NodeHealth;
 
 /// An accepted connection, as the node's loop knows it.
 #[derive(Debug)]
@@ -56,6 +57,7 @@ struct Shared {
     redis_gossip: Arc<Gossip>,
     kafka_gossip: Arc<Gossip>,
     replacer: OnceLock<Replacer>,
+    health: OnceLock<NodeHealth>,
     warnings: Mutex<LogLimit>,
     hello_timeout: Duration,
 }
@@ -94,6 +96,7 @@ impl Listener {
                 redis_gossip: Arc::default(),
                 kafka_gossip: Arc::default(),
                 replacer: OnceLock::new(),
+                health: OnceLock::new(),
                 slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
                 warnings: Mutex::new(LogLimit::new()),
                 hello_timeout,
@@ -104,6 +107,11 @@ impl Listener {
     /// Lets it replace members that ask for that.
     pub(crate) fn set_replacer(&self, replacer: Replacer) {
         self.shared.replacer.get_or_init(|| replacer);
+    }
+
+    /// Lets it answer probes.
+    pub(crate) fn set_health(&self, health: NodeHealth) {
+        self.shared.health.get_or_init(|| health);
     }
 
     /// The gossip state of a topic, which bypasses the node.
@@ -227,6 +235,14 @@ impl Shared {
                     }
                 };
                 answer(reader, &response).await?;
+                Ok(Session::Done)
+            }
+            Ok(Hello::Probe { .. }) => {
+                if let Some(health) = self.health.get()
+                    && health.check_current().await.is_ok()
+                {
+                    answer(reader, &HelloAnswer::Welcome).await?;
+                }
                 Ok(Session::Done)
             }
             Ok(Hello::Gossip { topic, .. }) => {

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
+use crate::health::NodeHealth;
 use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
@@ -45,6 +46,7 @@ pub(crate) struct ServerContext<'a> {
     pub engine: &'a Arc<dyn Engine>,
     pub files: &'a Arc<FileStore>,
     pub replacer: &'a Replacer,
+    pub health: &'a NodeHealth,
     pub folder: &'a DataFolder,
     pub node_metrics: &'a Arc<Metrics>,
     pub alert_state: &'a alerts::AlertState,

@@ -1,7 +1,6 @@
 //! Health, version and metrics over plain HTTP, as etcd's own.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{RawQuery, State};
@@ -12,11 +11,11 @@ use axum::routing::get;
 use synod_api::etcd::{API_VERSION, CLUSTER_VERSION};
 use synod_client::NodeHandle;
 use synod_net::response::{JSON, respond, text};
-use synod_node::{Request, RequestError, Response as NodeResponse};
+use synod_node::{Request, Response as NodeResponse};
 use synod_protocol::Service;
-use synod_state::kv::{KeyRange, RangeRequest};
 
 use super::ServerContext;
+use crate::health::{NodeHealth, StopCheck, Unhealthy};
 use crate::metrics::{Format, Metrics};
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
@@ -25,10 +24,13 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 
 /// The pages alone, for a port that has nothing else.
 pub(crate) fn routes(context: &ServerContext<'_>) -> Router {
+    let (local, dialer) = (context.replacer.local, context.replacer.dialer.clone());
+    let stop_check = Arc::new(StopCheck::new(context.node.clone(), local, dialer));
     Router::new()
-        .route("/health", get(health))
-        .route("/livez", get(live))
-        .route("/readyz", get(ready))
+        .route("/health", get(health).with_state(context.health.clone()))
+        .route("/livez", get(live).with_state(context.health.clone()))
+        .route("/readyz", get(ready).with_state(context.health.clone()))
+        .route("/can-stop", get(can_stop).with_state(stop_check))
         .route("/version", get(version))
         .route("/metrics", get(metrics))
         .method_not_allowed_fallback(only_get)
@@ -38,11 +40,16 @@ pub(crate) fn routes(context: &ServerContext<'_>) -> Router {
 /// What there is to ask.
 type Server = State<(NodeHandle, Arc<Metrics>)>;
 
-async fn health(State((node, _)): Server, RawQuery(query): RawQuery) -> Response {
+async fn health(State(node): State<NodeHealth>, RawQuery(query): RawQuery) -> Response {
     let asks = |wanted: &str| query.iter().flat_map(|q| q.split('&')).any(|q| q == wanted);
-    let ignore_room = asks("exclude=NOSPACE");
-    let reason = check(&node, asks("serializable=true"), ignore_room).await.err();
-    let reason = reason.map(|reason| reason.to_string());
+    let mut result = match asks("serializable=true") {
+        true => node.check_local().await,
+        false => node.check_current().await,
+    };
+    if result.is_ok() && !asks("exclude=NOSPACE") {
+        result = node.check_space().await;
+    }
+    let reason = result.err().map(|reason| reason.to_string());
     let status = if reason.is_some() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
     // The reasons are fixed words and error texts of ours, but quotes must not break the JSON.
     let escaped = reason.as_deref().unwrap_or("").replace('\\', "\\\\").replace('"', "\\\"");
@@ -50,12 +57,19 @@ async fn health(State((node, _)): Server, RawQuery(query): RawQuery) -> Response
     respond(status, JSON, body)
 }
 
-async fn live(State((node, _)): Server) -> Response {
-    probe(check(&node, true, true).await)
+async fn live(State(node): State<NodeHealth>) -> Response {
+    probe(node.check_local().await)
 }
 
-async fn ready(State((node, _)): Server) -> Response {
-    probe(check(&node, false, true).await)
+async fn ready(State(node): State<NodeHealth>) -> Response {
+    probe(node.check_ready().await)
+}
+
+async fn can_stop(State(check): State<Arc<StopCheck>>) -> Response {
+    match check.run().await {
+        Ok(warnings) => text(StatusCode::OK, format!("ok\n{warnings}")),
+        Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+    }
 }
 
 async fn version() -> Response {
@@ -86,55 +100,9 @@ async fn only_get() -> Response {
     ([(ALLOW, HeaderValue::from_static("GET, HEAD"))], refused).into_response()
 }
 
-/// The messages are etcd's.
-#[derive(Debug, thiserror::Error)]
-enum Unhealthy {
-    #[error("RAFT NO LEADER")]
-    NoLeader,
-    #[error("RANGE ERROR:no answer in time")]
-    ReadTimedOut,
-    #[error("ALARM NOSPACE")]
-    NoSpace,
-    #[error("RANGE ERROR:{0}")]
-    ReadFailed(RequestError),
-}
-
-/// Reads a key as a client would.
-async fn check(node: &NodeHandle, serializable: bool, ignore_room: bool) -> Result<(), Unhealthy> {
-    let request = Request::Range {
-        request: RangeRequest {
-            range: KeyRange::one("health"),
-            limit: 1,
-            keys_only: true,
-            ..RangeRequest::default()
-        },
-        linearizable: !serializable,
-    };
-    match tokio::time::timeout(HEALTH_TIMEOUT, node.request(request)).await {
-        Ok(Ok(_)) => {}
-        Ok(Err(RequestError::NoLeader)) => return Err(Unhealthy::NoLeader),
-        Ok(Err(error)) => return Err(Unhealthy::ReadFailed(error)),
-        Err(_) => return Err(Unhealthy::ReadTimedOut),
-    }
-    if ignore_room {
-        return Ok(());
-    }
-    let Ok((_, NodeResponse::Status(status))) = node.request(Request::Status).await else {
-        return Ok(());
-    };
-    // The alarm may outlast its reason, this does not.
-    let is_over_quota = status.quota_alarm && status.stored_bytes > status.quota_bytes;
-    match status.disk_full || is_over_quota {
-        true => Err(Unhealthy::NoSpace),
-        false => Ok(()),
-    }
-}
-
 fn probe(result: Result<(), Unhealthy>) -> Response {
     match result {
         Ok(()) => text(StatusCode::OK, "ok\n"),
         Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }
-
-const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);

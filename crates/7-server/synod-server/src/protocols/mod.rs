@@ -24,6 +24,7 @@ pub(crate) mod services;
 mod tables;
 mod topic_metrics;
 pub(crate) mod tuning;
+mod zone;
 
 use synod_protocol::Protocol;
 
@@ -42,6 +43,7 @@ pub const PROTOCOLS: &[Protocol] = &[
     coordination::PROTOCOL,
     services::PROTOCOL,
     tables::PROTOCOL,
+    zone::PROTOCOL,
     synod_files_server::PROTOCOL,
     tuning::PROTOCOL,
     reflection::PROTOCOL,

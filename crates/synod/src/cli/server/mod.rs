@@ -1,6 +1,7 @@
 //! `synod server`: one node, configured by flags and a file. Flags override the file.
 
 mod backups;
+mod host_name;
 pub mod protocol_flags;
 mod settings;
 mod tls;
@@ -84,7 +85,8 @@ pub struct Flags {
     listen_metrics: Option<Vec<String>>,
     #[command(flatten)]
     protocols: ProtocolFlags,
-    /// Addresses to advertise to clients [default: the listen addresses]
+    /// Addresses to advertise to clients; `{hostname}` is this machine's name [default: the listen
+    /// addresses]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     advertise_client: Option<Vec<String>>,
     /// Addresses to advertise to the other nodes [default: from --initial-cluster]
@@ -198,6 +200,7 @@ impl ServerCommand {
         let tls = self.flags.tls.clone().or(settings.tls());
         let wal_dir = self.flags.wal_dir.clone().or(settings.wal_dir.clone());
         let mut options = settings.overridden(self.flags).into_options()?;
+        host_name::expand(&mut options)?;
         tls.apply(&mut options)?;
         if extra.auto_join {
             join_unless_listed(&mut options)?;

@@ -1,0 +1,57 @@
+//! `--zone`: a node records its own zone when it starts, as `synod member place` would.
+
+use std::time::Duration;
+
+use synod_protocol::{Protocol, Service, Setting, SettingError, SettingKind};
+use synod_tables::{Router, SiteChange, TableError, Tables};
+
+pub(super) const PROTOCOL: Protocol = Protocol {
+    settings: &[ZONE],
+    ..Protocol::new(|context, _| {
+        let Some(zone) = context.settings.get(&ZONE).filter(|zone| !zone.is_empty()) else {
+            return Ok(Service::default());
+        };
+        let recording = record(context.tables.clone(), context.name.clone(), zone.to_owned());
+        let mut stop = context.stop.clone();
+        Ok(Service::default().with_task(async move {
+            tokio::select! {
+                () = recording => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
+        }))
+    })
+};
+
+const ZONE: Setting = Setting {
+    name: "zone",
+    kind: SettingKind::Text { value_name: "NAME", validate },
+    help: "Zone of this node; the replicas of a partition are spread over zones [default: as set \
+        by `synod member place`]",
+    env: Some("SYNOD_ZONE"),
+    up_help: None,
+};
+
+/// Accepts an empty name, which Kubernetes passes for a label that a pod lacks.
+fn validate(zone: &str) -> Result<(), SettingError> {
+    let is_plain = zone.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if is_plain && zone.len() <= MAX_ZONE_BYTES {
+        return Ok(());
+    }
+    let reason = format!("expected up to {MAX_ZONE_BYTES} characters from a-z, A-Z, 0-9, - and _");
+    Err(SettingError::InvalidText { reason })
+}
+
+async fn record(router: Router, name: String, zone: String) {
+    let change = SiteChange { zone: Some(zone), ..SiteChange::default() };
+    let mut warnings = synod_net::log_limit::LogLimit::new();
+    while let Err(error) = router.change_site(&name, change.clone()).await {
+        if !matches!(error, TableError::Unavailable(_)) && warnings.pass().is_some() {
+            tracing::warn!("cannot record this node's zone yet: {error}");
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// The catalog's limit for names.
+const MAX_ZONE_BYTES: usize = 64;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
