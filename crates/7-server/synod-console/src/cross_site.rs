@@ -1,24 +1,4 @@
-//! Keeps other sites from acting on or reading the console through an operator's browser.
-
-use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
-use synod_net::origin::{is_same_origin, is_trusted_host};
-
-use super::error::PageError;
-
-/// Refuses what a page of another site may have sent.
-pub(super) fn check(request: &Parts, client_urls: &[String]) -> Result<(), PageError> {
-    if !is_trusted_host(request, client_urls) {
-        let reason = "Without TLS, the console rejects this host name because another site could \
-            impersonate it. Use the node's IP address, TLS, or a name listed in \
-            --advertise-client.";
-        return Err(PageError::new(StatusCode::FORBIDDEN, reason));
-    }
-    if request.method == Method::POST && !is_same_origin(request) {
-        return Err(PageError::new(StatusCode::FORBIDDEN, "Cross-site requests are not allowed."));
-    }
-    Ok(())
-}
+//! Keeps other sites from embedding the console. The port's origin guard refuses their requests.
 
 /// What a browser must not do, whatever a text says.
 pub(super) const SECURITY_HEADERS: [(&str, &str); 5] = [

@@ -1,6 +1,6 @@
 //! The web console: pages for operators at `/` and under `/console/`, without JavaScript.
 //!
-//! A request passes `cross_site.rs`, gets its user's permissions (`request.rs`), and goes to one of
+//! A request gets its user's permissions (`request.rs`), and goes to one of
 //! `pages/` as listed in `routes.rs`. Each page is rendered on its own thread (`server.rs`), so the
 //! node's loop never waits for it. Pages read through `store.rs`, which bounds their work and needs no
 //! leader. A GET changes nothing, and the only background task samples metrics (`sampler.rs`).

@@ -132,7 +132,6 @@ impl Console {
         acts: bool,
     ) -> Result<Response, PageError> {
         let (request, body) = request.into_parts();
-        cross_site::check(&request, &self.client_urls)?;
         let who = self.logins.who(&request.extensions, basic(&request.headers)).await?;
         // Who is not known takes nobody's turn.
         self.node.request_by(who.clone(), synod_node::Request::Status).await?;

@@ -10,7 +10,6 @@ use synod_api::etcd::service::{Sender, is_grpc};
 use synod_base::Wire;
 use synod_files::{FileError, MAX_CALL_BYTES, Transport};
 use synod_net::grpc_frames::{read_message, respond_with};
-use synod_net::origin::is_cross_site;
 use synod_net::response::not_found;
 use synod_node::{Identity, RequestError};
 use synod_state::auth::AuthRefusal;
@@ -20,7 +19,7 @@ use crate::rights::Authorized;
 use crate::server::FilesServer;
 
 pub(crate) async fn answer(State(server): State<Arc<FilesServer>>, request: Request) -> Response {
-    if !is_grpc(request.headers()) || is_cross_site(&request) {
+    if !is_grpc(request.headers()) {
         return not_found(request.headers().clone()).await;
     }
     match call(server, request).await {

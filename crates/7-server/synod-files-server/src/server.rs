@@ -37,7 +37,6 @@ pub(crate) struct FilesServer {
     pub node: NodeHandle,
     pub users: watch::Receiver<AuthSnapshot>,
     pub guard: ApiGuard,
-    pub client_urls: Vec<String>,
     /// One permit for each byte that HTTP transfers may have in flight.
     pub buffers: Arc<Semaphore>,
 }
@@ -49,7 +48,6 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         node: context.node.clone(),
         users: context.users.clone(),
         guard: ApiGuard::new(context),
-        client_urls: context.client_urls.clone(),
         buffers: Arc::new(Semaphore::new(MAX_BUFFER_BYTES.min(Semaphore::MAX_PERMITS))),
     });
     let routes = http::routes().route(CALL_PATH, post(grpc::answer)).with_state(server);

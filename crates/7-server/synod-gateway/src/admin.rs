@@ -13,6 +13,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::registry::Registry;
 use synod_net::accept::accept;
 use synod_net::listen::Bound;
+use synod_net::origin::OriginGuard;
 use tokio::sync::Semaphore;
 
 use crate::state::{Phase, State};
@@ -20,9 +21,12 @@ use crate::state::{Phase, State};
 /// Serves until dropped.
 pub(crate) async fn listen(state: &Arc<State>, bound: Bound) -> io::Result<()> {
     let serve = |socket| {
-        let state = state.clone();
+        let (state, guard) = (state.clone(), OriginGuard::default());
         let service = service_fn(move |request| {
-            ready(Ok::<_, Infallible>(respond(&state, request.uri().path())))
+ready(Ok::<_, Infallible>(match guard.check(&request, false) {
+Ok(()) => respond(&state, request.uri().path()),
+Err(refusal) => refusal.response(),
+}))
         });
         let connection =
             Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service);

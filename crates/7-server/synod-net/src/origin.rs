@@ -1,99 +1,166 @@
-//! Detects cross-site requests and DNS rebinding.
+//! Keeps web pages of other sites from using an HTTP port through a visitor's browser.
 //!
-//! The owner of any domain can point it at this node, and a browser then treats the node as part of that
-//! site. So a host name is trusted only over TLS, or if the node advertises it.
+//! A port asks its guard before it looks at a request's path, so routes check nothing themselves.
+//!
+//! - Cross-site requests: browsers name the page's site in `Origin` or `Sec-Fetch-Site`.
+//! - DNS rebinding: the owner of any domain can point it at this node, and a browser then treats the node as
+//!   part of that site. So a browser may use a host name only over TLS, or if the node advertises it.
+//!
+//! Other clients may use any host name.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
-use axum::extract::Request;
-use axum::http::Uri;
-use axum::http::header::{HOST, ORIGIN};
-use axum::http::request::Parts;
+use axum::http::header::{CONNECTION, CONTENT_TYPE, HOST, ORIGIN};
 use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 
-use crate::port::OverTls;
+/// Decides which requests of browsers a port serves. The default trusts only addresses and `localhost`.
+#[derive(Clone, Debug, Default)]
+pub struct OriginGuard {
+    /// In lower case.
+    advertised_hosts: Arc<[String]>,
+}
 
-/// Whether a request comes from a page of the host that it is sent to, or from no browser at all.
-pub fn is_same_origin(request: &Parts) -> bool {
-    let is_tls = request.extensions.get::<OverTls>().is_some();
-    let scheme = if is_tls { "https://" } else { "http://" };
-    match (header(request, "sec-fetch-site"), header(request, "origin")) {
-        (Some(site), _) => site == "same-origin",
-        (None, Some(origin)) => origin.strip_prefix(scheme) == Some(host(request)),
-        // No browser posts like that.
-        (None, None) => true,
+/// Why a browser's request is not served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    CrossSite,
+    UntrustedHost,
+}
+
+impl OriginGuard {
+    /// Also trusts the host names in these URLs or `host:port` addresses.
+    pub fn new(advertised: &[String]) -> Self {
+        OriginGuard { advertised_hosts: advertised.iter().filter_map(|url| host_of(url)).collect() }
+    }
+
+    /// Refuses a request that a page of another site may have sent.
+    pub fn check<B>(&self, request: &Request<B>, is_tls: bool) -> Result<(), Refusal> {
+        let headers = request.headers();
+        if !is_from_browser(headers) {
+            return Ok(());
+        }
+        let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+        let authority = request.uri().authority().map(Authority::as_str);
+        let host = header(HOST.as_str()).or(authority).unwrap_or_default();
+        let (site, origin) = (header("sec-fetch-site"), header(ORIGIN.as_str()));
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        let is_allowed = match (site, origin) {
+            // A proxy may have replaced `Host`, so the two are not compared.
+            (Some("same-origin"), Some(origin)) => !origin.starts_with("http://") || self.trusts(origin),
+            (Some("same-origin") | None, None) => true,
+            // An address that the user has typed, or a link. The linking page cannot read the response.
+            (Some(site), None) => {
+                is_read && (site == "none" || header(FETCH_MODE) == Some("navigate"))
+            }
+            (Some(_), Some(_)) => false,
+            (None, Some(origin)) => {
+                origin.strip_prefix(if is_tls { "https://" } else { "http://" }) == Some(host)
+            }
+        };
+        if !is_allowed {
+            return Err(Refusal::CrossSite);
+        }
+        // No page can set `Sec-Fetch-Site`. Browsers send it only to their own machine or over TLS, which may
+        // end at a proxy.
+        if is_tls || site.is_some() || self.trusts(host) { Ok(()) } else { Err(Refusal::UntrustedHost) }
+    }
+
+    /// Whether no other site can have pointed the host of this URL or address here.
+    fn trusts(&self, url: &str) -> bool {
+        host_of(url).is_some_and(|host| {
+            host.rsplit('.').next() == Some("localhost")
+                || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+                || self.advertised_hosts.contains(&host)
+        })
     }
 }
 
-/// Whether a browser sends this for a page that is not from here. That a page has this node's very name
-/// proves nothing, because whoever owns a name decides where it leads: only addresses count.
-pub fn is_cross_site(request: &Request) -> bool {
-    let Some(origin) = request.headers().get(ORIGIN) else { return false };
-    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-    let host = host.or_else(|| request.uri().authority().map(Authority::as_str));
-    let is_own = host.is_some_and(|host| {
-        // This port speaks one of them: the other one is nobody's.
-        let page =
-            [&b"http://"[..], b"https://"].map(|scheme| origin.as_bytes().strip_prefix(scheme));
-        page.contains(&Some(host.as_bytes()))
-            && host.parse::<Authority>().is_ok_and(|host| is_address(host.host()))
-    });
-    !is_own
+impl Refusal {
+    /// Status 403, which gRPC clients report as `PERMISSION_DENIED`.
+    pub fn response<B: From<&'static str>>(self) -> Response<B> {
+        let mut response = Response::new(B::from(match self {
+            Refusal::CrossSite => "Cross-site requests are not allowed.\n",
+            Refusal::UntrustedHost => {
+                "Browser requests to this host name are not allowed, because another site could \
+                 impersonate it. Use an IP address, TLS, or a name that the server advertises (on a \
+                 node: --advertise-client).\n"
+            }
+        }));
+        *response.status_mut() = StatusCode::FORBIDDEN;
+        let text = HeaderValue::from_static("text/plain; charset=utf-8");
+        response.headers_mut().insert(CONTENT_TYPE, text);
+        response
+    }
 }
 
-fn is_address(host: &str) -> bool {
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok()
+fn is_from_browser(headers: &HeaderMap) -> bool {
+    headers.iter().any(|(name, value)| match name.as_str() {
+        "origin" | "referer" | "sec-fetch-site" | "sec-fetch-dest" => true,
+        "user-agent" => value.as_bytes().strip_prefix(b"Mozilla").is_some_and(|rest| {
+            // PowerShell and uptime monitors start with the same word.
+            let rest = String::from_utf8_lossy(rest);
+            !rest.contains("PowerShell/") && !rest.contains("(compatible;")
+        }),
+        // A page can hide the headers above from a GET, but can only change the value of this one. The
+        // `fetch` of Node and Deno sends it too, and differs in headers that no page can change.
+        "accept-language" => {
+            !headers.contains_key(FETCH_MODE)
+                && headers.get(CONNECTION).is_some_and(|value| value == "keep-alive")
+        }
+        _ => false,
+    })
 }
 
-/// Whether a browser has asked by a name that no other site can have led here.
-pub fn is_trusted_host(request: &Parts, client_urls: &[String]) -> bool {
-    // No page can set this, and browsers send it only to their own machine or within TLS, be it a proxy's.
-    header(request, "sec-fetch-site").is_some()
-        || request.extensions.get::<OverTls>().is_some()
-        || is_own(host(request), client_urls)
+fn host_of(url: &str) -> Option<String> {
+    Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase())
 }
 
-fn host(request: &Parts) -> &str {
-    header(request, "host").or(request.uri.authority().map(Authority::as_str)).unwrap_or_default()
-}
-
-fn header<'a>(request: &'a Parts, name: &str) -> Option<&'a str> {
-    request.headers.get(name).map(|value| value.to_str().unwrap_or_default())
-}
-
-fn is_own(host: &str, client_urls: &[String]) -> bool {
-    let Ok(asked) = host.parse::<Authority>() else { return false };
-    let mut advertised = client_urls.iter().filter_map(|url| url.parse::<Uri>().ok());
-    is_address(asked.host())
-        || advertised
-            .any(|url| url.host().is_some_and(|own| own.eq_ignore_ascii_case(asked.host())))
-}
+const FETCH_MODE: &str = "sec-fetch-mode";
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
-
     use super::*;
 
+    /// `request` is a method, a host and `name=value` headers, separated by spaces.
+    fn check(request: &str, is_tls: bool) -> Result<(), Refusal> {
+        let words = Vec::from_iter(request.split(' '));
+        let mut request = Request::builder().method(words[0]).header(HOST, words[1]);
+        for (name, value) in words[2..].iter().map(|word| word.split_once('=').unwrap()) {
+            request = request.header(name, value);
+        }
+        OriginGuard::new(&["http://Own.test:1".into()]).check(&request.body(()).unwrap(), is_tls)
+    }
+
     #[test]
-    fn only_a_page_from_this_very_address_may_ask() {
-        let asks = |origin: Option<&str>, host: &str| {
-            let mut request = axum::http::Request::post("/v3/kv/put").header(HOST, host);
-            if let Some(origin) = origin {
-                request = request.header(ORIGIN, origin);
-            }
-            !is_cross_site(&request.body(Body::empty()).unwrap())
-        };
-        assert!(asks(None, "db.example:2379"));
-        for own in ["127.0.0.1:2379", "localhost:2379", "[::1]:2379"] {
-            assert!(asks(Some(&format!("http://{own}")), own), "{own}");
-            assert!(asks(Some(&format!("https://{own}")), own), "{own}");
+    fn a_page_may_send_requests_only_to_its_own_origin() {
+        for own in ["127.0.0.1:2379", "localhost:2379", "[::1]:2379", "own.test:2379"] {
+            assert_eq!(check(&format!("POST {own} origin=http://{own}"), false), Ok(()));
+            assert_eq!(check(&format!("POST {own} origin=https://{own}"), true), Ok(()));
             for other in ["http://example.org", "http://127.0.0.1:80", "null", ""] {
-                assert!(!asks(Some(other), own), "{other} {own}");
+                let request = format!("POST {own} origin={other}");
+                assert_eq!(check(&request, false), Err(Refusal::CrossSite), "{request}");
             }
         }
-        // A name that its owner has led here.
-        assert!(!asks(Some("http://evil.example:2379"), "evil.example:2379"));
+    }
+
+    #[test]
+    fn another_site_may_only_link_here() {
+        let from_other = |method, mode| {
+            check(&format!("{method} localhost sec-fetch-site=cross-site sec-fetch-mode={mode}"), false)
+        };
+        assert_eq!(from_other("GET", "navigate"), Ok(()));
+        assert_eq!(from_other("GET", "no-cors"), Err(Refusal::CrossSite));
+        assert_eq!(from_other("POST", "navigate"), Err(Refusal::CrossSite));
+    }
+
+    #[test]
+    fn a_browser_may_use_an_unknown_host_name_only_over_tls() {
+        for host in ["other.test", "localhost.other.test", "127.0.0.1.other.test", "notlocalhost"] {
+            let request = format!("GET {host} user-agent=Mozilla/5.0");
+            assert_eq!(check(&request, false), Err(Refusal::UntrustedHost), "{host}");
+            assert_eq!(check(&request, true), Ok(()), "{host}");
+        }
     }
 }

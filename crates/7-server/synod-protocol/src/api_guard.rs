@@ -9,7 +9,6 @@ use serde::Serialize;
 use synod_client::NodeHandle;
 use synod_net::auth::AuthSnapshot;
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::origin::is_cross_site;
 use synod_net::response::{JSON, respond};
 use synod_node::{Identity, RequestError};
 use synod_state::auth::AuthQuestion;
@@ -45,10 +44,6 @@ impl ApiGuard {
 
     /// Returns the sender and the unread body. A password takes precedence over a certificate.
     pub async fn identify(&self, request: Request) -> Result<(Identity, Body), ObjectError> {
-        if is_cross_site(&request) {
-            let why = "cross-site requests are not allowed";
-            return Err(ObjectError::new(StatusCode::FORBIDDEN, why));
-        }
         self.wait_until_ready().await?;
         let (parts, body) = request.into_parts();
         let who = match basic(&parts.headers).filter(|_| self.users.borrow().enabled) {

@@ -12,6 +12,7 @@ use synod_kafka::Broker;
 use synod_kafka_server::broker_options;
 use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer};
 use synod_net::listen::Bound;
+use synod_net::origin::OriginGuard;
 use synod_net::port::PortOptions;
 use synod_net::threads::{Dispatcher, NetworkThreads};
 use synod_net::tls::{Acceptor, Port, PortTls};
@@ -369,6 +370,7 @@ impl Startup<'_> {
                 name: "client port",
                 max_connections: options.max_client_connections,
                 first_request_timeout: options.first_request_timeout,
+origin_guard: OriginGuard::new(&self.client_urls),
                 bypass: None,
                 authenticator: Some(authenticator),
                 needs_leader: None,

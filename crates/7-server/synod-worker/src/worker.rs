@@ -17,6 +17,7 @@ use synod_client::{Embedded, Kv, NodeHandle, Remote};
 use synod_jobs::cluster::names::PREFIX;
 use synod_net::auth::{Guard, Passwords};
 use synod_net::html::{Html, Section};
+use synod_net::origin::OriginGuard;
 use synod_net::port::{ClientBytes, ClientPort, PortOptions};
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
@@ -128,6 +129,7 @@ pub(super) fn port_of_worker<K: Kv>(
         name: "worker port",
         max_connections: MAX_CONNECTIONS,
         first_request_timeout: FIRST_REQUEST_TIMEOUT,
+origin_guard: OriginGuard::new(std::slice::from_ref(&facts.address)),
         bypass: None,
         authenticator: None,
         needs_leader: None,

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{AsHeaderName, IF_MATCH, USER_AGENT};
+use axum::http::header::{AsHeaderName, IF_MATCH};
 use axum::http::{HeaderMap, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use synod_files::{FileError, FileInfo, Files, Layout, WINDOW_CHUNKS};
-use synod_net::origin::is_trusted_host;
 use synod_protocol::objects::ObjectError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -52,15 +51,7 @@ async fn dispatch(server: Arc<FilesServer>, request: Request) -> Result<Response
     let (method, uri, headers) =
         (request.method().clone(), request.uri().clone(), request.headers().clone());
     let is_http2 = request.version() == Version::HTTP_2;
-    let (parts, body) = request.into_parts();
-    // After DNS rebinding, a page's GET has no `Origin` that would give it away.
-    let is_browser =
-        headers.get(USER_AGENT).is_some_and(|own| own.as_bytes().starts_with(b"Mozilla/"));
-    if is_browser && !is_trusted_host(&parts, &server.client_urls) {
-        let why = "a browser must use TLS, an IP address, or a name that this node advertises";
-        return Err(ObjectError::new(StatusCode::FORBIDDEN, why));
-    }
-    let (who, body) = server.guard.identify(Request::from_parts(parts, body)).await?;
+let (who, body) = server.guard.identify(request).await?;
     let (buffers, sender) = (server.buffers.clone(), Authorized { server, who });
     if !sender.is_admitted() {
         return Err(ObjectError::new(StatusCode::UNAUTHORIZED, "send a user name and password"));

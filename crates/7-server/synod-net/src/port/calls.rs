@@ -1,5 +1,5 @@
-//! Dispatches the requests of one connection. A gRPC call may have a deadline (`grpc-timeout`) and may
-//! require a leader; other requests go straight to the routes.
+//! Dispatches the requests of one connection, once they have passed the origin guard. A gRPC call may have a
+//! deadline (`grpc-timeout`) and may require a leader; other requests go straight to the routes.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -23,14 +23,11 @@ use tower::Service as _;
 use super::PortOptions;
 use super::needs_leader::NeedsLeader;
 use crate::auth::{Authenticator, RevisionAhead};
+use crate::origin::OriginGuard;
 
 /// Where a request comes from. Noted in PUTs alone: it costs an allocation, and no others need it.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientIp(pub IpAddr);
-
-/// Noted in a request that came within TLS and is no call of gRPC.
-#[derive(Clone, Copy)]
-pub struct OverTls;
 
 /// Answers the most frequent calls as the routes would, with less work.
 pub trait Bypass: std::fmt::Debug + Send + Sync {
@@ -42,6 +39,7 @@ pub trait Bypass: std::fmt::Debug + Send + Sync {
 #[derive(Clone)]
 pub(super) struct Calls {
     routes: Router,
+    origin_guard: OriginGuard,
     bypass: Option<Arc<dyn Bypass>>,
     authenticator: Option<Arc<Authenticator>>,
     needs_leader: Option<NeedsLeader>,
@@ -66,9 +64,10 @@ impl Calls {
         is_tls: bool,
         has_request: Arc<AtomicBool>,
     ) -> Self {
-        let PortOptions { bypass, authenticator, needs_leader, .. } = options.clone();
+        let PortOptions { origin_guard, bypass, authenticator, needs_leader, .. } = options.clone();
         Calls {
             routes,
+origin_guard,
             bypass,
             authenticator,
             needs_leader,
@@ -99,6 +98,9 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         self.has_request.store(true, Ordering::Relaxed);
+if let Err(refusal) = self.origin_guard.check(&request, self.is_tls) {
+return Box::pin(std::future::ready(Ok(refusal.response())));
+}
         if let Some(name) = &self.common_name {
             request.extensions_mut().insert(name.clone());
         }
@@ -110,9 +112,6 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
             let leader = self.needs_leader.as_ref().filter(|_| NeedsLeader::is_required(headers));
             (headers.get("grpc-timeout").and_then(grpc_timeout), leader.cloned())
         } else {
-            if self.is_tls {
-                request.extensions_mut().insert(OverTls);
-            }
             (None, None)
         };
         // The routes are always ready; a clone of them is a pointer.

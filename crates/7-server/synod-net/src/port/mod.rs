@@ -25,11 +25,12 @@ use tokio::sync::{Semaphore, watch};
 use crate::accept::{AcceptError, accept_on};
 use crate::auth::Authenticator;
 use crate::log_limit::LogLimit;
+use crate::origin::OriginGuard;
 use crate::threads::Dispatcher;
 use crate::tls::{Acceptor, Stream};
 use authority::AuthorityRewriter;
 use calls::Calls;
-pub use calls::{BoxedAnswer, Bypass, ClientIp, OverTls};
+pub use calls::{BoxedAnswer, Bypass, ClientIp};
 pub use metered::ClientBytes;
 use metered::Metered;
 pub use needs_leader::NeedsLeader;
@@ -43,6 +44,8 @@ pub struct PortOptions {
     pub max_connections: usize,
     /// A client that sends no request within this time is disconnected.
     pub first_request_timeout: Duration,
+    /// Sees every request first.
+    pub origin_guard: OriginGuard,
     /// Comes before the routes.
     pub bypass: Option<Arc<dyn Bypass>>,
     /// Finds out who sends a request; `None`: nobody is asked.

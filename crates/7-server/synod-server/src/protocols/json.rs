@@ -1,7 +1,6 @@
 //! etcd's API as JSON over plain HTTP, for `curl` and for clients without gRPC.
 //!
-//! Each request is translated into a call to the gRPC services, so both APIs behave the same. Cross-site
-//! requests are refused, because a browser would let any page send them to a node on the user's machine.
+//! Each request is translated into a call to the gRPC services, so both APIs behave the same.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,7 +21,6 @@ use synod_api::etcd::json::{Call, calls, error, http_status};
 use synod_api::etcd::service::{MESSAGE_OVERHEAD_BYTES, Sender};
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::origin::is_cross_site;
 use synod_net::response::{JSON, respond};
 use synod_node::RequestError;
 use synod_protocol::Service;
@@ -55,9 +53,6 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 }
 
 async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Request) -> Response {
-    if is_cross_site(&request) {
-        return error_response(&Status::permission_denied("cross-site requests are not allowed"));
-    }
     let (parts, body) = request.into_parts();
     let sender = match logins.who(&parts.extensions, basic(&parts.headers)).await {
         Ok(who) => Sender(Ok(who)),

@@ -80,7 +80,7 @@ fn other_sites_can_neither_act_nor_read_by_a_name_of_theirs() {
     for site in ["cross-site", "same-site"] {
         put(web_client.with("Sec-Fetch-Site", site), "a").is(403);
     }
-    let posing = web_client.with("Host", "other.test");
+    let posing = web_client.with("Host", "other.test").with("User-Agent", "Mozilla/5.0");
     posing.get("/console/keys").is(403).assert_contains("--advertise-client");
     put(posing.with("Origin", "http://other.test"), "a").is(403);
     web_client

@@ -15,7 +15,6 @@ use synod_archive::{BACKUP_PATH, BackupRequest};
 use synod_base::Wire;
 use synod_client::{Embedded, NodeHandle};
 use synod_net::grpc_frames::{read_message, respond_with};
-use synod_net::origin::is_cross_site;
 use synod_net::response::text;
 use synod_node::RequestError;
 use synod_protocol::Service;
@@ -63,7 +62,7 @@ async fn answer(
     State((node, backups)): State<(NodeHandle, Backups)>,
     request: Request,
 ) -> Response {
-    if !is_grpc(request.headers()) || is_cross_site(&request) {
+    if !is_grpc(request.headers()) {
         return text(StatusCode::NOT_FOUND, "404 page not found\n");
     }
     match authorized(&node, request).await {

@@ -16,7 +16,6 @@ use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
 use synod_net::auth::logins::basic;
 use synod_net::auth::pages::authorize;
-use synod_net::origin::{is_cross_site, is_trusted_host};
 use synod_net::port::ClientIp;
 use synod_node::Identity;
 use synod_state::auth::{Access, Permission};
@@ -42,17 +41,7 @@ impl Call {
         endpoint: &Endpoint,
         request: Request,
     ) -> Result<Call, ApiError> {
-        if is_cross_site(&request) {
-            return Err(ApiError::new(403, "Cross-site requests are not allowed"));
-        }
         let (mut parts, body) = request.into_parts();
-        if is_from_browser(&parts) && !is_trusted_host(&parts, &consul.client_urls) {
-            let advice = "use the node's IP address, TLS, or a name listed in --advertise-client";
-            return Err(ApiError::new(
-                403,
-                format!("Browser requests to this host name are not allowed; {advice}"),
-            ));
-        }
         let query =
             Query::parse(parts.uri.query().unwrap_or_default(), &consul.directory.datacenter)?;
         let written = password_as_token(&parts, &query);
@@ -102,16 +91,6 @@ async fn read_body(mut body: Body, limit_bytes: usize) -> Result<Bytes, ApiError
         return Err(ApiError::body_too_large(total_bytes, limit_bytes));
     }
     Ok(kept.into())
-}
-
-/// Libraries may ask by any name, such as `consul:8500`.
-fn is_from_browser(request: &Parts) -> bool {
-    request.headers.iter().any(|(name, value)| match name.as_str() {
-        "user-agent" => value.as_bytes().starts_with(b"Mozilla"),
-        // Node's `fetch` sends this one, too.
-        "sec-fetch-mode" => false,
-        name => name == "referer" || name.starts_with("sec-fetch-"),
-    })
 }
 
 /// `NAME:PASSWORD`, in any of the places where Consul's clients send their token.

@@ -81,7 +81,6 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
         checks: Mutex::default(),
         logins: Logins::new(context.passwords.clone()),
         passwords: context.passwords.clone(),
-        client_urls: context.client_urls.clone(),
         leader_lost_at: Mutex::default(),
         may_run_programs: context.check_commands,
         kv,
@@ -125,8 +124,6 @@ struct Consul {
     checks: Mutex<CheckFinder>,
     logins: Logins,
     passwords: Arc<Passwords>,
-    /// Those that this node advertises.
-    client_urls: Vec<String>,
     has_leader: watch::Receiver<bool>,
     /// `None` while there is one.
     leader_lost_at: Mutex<Option<Instant>>,

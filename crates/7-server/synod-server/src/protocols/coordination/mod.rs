@@ -23,7 +23,6 @@ use synod_api::etcd::service::Sender;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_client::{Embedded, NodeHandle, RequestError};
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::origin::is_cross_site;
 use synod_net::response::{JSON, respond};
 use synod_node::Identity;
 use synod_protocol::objects::{ObjectError, Objects};
@@ -76,12 +75,6 @@ impl CoordinationApi {
         &self,
         request: Request,
     ) -> Result<ParsedRequest<B>, ObjectError> {
-        if is_cross_site(&request) {
-            return Err(ObjectError::new(
-                StatusCode::FORBIDDEN,
-                "cross-site requests are not allowed",
-            ));
-        }
         let (mut parts, body) = request.into_parts();
         let who = self.logins.who(&parts.extensions, basic(&parts.headers)).await?;
         // Noted only where users are asked for. Ids are given by the node itself, which may do everything.

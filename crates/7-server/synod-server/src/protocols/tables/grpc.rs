@@ -12,7 +12,6 @@ use synod_api::etcd::Rejection;
 use synod_api::etcd::service::is_grpc;
 use synod_base::Wire;
 use synod_net::grpc_frames::{read_message, respond_with};
-use synod_net::origin::is_cross_site;
 use synod_net::response::text;
 use synod_node::RequestError;
 use synod_tables::{Ask, MAX_ASK_BYTES, Reply, TableError, Tables};
@@ -21,7 +20,7 @@ use tonic::Status;
 use super::{TableApi, permissions};
 
 pub(super) async fn answer(State(api): State<Arc<TableApi>>, request: Request) -> Response {
-    if !is_grpc(request.headers()) || is_cross_site(&request) {
+    if !is_grpc(request.headers()) {
         return text(StatusCode::NOT_FOUND, "404 page not found\n");
     }
     match ask(&api, request).await {

@@ -18,7 +18,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use synod_api::etcd::service::Sender;
 use synod_net::auth::logins::basic;
-use synod_net::origin::is_cross_site;
 use synod_net::response::{JSON, respond};
 use synod_node::Identity;
 use synod_tables::{Ask, Key, Reply, Tables};
@@ -70,10 +69,6 @@ impl<B: DeserializeOwned> FromRequest<Arc<TableApi>> for ParsedRequest<B> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Arc<TableApi>) -> Result<Self, ApiError> {
-        if is_cross_site(&request) {
-            let reason = "cross-site requests are not allowed";
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason));
-        }
         let (mut parts, body) = request.into_parts();
         let who = api.logins.who(&parts.extensions, basic(&parts.headers)).await?;
         let who = permissions::caller(parts.extensions.get::<Sender>().map(|_| Sender(Ok(who))))?;
