@@ -140,11 +140,12 @@ impl LiveRoute {
         &'a self,
         state: &'a State,
         key: Option<&[u8]>,
+preferred: &[u64],
         tried: &[u64],
         now: Instant,
     ) -> Result<(Attempt<'a>, OpenRequest), Unavailable> {
         self.with_backend(state, |backend| {
-            let choice = backend.choose(key, tried, now - state.started)?;
+            let choice = backend.choose_preferring(preferred, key, tried, now - state.started)?;
             let open = OpenRequest::new(choice.endpoint.clone());
             Ok((Attempt { outcome: Outcome::Canceled, choice, route: self, state }, open))
         })

@@ -27,6 +27,7 @@ use crate::proxy::limits::{
 };
 use crate::proxy::{OpenResponses, Proxy, forward_tcp};
 use crate::state::{Phase, State};
+use crate::upstream::PinnedConnections;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PortKind {
@@ -39,6 +40,7 @@ pub(crate) struct Client {
     pub state: Arc<State>,
     pub peer: Peer,
     pub responses: OpenResponses,
+pub pinned: PinnedConnections,
     activity: Mutex<Activity>,
 }
 
@@ -72,7 +74,7 @@ pub(crate) async fn serve(
     let peer = Peer::new(address.ip(), acceptor.is_some(), &state.options.trusted_proxies);
     state.metrics.connections.inc();
     let client =
-        Arc::new(Client { state, peer, responses: Default::default(), activity: Mutex::default() });
+        Arc::new(Client { state, peer, responses: Default::default(), pinned: PinnedConnections::default(), activity: Mutex::default() });
     let stream = match acceptor {
         None => Stream::Plain(socket),
         Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {

@@ -27,7 +27,7 @@ use super::prefetch::Prefetched;
 use super::rejection::Rejection;
 use super::response_body::Relay;
 use crate::routes::Attempt;
-use crate::upstream::{OpenRequest, OutgoingBody, UpstreamBody, UpstreamError, http1, http2};
+use crate::upstream::{Login, OpenRequest, OutgoingBody, UpstreamBody, UpstreamError, http1, http2};
 
 /// Returns the response's head, and leaves its body in `relay`.
 pub(super) async fn send(
@@ -37,11 +37,12 @@ pub(super) async fn send(
     let (client, route) = (relay.exchange.client.clone(), outgoing.route);
     let (state, mut now) = (&*client.state, Instant::now());
     let mut deadline = Deadline::new(route.config.response_timeout(relay.exchange.is_grpc), now);
+let preferred = outgoing.login.as_ref().map(Login::endpoints).unwrap_or_default();
     let (mut tried, mut retries) = (Vec::new(), 0);
     let mut body = relay.request.restart().ok_or(Rejection::UpstreamFailed)?;
     loop {
         let (mut attempt, open) =
-            route.start_attempt(state, outgoing.hash_key.as_deref(), &tried, now)?;
+            route.start_attempt(state, outgoing.hash_key.as_deref(), &preferred, &tried, now)?;
         relay.exchange.on_attempt(attempt.endpoint());
         if let Some(left) =
             relay.exchange.deadline.and_then(|at| grpc_timeout::write(at - now).try_into().ok())

@@ -1,6 +1,7 @@
 //! A request's head as the service gets it. It is written anew from the parsed parts for each attempt.
 
 use std::mem::take;
+use std::sync::Arc;
 
 use hyper::header::{CONTENT_LENGTH, COOKIE, EXPECT, HOST, HeaderValue, TE};
 use hyper::http::request::Parts;
@@ -13,6 +14,7 @@ use super::rejection::Rejection;
 use super::request_body::RequestBody;
 use crate::downstream::Client;
 use crate::routes::LiveRoute;
+use crate::upstream::Login;
 
 pub(crate) struct Outgoing<'a> {
     pub route: &'a LiveRoute,
@@ -24,6 +26,7 @@ pub(crate) struct Outgoing<'a> {
     pub is_idempotent: bool,
     pub is_websocket: bool,
     pub hash_key: Option<Vec<u8>>,
+pub login: Option<Login>,
 }
 
 impl<'a> Outgoing<'a> {
@@ -31,7 +34,7 @@ impl<'a> Outgoing<'a> {
         request: &mut Parts,
         host: HeaderValue,
         route: &'a LiveRoute,
-        client: &Client,
+        client: &Arc<Client>,
     ) -> Result<Self, Rejection> {
         let hash_key = route.config.hash_by.as_ref().and_then(|key| client.key_of(key, request));
         let accepts_trailers = headers::has_token(&request.headers, TE, "trailers");
@@ -49,6 +52,7 @@ impl<'a> Outgoing<'a> {
         Ok(Outgoing {
             is_idempotent: headers::is_idempotent(&route.config, request),
             is_websocket: false,
+login: Login::of(client, request),
             target: target(take(&mut request.uri), &route.config)
                 .ok_or(Rejection::Malformed("the path is invalid"))?,
             method: take(&mut request.method),

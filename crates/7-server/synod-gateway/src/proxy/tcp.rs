@@ -43,7 +43,7 @@ async fn connect(
     let (key, mut tried) = (config.hash_by.as_ref().map(|_| address), Vec::new());
     while tried.len() < MAX_UNSENT_ATTEMPTS {
         let (mut attempt, open) =
-            route.start_attempt(&client.state, key, &tried, Instant::now())?;
+            route.start_attempt(&client.state, key, &[], &tried, Instant::now())?;
         exchange.on_attempt(open.endpoint());
         match open.endpoint().connect(&[], config.connect_timeout).await {
             Ok(stream) => {

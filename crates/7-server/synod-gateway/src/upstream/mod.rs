@@ -7,8 +7,10 @@ mod endpoint;
 mod error;
 pub(crate) mod http1;
 pub(crate) mod http2;
+mod logins;
 
 pub(crate) use body::{OutgoingBody, UpstreamBody};
 pub(crate) use connector::Connector;
 pub(crate) use endpoint::{Endpoint, Endpoints, OpenRequest};
 pub(crate) use error::UpstreamError;
+pub(crate) use logins::{Login, PinnedConnections};

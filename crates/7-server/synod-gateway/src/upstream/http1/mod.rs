@@ -6,5 +6,5 @@ mod request;
 mod response;
 mod transfer;
 
-pub(super) use pool::Pool;
+pub(super) use pool::{Pool, is_silent};
 pub(crate) use transfer::{Transfer, send};

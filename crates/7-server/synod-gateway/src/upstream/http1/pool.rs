@@ -37,7 +37,7 @@ impl Pool {
 
 /// False if the instance has closed the connection, or sent something unrequested. It makes no system call
 /// unless the socket is known to be readable.
-fn is_silent(stream: &mut Stream) -> bool {
+pub(crate) fn is_silent(stream: &mut Stream) -> bool {
     let read = std::future::poll_fn(|context| {
         Pin::new(&mut *stream).poll_read(context, &mut ReadBuf::new(&mut [0]))
     });
