@@ -4,6 +4,7 @@
 //! combines their rows. What cannot be proven to give the result of one server is refused. There is no IO.
 
 mod catalog;
+mod characteristics;
 mod distribution;
 mod explain;
 mod key;
@@ -18,6 +19,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
+pub use characteristics::Characteristics;
 pub use catalog::*;
 pub use explain::explain;
 pub use merge::{Merge, Merger, Step};

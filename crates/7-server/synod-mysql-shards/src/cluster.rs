@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use crate::fence::ignore_closed;
 use crate::pool::{Pool, lock};
-use crate::{Connection, Pooled};
+use crate::{Borrower, Connection, Pooled};
 
 /// Replicated values that no client can read.
 pub trait Secrets: Send + Sync {
@@ -75,14 +75,16 @@ impl Cluster {
         }
     }
 
-    /// A pooled connection that was opened with these additional capability flags.
+    /// A pooled connection that was opened with these additional capability flags. It has no state of
+/// another borrower, except for what [`Connection::set_variables`] replaces.
     pub async fn acquire(
         &self,
         catalog: &Catalog,
         shard: ShardId,
         capabilities: u32,
+borrower: &Borrower,
     ) -> Result<Pooled, SqlError> {
-        self.pool(catalog, shard)?.acquire(capabilities).await
+        self.pool(catalog, shard)?.acquire(capabilities, borrower).await
     }
 
     /// A connection outside the pool, which fencing does not affect.

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use ring::digest::{SHA256, digest};
-use synod_mysql_wire::{SqlError, code};
+use synod_mysql_wire::{Format, SqlError, code, command};
 use synod_sql::ShardId;
 use tokio::time::sleep;
 
@@ -36,7 +36,7 @@ pub(crate) async fn create(
     connection.execute("COMMIT").await.map(drop)
 }
 
-/// Marks a new pooled connection, and returns the minimum catalog version.
+/// Marks a new or reset pooled connection, and returns the minimum catalog version.
 pub(crate) async fn register(
     connection: &mut Connection,
     tag: &str,
@@ -45,16 +45,25 @@ pub(crate) async fn register(
     // The router's lock comes first, or a router that is kept could look like an unknown one.
     let [own, any] =
         [Some(router_id), None].map(|router| lock_name(tag, router, "CONNECTION_ID()"));
-    let locked =
-        connection.query_row(format!("SELECT GET_LOCK({own}, 0) AND GET_LOCK({any}, 0)")).await?;
-    if locked.number(0) != Some(1) {
-        return Err(SqlError::new(code::UNKNOWN, "a new connection cannot take its named locks"));
-    }
-    connection.execute("SET autocommit = 1").await?;
-    let sql = format!("SELECT min_catalog_version FROM _synod.fence WHERE shard = '{tag}'");
-    let version = connection.query(sql).await?.pop().and_then(|row| row.number(0));
+for sql in [
+format!("SELECT GET_LOCK({own}, 0) AND GET_LOCK({any}, 0)"),
+"SET autocommit = 1".to_owned(),
+format!("SELECT min_catalog_version FROM _synod.fence WHERE shard = '{tag}'"),
+] {
+connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());
+}
+connection.flush().await?;
+if read_number(connection).await? != Some(1) {
+return Err(SqlError::new(code::UNKNOWN, "a new connection cannot take its named locks"));
+}
+connection.read_ok().await?;
+let version = read_number(connection).await?;
     let advice = "a shard's row in _synod.fence is missing; `synod sql set-url` creates it";
     version.ok_or_else(|| SqlError::new(code::UNKNOWN, advice))
+}
+
+async fn read_number(connection: &mut Connection) -> Result<Option<u64>, SqlError> {
+Ok(connection.read_result(Format::Text).await?.1.pop().and_then(|row| row.number(0)))
 }
 
 /// A query for the IDs of the pooled connections of one router, or of all.

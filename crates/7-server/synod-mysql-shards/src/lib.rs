@@ -15,7 +15,7 @@ mod variables;
 pub use cluster::{Cluster, Secrets, ShardStatus};
 pub use connection::{Connection, Head, Row};
 pub use packets::{Packets, configure_socket};
-pub use pool::Pooled;
+pub use pool::{Borrower, Pooled};
 pub use prepared::Prepared;
 pub use url::ShardUrl;
 pub use variables::Variables;

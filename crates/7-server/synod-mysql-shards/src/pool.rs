@@ -1,11 +1,15 @@
 //! The idle connections to one shard.
 //!
 //! The only limit is the server's `max_connections`: at that limit, sessions wait for a connection.
+//!
+//! A trigger or stored function can leave variables, temporary tables and named locks in a connection, and
+//! the server does not report that. Such a connection is reserved: its session gets it back as it is, and any
+//! other session only after a reset.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use synod_mysql_wire::{SqlError, code, status};
@@ -46,6 +50,24 @@ struct Entry {
     min_catalog_version: u64,
     /// The number of health checks since it was used.
     idle_checks: u32,
+/// The current or last one.
+borrower: Weak<()>,
+/// Another session has used it, and its warnings and counts have not been cleared since.
+has_foreign_diagnostics: bool,
+}
+
+/// Identifies a session to the pools. Dropping it gives up the session's reserved connections.
+#[derive(Debug, Default)]
+pub struct Borrower(Arc<()>);
+
+impl Entry {
+fn belongs_to(&self, borrower: &Borrower) -> bool {
+self.borrower.as_ptr() == Arc::as_ptr(&borrower.0)
+}
+
+fn is_abandoned(&self) -> bool {
+self.connection.has_private_state && self.borrower.strong_count() == 0
+}
 }
 
 /// A connection that returns to its pool when it is dropped, if it is fit for another session.
@@ -75,32 +97,58 @@ impl Pool {
         })
     }
 
-    pub async fn acquire(self: Arc<Self>, capabilities: u32) -> Result<Pooled, SqlError> {
-        let entry = match self.take_idle(capabilities) {
-            Some(entry) => entry,
-            None => Box::pin(self.open_or_wait(capabilities)).await.map_err(|error| {
-                self.failures.fetch_add(1, Relaxed);
-                SqlError::new(code::SHARD_UNAVAILABLE, error.message)
-            })?,
-        };
-        self.in_use.fetch_add(1, Relaxed);
-        Ok(Pooled { entry: Some(entry), pool: self, is_private: false })
-    }
+pub async fn acquire(self: Arc<Self>, capabilities: u32, borrower: &Borrower) -> Result<Pooled, SqlError> {
+let mut entry = match self.reuse(capabilities, borrower, MAX_RESERVED).await {
+Some(entry) => entry,
+None => Box::pin(self.open_or_wait(capabilities, borrower)).await.map_err(|error| {
+self.failures.fetch_add(1, Relaxed);
+SqlError::new(code::SHARD_UNAVAILABLE, error.message)
+})?,
+};
+entry.borrower = Arc::downgrade(&borrower.0);
+self.in_use.fetch_add(1, Relaxed);
+Ok(Pooled { entry: Some(entry), pool: self, is_private: false })
+}
 
-    fn take_idle(&self, capabilities: u32) -> Option<Box<Entry>> {
-        let (mut idle, runtime) = (lock(&self.idle), Handle::current().id());
-        let fits = |entry: &Entry| entry.capabilities == capabilities;
-        loop {
-            let local = idle.iter().rposition(|entry| fits(entry) && entry.runtime == runtime);
-            let position = local.or_else(|| idle.iter().rposition(|entry| fits(entry)))?;
-            let mut entry = idle.remove(position);
-            if entry.connection.is_usable() {
-                return Some(entry);
-            }
-        }
-    }
+async fn reuse(&self, capabilities: u32, borrower: &Borrower, max_reserved: usize) -> Option<Box<Entry>> {
+let mut entry = self.take_idle(capabilities, borrower, max_reserved)?;
+if !entry.belongs_to(borrower) {
+entry.has_foreign_diagnostics = true;
+if entry.connection.has_private_state {
+// The caller then opens a connection, which reports the cause if it persists.
+Box::pin(self.reset(&mut entry)).await.ok()?;
+}
+}
+Some(entry)
+}
 
-    async fn open_or_wait(&self, capabilities: u32) -> Result<Box<Entry>, SqlError> {
+/// Takes one that is reserved for another session only if at least `max_reserved` are idle.
+fn take_idle(&self, capabilities: u32, borrower: &Borrower, max_reserved: usize) -> Option<Box<Entry>> {
+let (mut idle, runtime) = (lock(&self.idle), Handle::current().id());
+let is_free = |entry: &Entry| !entry.connection.has_private_state;
+loop {
+let fitting = || idle.iter().enumerate().filter(|(_, entry)| entry.capabilities == capabilities);
+let (position, _) = fitting().rfind(|(_, entry)| !is_free(entry) && entry.belongs_to(borrower))
+.or_else(|| fitting().rfind(|(_, entry)| is_free(entry) && entry.runtime == runtime))
+.or_else(|| fitting().rfind(|(_, entry)| is_free(entry)))
+.or_else(|| fitting().rfind(|(_, entry)| entry.is_abandoned()))
+.or_else(|| fitting().next().filter(|_| idle.len() >= max_reserved))?;
+let mut entry = idle.remove(position);
+if entry.connection.is_usable() {
+return Some(entry);
+}
+}
+}
+
+/// A reset also releases the locks by which fencing finds the connection, so it registers again.
+async fn reset(&self, entry: &mut Entry) -> Result<(), SqlError> {
+entry.connection.reset(&self.shard.database).await?;
+entry.min_catalog_version = fence::register(&mut entry.connection, &self.tag, self.router_id).await?;
+entry.has_foreign_diagnostics = false;
+Ok(())
+}
+
+async fn open_or_wait(&self, capabilities: u32, borrower: &Borrower) -> Result<Box<Entry>, SqlError> {
         let deadline = Instant::now() + MAX_WAIT;
         let is_at_limit =
             |error: &SqlError| AT_LIMIT.contains(&error.code) && Instant::now() < deadline;
@@ -113,7 +161,7 @@ impl Pool {
         }
         let _turn = self.retrying.lock().await;
         loop {
-            if let Some(entry) = self.take_idle(capabilities) {
+            if let Some(entry) = self.reuse(capabilities, borrower, 0).await {
                 return Ok(entry);
             }
             match self.open(capabilities).await {
@@ -136,6 +184,8 @@ impl Pool {
             runtime,
             min_catalog_version,
             idle_checks: 0,
+borrower: Weak::new(),
+has_foreign_diagnostics: false,
         }))
     }
 
@@ -173,7 +223,9 @@ impl Pool {
         let error = self.control("DO 0").await.err().map(|error| error.message);
         lock(&self.idle).retain_mut(|entry| {
             entry.idle_checks += 1;
-            error.is_none() && entry.idle_checks <= MAX_IDLE_CHECKS
+            // An abandoned connection may hold a named lock.
+let limit = if entry.is_abandoned() { 1 } else { MAX_IDLE_CHECKS };
+error.is_none() && entry.idle_checks <= limit
         });
         match (std::mem::replace(&mut *lock(&self.error), error.clone()), error) {
             (None, Some(error)) => tracing::warn!("{error}"),
@@ -192,6 +244,17 @@ impl Pool {
 }
 
 impl Pooled {
+/// Precedes a statement that may run a stored program, which can read and change any session state.
+pub async fn reserve(&mut self) -> Result<(), SqlError> {
+let entry = self.entry.as_mut().expect(PRESENT);
+entry.connection.has_private_state = true;
+if entry.has_foreign_diagnostics {
+Box::pin(entry.connection.execute(CLEAR_DIAGNOSTICS)).await?;
+entry.has_foreign_diagnostics = false;
+}
+Ok(())
+}
+
     /// Statements that were planned with an older catalog must not run on this connection.
     pub fn min_catalog_version(&self) -> u64 {
         self.entry.as_ref().expect(PRESENT).min_catalog_version
@@ -247,6 +310,11 @@ const PRESENT: &str = "the entry is taken only when it is dropped";
 const AT_LIMIT: [u16; 3] = [code::TOO_MANY_CONNECTIONS, 1203, 1226];
 /// Longer than connections stay idle, so that other routers give theirs up in time.
 const MAX_WAIT: Duration = Duration::from_secs(15);
+/// With fewer idle connections, a new one is opened rather than that of a live session reset. Busy sessions
+/// therefore end up with one each, and pay for no resets.
+const MAX_RESERVED: usize = 16;
+/// Also replaces `ROW_COUNT()` and `FOUND_ROWS()`. Only a statement with a table clears the warnings.
+const CLEAR_DIAGNOSTICS: &str = "SELECT LAST_INSERT_ID(0) FROM (SELECT 1) AS one LIMIT 1";
 const MAX_IDLE_CHECKS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(5);

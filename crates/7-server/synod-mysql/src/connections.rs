@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use synod_mysql_shards::{Pooled, Variables};
+use synod_mysql_shards::{Borrower, Pooled, Variables};
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Query, ShardId};
+use synod_sql::{Catalog, Characteristics, Query, ShardId};
 use synod_sql_store::Usage;
 
 use crate::Router;
@@ -13,11 +13,12 @@ use crate::transaction::{Branch, Transaction};
 pub(crate) struct Connections<'a> {
     pub router: &'a Router,
     capabilities: u32,
+borrower: Borrower,
     /// At most one per shard.
     pub held: Vec<Held>,
     pub transaction: Option<Transaction>,
-    /// The `SET TRANSACTION` statements for the next transaction.
-    pub next_characteristics: Vec<Vec<u8>>,
+    /// What the client has stated for the next transaction.
+    pub next_characteristics: Characteristics,
     pub has_table_locks: bool,
     /// Keeps the tables in use from being moved.
     pub usage: Option<Usage>,
@@ -45,9 +46,10 @@ impl<'a> Connections<'a> {
         Connections {
             router,
             capabilities,
+borrower: Borrower::default(),
             held: Vec::new(),
             transaction: None,
-            next_characteristics: Vec::new(),
+            next_characteristics: Characteristics::default(),
             has_table_locks: false,
             usage: None,
         }
@@ -62,7 +64,7 @@ impl<'a> Connections<'a> {
     ) -> Result<&mut Pooled, SqlError> {
         if !self.holds(shard) {
             let mut connection =
-                self.router.cluster.acquire(catalog, shard, self.capabilities).await?;
+                self.router.cluster.acquire(catalog, shard, self.capabilities, &self.borrower).await?;
             connection.is_private = true;
             self.held.push(Held {
                 shard,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use synod_mysql_shards::{Cluster, Connection, Variables};
+use synod_mysql_shards::{Borrower, Cluster, Connection, Variables};
 use synod_mysql_wire::{ColumnType, Login, SqlError, capability, status};
 use synod_sql::{Catalog, SqlMode, quote_text};
 
@@ -23,6 +23,8 @@ pub(crate) struct Settings {
     /// Whether a transaction keeps its first snapshot.
     pub repeats_reads: bool,
     pub max_allowed_packet: usize,
+/// Only if the session has set it.
+pub wait_timeout: Option<Duration>,
 }
 
 /// The settings of new sessions, by the collation in their login.
@@ -51,12 +53,16 @@ impl Settings {
         connection: &mut Connection,
         names: &[String],
     ) -> Result<Self, SqlError> {
-        let names = Vec::from_iter(names.iter().filter_map(|name| match name.as_str() {
+        let mut names = Vec::from_iter(names.iter().filter_map(|name| match name.as_str() {
             "last_insert_id" | "identity" => None,
             // The collation implies its character set.
             "character_set_connection" => Some("collation_connection"),
             name => Some(name),
         }));
+if names.contains(&"max_join_size") {
+// It changes too, and decides whether the limit applies.
+names.push("sql_big_selects");
+}
         // If a value is refused, the next statement on this connection sets the variables again.
         let mut unknown = (*self.variables).clone();
         unknown.extend(names.iter().map(|name| ((*name).to_owned(), String::new())));
@@ -109,6 +115,7 @@ impl Settings {
                 )));
             }
             "sql_mode" => self.mode = SqlMode::parse(value)?,
+"wait_timeout" => self.wait_timeout = value.parse().ok().map(Duration::from_secs),
             "autocommit" => self.autocommit = value != "0",
             "sql_select_limit" => {
                 self.select_limit = value.parse().ok().filter(|rows| *rows != u64::MAX)
@@ -180,7 +187,9 @@ impl Defaults {
         for shard in shards {
             let read = async {
                 let capabilities = login.capabilities & capability::FOUND_ROWS;
-                let mut connection = cluster.acquire(&catalog, shard, capabilities).await?;
+                let mut connection = cluster.acquire(&catalog, shard, capabilities, &Borrower::default()).await?;
+// The limits of its last session must not fail these queries.
+connection.set_variables(&Arc::default()).await?;
                 Settings::initial(&mut connection, &catalog, login.collation).await
             };
             match read.await {

@@ -12,15 +12,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::future::join_all;
 use synod_mysql_shards::Variables;
 use synod_mysql_wire::{SqlError, code, command, status};
-use synod_sql::{Catalog, ShardId, quote_name};
+use synod_sql::{Catalog, Characteristics, ShardId, quote_name};
 use synod_sql_store::Branch as _;
 
 use crate::connections::{Connections, Held};
 
 pub(crate) struct Transaction {
     global: synod_sql_store::Transaction,
-    /// `SET TRANSACTION` statements, which precede every branch.
-    pub characteristics: Vec<Vec<u8>>,
+    /// They are set before every branch.
+    pub characteristics: Characteristics,
     /// The oldest first. A new branch starts with all of them.
     savepoints: Vec<String>,
     /// False while a server would not count it yet: it is implicit, and has used no table.
@@ -46,11 +46,6 @@ impl Connections<'_> {
         })
     }
 
-    pub fn set_next_transaction(&mut self, sql: Vec<u8>) {
-        self.next_characteristics.retain(|earlier| *earlier != sql);
-        self.next_characteristics.push(sql);
-    }
-
     /// Starts the open transaction's branch on an acquired shard, unless there is one.
     pub async fn join(&mut self, shard: ShardId) -> Result<(), SqlError> {
         let held = self.held.iter_mut().find(|held| held.shard == shard && held.branch.is_none());
@@ -58,7 +53,7 @@ impl Connections<'_> {
         let connection = &mut held.connection;
         let xid = (!self.has_table_locks).then(|| connection.xid(transaction.global.id()));
         held.is_invalid = true;
-        for sql in &transaction.characteristics {
+        if let Some(sql) = transaction.characteristics.statement() {
             connection.execute(sql).await?;
         }
         if let Some(xid) = &xid {
@@ -92,7 +87,7 @@ impl Connections<'_> {
     /// Whether the next read may come from an earlier snapshot.
     pub fn has_snapshot(&self, session_repeats_reads: bool) -> bool {
         let may_repeat =
-            |open: &Transaction| session_repeats_reads || !open.characteristics.is_empty();
+            |open: &Transaction| session_repeats_reads || open.characteristics.isolation.is_some();
         self.transaction.as_ref().is_some_and(may_repeat) && self.held.iter().any(has_branch)
     }
 

@@ -4,7 +4,8 @@ use synod_mysql_wire::{SqlError, code};
 
 use super::parser::DIAGNOSTICS;
 use super::{Body, Item, Parser, Select, TableName, TokenKind};
-use crate::Kind;
+use crate::characteristics::LEVELS;
+use crate::{Characteristics, Kind};
 
 impl Parser<'_> {
     /// Refuses the statements that are wrong on any shard.
@@ -132,7 +133,8 @@ impl Parser<'_> {
 
     fn set(&mut self) -> Option<(Kind, Body)> {
         if self.eat("transaction") {
-            return self.characteristics().map(|_| (Kind::SetNextTransaction, Body::Primary));
+            self.features.next_transaction = self.characteristics()?;
+return Some((Kind::SetNextTransaction, Body::Primary));
         }
 
         let (mut names, mut values, mut is_global) = (Vec::new(), Vec::new(), false);
@@ -140,12 +142,8 @@ impl Parser<'_> {
             // A scope keyword also applies to the assignments after it. That of `@@scope.name` does not.
             is_global = parser.scope().unwrap_or(is_global);
             let is_global = match parser.eat("@@") {
-                // On MySQL these apply to the next transaction, which may use another connection.
-                true if !parser.catalog.is_mariadb()
-                    && (parser.is("transaction_isolation")
-                        || parser.is("transaction_read_only")) =>
-                {
-                    return None;
+true if Characteristics::is_variable(&parser.variable_name()) => {
+return parser.next_transaction_setting();
                 }
                 true => parser.scope().filter(|_| parser.eat(".")).unwrap_or(false),
                 false => is_global && !parser.is_character_set(),
@@ -165,6 +163,22 @@ impl Parser<'_> {
         Some((Kind::Set(names), body))
     }
 
+fn variable_name(&self) -> String {
+self.peek().span.string(self.sql).to_ascii_lowercase()
+}
+
+/// With `@@` and no scope, a characteristic applies only to the next transaction. It cannot be read back
+/// from a shard, so its value must be a literal.
+fn next_transaction_setting(&mut self) -> Option<()> {
+let name = self.variable_name();
+self.advance();
+self.eat_any(&["=", ":="]).then_some(())?;
+let literal = str::from_utf8(self.advance().span.of(self.sql)).ok()?;
+let stated = Characteristics::from_variable(&name, literal)?;
+self.features.next_transaction = stated.or(self.features.next_transaction);
+Some(())
+}
+
     /// `Some(true)` for the scopes beyond the session.
     fn scope(&mut self) -> Option<bool> {
         let is_global = self.eat_any(&["global", "persist", "persist_only"]);
@@ -178,7 +192,8 @@ impl Parser<'_> {
     /// Returns the system variables that one assignment changes.
     fn setting(&mut self, values: &mut Vec<Item>) -> Option<Vec<String>> {
         if self.eat("transaction") {
-            return self.characteristics();
+            let variables = self.characteristics()?.variables(self.catalog.is_mariadb());
+return Some(variables.map(|(name, _)| name).collect());
         }
         if self.is_character_set() {
             self.advance();
@@ -209,17 +224,17 @@ impl Parser<'_> {
         Some(names)
     }
 
-    fn characteristics(&mut self) -> Option<Vec<String>> {
-        let prefix = if self.catalog.is_mariadb() { "tx" } else { "transaction" };
-        self.list(|parser| {
-            if parser.access_mode().is_some() {
-                return Some(format!("{prefix}_read_only"));
-            }
-            let levels = [["repeatable", "read"], ["read", "committed"], ["read", "uncommitted"]];
-            let is_valid = parser.eat_all(&["isolation", "level"])
-                && (parser.eat("serializable") || levels.iter().any(|level| parser.eat_all(level)));
-            is_valid.then(|| format!("{prefix}_isolation"))
-        })
+fn characteristics(&mut self) -> Option<Characteristics> {
+let mut stated = Characteristics::default();
+self.list(|parser| {
+if parser.eat_all(&["isolation", "level"]) {
+let level = LEVELS.into_iter().find(|level| parser.eat_all(&Vec::from_iter(level.to_ascii_lowercase().split('-'))))?;
+stated.isolation.replace(level).is_none().then_some(())
+} else {
+stated.read_only.replace(parser.access_mode()?).is_none().then_some(())
+}
+})?;
+Some(stated)
     }
 
     /// Classifies a statement that was not understood. It fails for those that would change the state of a

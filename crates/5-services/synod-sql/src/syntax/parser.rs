@@ -8,7 +8,7 @@ use synod_mysql_wire::SqlError;
 use super::lexer::Tokens;
 use super::{Body, Mark, Span, TableName, Token, TokenKind, Word};
 use crate::limits::{COLUMNS_MAX, DEPTH_MAX};
-use crate::{Catalog, SessionUse, SqlMode, Statement};
+use crate::{Catalog, Characteristics, SessionUse, SqlMode, Statement};
 
 pub const DIAGNOSTICS: &str =
     "the last statement may have used other connections; use plain SHOW WARNINGS";
@@ -23,6 +23,10 @@ pub struct Features {
     pub is_sequential: bool,
     /// It locks rows, changes the server or may call a stored function, so no other shard can stand in.
     pub needs_first_shard: bool,
+/// It calls a function that is not known to be built in.
+pub calls_unknown_function: bool,
+/// What it states for the next transaction alone.
+pub next_transaction: Characteristics,
     /// MariaDB's `SET STATEMENT ... FOR`.
     pub prefix: Span,
     /// The prefix's `sql_select_limit`, which overrides the session's.
@@ -263,7 +267,10 @@ impl<'a> Parser<'a> {
         let mut depth = 1;
         while depth > 0 {
             match &*self.word() {
-                b"(" => depth += 1,
+                b"(" => {
+depth += 1;
+self.features.calls_unknown_function = true;
+}
                 b")" => depth -= 1,
                 b"select" | b"table" => return None,
                 _ if self.peek().kind == TokenKind::End => return None,
