@@ -49,7 +49,11 @@ impl Parser {
             }
             if input.first() != Some(&b'*') {
                 let Some(end) = line_end(input, "too big inline request")? else { return Ok(None) };
-                match inline(&input.split_to(end)) {
+                let line = input.split_to(end);
+                if is_http_request(&line) {
+                    return Err(invalid("this port does not serve HTTP"));
+                }
+                match inline(&line) {
                     Some(words) if words.is_empty() => continue,
                     Some(words) => return Ok(Some(words)),
                     None => return Err(invalid("unbalanced quotes in request")),
@@ -155,6 +159,12 @@ fn line_end(input: &[u8], too_long: &str) -> Result<Option<usize>, ProtocolError
 
 fn count(line: &[u8]) -> Option<i64> {
     number::int(line[1..].strip_suffix(b"\r\n")?)
+}
+
+/// A web page can make a browser send `SET /key HTTP/1.1`, which would be a valid inline command.
+fn is_http_request(line: &[u8]) -> bool {
+    let mut words = line.trim_ascii_end().splitn(3, |byte| *byte == b' ').skip(1);
+    matches!((words.next(), words.next()), (Some([b'/', ..]), Some(b"HTTP/1.1" | b"HTTP/1.0")))
 }
 
 /// Splits an inline command. `None` for unbalanced quotes.

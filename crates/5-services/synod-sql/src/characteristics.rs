@@ -18,8 +18,12 @@ impl Characteristics {
     pub fn from_variable(name: &str, literal: &str) -> Option<Self> {
         let value = literal.trim_matches(['\'', '"']).to_ascii_uppercase();
         if name.ends_with("isolation") {
-            let position = LEVELS.iter().position(|level| *level == value).or(value.parse().ok())?;
-            return Some(Characteristics { read_only: None, isolation: Some(*LEVELS.get(position)?) });
+            let position =
+                LEVELS.iter().position(|level| *level == value).or(value.parse().ok())?;
+            return Some(Characteristics {
+                read_only: None,
+                isolation: Some(*LEVELS.get(position)?),
+            });
         }
         let read_only = match value.as_str() {
             "1" | "ON" | "TRUE" => true,
@@ -46,7 +50,8 @@ impl Characteristics {
     /// The statement that applies them to a connection's next transaction, if one is needed.
     pub fn statement(self) -> Option<String> {
         let access = self.read_only.map(|only| if only { "READ ONLY" } else { "READ WRITE" });
-        let level = self.isolation.map(|level| format!("ISOLATION LEVEL {}", level.replace('-', " ")));
+        let level =
+            self.isolation.map(|level| format!("ISOLATION LEVEL {}", level.replace('-', " ")));
         let clauses = Vec::from_iter(access.into_iter().chain(level.as_deref()));
         (!clauses.is_empty()).then(|| format!("SET TRANSACTION {}", clauses.join(", ")))
     }
@@ -54,11 +59,14 @@ impl Characteristics {
     /// The same as system variables, each with its value as a literal.
     pub fn variables(self, is_mariadb: bool) -> impl Iterator<Item = (String, String)> {
         let prefix = if is_mariadb { "tx" } else { "transaction" };
-        let access = self.read_only.map(|only| (format!("{prefix}_read_only"), u8::from(only).to_string()));
-        let level = self.isolation.map(|level| (format!("{prefix}_isolation"), format!("'{level}'")));
+        let access =
+            self.read_only.map(|only| (format!("{prefix}_read_only"), u8::from(only).to_string()));
+        let level =
+            self.isolation.map(|level| (format!("{prefix}_isolation"), format!("'{level}'")));
         access.into_iter().chain(level)
     }
 }
 
 /// In the order of their numbers.
-pub(crate) const LEVELS: [&str; 4] = ["READ-UNCOMMITTED", "READ-COMMITTED", "REPEATABLE-READ", "SERIALIZABLE"];
+pub(crate) const LEVELS: [&str; 4] =
+    ["READ-UNCOMMITTED", "READ-COMMITTED", "REPEATABLE-READ", "SERIALIZABLE"];

@@ -19,8 +19,8 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
-pub use characteristics::Characteristics;
 pub use catalog::*;
+pub use characteristics::Characteristics;
 pub use explain::explain;
 pub use merge::{Merge, Merger, Step};
 pub use plan::*;

@@ -56,19 +56,21 @@ impl Statement {
         self.features.session
     }
 
-/// What it states for the next transaction alone.
-pub fn next_transaction(&self) -> Characteristics {
-self.features.next_transaction
-}
+    /// What it states for the next transaction alone.
+    pub fn next_transaction(&self) -> Characteristics {
+        self.features.next_transaction
+    }
 
-/// False only if it can reach no stored function, view, trigger or sequence, and so leaves no state
-/// in its connection that its text does not show. Distributed tables have none of these.
-pub fn may_run_stored_program(&self, catalog: &Catalog) -> bool {
-let is_distributed = |name: &TableName| catalog.find(&self.sql, *name).is_some_and(|(_, table)| table.is_distributed());
-self.features.calls_unknown_function
-|| !matches!(self.body, Body::Select(_) | Body::Insert(_) | Body::Change(_))
-|| !self.tables.iter().all(is_distributed)
-}
+    /// False only if it can reach no stored function, view, trigger or sequence, and so leaves no state
+    /// in its connection that its text does not show. Distributed tables have none of these.
+    pub fn may_run_stored_program(&self, catalog: &Catalog) -> bool {
+        let is_distributed = |name: &TableName| {
+            catalog.find(&self.sql, *name).is_some_and(|(_, table)| table.is_distributed())
+        };
+        self.features.calls_unknown_function
+            || !matches!(self.body, Body::Select(_) | Body::Insert(_) | Body::Change(_))
+            || !self.tables.iter().all(is_distributed)
+    }
 
     /// The number of `?` in it.
     pub fn parameter_count(&self) -> usize {

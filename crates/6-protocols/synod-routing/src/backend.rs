@@ -145,20 +145,30 @@ impl<E: Endpoint> Backend<E> {
         Err(reason)
     }
 
-/// As [`Self::choose`], but a first attempt without a key goes to the first of the `preferred` endpoints
-/// that is healthy and has room.
-pub fn choose_preferring(&mut self, preferred: &[u64], key: Option<&[u8]>, tried: &[u64], now: Duration) -> Result<Choice<E>, Unavailable> {
-for id in preferred.iter().filter(|_| key.is_none() && tried.is_empty()) {
-let is_eligible = |member: &Member<E>| member.endpoint.id() == *id && member.health.is_usable(member.pending, now);
-for (pool, instances) in self.pools.iter_mut().enumerate() {
-if let Ok(endpoint) = instances.choose(&self.route, None, &mut self.random, now, is_eligible) {
-self.budget.on_call();
-return Ok(Choice { endpoint, pool });
-}
-}
-}
-self.choose(key, tried, now)
-}
+    /// As [`Self::choose`], but a first attempt without a key goes to the first of the `preferred` endpoints
+    /// that is healthy and has room.
+    pub fn choose_preferring(
+        &mut self,
+        preferred: &[u64],
+        key: Option<&[u8]>,
+        tried: &[u64],
+        now: Duration,
+    ) -> Result<Choice<E>, Unavailable> {
+        for id in preferred.iter().filter(|_| key.is_none() && tried.is_empty()) {
+            let is_eligible = |member: &Member<E>| {
+                member.endpoint.id() == *id && member.health.is_usable(member.pending, now)
+            };
+            for (pool, instances) in self.pools.iter_mut().enumerate() {
+                if let Ok(endpoint) =
+                    instances.choose(&self.route, None, &mut self.random, now, is_eligible)
+                {
+                    self.budget.on_call();
+                    return Ok(Choice { endpoint, pool });
+                }
+            }
+        }
+        self.choose(key, tried, now)
+    }
 
     /// With a key, a client stays with one side of a canary release.
     fn draw_target(&mut self, key: Option<&[u8]>) -> usize {

@@ -29,9 +29,11 @@ impl Peer {
         Peer { address: to_value(address), is_trusted: is_in(trusted, address), is_tls }
     }
 
-/// Whether it is one of the trusted proxies.
-#[must_use]
-pub fn is_trusted(&self) -> bool { self.is_trusted }
+    /// Whether it is one of the trusted proxies.
+    #[must_use]
+    pub fn is_trusted(&self) -> bool {
+        self.is_trusted
+    }
 
     /// The nearest address on the request's way that is not a trusted proxy.
     #[must_use]

@@ -23,10 +23,10 @@ pub(crate) async fn listen(state: &Arc<State>, bound: Bound) -> io::Result<()> {
     let serve = |socket| {
         let (state, guard) = (state.clone(), OriginGuard::default());
         let service = service_fn(move |request| {
-ready(Ok::<_, Infallible>(match guard.check(&request, false) {
-Ok(()) => respond(&state, request.uri().path()),
-Err(refusal) => refusal.response(),
-}))
+            ready(Ok::<_, Infallible>(match guard.check(&request, false) {
+                Ok(()) => respond(&state, request.uri().path()),
+                Err(refusal) => refusal.response(),
+            }))
         });
         let connection =
             Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service);

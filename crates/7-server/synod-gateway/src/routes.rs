@@ -140,7 +140,7 @@ impl LiveRoute {
         &'a self,
         state: &'a State,
         key: Option<&[u8]>,
-preferred: &[u64],
+        preferred: &[u64],
         tried: &[u64],
         now: Instant,
     ) -> Result<(Attempt<'a>, OpenRequest), Unavailable> {

@@ -76,13 +76,13 @@ impl Cluster {
     }
 
     /// A pooled connection that was opened with these additional capability flags. It has no state of
-/// another borrower, except for what [`Connection::set_variables`] replaces.
+    /// another borrower, except for what [`Connection::set_variables`] replaces.
     pub async fn acquire(
         &self,
         catalog: &Catalog,
         shard: ShardId,
         capabilities: u32,
-borrower: &Borrower,
+        borrower: &Borrower,
     ) -> Result<Pooled, SqlError> {
         self.pool(catalog, shard)?.acquire(capabilities, borrower).await
     }

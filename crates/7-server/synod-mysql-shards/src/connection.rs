@@ -28,8 +28,8 @@ pub struct Connection {
     pub(crate) variables: Arc<Variables>,
     /// `LAST_INSERT_ID()` may be other than 0.
     pub(crate) has_insert_id: bool,
-/// Only a reset makes it fit for another session.
-pub(crate) has_private_state: bool,
+    /// Only a reset makes it fit for another session.
+    pub(crate) has_private_state: bool,
     pub(crate) statements: StatementCache,
 }
 
@@ -91,7 +91,7 @@ impl Connection {
             last_ok: OkPacket::default(),
             variables: Arc::default(),
             has_insert_id: false,
-has_private_state: false,
+            has_private_state: false,
             statements: StatementCache::default(),
         })
     }
@@ -118,16 +118,16 @@ has_private_state: false,
         self.packets.shut_down();
     }
 
-/// Discards the server's session: variables, temporary tables, named locks and prepared statements.
-pub(crate) async fn reset(&mut self, database: &str) -> Result<(), SqlError> {
-self.queue(&[command::RESET_CONNECTION]);
-// It restores `collation_database`, which the reset sets to the global value.
-self.send(command::INIT_DB, database.as_bytes()).await?;
-(self.variables, self.statements) = Default::default();
-(self.has_insert_id, self.has_private_state) = (false, false);
-self.read_ok().await?;
-self.read_ok().await.map(drop)
-}
+    /// Discards the server's session: variables, temporary tables, named locks and prepared statements.
+    pub(crate) async fn reset(&mut self, database: &str) -> Result<(), SqlError> {
+        self.queue(&[command::RESET_CONNECTION]);
+        // It restores `collation_database`, which the reset sets to the global value.
+        self.send(command::INIT_DB, database.as_bytes()).await?;
+        (self.variables, self.statements) = Default::default();
+        (self.has_insert_id, self.has_private_state) = (false, false);
+        self.read_ok().await?;
+        self.read_ok().await.map(drop)
+    }
 
     /// Runs a statement, and ignores its rows.
     pub async fn execute(&mut self, sql: impl AsRef<[u8]>) -> Result<OkPacket, SqlError> {

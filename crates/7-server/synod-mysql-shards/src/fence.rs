@@ -45,25 +45,25 @@ pub(crate) async fn register(
     // The router's lock comes first, or a router that is kept could look like an unknown one.
     let [own, any] =
         [Some(router_id), None].map(|router| lock_name(tag, router, "CONNECTION_ID()"));
-for sql in [
-format!("SELECT GET_LOCK({own}, 0) AND GET_LOCK({any}, 0)"),
-"SET autocommit = 1".to_owned(),
-format!("SELECT min_catalog_version FROM _synod.fence WHERE shard = '{tag}'"),
-] {
-connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());
-}
-connection.flush().await?;
-if read_number(connection).await? != Some(1) {
-return Err(SqlError::new(code::UNKNOWN, "a new connection cannot take its named locks"));
-}
-connection.read_ok().await?;
-let version = read_number(connection).await?;
+    for sql in [
+        format!("SELECT GET_LOCK({own}, 0) AND GET_LOCK({any}, 0)"),
+        "SET autocommit = 1".to_owned(),
+        format!("SELECT min_catalog_version FROM _synod.fence WHERE shard = '{tag}'"),
+    ] {
+        connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());
+    }
+    connection.flush().await?;
+    if read_number(connection).await? != Some(1) {
+        return Err(SqlError::new(code::UNKNOWN, "a new connection cannot take its named locks"));
+    }
+    connection.read_ok().await?;
+    let version = read_number(connection).await?;
     let advice = "a shard's row in _synod.fence is missing; `synod sql set-url` creates it";
     version.ok_or_else(|| SqlError::new(code::UNKNOWN, advice))
 }
 
 async fn read_number(connection: &mut Connection) -> Result<Option<u64>, SqlError> {
-Ok(connection.read_result(Format::Text).await?.1.pop().and_then(|row| row.number(0)))
+    Ok(connection.read_result(Format::Text).await?.1.pop().and_then(|row| row.number(0)))
 }
 
 /// A query for the IDs of the pooled connections of one router, or of all.

@@ -85,11 +85,11 @@ impl Packets {
         Ok(self.payload())
     }
 
-/// Waits for the first byte of the next packet.
-pub async fn wait_for_input(&mut self) -> io::Result<()> {
-self.payload = 0..0;
-self.fill(1).await
-}
+    /// Waits for the first byte of the next packet.
+    pub async fn wait_for_input(&mut self) -> io::Result<()> {
+        self.payload = 0..0;
+        self.fill(1).await
+    }
 
     /// What [`Self::read`] returned last.
     pub fn payload(&self) -> &[u8] {

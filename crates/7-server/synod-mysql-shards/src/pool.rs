@@ -50,10 +50,10 @@ struct Entry {
     min_catalog_version: u64,
     /// The number of health checks since it was used.
     idle_checks: u32,
-/// The current or last one.
-borrower: Weak<()>,
-/// Another session has used it, and its warnings and counts have not been cleared since.
-has_foreign_diagnostics: bool,
+    /// The current or last one.
+    borrower: Weak<()>,
+    /// Another session has used it, and its warnings and counts have not been cleared since.
+    has_foreign_diagnostics: bool,
 }
 
 /// Identifies a session to the pools. Dropping it gives up the session's reserved connections.
@@ -61,13 +61,13 @@ has_foreign_diagnostics: bool,
 pub struct Borrower(Arc<()>);
 
 impl Entry {
-fn belongs_to(&self, borrower: &Borrower) -> bool {
-self.borrower.as_ptr() == Arc::as_ptr(&borrower.0)
-}
+    fn belongs_to(&self, borrower: &Borrower) -> bool {
+        self.borrower.as_ptr() == Arc::as_ptr(&borrower.0)
+    }
 
-fn is_abandoned(&self) -> bool {
-self.connection.has_private_state && self.borrower.strong_count() == 0
-}
+    fn is_abandoned(&self) -> bool {
+        self.connection.has_private_state && self.borrower.strong_count() == 0
+    }
 }
 
 /// A connection that returns to its pool when it is dropped, if it is fit for another session.
@@ -97,58 +97,81 @@ impl Pool {
         })
     }
 
-pub async fn acquire(self: Arc<Self>, capabilities: u32, borrower: &Borrower) -> Result<Pooled, SqlError> {
-let mut entry = match self.reuse(capabilities, borrower, MAX_RESERVED).await {
-Some(entry) => entry,
-None => Box::pin(self.open_or_wait(capabilities, borrower)).await.map_err(|error| {
-self.failures.fetch_add(1, Relaxed);
-SqlError::new(code::SHARD_UNAVAILABLE, error.message)
-})?,
-};
-entry.borrower = Arc::downgrade(&borrower.0);
-self.in_use.fetch_add(1, Relaxed);
-Ok(Pooled { entry: Some(entry), pool: self, is_private: false })
-}
+    pub async fn acquire(
+        self: Arc<Self>,
+        capabilities: u32,
+        borrower: &Borrower,
+    ) -> Result<Pooled, SqlError> {
+        let mut entry = match self.reuse(capabilities, borrower, MAX_RESERVED).await {
+            Some(entry) => entry,
+            None => Box::pin(self.open_or_wait(capabilities, borrower)).await.map_err(|error| {
+                self.failures.fetch_add(1, Relaxed);
+                SqlError::new(code::SHARD_UNAVAILABLE, error.message)
+            })?,
+        };
+        entry.borrower = Arc::downgrade(&borrower.0);
+        self.in_use.fetch_add(1, Relaxed);
+        Ok(Pooled { entry: Some(entry), pool: self, is_private: false })
+    }
 
-async fn reuse(&self, capabilities: u32, borrower: &Borrower, max_reserved: usize) -> Option<Box<Entry>> {
-let mut entry = self.take_idle(capabilities, borrower, max_reserved)?;
-if !entry.belongs_to(borrower) {
-entry.has_foreign_diagnostics = true;
-if entry.connection.has_private_state {
-// The caller then opens a connection, which reports the cause if it persists.
-Box::pin(self.reset(&mut entry)).await.ok()?;
-}
-}
-Some(entry)
-}
+    async fn reuse(
+        &self,
+        capabilities: u32,
+        borrower: &Borrower,
+        max_reserved: usize,
+    ) -> Option<Box<Entry>> {
+        let mut entry = self.take_idle(capabilities, borrower, max_reserved)?;
+        if !entry.belongs_to(borrower) {
+            entry.has_foreign_diagnostics = true;
+            if entry.connection.has_private_state {
+                // The caller then opens a connection, which reports the cause if it persists.
+                Box::pin(self.reset(&mut entry)).await.ok()?;
+            }
+        }
+        Some(entry)
+    }
 
-/// Takes one that is reserved for another session only if at least `max_reserved` are idle.
-fn take_idle(&self, capabilities: u32, borrower: &Borrower, max_reserved: usize) -> Option<Box<Entry>> {
-let (mut idle, runtime) = (lock(&self.idle), Handle::current().id());
-let is_free = |entry: &Entry| !entry.connection.has_private_state;
-loop {
-let fitting = || idle.iter().enumerate().filter(|(_, entry)| entry.capabilities == capabilities);
-let (position, _) = fitting().rfind(|(_, entry)| !is_free(entry) && entry.belongs_to(borrower))
-.or_else(|| fitting().rfind(|(_, entry)| is_free(entry) && entry.runtime == runtime))
-.or_else(|| fitting().rfind(|(_, entry)| is_free(entry)))
-.or_else(|| fitting().rfind(|(_, entry)| entry.is_abandoned()))
-.or_else(|| fitting().next().filter(|_| idle.len() >= max_reserved))?;
-let mut entry = idle.remove(position);
-if entry.connection.is_usable() {
-return Some(entry);
-}
-}
-}
+    /// Takes one that is reserved for another session only if at least `max_reserved` are idle.
+    fn take_idle(
+        &self,
+        capabilities: u32,
+        borrower: &Borrower,
+        max_reserved: usize,
+    ) -> Option<Box<Entry>> {
+        let (mut idle, runtime) = (lock(&self.idle), Handle::current().id());
+        let is_free = |entry: &Entry| !entry.connection.has_private_state;
+        loop {
+            let fitting =
+                || idle.iter().enumerate().filter(|(_, entry)| entry.capabilities == capabilities);
+            let (position, _) = fitting()
+                .rfind(|(_, entry)| !is_free(entry) && entry.belongs_to(borrower))
+                .or_else(|| {
+                    fitting().rfind(|(_, entry)| is_free(entry) && entry.runtime == runtime)
+                })
+                .or_else(|| fitting().rfind(|(_, entry)| is_free(entry)))
+                .or_else(|| fitting().rfind(|(_, entry)| entry.is_abandoned()))
+                .or_else(|| fitting().next().filter(|_| idle.len() >= max_reserved))?;
+            let mut entry = idle.remove(position);
+            if entry.connection.is_usable() {
+                return Some(entry);
+            }
+        }
+    }
 
-/// A reset also releases the locks by which fencing finds the connection, so it registers again.
-async fn reset(&self, entry: &mut Entry) -> Result<(), SqlError> {
-entry.connection.reset(&self.shard.database).await?;
-entry.min_catalog_version = fence::register(&mut entry.connection, &self.tag, self.router_id).await?;
-entry.has_foreign_diagnostics = false;
-Ok(())
-}
+    /// A reset also releases the locks by which fencing finds the connection, so it registers again.
+    async fn reset(&self, entry: &mut Entry) -> Result<(), SqlError> {
+        entry.connection.reset(&self.shard.database).await?;
+        entry.min_catalog_version =
+            fence::register(&mut entry.connection, &self.tag, self.router_id).await?;
+        entry.has_foreign_diagnostics = false;
+        Ok(())
+    }
 
-async fn open_or_wait(&self, capabilities: u32, borrower: &Borrower) -> Result<Box<Entry>, SqlError> {
+    async fn open_or_wait(
+        &self,
+        capabilities: u32,
+        borrower: &Borrower,
+    ) -> Result<Box<Entry>, SqlError> {
         let deadline = Instant::now() + MAX_WAIT;
         let is_at_limit =
             |error: &SqlError| AT_LIMIT.contains(&error.code) && Instant::now() < deadline;
@@ -184,8 +207,8 @@ async fn open_or_wait(&self, capabilities: u32, borrower: &Borrower) -> Result<B
             runtime,
             min_catalog_version,
             idle_checks: 0,
-borrower: Weak::new(),
-has_foreign_diagnostics: false,
+            borrower: Weak::new(),
+            has_foreign_diagnostics: false,
         }))
     }
 
@@ -224,8 +247,8 @@ has_foreign_diagnostics: false,
         lock(&self.idle).retain_mut(|entry| {
             entry.idle_checks += 1;
             // An abandoned connection may hold a named lock.
-let limit = if entry.is_abandoned() { 1 } else { MAX_IDLE_CHECKS };
-error.is_none() && entry.idle_checks <= limit
+            let limit = if entry.is_abandoned() { 1 } else { MAX_IDLE_CHECKS };
+            error.is_none() && entry.idle_checks <= limit
         });
         match (std::mem::replace(&mut *lock(&self.error), error.clone()), error) {
             (None, Some(error)) => tracing::warn!("{error}"),
@@ -244,16 +267,16 @@ error.is_none() && entry.idle_checks <= limit
 }
 
 impl Pooled {
-/// Precedes a statement that may run a stored program, which can read and change any session state.
-pub async fn reserve(&mut self) -> Result<(), SqlError> {
-let entry = self.entry.as_mut().expect(PRESENT);
-entry.connection.has_private_state = true;
-if entry.has_foreign_diagnostics {
-Box::pin(entry.connection.execute(CLEAR_DIAGNOSTICS)).await?;
-entry.has_foreign_diagnostics = false;
-}
-Ok(())
-}
+    /// Precedes a statement that may run a stored program, which can read and change any session state.
+    pub async fn reserve(&mut self) -> Result<(), SqlError> {
+        let entry = self.entry.as_mut().expect(PRESENT);
+        entry.connection.has_private_state = true;
+        if entry.has_foreign_diagnostics {
+            Box::pin(entry.connection.execute(CLEAR_DIAGNOSTICS)).await?;
+            entry.has_foreign_diagnostics = false;
+        }
+        Ok(())
+    }
 
     /// Statements that were planned with an older catalog must not run on this connection.
     pub fn min_catalog_version(&self) -> u64 {

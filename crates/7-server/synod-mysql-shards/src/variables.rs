@@ -42,10 +42,10 @@ impl Connection {
         row.number(0).ok_or_else(SqlError::malformed)
     }
 
-/// Whether [`Self::set_variables`] is not enough to prepare it for another session.
-fn has_lasting_variables(&self) -> bool {
-self.variables.keys().any(|name| LASTING.contains(&name.as_str()))
-}
+    /// Whether [`Self::set_variables`] is not enough to prepare it for another session.
+    fn has_lasting_variables(&self) -> bool {
+        self.variables.keys().any(|name| LASTING.contains(&name.as_str()))
+    }
 
     /// Records the effect of a `SET` statement that has run.
     pub fn assume_variables(&mut self, variables: Arc<Variables>) {
@@ -53,21 +53,31 @@ self.variables.keys().any(|name| LASTING.contains(&name.as_str()))
             self.close_statements(|_, _| true);
         }
         self.variables = variables;
-self.has_private_state |= self.has_lasting_variables();
+        self.has_private_state |= self.has_lasting_variables();
     }
 }
 
 fn set_statement(current: &Variables, wanted: &Variables) -> String {
     let reset = current.keys().filter(|name| !wanted.contains_key(*name));
-// Setting `max_join_size` also changes `sql_big_selects`.
-let changed = wanted.iter().filter(|(name, value)| current.get(*name) != Some(value) || *name == "sql_big_selects");
+    // Setting `max_join_size` also changes `sql_big_selects`.
+    let changed = wanted
+        .iter()
+        .filter(|(name, value)| current.get(*name) != Some(value) || *name == "sql_big_selects");
     let reset = reset.map(|name| format!("{name} = DEFAULT"));
     let changed = changed.map(|(name, value)| format!("{name} = {value}"));
     format!("SET SESSION {}", Vec::from_iter(reset.chain(changed)).join(", "))
 }
 
 /// These record statements, are not restored by `DEFAULT`, or can make the next `SET` fail.
-const LASTING: [&str; 7] = ["profiling","optimizer_trace","character_set_database","collation_database","max_session_mem_used","max_statement_time","wait_timeout"];
+const LASTING: [&str; 7] = [
+    "profiling",
+    "optimizer_trace",
+    "character_set_database",
+    "collation_database",
+    "max_session_mem_used",
+    "max_statement_time",
+    "wait_timeout",
+];
 /// A prepared statement keeps the values that these had when it was prepared.
 const READ_AT_PREPARE: [&str; 5] = [
     "sql_mode",

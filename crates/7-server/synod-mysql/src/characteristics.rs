@@ -14,7 +14,8 @@ impl Session<'_> {
     pub async fn check_between_transactions(&mut self) -> Result<(), SqlError> {
         self.shards.end_unless_started().await?;
         if self.shards.transaction.is_some() {
-            let message = "Transaction characteristics can't be changed while a transaction is in progress";
+            let message =
+                "Transaction characteristics can't be changed while a transaction is in progress";
             return Err(SqlError::new(code::IN_TRANSACTION, message));
         }
         Ok(())
@@ -31,16 +32,24 @@ impl Session<'_> {
 
     /// Runs such a statement. The shards get the characteristics as session variables, which the next user of
     /// a connection replaces even if this statement fails.
-    pub async fn route_with_characteristics(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
-        let (stated, catalog) = (self.shards.next_characteristics, self.router.cluster.store.catalog());
-        let (has_tables, own) = (request.statement.session_use().has_tables, self.settings.variables.clone());
+    pub async fn route_with_characteristics(
+        &mut self,
+        request: Request<'_>,
+    ) -> Result<Outcome, SqlError> {
+        let (stated, catalog) =
+            (self.shards.next_characteristics, self.router.cluster.store.catalog());
+        let (has_tables, own) =
+            (request.statement.session_use().has_tables, self.settings.variables.clone());
         if has_tables || request.statement.may_run_stored_program(&catalog) {
-            Arc::make_mut(&mut self.settings.variables).extend(stated.variables(catalog.is_mariadb()));
+            Arc::make_mut(&mut self.settings.variables)
+                .extend(stated.variables(catalog.is_mariadb()));
         }
         let result = self.route(request).await;
         self.settings.variables = own;
-        let has_started = has_tables && !result.as_ref().is_err_and(|error| NOT_STARTED.contains(&error.code));
-        self.shards.next_characteristics = if has_started { Characteristics::default() } else { stated };
+        let has_started =
+            has_tables && !result.as_ref().is_err_and(|error| NOT_STARTED.contains(&error.code));
+        self.shards.next_characteristics =
+            if has_started { Characteristics::default() } else { stated };
         result
     }
 
@@ -67,5 +76,11 @@ impl Session<'_> {
 }
 
 /// A statement fails with these before its transaction starts.
-const NOT_STARTED: [u16; 5] = [READ_ONLY_TRANSACTION, code::PARSE, code::NO_SUCH_TABLE, code::NOT_SUPPORTED, code::SHARD_UNAVAILABLE];
+const NOT_STARTED: [u16; 5] = [
+    READ_ONLY_TRANSACTION,
+    code::PARSE,
+    code::NO_SUCH_TABLE,
+    code::NOT_SUPPORTED,
+    code::SHARD_UNAVAILABLE,
+];
 const READ_ONLY_TRANSACTION: u16 = 1792;

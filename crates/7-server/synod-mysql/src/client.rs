@@ -39,16 +39,19 @@ impl Client {
         self.packets.read().await.map_err(disconnected)
     }
 
-/// As [`Self::exchange`], but fails if the client starts no request within `wait_timeout`.
-pub async fn next_request(&mut self, wait_timeout: Option<Duration>) -> Result<Vec<u8>, SqlError> {
-if let Some(limit) = wait_timeout {
-self.flush().await?;
-let waited = Box::pin(timeout(limit, self.packets.wait_for_input())).await;
-// As on MariaDB, the connection is closed without an error packet.
-self.is_broken = !matches!(waited, Ok(Ok(())));
-}
-self.exchange().await.map(<[u8]>::to_vec)
-}
+    /// As [`Self::exchange`], but fails if the client starts no request within `wait_timeout`.
+    pub async fn next_request(
+        &mut self,
+        wait_timeout: Option<Duration>,
+    ) -> Result<Vec<u8>, SqlError> {
+        if let Some(limit) = wait_timeout {
+            self.flush().await?;
+            let waited = Box::pin(timeout(limit, self.packets.wait_for_input())).await;
+            // As on MariaDB, the connection is closed without an error packet.
+            self.is_broken = !matches!(waited, Ok(Ok(())));
+        }
+        self.exchange().await.map(<[u8]>::to_vec)
+    }
 
     pub async fn flush(&mut self) -> Result<(), SqlError> {
         if self.is_broken {

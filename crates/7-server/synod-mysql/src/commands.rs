@@ -14,7 +14,7 @@ use crate::statement::Request;
 impl Session<'_> {
     pub async fn run(&mut self, host: &dyn Host) {
         while !self.is_closing {
-let request = self.client.next_request(self.settings.wait_timeout).await;
+            let request = self.client.next_request(self.settings.wait_timeout).await;
             let revoked = || denied("the user's password or rights have changed; connect again");
             match request
                 .and_then(|request| host.is_admitted().then_some(request).ok_or_else(revoked))

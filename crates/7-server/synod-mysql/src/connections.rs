@@ -13,7 +13,7 @@ use crate::transaction::{Branch, Transaction};
 pub(crate) struct Connections<'a> {
     pub router: &'a Router,
     capabilities: u32,
-borrower: Borrower,
+    borrower: Borrower,
     /// At most one per shard.
     pub held: Vec<Held>,
     pub transaction: Option<Transaction>,
@@ -46,7 +46,7 @@ impl<'a> Connections<'a> {
         Connections {
             router,
             capabilities,
-borrower: Borrower::default(),
+            borrower: Borrower::default(),
             held: Vec::new(),
             transaction: None,
             next_characteristics: Characteristics::default(),
@@ -63,8 +63,11 @@ borrower: Borrower::default(),
         variables: &Arc<Variables>,
     ) -> Result<&mut Pooled, SqlError> {
         if !self.holds(shard) {
-            let mut connection =
-                self.router.cluster.acquire(catalog, shard, self.capabilities, &self.borrower).await?;
+            let mut connection = self
+                .router
+                .cluster
+                .acquire(catalog, shard, self.capabilities, &self.borrower)
+                .await?;
             connection.is_private = true;
             self.held.push(Held {
                 shard,

@@ -18,9 +18,9 @@ impl Session<'_> {
         let (held, needs) = (self.shards.held(query.shard), request.statement.session_use());
         held.is_pinned |= needs.pins_connection;
         let connection = &mut held.connection;
-if self.may_run_stored_program {
-connection.reserve().await?;
-}
+        if self.may_run_stored_program {
+            connection.reserve().await?;
+        }
         if needs.last_insert_id || needs.pins_connection {
             connection.set_last_insert_id(self.diagnostics.last_insert_id).await?;
             connection.forget_last_insert_id();
@@ -83,10 +83,10 @@ connection.reserve().await?;
         }
         if let Kind::Set(names) = kind {
             let connection = self.shards.get(query.shard);
-if !request.statement.next_transaction().is_empty() {
-// It makes the shard forget them. The session applies them to the connections that it uses next.
-Box::pin(connection.execute("COMMIT")).await?;
-}
+            if !request.statement.next_transaction().is_empty() {
+                // It makes the shard forget them. The session applies them to the connections that it uses next.
+                Box::pin(connection.execute("COMMIT")).await?;
+            }
             self.settings = Box::pin(self.settings.after_set(connection, names)).await?;
         }
         Ok(outcome)

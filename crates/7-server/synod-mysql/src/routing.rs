@@ -31,7 +31,7 @@ impl Session<'_> {
                 select_limit: self.settings.select_limit,
                 first_id: first_id.take(),
             };
-self.may_run_stored_program = request.statement.may_run_stored_program(&catalog);
+            self.may_run_stored_program = request.statement.may_run_stored_program(&catalog);
             let query = match request.statement.plan(&context)? {
                 Plan::NeedsIds { table, count, above } => {
                     first_id = Some(Box::pin(store.allocate_ids(&table, count, above)).await?);

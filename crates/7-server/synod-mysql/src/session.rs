@@ -26,8 +26,8 @@ pub(crate) struct Session<'a> {
     /// The session ends after the current response.
     pub is_closing: bool,
     pub statement_started: Option<Instant>,
-/// For the current statement, by the catalog that it was planned with.
-pub may_run_stored_program: bool,
+    /// For the current statement, by the catalog that it was planned with.
+    pub may_run_stored_program: bool,
 }
 
 /// What a client can ask about its earlier statements, whose connections others may be using by then.
@@ -60,7 +60,7 @@ impl<'a> Session<'a> {
             diagnostics: Diagnostics::default(),
             is_closing: false,
             statement_started: None,
-may_run_stored_program: false,
+            may_run_stored_program: false,
         }
     }
 

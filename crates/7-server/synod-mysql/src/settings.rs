@@ -23,8 +23,8 @@ pub(crate) struct Settings {
     /// Whether a transaction keeps its first snapshot.
     pub repeats_reads: bool,
     pub max_allowed_packet: usize,
-/// Only if the session has set it.
-pub wait_timeout: Option<Duration>,
+    /// Only if the session has set it.
+    pub wait_timeout: Option<Duration>,
 }
 
 /// The settings of new sessions, by the collation in their login.
@@ -59,10 +59,10 @@ impl Settings {
             "character_set_connection" => Some("collation_connection"),
             name => Some(name),
         }));
-if names.contains(&"max_join_size") {
-// It changes too, and decides whether the limit applies.
-names.push("sql_big_selects");
-}
+        if names.contains(&"max_join_size") {
+            // It changes too, and decides whether the limit applies.
+            names.push("sql_big_selects");
+        }
         // If a value is refused, the next statement on this connection sets the variables again.
         let mut unknown = (*self.variables).clone();
         unknown.extend(names.iter().map(|name| ((*name).to_owned(), String::new())));
@@ -115,7 +115,7 @@ names.push("sql_big_selects");
                 )));
             }
             "sql_mode" => self.mode = SqlMode::parse(value)?,
-"wait_timeout" => self.wait_timeout = value.parse().ok().map(Duration::from_secs),
+            "wait_timeout" => self.wait_timeout = value.parse().ok().map(Duration::from_secs),
             "autocommit" => self.autocommit = value != "0",
             "sql_select_limit" => {
                 self.select_limit = value.parse().ok().filter(|rows| *rows != u64::MAX)
@@ -187,9 +187,10 @@ impl Defaults {
         for shard in shards {
             let read = async {
                 let capabilities = login.capabilities & capability::FOUND_ROWS;
-                let mut connection = cluster.acquire(&catalog, shard, capabilities, &Borrower::default()).await?;
-// The limits of its last session must not fail these queries.
-connection.set_variables(&Arc::default()).await?;
+                let mut connection =
+                    cluster.acquire(&catalog, shard, capabilities, &Borrower::default()).await?;
+                // The limits of its last session must not fail these queries.
+                connection.set_variables(&Arc::default()).await?;
                 Settings::initial(&mut connection, &catalog, login.collation).await
             };
             match read.await {

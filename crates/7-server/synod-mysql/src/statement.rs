@@ -33,7 +33,9 @@ impl Session<'_> {
             self.diagnostics.warnings.clear();
         }
         let outcome = match kind {
-Kind::Read | Kind::Write if self.has_statement_characteristics() => Box::pin(self.route_with_characteristics(request)).await?,
+            Kind::Read | Kind::Write if self.has_statement_characteristics() => {
+                Box::pin(self.route_with_characteristics(request)).await?
+            }
             Kind::Read | Kind::Write => self.route(request).await?,
             _ => Box::pin(self.run_session_statement(request)).await?,
         };
@@ -50,21 +52,26 @@ Kind::Read | Kind::Write if self.has_statement_characteristics() => Box::pin(sel
         let catalog = self.router.cluster.store.catalog();
         match request.statement.kind() {
             Kind::Begin { read_only, with_snapshot } => {
-self.shards.end_unless_started().await?;
+                self.shards.end_unless_started().await?;
                 self.shards.commit().await?;
                 if self.shards.has_table_locks {
                     self.shards.unlock_tables().await?;
                 }
-self.set_next_transaction(Characteristics { read_only: *read_only, isolation: None });
+                self.set_next_transaction(Characteristics {
+                    read_only: *read_only,
+                    isolation: None,
+                });
                 self.shards.begin().is_started = true;
                 if *with_snapshot {
                     self.shards.take_snapshots(&catalog, &self.settings.variables).await?;
                 }
             }
             kind @ (Kind::Commit { chain } | Kind::Rollback { chain }) => {
-let open = self.shards.transaction.as_ref();
-let kept = open.map_or(self.shards.next_characteristics, |open| open.characteristics);
-self.shards.next_characteristics = if *chain { kept } else { Characteristics::default() };
+                let open = self.shards.transaction.as_ref();
+                let kept =
+                    open.map_or(self.shards.next_characteristics, |open| open.characteristics);
+                self.shards.next_characteristics =
+                    if *chain { kept } else { Characteristics::default() };
                 match kind {
                     Kind::Commit { .. } => self.shards.commit().await?,
                     _ => self.shards.rollback().await,
@@ -79,8 +86,8 @@ self.shards.next_characteristics = if *chain { kept } else { Characteristics::de
             Kind::RollbackTo(name) => self.shards.end_savepoint(name, true).await?,
             Kind::ReleaseSavepoint(name) => self.shards.end_savepoint(name, false).await?,
             Kind::SetNextTransaction => {
-self.check_between_transactions().await?;
-self.set_next_transaction(request.statement.next_transaction());
+                self.check_between_transactions().await?;
+                self.set_next_transaction(request.statement.next_transaction());
             }
             Kind::Set(names) => return self.set(request, names).await,
             Kind::Use(name) => check_database(&catalog, name)?,
@@ -91,7 +98,7 @@ self.set_next_transaction(request.statement.next_transaction());
                 return self.show_warnings(*errors_only, request.format).await;
             }
             Kind::LockTables => {
-self.shards.next_characteristics = Characteristics::default();
+                self.shards.next_characteristics = Characteristics::default();
                 self.shards.commit().await?;
                 self.shards.unlock_tables().await?;
                 self.shards.has_table_locks = true;
@@ -102,7 +109,7 @@ self.shards.next_characteristics = Characteristics::default();
             }
             Kind::UnlockTables => self.shards.unlock_tables().await?,
             Kind::ImplicitCommit => {
-self.shards.next_characteristics = Characteristics::default();
+                self.shards.next_characteristics = Characteristics::default();
                 self.shards.commit().await?;
                 return self.route(request).await;
             }
@@ -114,16 +121,17 @@ self.shards.next_characteristics = Characteristics::default();
     async fn set(&mut self, request: Request<'_>, names: &[String]) -> Result<Outcome, SqlError> {
         Settings::check_names(names)?;
         let has = |suffix| names.iter().any(|name| name.ends_with(suffix));
-let for_next = request.statement.next_transaction();
-if !for_next.is_empty() {
-self.check_between_transactions().await?;
-} else if names.is_empty() && self.has_statement_characteristics() {
-return self.route_with_characteristics(request).await;
-}
-let for_session = Vec::from_iter(names.iter().filter(|name| Characteristics::is_variable(name)));
-for name in &for_session {
-self.keep_for_open_transaction(name).await?;
-}
+        let for_next = request.statement.next_transaction();
+        if !for_next.is_empty() {
+            self.check_between_transactions().await?;
+        } else if names.is_empty() && self.has_statement_characteristics() {
+            return self.route_with_characteristics(request).await;
+        }
+        let for_session =
+            Vec::from_iter(names.iter().filter(|name| Characteristics::is_variable(name)));
+        for name in &for_session {
+            self.keep_for_open_transaction(name).await?;
+        }
         let had_autocommit = self.settings.autocommit;
         let outcome = match self.route(request).await {
             // Turning it on commits, which a shard refuses inside an XA branch.
@@ -133,10 +141,10 @@ self.keep_for_open_transaction(name).await?;
             }
             result => result?,
         };
-for name in for_session {
-self.forget_for_next_transaction(name);
-}
-self.set_next_transaction(for_next);
+        for name in for_session {
+            self.forget_for_next_transaction(name);
+        }
+        self.set_next_transaction(for_next);
         if self.settings.autocommit && !had_autocommit {
             self.shards.commit().await?;
         }

@@ -48,7 +48,9 @@ impl OriginGuard {
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         let is_allowed = match (site, origin) {
             // A proxy may have replaced `Host`, so the two are not compared.
-            (Some("same-origin"), Some(origin)) => !origin.starts_with("http://") || self.trusts(origin),
+            (Some("same-origin"), Some(origin)) => {
+                !origin.starts_with("http://") || self.trusts(origin)
+            }
             (Some("same-origin") | None, None) => true,
             // An address that the user has typed, or a link. The linking page cannot read the response.
             (Some(site), None) => {
@@ -64,7 +66,11 @@ impl OriginGuard {
         }
         // No page can set `Sec-Fetch-Site`. Browsers send it only to their own machine or over TLS, which may
         // end at a proxy.
-        if is_tls || site.is_some() || self.trusts(host) { Ok(()) } else { Err(Refusal::UntrustedHost) }
+        if is_tls || site.is_some() || self.trusts(host) {
+            Ok(())
+        } else {
+            Err(Refusal::UntrustedHost)
+        }
     }
 
     /// Whether no other site can have pointed the host of this URL or address here.
@@ -148,7 +154,10 @@ mod tests {
     #[test]
     fn another_site_may_only_link_here() {
         let from_other = |method, mode| {
-            check(&format!("{method} localhost sec-fetch-site=cross-site sec-fetch-mode={mode}"), false)
+            check(
+                &format!("{method} localhost sec-fetch-site=cross-site sec-fetch-mode={mode}"),
+                false,
+            )
         };
         assert_eq!(from_other("GET", "navigate"), Ok(()));
         assert_eq!(from_other("GET", "no-cors"), Err(Refusal::CrossSite));

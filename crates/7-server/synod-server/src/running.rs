@@ -370,7 +370,7 @@ impl Startup<'_> {
                 name: "client port",
                 max_connections: options.max_client_connections,
                 first_request_timeout: options.first_request_timeout,
-origin_guard: OriginGuard::new(&self.client_urls),
+                origin_guard: OriginGuard::new(&self.client_urls),
                 bypass: None,
                 authenticator: Some(authenticator),
                 needs_leader: None,

@@ -129,7 +129,7 @@ pub(super) fn port_of_worker<K: Kv>(
         name: "worker port",
         max_connections: MAX_CONNECTIONS,
         first_request_timeout: FIRST_REQUEST_TIMEOUT,
-origin_guard: OriginGuard::new(std::slice::from_ref(&facts.address)),
+        origin_guard: OriginGuard::new(std::slice::from_ref(&facts.address)),
         bypass: None,
         authenticator: None,
         needs_leader: None,

@@ -134,7 +134,7 @@ impl Parser<'_> {
     fn set(&mut self) -> Option<(Kind, Body)> {
         if self.eat("transaction") {
             self.features.next_transaction = self.characteristics()?;
-return Some((Kind::SetNextTransaction, Body::Primary));
+            return Some((Kind::SetNextTransaction, Body::Primary));
         }
 
         let (mut names, mut values, mut is_global) = (Vec::new(), Vec::new(), false);
@@ -142,8 +142,8 @@ return Some((Kind::SetNextTransaction, Body::Primary));
             // A scope keyword also applies to the assignments after it. That of `@@scope.name` does not.
             is_global = parser.scope().unwrap_or(is_global);
             let is_global = match parser.eat("@@") {
-true if Characteristics::is_variable(&parser.variable_name()) => {
-return parser.next_transaction_setting();
+                true if Characteristics::is_variable(&parser.variable_name()) => {
+                    return parser.next_transaction_setting();
                 }
                 true => parser.scope().filter(|_| parser.eat(".")).unwrap_or(false),
                 false => is_global && !parser.is_character_set(),
@@ -163,21 +163,21 @@ return parser.next_transaction_setting();
         Some((Kind::Set(names), body))
     }
 
-fn variable_name(&self) -> String {
-self.peek().span.string(self.sql).to_ascii_lowercase()
-}
+    fn variable_name(&self) -> String {
+        self.peek().span.string(self.sql).to_ascii_lowercase()
+    }
 
-/// With `@@` and no scope, a characteristic applies only to the next transaction. It cannot be read back
-/// from a shard, so its value must be a literal.
-fn next_transaction_setting(&mut self) -> Option<()> {
-let name = self.variable_name();
-self.advance();
-self.eat_any(&["=", ":="]).then_some(())?;
-let literal = str::from_utf8(self.advance().span.of(self.sql)).ok()?;
-let stated = Characteristics::from_variable(&name, literal)?;
-self.features.next_transaction = stated.or(self.features.next_transaction);
-Some(())
-}
+    /// With `@@` and no scope, a characteristic applies only to the next transaction. It cannot be read back
+    /// from a shard, so its value must be a literal.
+    fn next_transaction_setting(&mut self) -> Option<()> {
+        let name = self.variable_name();
+        self.advance();
+        self.eat_any(&["=", ":="]).then_some(())?;
+        let literal = str::from_utf8(self.advance().span.of(self.sql)).ok()?;
+        let stated = Characteristics::from_variable(&name, literal)?;
+        self.features.next_transaction = stated.or(self.features.next_transaction);
+        Some(())
+    }
 
     /// `Some(true)` for the scopes beyond the session.
     fn scope(&mut self) -> Option<bool> {
@@ -193,7 +193,7 @@ Some(())
     fn setting(&mut self, values: &mut Vec<Item>) -> Option<Vec<String>> {
         if self.eat("transaction") {
             let variables = self.characteristics()?.variables(self.catalog.is_mariadb());
-return Some(variables.map(|(name, _)| name).collect());
+            return Some(variables.map(|(name, _)| name).collect());
         }
         if self.is_character_set() {
             self.advance();
@@ -224,17 +224,19 @@ return Some(variables.map(|(name, _)| name).collect());
         Some(names)
     }
 
-fn characteristics(&mut self) -> Option<Characteristics> {
-let mut stated = Characteristics::default();
-self.list(|parser| {
-if parser.eat_all(&["isolation", "level"]) {
-let level = LEVELS.into_iter().find(|level| parser.eat_all(&Vec::from_iter(level.to_ascii_lowercase().split('-'))))?;
-stated.isolation.replace(level).is_none().then_some(())
-} else {
-stated.read_only.replace(parser.access_mode()?).is_none().then_some(())
-}
-})?;
-Some(stated)
+    fn characteristics(&mut self) -> Option<Characteristics> {
+        let mut stated = Characteristics::default();
+        self.list(|parser| {
+            if parser.eat_all(&["isolation", "level"]) {
+                let level = LEVELS.into_iter().find(|level| {
+                    parser.eat_all(&Vec::from_iter(level.to_ascii_lowercase().split('-')))
+                })?;
+                stated.isolation.replace(level).is_none().then_some(())
+            } else {
+                stated.read_only.replace(parser.access_mode()?).is_none().then_some(())
+            }
+        })?;
+        Some(stated)
     }
 
     /// Classifies a statement that was not understood. It fails for those that would change the state of a

@@ -284,10 +284,10 @@ impl Parser<'_> {
             _ => Op::Call(span),
         };
         self.features.is_volatile |= matches!(op, Op::Volatile(_));
-let is_unknown = matches!(op, Op::Call(_)) && mark.is_none() && !is_common_function(&name);
-self.features.needs_first_shard |= is_unknown;
-// Applications define some volatile functions, such as `uuid_v7`, on servers that lack them.
-self.features.calls_unknown_function |= is_unknown || matches!(op, Op::Volatile(_));
+        let is_unknown = matches!(op, Op::Call(_)) && mark.is_none() && !is_common_function(&name);
+        self.features.needs_first_shard |= is_unknown;
+        // Applications define some volatile functions, such as `uuid_v7`, on servers that lack them.
+        self.features.calls_unknown_function |= is_unknown || matches!(op, Op::Volatile(_));
         Some((op, args))
     }
 

@@ -23,10 +23,10 @@ pub struct Features {
     pub is_sequential: bool,
     /// It locks rows, changes the server or may call a stored function, so no other shard can stand in.
     pub needs_first_shard: bool,
-/// It calls a function that is not known to be built in.
-pub calls_unknown_function: bool,
-/// What it states for the next transaction alone.
-pub next_transaction: Characteristics,
+    /// It calls a function that is not known to be built in.
+    pub calls_unknown_function: bool,
+    /// What it states for the next transaction alone.
+    pub next_transaction: Characteristics,
     /// MariaDB's `SET STATEMENT ... FOR`.
     pub prefix: Span,
     /// The prefix's `sql_select_limit`, which overrides the session's.
@@ -268,9 +268,9 @@ impl<'a> Parser<'a> {
         while depth > 0 {
             match &*self.word() {
                 b"(" => {
-depth += 1;
-self.features.calls_unknown_function = true;
-}
+                    depth += 1;
+                    self.features.calls_unknown_function = true;
+                }
                 b")" => depth -= 1,
                 b"select" | b"table" => return None,
                 _ if self.peek().kind == TokenKind::End => return None,

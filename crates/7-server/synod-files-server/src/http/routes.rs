@@ -51,7 +51,7 @@ async fn dispatch(server: Arc<FilesServer>, request: Request) -> Result<Response
     let (method, uri, headers) =
         (request.method().clone(), request.uri().clone(), request.headers().clone());
     let is_http2 = request.version() == Version::HTTP_2;
-let (who, body) = server.guard.identify(request).await?;
+    let (who, body) = server.guard.identify(request).await?;
     let (buffers, sender) = (server.buffers.clone(), Authorized { server, who });
     if !sender.is_admitted() {
         return Err(ObjectError::new(StatusCode::UNAUTHORIZED, "send a user name and password"));

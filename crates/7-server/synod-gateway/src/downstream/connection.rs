@@ -40,7 +40,7 @@ pub(crate) struct Client {
     pub state: Arc<State>,
     pub peer: Peer,
     pub responses: OpenResponses,
-pub pinned: PinnedConnections,
+    pub pinned: PinnedConnections,
     activity: Mutex<Activity>,
 }
 
@@ -73,8 +73,13 @@ pub(crate) async fn serve(
     let (Ok(address), Ok(())) = (socket.peer_addr(), socket.set_nodelay(true)) else { return };
     let peer = Peer::new(address.ip(), acceptor.is_some(), &state.options.trusted_proxies);
     state.metrics.connections.inc();
-    let client =
-        Arc::new(Client { state, peer, responses: Default::default(), pinned: PinnedConnections::default(), activity: Mutex::default() });
+    let client = Arc::new(Client {
+        state,
+        peer,
+        responses: Default::default(),
+        pinned: PinnedConnections::default(),
+        activity: Mutex::default(),
+    });
     let stream = match acceptor {
         None => Stream::Plain(socket),
         Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {

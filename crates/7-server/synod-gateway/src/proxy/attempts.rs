@@ -27,7 +27,9 @@ use super::prefetch::Prefetched;
 use super::rejection::Rejection;
 use super::response_body::Relay;
 use crate::routes::Attempt;
-use crate::upstream::{Login, OpenRequest, OutgoingBody, UpstreamBody, UpstreamError, http1, http2};
+use crate::upstream::{
+    Login, OpenRequest, OutgoingBody, UpstreamBody, UpstreamError, http1, http2,
+};
 
 /// Returns the response's head, and leaves its body in `relay`.
 pub(super) async fn send(
@@ -37,7 +39,7 @@ pub(super) async fn send(
     let (client, route) = (relay.exchange.client.clone(), outgoing.route);
     let (state, mut now) = (&*client.state, Instant::now());
     let mut deadline = Deadline::new(route.config.response_timeout(relay.exchange.is_grpc), now);
-let preferred = outgoing.login.as_ref().map(Login::endpoints).unwrap_or_default();
+    let preferred = outgoing.login.as_ref().map(Login::endpoints).unwrap_or_default();
     let (mut tried, mut retries) = (Vec::new(), 0);
     let mut body = relay.request.restart().ok_or(Rejection::UpstreamFailed)?;
     loop {

@@ -26,7 +26,7 @@ pub(crate) struct Outgoing<'a> {
     pub is_idempotent: bool,
     pub is_websocket: bool,
     pub hash_key: Option<Vec<u8>>,
-pub login: Option<Login>,
+    pub login: Option<Login>,
 }
 
 impl<'a> Outgoing<'a> {
@@ -52,7 +52,7 @@ impl<'a> Outgoing<'a> {
         Ok(Outgoing {
             is_idempotent: headers::is_idempotent(&route.config, request),
             is_websocket: false,
-login: Login::of(client, request),
+            login: Login::of(client, request),
             target: target(take(&mut request.uri), &route.config)
                 .ok_or(Rejection::Malformed("the path is invalid"))?,
             method: take(&mut request.method),

@@ -63,10 +63,10 @@ pub(crate) async fn send(
     // grpc-go sees the end of a request only in a DATA frame.
     let is_empty = outgoing.method != Method::POST
         && matches!(&body, OutgoingBody::Complete(bytes) if bytes.is_empty());
-// The instance might apply such a login to all streams, so the request gets a connection of its own.
-let login = outgoing.login.as_ref().filter(|login| login.has_credentials);
-let own_pool = login.map(|_| Box::<Pool>::default());
-let pool = own_pool.as_deref().unwrap_or(&open.0.pools().http2);
+    // The instance might apply such a login to all streams, so the request gets a connection of its own.
+    let login = outgoing.login.as_ref().filter(|login| login.has_credentials);
+    let own_pool = login.map(|_| Box::<Pool>::default());
+    let pool = own_pool.as_deref().unwrap_or(&open.0.pools().http2);
     let start = || pool.start_stream(outgoing, is_empty, now);
     let NewStream { response, mut sender, slot } = match start() {
         Some(stream) => stream,

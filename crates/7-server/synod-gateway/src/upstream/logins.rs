@@ -37,8 +37,12 @@ impl Login {
         let is_multiplexed = request.version == Version::HTTP_2 || client.peer.is_trusted();
         let may_use_pinned = !is_multiplexed || token.is_some_and(|token| !is_first_step(token));
         let has_credentials = token.is_some();
-        (has_credentials || (may_use_pinned && !lock(&client.pinned.0).is_empty()))
-            .then(|| Login { client: client.clone(), has_credentials, is_multiplexed, may_use_pinned })
+        (has_credentials || (may_use_pinned && !lock(&client.pinned.0).is_empty())).then(|| Login {
+            client: client.clone(),
+            has_credentials,
+            is_multiplexed,
+            may_use_pinned,
+        })
     }
 
     /// The IDs of the endpoints at which the request would find a login.
@@ -59,7 +63,8 @@ impl Login {
         let challenges = response.headers().get_all(WWW_AUTHENTICATE).iter();
         let mut tokens = challenges.filter_map(|value| token_of(value.as_bytes()));
         !self.is_multiplexed
-            || (response.status() == StatusCode::UNAUTHORIZED && tokens.any(|token| !token.is_empty()))
+            || (response.status() == StatusCode::UNAUTHORIZED
+                && tokens.any(|token| !token.is_empty()))
     }
 
     pub(super) fn keep(&self, endpoint: u64, stream: Stream) {

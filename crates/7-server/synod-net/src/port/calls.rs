@@ -67,7 +67,7 @@ impl Calls {
         let PortOptions { origin_guard, bypass, authenticator, needs_leader, .. } = options.clone();
         Calls {
             routes,
-origin_guard,
+            origin_guard,
             bypass,
             authenticator,
             needs_leader,
@@ -98,9 +98,9 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         self.has_request.store(true, Ordering::Relaxed);
-if let Err(refusal) = self.origin_guard.check(&request, self.is_tls) {
-return Box::pin(std::future::ready(Ok(refusal.response())));
-}
+        if let Err(refusal) = self.origin_guard.check(&request, self.is_tls) {
+            return Box::pin(std::future::ready(Ok(refusal.response())));
+        }
         if let Some(name) = &self.common_name {
             request.extensions_mut().insert(name.clone());
         }

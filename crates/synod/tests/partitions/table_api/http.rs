@@ -85,8 +85,8 @@ async fn refusals_have_names_and_change_nothing() {
     }
     let foreign = web_client.with("Origin", "http://other.test");
     let write = r#"{"write":[{"put":2,"value":""}]}"#;
-foreign.send("POST", "/synod/v1/tables/t/txn", write).is(403);
-foreign.with("Content-Type", "application/grpc").send("POST", ASK_PATH, "").is(403);
+    foreign.send("POST", "/synod/v1/tables/t/txn", write).is(403);
+    foreign.with("Content-Type", "application/grpc").send("POST", ASK_PATH, "").is(403);
     web_client.send("POST", ASK_PATH, "").is(404);
     assert_eq!(done(&web_client, "GET /t/rows")["rows"], json!([]));
 }

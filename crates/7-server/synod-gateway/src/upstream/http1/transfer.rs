@@ -26,14 +26,14 @@ pub(crate) struct Transfer {
     request: RequestWriter,
     response: ResponseParser,
     open: OpenRequest,
-reuse: Reuse,
+    reuse: Reuse,
 }
 
 /// Who may use a connection next.
 enum Reuse {
-AnyClient,
-SameClient(Login),
-Never,
+    AnyClient,
+    SameClient(Login),
+    Never,
 }
 
 pub(crate) async fn send(
@@ -46,24 +46,25 @@ pub(crate) async fn send(
         && outgoing.route.config.retries > 0
         && matches!(body, OutgoingBody::Complete(_));
     let max_idle = if can_retry { Duration::MAX } else { MAX_IDLE_WITHOUT_RETRY };
-let pinned = outgoing.login.as_ref().and_then(|login| login.take(open.0.id()));
-let login = outgoing.login.as_ref().filter(|login| login.has_credentials || pinned.is_some());
-let stream = match pinned.or_else(|| open.0.pools().http1.take(max_idle, now)) {
+    let pinned = outgoing.login.as_ref().and_then(|login| login.take(open.0.id()));
+    let login = outgoing.login.as_ref().filter(|login| login.has_credentials || pinned.is_some());
+    let stream = match pinned.or_else(|| open.0.pools().http1.take(max_idle, now)) {
         Some(stream) => stream,
         None => {
             Box::pin(open.0.connect(&[b"http/1.1"], outgoing.route.config.connect_timeout)).await?
         }
     };
     let (request, response) = (RequestWriter::new(outgoing, body), ResponseParser::default());
-    let mut transfer = Box::new(Transfer { stream: Some(stream), request, response, open, reuse: Reuse::Never });
+    let mut transfer =
+        Box::new(Transfer { stream: Some(stream), request, response, open, reuse: Reuse::Never });
     loop {
         poll_fn(|context| transfer.poll_input(context)).await?;
         if let Some(head) = transfer.response.head(outgoing.method == Method::HEAD)? {
-transfer.reuse = match login {
-None => Reuse::AnyClient,
-Some(login) if login.continues_after(&head) => Reuse::SameClient(login.clone()),
-Some(_) => Reuse::Never,
-};
+            transfer.reuse = match login {
+                None => Reuse::AnyClient,
+                Some(login) if login.continues_after(&head) => Reuse::SameClient(login.clone()),
+                Some(_) => Reuse::Never,
+            };
             return Ok(head.map(|()| UpstreamBody::Http1(transfer)));
         }
     }
@@ -108,10 +109,10 @@ impl Drop for Transfer {
             self.request.state == WriteState::Complete && self.response.allows_reuse();
         if let Some(stream) = self.stream.take().filter(|_| is_reusable) {
             match &self.reuse {
-Reuse::AnyClient => self.open.0.pools().http1.put(stream),
-Reuse::SameClient(login) => login.keep(self.open.0.id(), stream),
-Reuse::Never => {}
-}
+                Reuse::AnyClient => self.open.0.pools().http1.put(stream),
+                Reuse::SameClient(login) => login.keep(self.open.0.id(), stream),
+                Reuse::Never => {}
+            }
         }
     }
 }
