@@ -6,6 +6,9 @@
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+/// The start of 2026 in Unix time. The first ID after a restore is the number of microseconds since then.
+pub const RESTORED_ID_EPOCH_SECONDS: u64 = 1_767_225_600;
+
 /// A point on one node's monotonic clock, in nanoseconds since an arbitrary start.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Instant(u64);

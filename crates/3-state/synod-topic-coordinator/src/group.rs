@@ -20,8 +20,8 @@ pub(crate) struct Group {
     is_consumer_protocol: bool,
     classic: ClassicGroup,
     consumer: ConsumerGroup,
-    /// When the members last changed.
-    updated_ms: u64,
+    /// When the members last changed, or the cluster was restored.
+    pub updated_ms: u64,
     /// Each is a record of its own.
     pub offsets: Volatile<Offsets>,
 }

@@ -1,13 +1,16 @@
 //! The coordinator's stored records, and the log entries that change them.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
+use synod_base::time::RESTORED_ID_EPOCH_SECONDS;
 use synod_base::{DecodeError, Decoder, Encoder, Wire, wire};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::call::PartitionId;
+use crate::group::Group;
 
 /// The limit on a group's members or a transaction, so that each fits into one log entry with its key.
 pub(crate) const MAX_RECORD_BYTES: usize = MAX_ENTRY_BYTES - 256 * 1024;
@@ -86,7 +89,8 @@ pub(crate) fn load(
     result.map_err(damaged)
 }
 
-/// Continues the producer IDs of a restored cluster above those that the old one can have issued.
+/// Continues the producer IDs of a restored cluster above those that the old one can have issued. Groups
+/// count as used at the restore, or those of an old backup would lose their offsets within minutes.
 pub fn adapt_restored(
     engine: &dyn Engine,
     first_id: u64,
@@ -95,6 +99,20 @@ pub fn adapt_restored(
     let key = Key::LastNumber.to_bytes();
     let last = engine.get(Space::Data, &key)?.map_or(Ok(0), u64::from_bytes).map_err(damaged)?;
     batch.put(Space::Data, key, last.max(first_id).to_bytes());
+    let mut groups = BTreeMap::<String, Group>::new();
+    load(engine, |key, value| {
+        match key {
+            Key::Group(id) => drop(groups.insert(id, Wire::from_bytes(value)?)),
+            Key::Offset { group, .. } => _ = groups.entry(group).or_default(),
+            Key::LastNumber | Key::Txn(_) => {}
+        }
+        Ok(())
+    })?;
+    let restored_ms = RESTORED_ID_EPOCH_SECONDS * 1000 + first_id / 1000;
+    for (id, mut group) in groups {
+        group.updated_ms = group.updated_ms.max(restored_ms);
+        batch.put(Space::Data, Key::Group(id).to_bytes(), group.to_bytes());
+    }
     Ok(())
 }
 

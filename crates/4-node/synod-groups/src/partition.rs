@@ -216,7 +216,7 @@ pub struct LeaderInput {
     pub lost_nodes: Vec<NodeId>,
     pub batching: Batching,
     pub voter_count: usize,
-    /// Since 1970, by this node's clock, which may jump.
+    /// The cluster time since 1970, which may jump.
     pub wall_clock_ms: u64,
     /// Calls that add data must fail.
     pub is_disk_full: bool,

@@ -6,6 +6,7 @@
 
 mod apply;
 pub mod boot;
+mod cluster_time;
 mod disk_full;
 pub mod effects;
 pub mod frame;
@@ -36,6 +37,7 @@ mod tuning;
 pub mod watch;
 
 pub use boot::{BootError, LogRetention, NodeConfig, Start, Timing, boot};
+pub use cluster_time::{ClockSource, ClockStatus};
 pub use effects::{DeferredRead, Effects, LogBatch, StopReason};
 pub use node::{FrameError, Node};
 pub use rules::Rules;

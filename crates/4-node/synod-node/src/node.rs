@@ -30,6 +30,7 @@ use synod_storage::wal::LogRecord;
 use thiserror::Error;
 
 use crate::boot::NodeConfig;
+use crate::cluster_time::Comparison;
 use crate::disk_full::FullDiskTransfer;
 use crate::effects::{DeferredRead, Effects, StopReason};
 use crate::frame::Frame;
@@ -107,6 +108,12 @@ pub(crate) struct IoState {
     pub connected: BTreeMap<NodeId, Instant>,
     next_tick: Instant,
     next_publication: Instant,
+
+    /// The executor's reading since 1970, until the next turn takes it.
+    pub wall_clock: Option<std::time::Duration>,
+    pub clocks: Comparison,
+    /// The members that wait for a reading, and the numbers of their rounds.
+    pub clock_requests: BTreeMap<NodeId, u64>,
 
     /// WAL batches in flight: the batch number, the core's write number, and the start time.
     writes: VecDeque<(u64, u64, Instant)>,
@@ -221,6 +228,9 @@ impl Node {
             connected: BTreeMap::new(),
             next_tick: now + config.timing.tick,
             next_publication: now,
+            wall_clock: None,
+            clocks: Comparison::new(config.node, start_number),
+            clock_requests: BTreeMap::new(),
             writes: VecDeque::new(),
             log_numbers: 0,
             log_bytes: 0,
@@ -301,6 +311,9 @@ impl Node {
             return Ok(());
         }
         let frame = Frame::decode(frame)?;
+        if self.on_clock_frame(now, from, &frame) {
+            return Ok(());
+        }
         // A probe does not show that the peer takes part in consensus.
         if let Some(probe) = Probe::from_frame(&frame) {
             self.on_probe(now, from, probe);
@@ -387,6 +400,9 @@ impl Node {
     /// Does all pending work. The executor carries out `effects`, and calls again until they are empty.
     pub fn turn(&mut self, now: Instant, effects: &mut Effects) {
         let earlier_batches = effects.log.len();
+        if self.io.stopped.is_none() {
+            self.compare_clocks(now);
+        }
         if self.io.stopped.is_none() && self.is_installing() {
             self.io.now = now;
             self.groups.detector.forget_peers();

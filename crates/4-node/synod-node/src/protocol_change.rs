@@ -103,5 +103,5 @@ fn poll_frame(kind: u32, number: u64) -> Frame {
     Frame::Refuse { items: vec![(id, RequestError::ChangeInProgress)] }
 }
 
-const POLL: u32 = 1;
-const CONFIRMATION: u32 = 2;
+pub(crate) const POLL: u32 = 1;
+pub(crate) const CONFIRMATION: u32 = 2;

@@ -18,6 +18,7 @@ use synod_request::{
 };
 use tokio::sync::{mpsc, oneshot};
 
+use crate::cluster_clock::ClusterClock;
 use crate::error::ClientError;
 use crate::kv::{Answer, Consistency, Deleted, Kv, LeaseGranted};
 use crate::snapshot::{SnapshotChunks, SnapshotSource};
@@ -49,6 +50,7 @@ pub struct NodeHandle {
     next_stream: Arc<AtomicU64>,
     who: Identity,
     snapshots: Option<Arc<dyn SnapshotSource>>,
+    clock: ClusterClock,
     memory: MemoryBudget,
 }
 
@@ -65,6 +67,7 @@ impl NodeHandle {
                 next_stream,
                 who,
                 snapshots: None,
+                clock: ClusterClock::default(),
                 memory: MemoryBudget::default(),
             },
             receiver,
@@ -93,6 +96,18 @@ impl NodeHandle {
     #[must_use]
     pub fn memory(&self) -> &MemoryBudget {
         &self.memory
+    }
+
+    /// The same handle, with the clock that the node's loop sets.
+    #[must_use]
+    pub fn with_clock(self, clock: ClusterClock) -> Self {
+        NodeHandle { clock, ..self }
+    }
+
+    /// The cluster time.
+    #[must_use]
+    pub fn clock(&self) -> &ClusterClock {
+        &self.clock
     }
 
     /// Begins a snapshot of the node's present state; `None` if nothing here makes any.
@@ -227,6 +242,10 @@ impl Embedded {
 }
 
 impl Kv for Embedded {
+    fn cluster_clock(&self) -> ClusterClock {
+        self.node.clock.clone()
+    }
+
     async fn range(&self, request: RangeRequest, consistency: Consistency) -> Answer<RangeResult> {
         let linearizable = consistency == Consistency::Linearizable;
         match self.node.request(Request::Range { request, linearizable }).await? {

@@ -14,6 +14,7 @@ use synod_request::kv::{
 };
 use synod_request::{Header, LeaseTimeToLive, WatchEvent, WatchSpec};
 
+use crate::cluster_clock::ClusterClock;
 use crate::error::ClientError;
 use crate::watcher::Watcher;
 
@@ -60,6 +61,11 @@ pub struct WatchBatch {
 ///
 /// No implementation retries a write whose outcome is unknown.
 pub trait Kv: Clone + Send + Sync + 'static {
+    /// The cluster time inside a node, and the system clock elsewhere.
+    fn cluster_clock(&self) -> ClusterClock {
+        ClusterClock::default()
+    }
+
     /// Reads a range of keys.
     fn range(
         &self,

@@ -6,6 +6,7 @@ pub mod barrier;
 mod cas;
 mod changes;
 pub mod channel;
+mod cluster_clock;
 pub mod conformance;
 pub mod counter;
 mod deprecated;
@@ -33,6 +34,7 @@ pub mod tls;
 pub mod watcher;
 pub mod wire;
 
+pub use cluster_clock::ClusterClock;
 pub use embedded::{Embedded, Inbound, NodeHandle, WatchStream};
 pub use error::{Advice, ClientError};
 pub use kv::{Answer, Consistency, Deleted, Kv, LeaseGranted, WatchBatch};

@@ -13,7 +13,8 @@ use crate::catalog::Catalog;
 use crate::consensus::TableProtocols;
 use crate::error::TableError;
 use crate::placement::place;
-use crate::router::records::{Records, encode, encode_table, key_of};
+use crate::router::TopicConfig;
+use crate::router::records::{CONFIG_PREFIX, Records, encode, encode_table, key_of};
 use crate::table::{Scheme, Table};
 
 /// It depends only on the old catalog and the new members, so every member computes the same.
@@ -60,6 +61,23 @@ impl RestoredCatalog {
         let tables = tables.iter().map(|table| (key_of(&table.name), encode_table(table)));
         let ledger = (*ledger != Default::default()).then(|| (LEDGER_KEY.into(), encode(ledger)));
         tables.chain(ledger).collect()
+    }
+
+    /// The topics in a catalog's keys, with their configs.
+    pub fn topics(records: Vec<KeyValue>) -> Result<Vec<(Table, TopicConfig)>, TableError> {
+        let Records { catalog, mut configs, .. } = Records::decode(records)?;
+        let topics = catalog.tables.into_iter().filter(|table| table.topic_name().is_some());
+        let with_config = |table: Table| {
+            let config = configs.remove(&table.name).unwrap_or_default();
+            (table, config)
+        };
+        Ok(topics.map(with_config).collect())
+    }
+
+    /// The key and value that give a topic this config.
+    #[must_use]
+    pub fn config_record(topic: &Table, config: &TopicConfig) -> (String, Bytes) {
+        (format!("{CONFIG_PREFIX}{}", topic.name), encode(config))
     }
 
     /// The command with which an empty partition takes the place of the one with this index.

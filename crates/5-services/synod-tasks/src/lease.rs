@@ -24,6 +24,7 @@ pub struct LeasedTask {
 impl<K: Kv> Queue<K> {
     /// Claims the next due task with a lease of `seconds`; `None` if none is available.
     pub async fn take(&self, seconds: i64) -> Result<Option<LeasedTask>, TaskError> {
+        self.kv.cluster_clock().wait().await?;
         let Queue { kv, keys, .. } = self;
         // There may be no worker to run maintenance.
         maintenance::run(kv, keys, self.now()).await?;
@@ -58,6 +59,7 @@ impl<K: Kv> Queue<K> {
         lease: LeaseId,
         outcome: Result<(), String>,
     ) -> Result<bool, TaskError> {
+        self.kv.cluster_clock().wait().await?;
         let Queue { kv, keys, .. } = self;
         let held = claims_of(kv, keys, lease).await?;
         let Some(held) = held.into_iter().find(|held| held.task.id == id) else {

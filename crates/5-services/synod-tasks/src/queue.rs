@@ -1,7 +1,7 @@
 //! Submits, inspects and cancels tasks.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use serde::Serialize;
 use synod_base::{LeaseId, Revision};
@@ -107,7 +107,8 @@ impl<K: Kv> std::fmt::Debug for Queue<K> {
 impl<K: Kv> Queue<K> {
     /// The queue of this name.
     pub fn new(kv: &K, name: &str) -> Result<Self, TaskError> {
-        Queue::with_clock(kv, name, Arc::new(unix_ms))
+        let clock = kv.cluster_clock();
+        Queue::with_clock(kv, name, Arc::new(move || clock.now_ms()))
     }
 
     /// Like [`Queue::new`], with a clock that returns Unix time in milliseconds.
@@ -127,6 +128,7 @@ impl<K: Kv> Queue<K> {
     /// Enqueues a task and returns its ID. A task with an explicit ID is deduplicated, so it is safe to
     /// submit again after an unknown outcome.
     pub async fn submit(&self, task: NewTask) -> Result<String, TaskError> {
+        self.kv.cluster_clock().wait().await?;
         let task = self.build_task(task)?;
         let after = self.unfinished(&task.after).await?;
         let task = Task { after, ..task };
@@ -173,6 +175,7 @@ impl<K: Kv> Queue<K> {
         &self,
         tasks: impl IntoIterator<Item = NewTask>,
     ) -> Result<u64, TaskError> {
+        self.kv.cluster_clock().wait().await?;
         let mut built = Vec::new();
         for task in tasks {
             built.push(self.build_task(NewTask { id: None, after: Vec::new(), ..task })?);
@@ -200,7 +203,10 @@ impl<K: Kv> Queue<K> {
         let id = match new.id {
             Some(id) => id,
             // The UUIDs increase, so tasks with the same due time keep their order.
-            None => self.names.next().unwrap_or_else(|| self.now().to_string()),
+            None => self
+                .names
+                .next_at(self.kv.cluster_clock().now_ms())
+                .unwrap_or_else(|| self.now().to_string()),
         };
         new.after.iter().chain([&id]).try_for_each(|name| check_name(name))?;
         let delay = new.delay.min(MAX_DELAY).as_millis() as u64;
@@ -253,6 +259,7 @@ impl<K: Kv> Queue<K> {
 
     /// Requeues a dead task with its attempts reset. Returns false if there is none with this ID.
     pub async fn retry(&self, id: &str) -> Result<bool, TaskError> {
+        self.kv.cluster_clock().wait().await?;
         let Some(found) = self.kv.get(self.keys.one(KeyKind::Dead, id)).await?.1 else {
             return Ok(false);
         };
@@ -264,6 +271,7 @@ impl<K: Kv> Queue<K> {
 
     /// Removes a task that is not running. Returns false if there is none with this ID.
     pub async fn cancel(&self, id: &str) -> Result<bool, TaskError> {
+        self.kv.cluster_clock().wait().await?;
         for kind in [KeyKind::Wait, KeyKind::Dead, KeyKind::Later, KeyKind::Ready] {
             let mut range = self.keys.range(kind);
             loop {
@@ -292,6 +300,7 @@ impl<K: Kv> Queue<K> {
         pattern: &str,
         task: NewTask,
     ) -> Result<CronEntry, TaskError> {
+        self.kv.cluster_clock().wait().await?;
         check_name(name)?;
         let task =
             self.build_task(NewTask { id: Some(name.to_owned()), after: Vec::new(), ..task })?;
@@ -330,10 +339,6 @@ fn check_name(name: &str) -> Result<(), TaskError> {
 /// The size of the stored JSON, in bytes.
 fn size_of(task: &Task) -> usize {
     serde_json::to_vec(task).map_or(0, |text| text.len())
-}
-
-fn unix_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 /// A hundred years.

@@ -204,6 +204,7 @@ impl<K: Kv> Worker<'_, K> {
         releases: bool,
     ) -> Result<(Vec<Claim>, bool), TaskError> {
         let Queue { kv, keys, .. } = self.queue;
+        kv.cluster_clock().wait().await?;
         let now = self.queue.now();
         if ready.is_none() {
             let registration = PutRequest {

@@ -23,11 +23,16 @@ pub trait Transport: Send + Sync {
     /// An idempotent request may be sent again after an unknown outcome.
     fn send(&self, request: Bytes, is_idempotent: bool)
     -> BoxFuture<'_, Result<Bytes, TopicError>>;
+
+    /// The timestamp for a record that has none, in milliseconds since 1970. `None` selects the system clock.
+    fn record_time_ms(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A client for the topics of a cluster. Clones share the transport.
 #[derive(Clone)]
-pub struct TopicClient(Arc<dyn Transport>);
+pub struct TopicClient(pub(crate) Arc<dyn Transport>);
 
 impl TopicClient {
     /// Takes a [`Remote`], for example.

@@ -113,7 +113,8 @@ impl Producer {
             return Err(ErrorCode::MESSAGE_TOO_LARGE.because(message).into());
         }
         if record.timestamp == 0 {
-            record.timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+            let system = || UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+            record.timestamp = self.session.client.0.record_time_ms().unwrap_or_else(system) as i64;
         }
         target.records.push(record);
         self.buffered_bytes += size;

@@ -29,8 +29,6 @@ pub struct ServiceOptions {
     pub chunk_partitions: u32,
     /// An upload expires when it has not been renewed for this long.
     pub upload_timeout_seconds: u32,
-    /// Milliseconds since 1970. It only dates files.
-    pub wall_clock: fn() -> u64,
     /// Runs a read from the disk where it delays nothing else.
     pub run_blocking: fn(Box<dyn FnOnce() + Send>),
 }
@@ -107,7 +105,9 @@ impl FileService {
             }
             Err(error) => return Err(error),
         }
-        all.write_index(IndexCommand::Commit { commit, now_ms: (self.options.wall_clock)() }).await
+        let now = self.router.clock().wait().await;
+        let now = now.map_err(|error| FileError::Unavailable(error.to_string()))?;
+        all.write_index(IndexCommand::Commit { commit, now_ms: now.as_millis() as u64 }).await
     }
 
     async fn read(

@@ -51,8 +51,6 @@ pub struct BrokerOptions {
     pub default_partitions: u32,
     /// How often retention and compaction are checked.
     pub cleanup_interval: Duration,
-    /// Milliseconds since 1970.
-    pub wall_clock: Box<dyn Fn() -> i64 + Send + Sync>,
     /// Starts work that reads files or computes for long.
     pub run_blocking: fn(Box<dyn FnOnce() + Send>),
 }
@@ -98,8 +96,10 @@ impl Broker {
         TopicClient::new(InProcess(self.clone()))
     }
 
-    pub(crate) fn now_ms(&self) -> i64 {
-        (self.options.wall_clock)()
+    /// The cluster time since 1970. Clients retry after its error.
+    pub(crate) async fn now_ms(&self) -> Result<i64, ErrorCode> {
+        let time = self.router.clock().wait().await.or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))?;
+        Ok(time.as_millis() as i64)
     }
 
     pub(crate) async fn blocking<T: Send + 'static>(
@@ -228,6 +228,10 @@ pub(crate) fn for_all<'a, T: Sync, R: Send + 'a>(
 struct InProcess(Arc<Broker>);
 
 impl Transport for InProcess {
+    fn record_time_ms(&self) -> Option<u64> {
+        Some(self.0.router.clock().now_ms())
+    }
+
     fn send(&self, request: Bytes, _: bool) -> BoxFuture<'_, Result<Bytes, TopicError>> {
         Box::pin(async move {
             let refused = |reason: CloseReason| {

@@ -36,7 +36,7 @@ type Visit = fn(&mut Pass, Batch<'_>, bool) -> Result<(), BatchError>;
 
 impl Broker {
     pub(crate) async fn compact(&self, partition: &Led) -> Result<(), ErrorCode> {
-        let (policy, now_ms) = (&partition.topic.policy, self.now_ms());
+        let (policy, now_ms) = (&partition.topic.policy, self.now_ms().await?);
         let write = |command| self.write(&partition.topic, partition.group, command);
         let (bounds, mut segments, old) = partition.log.segments();
         if let Some(open) = segments.last().filter(|last| !last.is_closed)
@@ -81,7 +81,7 @@ impl Broker {
         }
         let mut new = CleanerState { clean_offset, has_tombstones: pass.has_tombstones, ..old };
         if have_expired || !old.has_tombstones {
-            (new.tombstone_offset, new.tombstone_ms) = (clean_offset, self.now_ms());
+            (new.tombstone_offset, new.tombstone_ms) = (clean_offset, self.now_ms().await?);
         }
         write(Command::SetCleanerState(new)).await.map(drop)
     }

@@ -103,6 +103,13 @@ impl Policy {
     }
 }
 
+/// The age at which a topic deletes records. `None` if it deletes none for their age.
+#[must_use]
+pub fn retention_time(config: &TopicConfig) -> Option<std::time::Duration> {
+    let Policy { deletes, retention_ms, .. } = Policy::new(config);
+    u64::try_from(retention_ms).ok().filter(|_| deletes).map(std::time::Duration::from_millis)
+}
+
 /// The value that is set, or the default.
 pub(crate) fn value_of<'a>(config: &'a TopicConfig, name: &str) -> &'a str {
     let default = || CONFIGS.iter().find(|known| known.0 == name).map_or("", |known| known.1);

@@ -17,5 +17,6 @@ mod session;
 mod topics;
 
 pub use broker::{Broker, BrokerOptions, Counters};
+pub use config::retention_time;
 pub use host::{Access, Address, Addresses, Host, Resource, Unrestricted};
 pub use session::CloseReason;

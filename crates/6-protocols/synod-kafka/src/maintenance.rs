@@ -93,10 +93,11 @@ impl Broker {
         let mut unstable = BTreeSet::new();
         loop {
             let (led, before) = (self.next_cleanup(|_| true).await, std::mem::take(&mut unstable));
+            let Ok(now_ms) = self.now_ms().await else { continue };
             let (mut expired, mut stuck) = (Vec::new(), Vec::new());
             for partition in &led {
                 let (bounds, segments, _) = partition.log.segments();
-                let start = retained_from(&segments, &partition.topic.policy, self.now_ms());
+                let start = retained_from(&segments, &partition.topic.policy, now_ms);
                 expired.extend(start.map(|start| (partition, start)));
                 if bounds.stable < bounds.end {
                     unstable.insert((partition.group, bounds.stable));
@@ -127,7 +128,8 @@ impl Broker {
             if !known.is_some_and(Transaction::is_open) {
                 let commit =
                     known.is_some_and(|own| own.state == TxnState::Complete { commit: true });
-                let command = Command::EndTxn { producer, txn, commit, now_ms: self.now_ms() };
+                let command =
+                    Command::EndTxn { producer, txn, commit, now_ms: self.now_ms().await? };
                 self.write(&partition.topic, partition.group, command).await?;
             }
         }

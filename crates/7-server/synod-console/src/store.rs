@@ -143,6 +143,10 @@ impl Store {
 }
 
 impl Kv for Store {
+    fn cluster_clock(&self) -> synod_client::ClusterClock {
+        self.kv.cluster_clock()
+    }
+
     /// `count` is that of the keys that were read, and `more` says that there may be more.
     async fn range(&self, request: RangeRequest, _: Consistency) -> Answer<RangeResult> {
         let RangeRequest { range, limit, revision, keys_only, count_only, .. } = request.clone();

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use axum::routing::post;
 use synod_client::NodeHandle;
@@ -26,7 +25,6 @@ pub fn service_options(readers: Readers) -> ServiceOptions {
         layout: Layout::DEFAULT,
         chunk_partitions: CHUNK_PARTITIONS,
         upload_timeout_seconds: 60,
-        wall_clock: || UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
         run_blocking: |work| drop(tokio::task::spawn_blocking(work)),
     }
 }

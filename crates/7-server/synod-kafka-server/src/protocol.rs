@@ -1,6 +1,6 @@
 //! Declares the Kafka port and settings.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use synod_base::NodeId;
 use synod_kafka::BrokerOptions;
@@ -79,7 +79,6 @@ pub fn broker_options(settings: &Settings, node: NodeId, readers: Readers) -> Br
         auto_create_topics: settings.get(&AUTO_CREATE) != Some("never"),
         default_partitions: partitions.unwrap_or(1),
         cleanup_interval: Duration::from_secs(5),
-        wall_clock: Box::new(|| UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64),
         run_blocking: |work| drop(tokio::task::spawn_blocking(work)),
     }
 }

@@ -1,7 +1,5 @@
 //! The stored record of a job, and its summary for users.
 
-use std::time::SystemTime;
-
 use serde::{Deserialize, Serialize};
 use synod_mysql_wire::{SqlError, code};
 
@@ -141,8 +139,4 @@ impl From<StoredError> for SqlError {
     fn from(StoredError { code, state, message }: StoredError) -> Self {
         SqlError { code, state, message }
     }
-}
-
-pub fn wall_clock_ms() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }

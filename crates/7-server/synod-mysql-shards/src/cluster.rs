@@ -51,6 +51,12 @@ pub struct ShardStatus {
 }
 
 impl Cluster {
+    /// The cluster time since 1970.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        self.store.kv().node().clock().now_ms()
+    }
+
     /// Connects to shards only when they are used.
     pub fn new(store: Store<Embedded>, secrets: Arc<dyn Secrets>) -> Arc<Self> {
         Arc::new(Cluster { store, secrets, pools: Mutex::default() })

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use synod_mysql_shards::{Head, Row};
 use synod_mysql_wire::{Column, OkPacket, SqlError, code};
@@ -50,7 +49,9 @@ impl Session<'_> {
     ) -> Result<Outcome, SqlError> {
         let mut variables = self.settings.variables.clone();
         if write.is_copied && !variables.contains_key("timestamp") {
-            let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+            let time = self.router.cluster.store.kv().node().clock().get();
+            let now =
+                time.or(std::time::UNIX_EPOCH.elapsed().ok()).unwrap_or_default().as_secs_f64();
             Arc::make_mut(&mut variables).insert("timestamp".into(), format!("{now:.6}"));
         }
         if self.shards.has_table_locks {

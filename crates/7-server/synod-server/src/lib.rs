@@ -6,6 +6,7 @@
 mod backup;
 mod bootstrap;
 mod cluster_naming;
+mod cluster_time;
 mod data_folder;
 mod deprecated;
 mod engine_watch;

@@ -1,7 +1,5 @@
 //! Records what the cluster does to heal itself: in the log, and in the key-value store for the console.
 
-use std::time::UNIX_EPOCH;
-
 use synod_client::{ClientError, Consistency, Embedded, Kv};
 use synod_state::kv::{Change, KeyRange, RangeRequest};
 use synod_tables::REPAIRS_PREFIX;
@@ -17,9 +15,10 @@ async fn store(kv: &Embedded, what: String) -> Result<(), ClientError> {
     let range = KeyRange::prefix(REPAIRS_PREFIX);
     let all = RangeRequest { range, keys_only: true, ..RangeRequest::default() };
     let old = kv.range(all, Consistency::Linearizable).await?.1.kvs;
-    let time_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    let time_ms = kv.cluster_clock().wait().await?.as_millis();
     let mut change = Change::new().put(format!("{REPAIRS_PREFIX}{time_ms:013}"), what);
-    if let Some(oldest) = old.first().filter(|_| old.len() >= MAX_RECORDS) {
+    let oldest = old.iter().min_by_key(|record| record.mod_revision);
+    if let Some(oldest) = oldest.filter(|_| old.len() >= MAX_RECORDS) {
         change = change.delete(oldest.key.clone());
     }
     kv.txn(change.into_txn()).await.map(drop)

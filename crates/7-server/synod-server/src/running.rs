@@ -285,6 +285,9 @@ impl Startup<'_> {
             clock,
             partition_threads: extra.partition_thread_count(),
         });
+        let handle = handle.with_clock(node_loop.cluster_time.clock.clone());
+        let (time, kv) = (node_loop.cluster_time.clone(), Embedded::new(handle.clone()));
+        tokio::spawn(metrics.registry.with(|registry| time.monitor(kv, registry)));
         tokio::spawn(directories.run(
             folder.path().into(),
             metrics.clone(),
@@ -331,8 +334,10 @@ impl Startup<'_> {
         let (options, BootedNode { handle, metrics, users, .. }) = (self.options, node);
         let jwt = options.jwt.as_ref().map(Signer::load).transpose();
         let jwt = jwt.map_err(|error| OptionsError::BadTokenKey(error.to_string()))?;
-        let authenticator =
-            Arc::new(Authenticator::new(users.clone(), options.auth_token_ttl, jwt));
+        let authenticator = Arc::new(
+            Authenticator::new(users.clone(), options.auth_token_ttl, jwt)
+                .with_clock(handle.clock().clone()),
+        );
         let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
         let tables = synod_tables::Router::new(handle.clone());
         let broker =

@@ -9,8 +9,6 @@ use synod_jobs::cluster::Work;
 use synod_jobs::cluster::worker::ClaimedTask;
 use tokio::time::Instant;
 
-use super::threads::unix_ms;
-
 /// A point in the life of a thread.
 #[cfg(test)]
 #[derive(Clone, Copy, Debug)]
@@ -64,9 +62,9 @@ impl Failpoints {
         stores
     }
 
-    /// The machine's clock, see [`unix_ms`].
-    pub(super) fn unix_ms(&self) -> u64 {
-        unix_ms()
+    /// The time for job records, since 1970.
+    pub(super) fn unix_ms(&self, clock: &synod_client::ClusterClock) -> u64 {
+        clock.now_ms()
     }
 
     /// The elapsed time, on the clock that the coordinator uses to detect stalls.
@@ -118,9 +116,9 @@ impl Failpoints {
         }
     }
 
-    pub(super) fn unix_ms(&self) -> u64 {
+    pub(super) fn unix_ms(&self, clock: &synod_client::ClusterClock) -> u64 {
         let error = self.clock_error_ms.load(std::sync::atomic::Ordering::SeqCst);
-        unix_ms().saturating_add_signed(error)
+        clock.now_ms().saturating_add_signed(error)
     }
 
     pub(super) fn since(&self, then: Instant) -> Duration {

@@ -16,7 +16,6 @@ use synod_state::kv::{KeyRange, PutRequest, RangeRequest};
 use super::query::end_of;
 use super::retry::with_retries;
 use super::submit::SubmitError;
-use super::threads::unix_ms;
 
 /// Orphaned files are kept this long, which must exceed any clock skew.
 const ABANDONED_AFTER_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -132,6 +131,7 @@ pub(super) fn gone(id: &JobId) -> JobError {
 
 /// Removes orphaned files older than a day. If this fails, a later client does it.
 async fn remove_abandoned<K: Kv>(kv: &K) {
+    let Some(now) = kv.cluster_clock().get() else { return };
     let all = KeyRange::prefix(FILES);
     let mut rest = all.clone();
     loop {
@@ -144,7 +144,7 @@ async fn remove_abandoned<K: Kv>(kv: &K) {
         let id = key.and_then(|key| key.split_once('/')?.0.parse::<JobId>().ok());
         let next = match id {
             Some(id) => {
-                if is_old(&id) {
+                if is_old(&id, now.as_millis() as u64) {
                     // Only if the job has no record.
                     remove(kv, &id).await;
                 }
@@ -157,8 +157,8 @@ async fn remove_abandoned<K: Kv>(kv: &K) {
 }
 
 /// Whether the timestamp in the job ID is older than `ABANDONED_AFTER_MS`.
-fn is_old(id: &JobId) -> bool {
+fn is_old(id: &JobId, now_ms: u64) -> bool {
     let name = id.to_string();
     let submitted = name.split_once('-').and_then(|(ms, _)| u64::from_str_radix(ms, 16).ok());
-    submitted.is_some_and(|ms| ms.saturating_add(ABANDONED_AFTER_MS) < unix_ms())
+    submitted.is_some_and(|ms| ms.saturating_add(ABANDONED_AFTER_MS) < now_ms)
 }

@@ -27,7 +27,6 @@ use super::permissions::needed_for_urls;
 use super::retry::with_retries;
 use super::sending::{Stored, gone, remove, send};
 use super::stores::{is_file_url, local_stores};
-use super::threads::unix_ms;
 
 /// Why a submitted job has no result.
 #[derive(Debug, Error)]
@@ -105,12 +104,13 @@ async fn create_job<K: Kv>(
     files: Vec<CacheFile>,
     build: String,
 ) -> Result<JobId, SubmitError> {
-    let id = new_job_id();
+    let submitted_ms = kv.cluster_clock().now_ms();
+    let id = new_job_id(submitted_ms);
     let stored = send(kv, &spec, files, &id).await?;
     spec.sent = stored.as_ref().map(|stored| stored.sent.clone());
     let record = JobRecord {
         name: spec.display_name().to_owned(),
-        submitted_ms: unix_ms(),
+        submitted_ms,
         runs_commands: false,
         attempts: MAX_ATTEMPTS,
         reduce_attempts: None,
@@ -286,8 +286,8 @@ fn for_cluster(spec: &JobSpec, jobs: &Jobs) -> Result<JobSpec, JobError> {
 }
 
 /// Jobs sort by the time of their submission.
-fn new_job_id() -> JobId {
-    let name = format!("{:012x}-{:08x}", unix_ms(), fastrand::u32(..));
+fn new_job_id(now_ms: u64) -> JobId {
+    let name = format!("{now_ms:012x}-{:08x}", fastrand::u32(..));
     name.parse().expect("it holds hexadecimal digits and a dash")
 }
 

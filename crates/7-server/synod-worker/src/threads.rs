@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use bytes::Bytes;
 use synod_jobs::cluster::attempt::{Attempt, AttemptError, WorkMeter};
@@ -408,12 +408,6 @@ pub(super) fn map_locations(
         maps.push(MapLocation { map, attempt, worker, address, file, section, index_crc32c });
     }
     Some(maps)
-}
-
-/// This machine's clock, milliseconds since 1970. For people only: it may jump.
-pub(super) fn unix_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
 pub(super) fn spawn(body: impl FnOnce() + Send + 'static) -> std::io::Result<()> {

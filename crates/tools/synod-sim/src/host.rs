@@ -79,6 +79,8 @@ pub struct Process {
     /// Not appended yet, because the disk was full.
     pub refused: VecDeque<LogBatch>,
     pub votes: DurableVotes,
+    /// When the node last knew the cluster time, and its value.
+    pub cluster_time: Option<(TrueTime, Duration)>,
 }
 
 /// One virtual machine.
@@ -87,6 +89,8 @@ pub struct Host {
     pub disk: VirtualDisk,
     pub engine: MemoryEngine,
     pub clock: Clock,
+    /// How far its wall clock is ahead.
+    pub wall_error_days: i64,
     /// What runs on it; `None` while it is down.
     pub process: Option<Process>,
     /// Incremented by each start. Events scheduled for an older generation are ignored.
@@ -123,6 +127,7 @@ impl Host {
             disk: VirtualDisk::new(seed),
             engine: MemoryEngine::new(),
             clock,
+            wall_error_days: 0,
             process: None,
             generation: 0,
             paused_until: 0,
@@ -172,7 +177,16 @@ impl Host {
         let front = Front::default();
         let own_requests = BTreeSet::new();
         let votes = DurableVotes::new(node.status().term);
-        self.process = Some(Process { node, front, own_requests, wal, syncing, refused, votes });
+        self.process = Some(Process {
+            node,
+            front,
+            own_requests,
+            wal,
+            syncing,
+            refused,
+            votes,
+            cluster_time: None,
+        });
         self.wake_at = None;
         self.sync_ends = now;
         Ok(())
@@ -183,6 +197,13 @@ impl Host {
         self.process = None;
         self.disk.crash(crash);
         self.engine.crash(crash, rng);
+    }
+
+    /// What its wall clock shows.
+    pub(crate) fn read_wall_clock(&self, now: TrueTime) -> Duration {
+        let error = Duration::from_hours(24 * self.wall_error_days.unsigned_abs());
+        let right = wall_clock(self.id, now);
+        if self.wall_error_days < 0 { right - error } else { right + error }
     }
 
     /// Whether a process runs.
@@ -243,7 +264,7 @@ pub fn peer_url(number: u64) -> String {
     format!("http://10.0.0.{number}:2380")
 }
 
-/// An exclusive bound on the difference between two hosts' wall clocks.
+/// An exclusive bound on the difference between two wall clocks that are set correctly.
 pub(crate) const MAX_WALL_SKEW: Duration = Duration::from_millis(50);
 
 /// When every run begins, since 1970.

@@ -63,8 +63,10 @@ pub struct PartitionHost {
     pub is_over_quota: bool,
     /// The data of all replicas, as of the last tick.
     pub stored_bytes: u64,
-    /// Since 1970, by this node's clock.
-    pub wall_clock_ms: u64,
+    /// The last known cluster time, since 1970.
+    wall_clock_ms: u64,
+    /// The node does not know the cluster time now, so its leaders execute no calls.
+    awaits_time: bool,
     is_stopping: bool,
 
     replicas: BTreeMap<GroupId, Box<Replica>>,
@@ -118,6 +120,7 @@ impl PartitionHost {
             is_over_quota: false,
             stored_bytes: 0,
             wall_clock_ms: 0,
+            awaits_time: false,
             is_stopping: false,
             replicas: BTreeMap::new(),
             tombstones: BTreeMap::new(),

@@ -4,6 +4,7 @@
 //! which it can be removed or its snapshot can be taken, however busy it is.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use synod_base::{GroupId, Instant};
 
@@ -34,6 +35,16 @@ impl Tasks {
 }
 
 impl PartitionHost {
+    /// Sets the time since 1970 by which leaders expire and stamp data. Their calls wait while it is `None`.
+    pub fn on_cluster_time(&mut self, time: Option<Duration>) {
+        let has_waited = std::mem::replace(&mut self.awaits_time, time.is_none());
+        let Some(time) = time else { return };
+        self.wall_clock_ms = time.as_millis() as u64;
+        if has_waited {
+            self.ready.extend(self.replicas.keys());
+        }
+    }
+
     /// Appends the tasks that are ready to run, at most one for each replica.
     pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
         if self.is_stalled() {
@@ -46,10 +57,10 @@ impl PartitionHost {
             let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
             tasks.extend(replica.start_task(
                 now,
-                self.wall_clock_ms,
+                (!self.awaits_time).then_some(self.wall_clock_ms),
                 is_full || self.is_over_quota,
             ));
-            replica.wants_task()
+            replica.wants_task() && !self.awaits_time
         });
     }
 

@@ -48,11 +48,16 @@ impl Replica {
     }
 
     /// `None` if there is nothing to do, or if an open batch waits for more calls.
-    pub fn start_task(&mut self, now: Instant, wall_clock_ms: u64, is_full: bool) -> Option<Task> {
+    pub fn start_task(
+        &mut self,
+        now: Instant,
+        wall_clock_ms: Option<u64>,
+        is_full: bool,
+    ) -> Option<Task> {
         let needs_apply = self.needs_apply();
         let limit = self.apply_limit();
         self.apply_queue.fill(&mut self.machine.as_mut()?.input, limit);
-        let leader = self.leader_input(now, wall_clock_ms, is_full);
+        let leader = wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full));
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
         machine.input.leader = leader;

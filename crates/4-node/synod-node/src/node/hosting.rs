@@ -29,11 +29,6 @@ impl Node {
         self.groups.readers.clone()
     }
 
-    /// Sets the Unix time. Call it before each turn: Redis keys expire by their leader's wall clock.
-    pub fn on_wall_clock(&mut self, since_1970: std::time::Duration) {
-        self.groups.wall_clock_ms = since_1970.as_millis() as u64;
-    }
-
     /// Roughly how much applied data is still in memory, and will go to the engine later.
     #[must_use]
     pub fn unwritten_bytes(&self) -> u64 {

@@ -78,8 +78,11 @@ impl Client {
         self.leader = *ALL[1..].iter().find(|node| self.world.replicas(**node)[0].leads).unwrap();
     }
 
-    fn set_clock(&mut self, node: NodeId, since_1970: u64) {
-        self.world.node_mut(node).on_wall_clock(seconds(since_1970));
+    fn set_clocks(&mut self, nodes: &[NodeId], since_1970: u64) {
+        for node in nodes {
+            self.world.node_mut(*node).on_wall_clock(seconds(since_1970));
+        }
+        self.world.settle();
     }
 }
 
@@ -142,16 +145,30 @@ fn what_a_dead_leader_has_held_back_is_not_lost() {
 }
 
 #[test]
-fn a_key_that_a_wrong_clock_has_ended_stays_gone_and_later_ones_expire_in_time() {
+fn a_leader_whose_clock_jumps_expires_keys_by_the_time_of_the_majority() {
     let mut client = Client::new();
-    ALL.into_iter().for_each(|node| client.set_clock(node, 1000));
+    client.set_clocks(&ALL, 100_000);
     assert_eq!(client.ask("set lock first ex 30"), "+OK");
-    client.set_clock(ALL[0], 90_000);
+    for wrong in [900_000, 1000] {
+        client.set_clocks(&ALL[..1], wrong);
+        assert_eq!(client.ask("ttl lock"), ":30");
+    }
+    client.world.advance(seconds(31));
+    assert_eq!(client.ask("exists lock"), ":0");
+}
+
+#[test]
+fn a_key_that_wrong_clocks_have_ended_stays_gone_and_later_ones_expire_in_time() {
+    let mut client = Client::new();
+    client.set_clocks(&ALL, 1000);
+    assert_eq!(client.ask("set lock first ex 30"), "+OK");
+    client.set_clocks(&ALL, 90_000);
     assert_eq!(client.ask("exists lock"), ":0");
     client.lose_leader();
+    client.set_clocks(&ALL[1..], 1000);
     assert_eq!(client.ask("set lock second nx ex 30"), "+OK");
     for (time, left) in [(1020, ":10"), (1015, ":10"), (1031, ":-2")] {
-        client.set_clock(client.leader, time);
+        client.set_clocks(&ALL[1..], time);
         assert_eq!(client.ask("ttl lock"), left);
     }
 }

@@ -29,6 +29,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
                 found.extend(space(&name, scrape));
                 found.extend(damage(&name, scrape));
                 found.extend(slow_wal(&name, pages));
+                found.extend(super::clocks::finding(&name, scrape));
             }
         }
     }

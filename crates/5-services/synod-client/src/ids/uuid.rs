@@ -19,10 +19,15 @@ impl Uuids {
     /// Returns the next UUID; `None` if the system's random number generator fails.
     pub fn next(&self) -> Option<String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| t.as_millis() as u64);
+        self.next_at(now)
+    }
+
+    /// Like [`Uuids::next`], at this time in milliseconds since 1970.
+    pub fn next_at(&self, now_ms: u64) -> Option<String> {
         let mut random = [0; 8];
         let rng: &dyn SecureRandom = provider().secure_random;
         rng.fill(&mut random).ok()?;
-        Some(text(self.step(now), u64::from_be_bytes(random)))
+        Some(text(self.step(now_ms), u64::from_be_bytes(random)))
     }
 
     /// The counter has the 12 bits below the timestamp. It keeps counting if the clock goes back, and

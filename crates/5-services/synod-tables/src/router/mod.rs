@@ -43,6 +43,12 @@ struct RouteCache {
 }
 
 impl Router {
+    /// The cluster time of its node.
+    #[must_use]
+    pub fn clock(&self) -> &synod_client::ClusterClock {
+        self.kv.node().clock()
+    }
+
     /// Creates a router with an empty cache.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {

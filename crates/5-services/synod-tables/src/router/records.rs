@@ -246,7 +246,7 @@ fn unreadable_record(record: &KeyValue) -> TableError {
 const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 
 /// Followed by the name of a topic's table.
-const CONFIG_PREFIX: &str = "synod/tables/.config/";
+pub(crate) const CONFIG_PREFIX: &str = "synod/tables/.config/";
 
 /// The first byte of a record.
 const FORMAT: u8 = 1;

@@ -38,9 +38,12 @@ impl Session<'_> {
         let started = Instant::now();
         let request: ProduceRequest = header.decode_body(body)?;
         let (acks, asked) = (request.acks, ByTopic::map(&request.topics, |_, own| own.index));
-        let now_ms = self.broker.now_ms();
         self.note_first_batches(&request);
-        let mut batches = match self.validate_request(&request, now_ms).await {
+        let (now_ms, validated) = match self.broker.now_ms().await {
+            Ok(now_ms) => (now_ms, self.validate_request(&request, now_ms).await),
+            Err(code) => (0, Err(code)),
+        };
+        let mut batches = match validated {
             Ok(batches) => batches,
             Err(code) => ByTopic::flatten(&asked).iter().map(|_| Err(code.into())).collect(),
         };

@@ -23,7 +23,8 @@ impl Broker {
     /// Writes the markers of a decided transaction, and completes it.
     pub(crate) async fn finish_txn(&self, markers: &Markers) -> Result<(), ErrorCode> {
         let Markers { producer, txn, commit, .. } = *markers;
-        let command = Command::EndTxn { producer, txn, commit, now_ms: self.now_ms() };
+        let now_ms = self.now_ms().await.or(Err(NO_COORDINATOR))?;
+        let command = Command::EndTxn { producer, txn, commit, now_ms };
         self.write_to_all(&markers.partitions, &command).await?;
         self.coordinate::<bool>(Call::CompleteTxn { id: markers.id.clone(), txn }).await.map(drop)
     }
@@ -111,7 +112,8 @@ impl Session<'_> {
             let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
             let call = TxnCall::Add(all.clone());
             let (_, txn) = self.call_txn(&request.transactional_id, producer, call).await?;
-            let command = Command::BeginTxn { producer, txn, now_ms: self.broker.now_ms() };
+            let now_ms = self.broker.now_ms().await.or(Err(NO_COORDINATOR))?;
+            let command = Command::BeginTxn { producer, txn, now_ms };
             self.broker.write_to_all(&all, &command).await
         };
         let result = add.await;
@@ -182,7 +184,7 @@ impl Session<'_> {
         request: ListTransactionsRequest,
     ) -> ListTransactionsResponse {
         let result = self.list::<Transaction>(Call::ListTxns(None)).await;
-        let (error, now_ms) = (ErrorCode::of(&result), self.broker.now_ms());
+        let (error, now_ms) = (ErrorCode::of(&result), self.broker.router.clock().now_ms() as i64);
         let (states, ids) =
             (BTreeSet::from_iter(request.states), BTreeSet::from_iter(request.producer_ids));
         let wanted = result.unwrap_or_default().into_iter().filter(|txn| {

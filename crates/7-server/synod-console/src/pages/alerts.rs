@@ -14,7 +14,7 @@ use crate::layout::Page;
 use crate::request::PageRequest;
 use crate::widgets::{
     Severity, actions, aside, button, card, code, confirmation, cut, input, link, next_page, offer,
-    select, several, table, text, unix_time, when,
+    select, several, table, text, when,
 };
 
 pub(crate) const ADD: &str = "/console/alerts/add";
@@ -150,7 +150,8 @@ pub(crate) async fn silence(request: &PageRequest) -> Result<Link, PageError> {
     let Ok(minutes @ 1..=MAX_MINUTES) = request.fields.given("minutes")?.parse::<u64>() else {
         return Err(PageError::invalid(format!("A silence must last 1 to {MAX_MINUTES} minutes.")));
     };
-    let until_ms = (unix_time() + Duration::from_mins(minutes)).as_millis() as u64;
+    let until_ms =
+        (request.kv.node().clock().wait().await? + Duration::from_mins(minutes)).as_millis() as u64;
     Alerts::new(&request.kv).silence(request.fields.given("name")?, until_ms).await?;
     Ok(Section::Alerts.into())
 }

@@ -9,7 +9,7 @@ use synod_sql::Ddl;
 use tokio::time::{sleep, timeout};
 
 use super::SchemaChange;
-use crate::job::{Job, JobState, Work, wall_clock_ms};
+use crate::job::{Job, JobState, Work};
 use crate::limits::{POLL_INTERVAL, ROUTER_TIMEOUT, SHORT_DELAY};
 use crate::{jobs, runner};
 
@@ -22,7 +22,7 @@ pub async fn run_ddl(
     mut variables: Variables,
 ) -> Result<OkPacket, SqlError> {
     // A new column with DEFAULT NOW() must get the same value on every copy.
-    let now_ms = wall_clock_ms();
+    let now_ms = cluster.now_ms();
     let now = format!("{}.{:03}", now_ms / 1000, now_ms % 1000);
     variables.entry("timestamp".to_owned()).or_insert(now);
     // The trial cannot see the defaults of the other shards.

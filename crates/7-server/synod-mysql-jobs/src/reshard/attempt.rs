@@ -10,7 +10,7 @@ use super::{Reshard, enter, preflight, release, tables};
 use crate::binlog::starting_point;
 use crate::definition::Definition;
 use crate::error::{JobError, Result, within};
-use crate::job::{JobState, Work, wall_clock_ms};
+use crate::job::{JobState, Work};
 use crate::limits::{
     CAUGHT_UP_KEYS, MAX_SWITCH_DELAY, PAUSE_TIMEOUT, POLL_INTERVAL, RETRY_DELAY, ROUTER_TIMEOUT,
     STEP_TIMEOUT, URGENT_STEP_TIMEOUT,
@@ -98,7 +98,7 @@ impl Attempt<'_> {
         match step {
             Step::Pause | Step::Unpause | Step::Publish => {
                 if step == Step::Pause && self.record.existing().next().is_some() {
-                    self.record.paused_at_ms = Some(wall_clock_ms());
+                    self.record.paused_at_ms = Some(self.runner.cluster.now_ms());
                 }
                 let moves = self.record.moves.clone();
                 let update = self.update_catalog(|catalog| {
@@ -117,7 +117,7 @@ impl Attempt<'_> {
                     return Ok(());
                 }
                 // The pause includes the write that ended it.
-                self.record.end_pause(wall_clock_ms());
+                self.record.end_pause(self.runner.cluster.now_ms());
                 self.staged().save().await
             }
             Step::CleanUp => {

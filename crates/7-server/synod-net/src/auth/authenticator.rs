@@ -5,12 +5,13 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, Request};
 use synod_api::etcd::common_name::CommonName;
 use synod_api::etcd::service::Sender;
+use synod_client::ClusterClock;
 use synod_node::Identity;
 use synod_state::auth::{AuthRefusal, AuthRevision, TokenKey};
 use tokio::sync::watch;
@@ -29,6 +30,7 @@ pub struct Authenticator {
     token_ttl: Duration,
     /// Signs users' tokens instead of the cluster's secret.
     jwt: Option<Signer>,
+    clock: ClusterClock,
     cache: Mutex<TokenCache>,
     /// The last revision that was waited for and did not come.
     timed_out_revision: Mutex<AuthRevision>,
@@ -61,9 +63,16 @@ impl Authenticator {
             known,
             token_ttl,
             jwt,
+            clock: ClusterClock::default(),
             cache: Mutex::default(),
             timed_out_revision: Mutex::default(),
         }
+    }
+
+    /// Dates tokens by this clock, so that all members accept each other's.
+    #[must_use]
+    pub fn with_clock(self, clock: ClusterClock) -> Self {
+        Authenticator { clock, ..self }
     }
 
     /// Notes in a request who sends it.
@@ -111,7 +120,7 @@ impl Authenticator {
 
     /// A token for a user who has proved it; `None` where only others give them.
     pub fn issue_token(&self, name: String, proved_at: AuthRevision) -> Option<String> {
-        let issued_at = unix_seconds();
+        let issued_at = self.clock.now_ms() / 1000;
         let claims = Claims { name, proved_at, issued_at };
         match &self.jwt {
             Some(Signer { keys, ttl }) => jwt::sign(keys, &claims, issued_at + ttl.as_secs()),
@@ -171,13 +180,13 @@ impl Authenticator {
     fn is_valid(&self, validity: Validity) -> bool {
         match validity {
             Validity::SinceUsed(used) => used.elapsed() <= self.token_ttl,
-            Validity::Until(end) => unix_seconds() < end,
+            Validity::Until(end) => self.clock.now_ms() / 1000 < end,
         }
     }
 
     /// What a token says, if it is signed and its time is not over.
     fn read(&self, known: &AuthSnapshot, token: &str) -> Option<(Claims, Validity)> {
-        let now = unix_seconds();
+        let now = self.clock.now_ms() / 1000;
         if let Some(Signer { keys, .. }) = &self.jwt {
             let (claims, expires_at) = jwt::read(keys, token, now)?;
             return Some((claims, Validity::Until(expires_at)));
@@ -210,10 +219,6 @@ fn token(headers: &HeaderMap) -> Option<&str> {
         return None;
     }
     Some(value.strip_prefix("Bearer ").unwrap_or(value))
-}
-
-fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 /// Tokens remembered at once.

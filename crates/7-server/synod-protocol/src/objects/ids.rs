@@ -20,13 +20,21 @@ struct Generators {
     sonyflake: OnceCell<IdSource<Embedded>>,
     snowflake: OnceCell<IdSource<Embedded>>,
     uuids: Uuids,
+    /// Until the node has compared its clock.
+    early_uuids: Uuids,
 }
 
 impl IdGenerators {
     pub(super) fn new(node: NodeHandle) -> Self {
         let (sonyflake, snowflake) = (OnceCell::new(), OnceCell::new());
         let kv = Embedded::new(node);
-        IdGenerators(Arc::new(Generators { kv, sonyflake, snowflake, uuids: Uuids::default() }))
+        IdGenerators(Arc::new(Generators {
+            kv,
+            sonyflake,
+            snowflake,
+            uuids: Uuids::default(),
+            early_uuids: Uuids::default(),
+        }))
     }
 }
 
@@ -56,13 +64,23 @@ impl IdGenerators {
     }
 
     async fn next(&self, kind: IdKind) -> Result<String, IdError> {
-        let Generators { kv, sonyflake, snowflake, uuids } = &*self.0;
+        let Generators { kv, sonyflake, snowflake, uuids, early_uuids } = &*self.0;
+        let clock = kv.node().clock().clone();
         let (source, layout, key) = match kind {
             IdKind::Sonyflake => (sonyflake, Layout::SONYFLAKE, "synod/ids/sonyflake"),
             IdKind::Snowflake => (snowflake, Layout::SNOWFLAKE, "synod/ids/snowflake"),
-            IdKind::Uuid => return uuids.next().ok_or(IdError::Clock),
+            IdKind::Uuid => {
+                // UUIDs need no majority, but an unchecked clock must not advance the shared sequence.
+                let uuid = match clock.get() {
+                    Some(now) => uuids.next_at(now.as_millis() as u64),
+                    None => early_uuids.next(),
+                };
+                return uuid.ok_or(IdError::Clock);
+            }
         };
-        let settings = IdSettings { layout, ..IdSettings::default() };
+        clock.wait().await?;
+        let clock = Arc::new(move || clock.now_ms());
+        let settings = IdSettings { layout, clock, ..IdSettings::default() };
         let source = source.get_or_try_init(|| IdSource::open(kv, key, settings)).await?;
         source.next().await.map(|id| id.to_string())
     }

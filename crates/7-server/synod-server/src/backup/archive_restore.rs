@@ -7,11 +7,13 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_archive::{BackupError, Reader, Record};
 use synod_backup::{Bump, HashCheck, Snapshot};
 use synod_base::Revision;
 use synod_base::checksum::crc32c_append;
+use synod_base::time::RESTORED_ID_EPOCH_SECONDS;
 use synod_groups::{ApplyError, ReplicaRestore, Storage};
 use synod_request::groups::StateChunk;
 use synod_state::kv::Imported;
@@ -22,6 +24,7 @@ use thiserror::Error;
 use super::catalog::{groups_on, write_catalog};
 use super::file::SnapshotFile;
 use super::restoring::{RestoreFailure, fill, import};
+use super::topic_retention;
 use crate::bootstrap::Origin;
 use crate::data_folder::DataFolder;
 use crate::options::ServerOptions;
@@ -37,6 +40,9 @@ pub struct BackupRestore {
     pub time_seconds: u64,
     /// Leave out the users and roles.
     pub without_auth: bool,
+    /// Set `retention.ms` of all topics to -1, so that no record is deleted for its age. It must be the same
+    /// for all members.
+    pub keep_records: bool,
 }
 
 /// What the new data directory has.
@@ -69,7 +75,7 @@ impl BackupRestore {
     /// Restores the users too.
     #[must_use]
     pub fn new(member: ServerOptions, time_seconds: u64) -> Self {
-        BackupRestore { member, time_seconds, without_auth: false }
+        BackupRestore { member, time_seconds, without_auth: false, keep_records: false }
     }
 }
 
@@ -112,8 +118,16 @@ pub(super) fn restore_into(
         let (imported, next) =
             restore.key_value_store(folder.path(), &storage.engine, options.without_auth)?;
         replicas = restore.tables(storage, origin, next)?;
+        let manifest = &restore.backup.manifest;
+        if manifest.capture.catalog.tables.iter().any(|table| table.topic_name().is_some()) {
+            let age_seconds = options.time_seconds.saturating_sub(manifest.time_ms / 1000);
+            match options.keep_records {
+                true => topic_retention::lift(&storage.engine)?,
+                false => topic_retention::warn(&*storage.engine, Duration::from_secs(age_seconds))?,
+            }
+        }
         // The cluster's ID derives from this. Two backups may differ only in their partitions.
-        let id = restore.backup.manifest.capture.id.to_le_bytes();
+        let id = (manifest.capture.id ^ u64::from(options.keep_records)).to_le_bytes();
         let checksum = crc32c_append(imported.checksum, &id);
         Ok::<_, BackupRestoreError>(Imported { checksum, ..imported })
     });
@@ -191,8 +205,7 @@ impl Restore<'_> {
 /// life, so this is ahead of them even if the old cluster was itself restored. It stays exact in the doubles
 /// of JavaScript and Lua.
 fn first_id(time_seconds: u64) -> u64 {
-    const START_OF_2026: u64 = 1_767_225_600;
-    (time_seconds + 1).saturating_sub(START_OF_2026) * 1_000_000
+    (time_seconds + 1).saturating_sub(RESTORED_ID_EPOCH_SECONDS) * 1_000_000
 }
 
 /// The start of the year 2200. A larger number is probably in milliseconds.

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -104,7 +104,12 @@ impl Backups {
         else {
             return Err(unavailable("the node is shutting down or overloaded"));
         };
-        let view = |revision: Revision| (revision, SystemTime::now(), self.engine.snapshot());
+        let clock = self.node.clock();
+        // A stale backup must work without a majority.
+        if !matches!(request, BackupRequest::Stale | BackupRequest::StaleTable(_)) {
+            clock.wait().await.map_err(unavailable)?;
+        }
+        let view = |revision: Revision| (revision, clock.now_ms(), self.engine.snapshot());
         let (capture, (revision, time, view)) = match request {
             BackupRequest::Consistent => self.router.capture(fastrand::u64(..), view).await?,
             BackupRequest::Stale | BackupRequest::StaleTable(_) => {
@@ -116,7 +121,7 @@ impl Backups {
         };
         let partition_bytes: u64 = capture.partitions.iter().map(|own| own.bytes).sum();
         let manifest = Manifest {
-            time_ms: time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64,
+            time_ms: time,
             cluster: header.cluster.0,
             revision: revision.0.unsigned_abs(),
             is_stale: *request != BackupRequest::Consistent,

@@ -32,8 +32,15 @@ pub(super) fn write_catalog(
     engine: &Arc<dyn Engine>,
     catalog: &RestoredCatalog,
 ) -> Result<(), EngineError> {
+    put_all(engine, catalog.records())
+}
+
+pub(super) fn put_all(
+    engine: &Arc<dyn Engine>,
+    records: Vec<(String, bytes::Bytes)>,
+) -> Result<(), EngineError> {
     let (mut kv, mut batch) = (Kv::load(engine.clone())?, WriteBatch::default());
-    for (key, value) in catalog.records() {
+    for (key, value) in records {
         let put = PutRequest { key: key.into(), value, ..PutRequest::default() };
         kv.execute(&Command::Put(put), &mut batch)?.expect("a put without a lease is not refused");
     }

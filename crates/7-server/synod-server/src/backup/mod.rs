@@ -11,6 +11,7 @@ mod recovery;
 mod restoring;
 mod save;
 mod sending;
+mod topic_retention;
 mod users;
 
 pub use archive_restore::{BackupRestore, BackupRestoreError, RestoredBackup, restore_backup};

@@ -43,6 +43,7 @@ use synod_storage::wal::Wal;
 use synod_worker::check_job_records;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::cluster_time::ClusterTime;
 use crate::error::ServerError;
 use crate::metrics::Metrics;
 use crate::peer::{JoinAnswer, PeerEvent, Transport};
@@ -102,6 +103,7 @@ pub(crate) struct NodeLoop {
     /// Read by requests that require a leader.
     has_leader: watch::Sender<bool>,
     tuning: watch::Sender<TuningStatus>,
+    pub(crate) cluster_time: ClusterTime,
     /// Read by the listeners to authenticate clients.
     users: watch::Sender<AuthSnapshot>,
     /// The next log file is ready, as far as is known.
@@ -139,6 +141,7 @@ impl NodeLoop {
         let now = parts.clock.now();
         NodeLoop {
             tuning: watch::Sender::new(parts.node.tuning_status()),
+            cluster_time: ClusterTime::new(),
             node: parts.node,
             reclaimer: Reclaimer::new(parts.engine.clone()),
             engine: parts.engine,
@@ -400,6 +403,7 @@ impl NodeLoop {
             }
         };
         self.metrics.requests_waiting.set(i64::try_from(self.waiting.len()).unwrap_or(i64::MAX));
+        self.cluster_time.publish(self.node.cluster_time(self.clock.now()));
         let has_leader = self.node.has_leader();
         self.has_leader.send_if_modified(|old| std::mem::replace(old, has_leader) != has_leader);
         Ok(if is_idle { self.node.next_deadline() } else { Instant::ZERO })

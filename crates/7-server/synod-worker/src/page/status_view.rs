@@ -23,7 +23,6 @@ use tokio::time::Instant;
 
 use super::{Question, Wanted, html};
 use crate::query::read_jobs_as;
-use crate::threads::unix_ms;
 
 /// Jobs that a list shows, the newest ones.
 const MAX_JOBS: usize = 200;
@@ -187,7 +186,7 @@ impl<K: Kv> StatusView<K> {
         let newest = view.jobs.iter().rev().take(MAX_JOBS);
         List {
             node: &self.node,
-            now_ms: unix_ms(),
+            now_ms: self.kv.cluster_clock().now_ms(),
             jobs: newest.filter_map(|(id, job)| JobRow::of(id, job, self.estimate(id))).collect(),
             jobs_left_out: view.jobs.len().saturating_sub(MAX_JOBS),
             workers: workers(view),
@@ -205,7 +204,7 @@ impl<K: Kv> StatusView<K> {
         }
         let detail = JobDetail::of(id, view, self.estimate(id));
         view.jobs.get_mut(id)?.stored_report = None;
-        Some(One { node: &self.node, now_ms: unix_ms(), job: detail? })
+        Some(One { node: &self.node, now_ms: self.kv.cluster_clock().now_ms(), job: detail? })
     }
 
     fn estimate(&self, id: &JobId) -> Option<Estimate> {

@@ -50,7 +50,7 @@ impl<K: Kv> JobService<K> {
                 }
                 continue;
             }
-            let unix_ms = self.facts.failpoints.unix_ms();
+            let unix_ms = self.facts.failpoints.unix_ms(&self.kv.cluster_clock());
             let Some(coordinator) = self.coordinator() else { return };
             coordinator.coordinator.set_wall_clock(unix_ms);
             match coordinator.next(now, &id) {
@@ -213,7 +213,7 @@ impl<K: Kv> JobService<K> {
     fn changes_after(&mut self, id: &JobId, result: WorkResult) -> Vec<Change> {
         let build = self.build.clone();
         let failed = self.coordination.failed_commits.get(id).copied().unwrap_or(0) + 1;
-        let unix_ms = self.facts.failpoints.unix_ms();
+        let unix_ms = self.facts.failpoints.unix_ms(&self.kv.cluster_clock());
         let Some(CoordinatorState { coordinator, view }) = self.coordinator() else {
             return Vec::new();
         };

@@ -193,7 +193,8 @@ impl<K: Kv> JobService<K> {
         while self.tasks.running.len() < self.tasks.slots as usize {
             let Some(member) = &self.member else { return };
             let (me, mine) = (&member.identity, &member.record);
-            let (now, unix_ms) = (self.started.elapsed(), self.facts.failpoints.unix_ms());
+            let (now, unix_ms) =
+                (self.started.elapsed(), self.facts.failpoints.unix_ms(&self.kv.cluster_clock()));
             let running = self.tasks.running.len() as u32;
             let ask = ClaimRequest { me, mine, busy: &busy, running, now, unix_ms };
             let Some(claim) = self.tasks.selector.next(&self.records.view, ask) else { return };

@@ -174,7 +174,7 @@ async fn files_of_a_client_that_died_before_its_job_was_there_are_removed_by_a_l
     put(&bench, &piece("000000000002-00000001"), b"a job's").await;
     put(&bench, &known.key(JobKey::Record), b"of another program").await;
     // This one may be about to write its job's record.
-    let young = format!("{:012x}-00000001", crate::threads::unix_ms());
+    let young = format!("{:012x}-00000001", std::time::UNIX_EPOCH.elapsed().unwrap().as_millis());
     put(&bench, &piece(&young), b"somebody's").await;
     own(&bench, "cat");
     let id = bench.submit(&job(&bench, &[])).await;

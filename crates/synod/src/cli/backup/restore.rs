@@ -45,6 +45,10 @@ pub struct Restore {
     /// Do not restore users and roles; every client will have read and write access
     #[arg(long)]
     without_auth: bool,
+    /// Set retention.ms of all topics to -1, so that the records of an old backup are not deleted;
+    /// give it for all members or none
+    #[arg(long, conflicts_with = "table")]
+    keep_records: bool,
     /// Restore only this table, into the running cluster at --endpoints
     #[arg(long, value_name = "NAME",
         conflicts_with_all = ["data", "name", "initial_cluster", "restore_time", "without_auth"])]
@@ -74,6 +78,7 @@ impl Restore {
         start_log();
         let mut options = BackupRestore::new(member, time);
         options.without_auth = self.without_auth;
+        options.keep_records = self.keep_records;
         let mut bar = Bar::new("restoring");
         let restored = restore_backup(reader, options, &mut |done| bar.show(done, bytes));
         drop(bar);
@@ -87,7 +92,11 @@ impl Restore {
         writeln!(out, "restored the cluster as of {taken} to {data}, with {replicas}")?;
         writeln!(out, "revisions continue after {}", restored.revision)?;
         if has_peers && self.restore_time.is_none() {
-            writeln!(out, "restore the other members from {path} with --restore-time {time}")?;
+            let keep = if self.keep_records { " --keep-records" } else { "" };
+            writeln!(
+                out,
+                "restore the other members from {path} with --restore-time {time}{keep}"
+            )?;
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use synod_storage::engine::Engine;
 use synod_storage::wal::LogRecord;
 
 use super::{SimEvent, World, WorldOutput};
+use crate::check::clocks;
 use crate::etcd::server::{self, Answered};
 use crate::history::Violation;
 use crate::host::wall_clock;
@@ -85,9 +86,16 @@ impl World {
                 return self.wake_at(id, until);
             }
             let local = host.clock.at(now);
+            let wall_time = host.read_wall_clock(now);
             let Some(process) = &mut host.process else { return };
-            process.node.on_wall_clock(wall_clock(id, now));
+            process.node.on_wall_clock(wall_time);
             let mut effects = process.turn(local);
+            if let Some(status) = process.node.cluster_time(local) {
+                process.cluster_time = Some((now, status.time));
+                if self.violations.is_empty() {
+                    self.violations.extend(clocks::check(id, status, wall_clock(id, now)));
+                }
+            }
             if self.counts.events.is_multiple_of(CHECK_EVERY) {
                 process.node.check();
             }

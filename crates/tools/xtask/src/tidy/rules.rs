@@ -162,6 +162,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-base/src/disk/real.rs", &["files"], "the real disk"),
     ("synod-storage/src/engine/fjall.rs", &["files", "threads"], "fjall owns its files"),
     ("synod-storage/src/engine/fjall/", &["files", "threads"], "as above"),
+    ("synod-client/src/cluster_clock.rs", &["clock"], "continues the time between turns"),
     ("synod-client/src/conformance/", &["clock"], "a suite for tests; bounds their waits"),
     ("synod-client/src/ids/", &["clock"], "ids tell the time"),
     ("synod-client/src/ids/address.rs", &["files", "sockets"], "which address is one's own"),

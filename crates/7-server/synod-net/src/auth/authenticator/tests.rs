@@ -59,7 +59,7 @@ fn a_certificate_counts_where_there_is_no_token() {
 fn a_token_ends_with_its_time_or_with_its_key() {
     let (knows, receiver) = watch::channel(known(b"secret"));
     let authenticator = Authenticator::new(receiver, Duration::ZERO, None);
-    let issued_at = unix_seconds() - 2;
+    let issued_at = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() - 2;
     let claims = Claims { name: "ann".to_owned(), proved_at: REVISION, issued_at };
     let old = tokens::sign(&knows.borrow().token_key, &claims);
     let invalid = Some(Err(AuthRefusal::InvalidToken));

@@ -14,7 +14,7 @@ use super::peers::{Peer, Peers};
 use super::poller::{PollResult, Poller};
 use super::post::{PostError, post};
 use super::state_file::{SavedState, StateFile};
-use super::{AlertState, json, wall_ms};
+use super::{AlertState, json};
 use crate::node_loop::Clock;
 use crate::protocols::ServerContext;
 
@@ -211,7 +211,7 @@ impl AlertDriver {
     }
 
     fn now(&self) -> Now {
-        Now { instant: self.clock.now(), wall_ms: wall_ms() }
+        Now { instant: self.clock.now(), wall_ms: self.alert_state.clock.now_ms() }
     }
 }
 

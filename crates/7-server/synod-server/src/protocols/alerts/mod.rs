@@ -12,7 +12,6 @@ mod state_file;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::Router;
 use axum::extract::State;
@@ -25,7 +24,7 @@ use futures_util::future::BoxFuture;
 use synod_alerts::{ConsumerLag, Overview, Settings, keys};
 use synod_api::etcd::service::Sender;
 use synod_client::mirror::Mirror;
-use synod_client::{Embedded, NodeHandle, RequestError};
+use synod_client::{ClusterClock, Embedded, NodeHandle, RequestError};
 use synod_net::auth::logins::{Logins, basic};
 use synod_net::auth::pages::{authorize, refusal};
 use synod_net::response::{JSON, respond};
@@ -53,6 +52,7 @@ pub(crate) struct AlertState {
     pub(super) lag: watch::Sender<Option<Arc<[ConsumerLag]>>>,
     settings: Mirror<Settings>,
     overview: watch::Sender<Overview>,
+    clock: ClusterClock,
     local: Local,
     dialer: Dialer,
     gossip: Arc<Gossip>,
@@ -68,7 +68,7 @@ impl AlertState {
     ) -> Self {
         let settings = Mirror::start(&Embedded::new(node.clone()), keys::all());
         let (lag, overview) = Default::default();
-        AlertState { lag, settings, overview, local, dialer, gossip }
+        AlertState { lag, settings, overview, clock: node.clock().clone(), local, dialer, gossip }
     }
 
     /// All alerts and rules, for where no users are asked for.
@@ -76,7 +76,7 @@ impl AlertState {
         let overview = self.overview.borrow().clone();
         self.settings.read(|settings| match settings.is_loaded() {
             // Who has just changed a rule sees that before the next round.
-            true => overview.with(settings, wall_ms()),
+            true => overview.with(settings, self.clock.now_ms()),
             false => overview,
         })
     }
@@ -142,8 +142,4 @@ async fn show(
 
 fn json(value: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("the keys of its maps are texts or numbers")
-}
-
-fn wall_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -12,7 +12,7 @@ use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 
-use super::status::{BackupStatus, now, time_in};
+use super::status::{BackupStatus, time_in};
 use crate::backup::Backups;
 use crate::extra_options::BackupSchedule;
 
@@ -59,8 +59,9 @@ impl Scheduler {
 
     async fn time_until_due(&self) -> Result<Duration, ClientError> {
         let last = Duration::from_secs(time_in(self.kv.get(SCHEDULED_KEY).await?.1.as_ref()));
+        let now = self.kv.cluster_clock().wait().await?;
         // A time far in the future comes from a wrong clock, and must not stop all backups.
-        let wait = last.saturating_add(self.schedule.interval).saturating_sub(now());
+        let wait = last.saturating_add(self.schedule.interval).saturating_sub(now);
         Ok(if wait > self.schedule.interval.saturating_mul(2) { Duration::ZERO } else { wait })
     }
 

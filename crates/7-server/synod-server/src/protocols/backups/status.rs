@@ -1,14 +1,14 @@
 //! When the cluster was last backed up, as this node knows it, and the metrics that show it.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_archive::LAST_BACKUP_KEY;
 use synod_base::Revision;
-use synod_client::Embedded;
 use synod_client::mirror::{Mirror, Records};
+use synod_client::{ClusterClock, Embedded};
 use synod_state::kv::{Event, KeyRange, KeyValue};
 
 use crate::extra_options::BackupSchedule;
@@ -18,6 +18,7 @@ pub(super) struct BackupStatus {
     pub failures: Counter,
     last: Mirror<LastBackup>,
     age_seconds: Gauge,
+    clock: ClusterClock,
 }
 
 /// In seconds since 1970: 0 if there was none, and `None` until the key has been read.
@@ -35,13 +36,14 @@ impl BackupStatus {
         let help = "Scheduled backups that failed on this node";
         registry.register("synod_backup_failures", help, failures.clone());
         let last = Mirror::start(kv, KeyRange::one(LAST_BACKUP_KEY));
-        BackupStatus { failures, last, age_seconds }
+        BackupStatus { failures, last, age_seconds, clock: kv.node().clock().clone() }
     }
 
     pub async fn update_metrics(&self) {
         loop {
             let last = self.last.wait_for(|last| last.0).await;
-            self.age_seconds.set(seconds(now().saturating_sub(Duration::from_secs(last))));
+            let now = Duration::from_millis(self.clock.now_ms());
+            self.age_seconds.set(seconds(now.saturating_sub(Duration::from_secs(last))));
             let changed = self.last.wait_for(|new| (new.0 != Some(last)).then_some(()));
             drop(tokio::time::timeout(UPDATE_INTERVAL, changed).await);
         }
@@ -61,11 +63,6 @@ impl Records for LastBackup {
 /// The number in a key, or 0.
 pub(super) fn time_in(record: Option<&KeyValue>) -> u64 {
     record.and_then(|record| str::from_utf8(&record.value).ok()?.parse().ok()).unwrap_or(0)
-}
-
-/// The time since 1970.
-pub(super) fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 fn seconds(time: Duration) -> i64 {

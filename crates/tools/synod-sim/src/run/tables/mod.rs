@@ -13,12 +13,13 @@ mod files;
 mod redis;
 mod topics;
 mod work;
+mod wrong_clocks;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_base::NodeId;
-use synod_client::{Inbound, NodeHandle};
+use synod_client::{ClusterClock, Inbound, NodeHandle};
 use synod_node::{Reply, RequestToken};
 use synod_tables::{Healing, Router, reconcile_with};
 use tokio::runtime::{Builder, Runtime};
@@ -46,6 +47,7 @@ pub(super) struct Tables {
 
 /// What runs in one process beside its node.
 struct Site {
+    clock: ClusterClock,
     inbox: mpsc::Receiver<Inbound>,
     waiting: BTreeMap<RequestToken, oneshot::Sender<Reply>>,
     tasks: JoinSet<()>,
@@ -86,6 +88,8 @@ impl Run {
             let _entered = self.tables.runtime.enter();
             let site = self.tables.sites.entry(host.id).or_insert_with(|| {
                 let (node, inbox) = NodeHandle::new(INBOX);
+                let clock = ClusterClock::unset();
+                let node = node.with_clock(clock.clone());
                 let (router, checker) = (Router::new(node.clone()), &self.tables.checker);
                 let mut tasks = JoinSet::new();
                 let counts = checker.clone();
@@ -102,13 +106,7 @@ impl Run {
                     }
                     Workload::Redis(endpoint)
                 } else if self.kind == Kind::Topics {
-                    topics::start_broker(
-                        &mut tasks,
-                        host,
-                        self.tables.advanced_to,
-                        router.clone(),
-                        checker,
-                    );
+                    topics::start_broker(&mut tasks, host, router.clone(), checker);
                     tasks.spawn(topics::move_replicas(
                         router.clone(),
                         checker.clone(),
@@ -128,8 +126,13 @@ impl Run {
                 if host.id == NodeId(1) {
                     tasks.spawn(convergence::inspect(node, router, checker.clone(), workload));
                 }
-                Site { inbox, waiting: BTreeMap::new(), tasks }
+                Site { clock, inbox, waiting: BTreeMap::new(), tasks }
             });
+            if let Some((at, time)) = host.process.as_ref().and_then(|own| own.cluster_time) {
+                site.clock.set(
+                    time + Duration::from_nanos(self.tables.advanced_to) - Duration::from_nanos(at),
+                );
+            }
             if let Some(Err(panic)) = site.tasks.try_join_next() {
                 std::panic::resume_unwind(JoinError::into_panic(panic));
             }
@@ -141,6 +144,7 @@ impl Run {
         } else {
             self.maybe_corrupt_a_replica();
         }
+        self.maybe_set_a_clock();
         self.alarm_at(now + TICK, Alarm::Tables);
         self.step_tables();
     }

@@ -40,7 +40,6 @@ pub(super) fn start(
         layout: LAYOUT,
         chunk_partitions: 3,
         upload_timeout_seconds: 7,
-        wall_clock: || 0,
         run_blocking: |work| work(),
     };
     let service = FileService::new(router.clone(), options);

@@ -26,11 +26,9 @@ use synod_tables::Router;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::checker::Shared;
-use crate::history::TrueTime;
-use crate::host::{Host, wall_clock};
+use crate::host::Host;
 use client::Client;
 pub(super) use consumers::inspect;
 pub(super) use operator::move_replicas;
@@ -71,21 +69,13 @@ impl Topics {
 }
 
 /// Starts the broker of a running host.
-pub(super) fn start_broker(
-    tasks: &mut JoinSet<()>,
-    host: &Host,
-    now: TrueTime,
-    router: Router,
-    checker: &Shared,
-) {
-    let (started, started_at) = (Instant::now(), wall_clock(host.id, now));
+pub(super) fn start_broker(tasks: &mut JoinSet<()>, host: &Host, router: Router, checker: &Shared) {
     let options = BrokerOptions {
         node: host.id,
         readers: host.process.as_ref().expect("the host is up").node.readers(),
         auto_create_topics: false,
         default_partitions: 1,
         cleanup_interval: Duration::from_secs(1),
-        wall_clock: Box::new(move || (started_at + started.elapsed()).as_millis() as i64),
         run_blocking: |work| work(),
     };
     let broker = Broker::new(router, options);
