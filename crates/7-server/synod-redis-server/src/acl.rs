@@ -211,11 +211,20 @@ fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer
             None => after.push(new.clone()),
         }
     }
-    let mut all = [&after, others].concat();
-    let by_keys = permissions::merged(&all);
     let channels = rules.channels.iter().cloned();
-    all.extend(channels.map(|range| Permission { access: Access::ReadWrite, range }));
-    if permissions::merged(&all) == by_keys { Ok(after) } else { Err(refusal(CHANNELS)) }
+    let channels =
+        Vec::from_iter(channels.map(|range| Permission { access: Access::ReadWrite, range }));
+    let names = |granted: &[Permission]| {
+        let merged = permissions::merged(granted);
+        (merged.read, merged.write)
+    };
+    // Keys grant their channels, so channel rules that allow more or fewer names would have no effect.
+    let keys = [names(&rules.keys), names(&[&after, others].concat())];
+    if channels.is_empty() || keys.contains(&names(&channels)) {
+        Ok(after)
+    } else {
+        Err(refusal(CHANNELS))
+    }
 }
 
 async fn delete(
@@ -262,7 +271,7 @@ async fn make(server: &RedisServer, who: &Identity, steps: Vec<AuthCommand>) -> 
     Ok(())
 }
 
-fn role_of(name: &str) -> String {
+pub(super) fn role_of(name: &str) -> String {
     format!("redis:{name}")
 }
 

@@ -18,6 +18,8 @@ use super::{RedisServer, acl, objects, permissions};
 
 /// Whom `AUTH` means if it names nobody.
 pub(super) const DEFAULT_USER: &str = "default";
+/// No change of a password makes a certificate void.
+pub(super) const BY_CERTIFICATE: AuthRevision = AuthRevision(u64::MAX);
 
 pub(super) struct Client {
     server: Arc<RedisServer>,
@@ -33,17 +35,16 @@ pub(super) struct Client {
 impl Client {
     pub fn new(server: Arc<RedisServer>, certified: Option<CommonName>, port: u16) -> Client {
         let who = match certified {
-            // No change of a password makes a certificate void.
-            Some(CommonName(name)) => Identity::User { name, proved_at: AuthRevision(u64::MAX) },
+            Some(CommonName(name)) => Identity::User { name, proved_at: BY_CERTIFICATE },
             None => Identity::Nobody,
         };
         let mut users = server.users.clone();
-        let access = permissions::access(&users.borrow_and_update(), &who);
+        let access = permissions::client_access(&users.borrow_and_update(), &who);
         Client { server, initial: who.clone(), who, users, access, port }
     }
 
     fn refresh_access(&mut self) {
-        self.access = permissions::access(&self.users.borrow_and_update(), &self.who);
+        self.access = permissions::client_access(&self.users.borrow_and_update(), &self.who);
     }
 
     async fn authenticate(&mut self, user: Option<Bytes>, password: Bytes) -> Result<(), Reply> {

@@ -9,6 +9,9 @@ use synod_state::auth::Access::{Read, Write};
 use synod_state::auth::{Permission, ROOT};
 use synod_state::kv::KeyRange;
 
+use crate::acl::role_of;
+use crate::client::{BY_CERTIFICATE, DEFAULT_USER};
+
 pub(super) const PREFIX: &[u8] = b"synod/redis/";
 
 /// From one name on, and before another or to the end.
@@ -16,9 +19,27 @@ pub(super) type Span = (Bytes, Option<Bytes>);
 
 /// A user's access to Redis keys. One who was deleted or has a new password must log in again.
 pub fn access(known: &AuthSnapshot, who: &Identity) -> Access {
-    if !known.enabled {
+    if known.enabled { access_by_roles(known, who) } else { Access::All }
+}
+
+/// A client's access. As in Redis, a user's rules apply once it has logged in, even if others need no login.
+pub(super) fn client_access(known: &AuthSnapshot, who: &Identity) -> Access {
+    if known.enabled {
+        return access_by_roles(known, who);
+    }
+    let Identity::User { name, proved_at } = who else { return Access::All };
+    // A certificate may be meant only for TLS, or for other protocols.
+    let has_rules = known.user(who).is_some_and(|user| user.roles.contains(&role_of(name)));
+    if &**name == DEFAULT_USER || (*proved_at == BY_CERTIFICATE && !has_rules) {
         return Access::All;
     }
+    match access_by_roles(known, who) {
+        Access::Some(own) if own == merged(&granted(known, [&ROOT.to_owned()])) => Access::All,
+        access => access,
+    }
+}
+
+fn access_by_roles(known: &AuthSnapshot, who: &Identity) -> Access {
     let Identity::User { name, proved_at } = who else { return Access::Unauthenticated };
     match known.users.get(&**name).filter(|user| user.since <= *proved_at) {
         None => Access::Unauthenticated,
