@@ -191,6 +191,8 @@ impl Node {
         if let Some(rewritten) = reserved::protect(self.identities.of(token), &command)? {
             self.rewritten.insert(token, std::mem::replace(&mut command, rewritten));
         }
+        let (auth, kv) = (&self.state.auth, &self.state.kv);
+        reserved::check_root_only(auth, kv, self.identities.of(token), &command)?;
         if Kv::needs_room(&command) {
             self.io.quota_alarm = self.is_over_quota();
             let is_exempt = || reserved::is_maintenance(self.identities.of(token), &command);

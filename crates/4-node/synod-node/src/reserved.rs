@@ -4,15 +4,17 @@
 //! - A range delete that extends beyond `synod/` skips all of `synod/`.
 //! - The table catalog, without which no row or Redis key can be found, is changed only by the table code
 //!   of a node. Other writes that touch it are rejected, including a delete of all of `synod/`.
+//! - The SQL shard map and the sites' records are changed only by root, whatever other roles grant.
 //!
 //! A command is rewritten before it is proposed, never when it is applied. The log therefore holds only
 //! commands that every released version applies in the same way.
 
 use bytes::Bytes;
 use synod_request::groups::LEDGER_KEY;
-use synod_state::auth::{AuthRefusal, Identity};
+use synod_state::auth::{Auth, AuthRefusal, Identity};
 use synod_state::kv::{
-    Command, CommandResult, DeleteRangeRequest, KeyRange, TxnOp, TxnOpResult, TxnRequest, TxnResult,
+    Command, CommandResult, DeleteRangeRequest, KeyRange, Kv, TxnOp, TxnOpResult, TxnRequest,
+    TxnResult,
 };
 
 /// The keys that start with `start`; `end` is the first key after them.
@@ -24,6 +26,10 @@ struct Prefix {
 
 const RESERVED: Prefix = Prefix { start: b"synod/", end: b"synod0" };
 const CATALOG: Prefix = Prefix { start: b"synod/tables/", end: b"synod/tables0" };
+const ROOT_ONLY: [Prefix; 2] = [
+    Prefix { start: b"synod/sql/", end: b"synod/sql0" },
+    Prefix { start: b"synod/sites/", end: b"synod/sites0" },
+];
 const MAINTENANCE_PREFIXES: [&[u8]; 4] =
     [b"synod/backup/", b"synod/repairs/", b"synod/replaced/", b"synod/replacing/"];
 
@@ -39,6 +45,43 @@ pub(crate) fn protect(who: &Identity, command: &Command) -> Result<Option<Comman
         Command::Compact { .. } | Command::LeaseGrant { .. } | Command::LeaseRevoke { .. } => None,
     };
     Ok(rewritten.map(Command::Txn))
+}
+
+/// Refuses a change of the keys that only root may change. The command has passed [`protect`].
+pub(crate) fn check_root_only(
+    auth: &Auth,
+    kv: &Kv,
+    who: &Identity,
+    command: &Command,
+) -> Result<(), AuthRefusal> {
+    let Err(refusal) = auth.check_root(who) else { return Ok(()) };
+    let needs_root = match command {
+        Command::Put(put) => is_root_only(&put.key),
+        Command::DeleteRange(delete) => has_root_only(&delete.range),
+        Command::Txn(txn) => changes_root_only(txn),
+        Command::LeaseRevoke { id } => {
+            kv.lease(*id).is_some_and(|lease| lease.keys.iter().any(|key| is_root_only(key)))
+        }
+        Command::Compact { .. } | Command::LeaseGrant { .. } => false,
+    };
+    if needs_root { Err(refusal) } else { Ok(()) }
+}
+
+fn changes_root_only(txn: &TxnRequest) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|op| match op {
+        TxnOp::Range(_) => false,
+        TxnOp::Put(put) => is_root_only(&put.key),
+        TxnOp::DeleteRange(delete) => has_root_only(&delete.range),
+        TxnOp::Txn(inner) => changes_root_only(inner),
+    })
+}
+
+fn is_root_only(key: &[u8]) -> bool {
+    ROOT_ONLY.iter().any(|prefix| key.starts_with(prefix.start))
+}
+
+fn has_root_only(range: &KeyRange) -> bool {
+    ROOT_ONLY.iter().any(|prefix| prefix.overlaps(range))
 }
 
 /// Turns the result of the command that [`protect`] returned into the result of the original.
