@@ -110,6 +110,9 @@ pub enum LeaderCall {
     Write(Bytes),
     /// Answers a query of the partition, linearizably.
     Read(Bytes),
+    /// The answer is an encoded `(LogIndex, Vec<LogIndex>)`: the leader's last applied entry, and the last
+    /// durable entry of each voter that is reachable.
+    Progress,
     /// Takes the next step towards these voters, with the first as leader.
     Reconfigure(Vec<NodeId>),
     /// Executes a call on the leader, which replicates its effects. For Redis, a
@@ -241,6 +244,7 @@ wire!(enum LeaderCall {
     0 => Write(command), 1 => Read(query), 2 => Reconfigure(voters), 3 => Execute(call),
     4 => SetConsensus(protocol), 5 => Pause(backup), 6 => Confirm { backup, position },
     7 => Interrupt,
+    70 => Progress,
 });
 wire!(enum Outcome {
     0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report),

@@ -486,6 +486,9 @@ pub trait Core {
     /// Its view of the group.
     fn status(&self) -> CoreStatus;
 
+    /// The last position that is durable on this node. A leader can commit beyond it.
+    fn durable_index(&self) -> LogIndex;
+
     /// Leader only: its followers; empty elsewhere.
     fn progress(&self) -> Vec<Progress>;
 

@@ -306,6 +306,10 @@ impl Core for SwitchingCore {
         self.active.status()
     }
 
+    fn durable_index(&self) -> LogIndex {
+        self.active.durable_index()
+    }
+
     fn progress(&self) -> Vec<Progress> {
         self.active.progress()
     }

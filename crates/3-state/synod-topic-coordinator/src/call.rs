@@ -43,7 +43,8 @@ pub struct Offset {
     pub offset: i64,
     pub leader_epoch: i32,
     pub metadata: String,
-    /// Set by the coordinator.
+    /// When its retention starts. In a call it counts from now, and is 0 unless the client has asked for a
+    /// longer retention.
     pub committed_ms: u64,
 }
 

@@ -270,4 +270,4 @@ const MAX_IDS: usize = 1_000_000;
 const TIMER_INTERVAL_MS: u64 = 100;
 const EXPIRY_INTERVAL_MS: u64 = 10 * 60 * 1000;
 /// Of unused groups and transactional IDs.
-const RETENTION_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+pub const RETENTION_MS: u64 = 7 * 24 * 60 * 60 * 1000;

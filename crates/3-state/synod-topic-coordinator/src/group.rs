@@ -112,7 +112,8 @@ impl Group {
 
     pub fn commit(&mut self, id: &str, offsets: Offsets, context: &mut Context) {
         for (partition, offset) in offsets {
-            let offset = Offset { committed_ms: context.wall_clock_ms, ..offset };
+            let committed_ms = context.wall_clock_ms.saturating_add(offset.committed_ms);
+            let offset = Offset { committed_ms, ..offset };
             self.offsets.0.insert(partition, offset);
             context.changed.insert(Key::Offset { group: id.into(), partition });
         }

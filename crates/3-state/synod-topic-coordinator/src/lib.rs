@@ -20,6 +20,6 @@ pub use call::{
     Call, Client, Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, Markers, Offset,
     Offsets, PartitionId, Subscription, TopicId, TxnCall, TxnReply,
 };
-pub use coordinator::{Coordinator, TxnActivity};
+pub use coordinator::{Coordinator, RETENTION_MS, TxnActivity};
 pub use records::{Change, adapt_restored};
 pub use transactions::{Transaction, TxnState};

@@ -63,6 +63,11 @@ impl Peers {
         (!peer.is_unreachable && !peer.header.is_stopping).then_some(peer.header.start_number)
     }
 
+    /// Whether it knows `LeaderCall::Progress`.
+    pub fn reports_progress(&self, node: NodeId) -> bool {
+        self.alive.get(&node).is_some_and(|peer| peer.version >= 4)
+    }
+
     pub fn alive_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.alive.keys().copied()
     }

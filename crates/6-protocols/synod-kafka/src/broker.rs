@@ -19,6 +19,7 @@ use tokio::sync::{Mutex, Semaphore, oneshot};
 
 use crate::connection::LARGE_REQUESTS_BYTES;
 use crate::host::{Host, Unrestricted};
+use crate::in_sync::InSyncReplicas;
 use crate::placement::PlacementCache;
 use crate::session::{CloseReason, Session};
 use crate::topics::{Topic, TopicCache};
@@ -30,6 +31,7 @@ pub struct Broker {
     pub(crate) router: Router,
     pub(crate) topics: TopicCache,
     pub(crate) placement: PlacementCache,
+    pub(crate) in_sync: InSyncReplicas,
     /// Concurrent changes to the catalog would conflict and be repeated.
     pub(crate) catalog_change: Mutex<()>,
     /// In bytes.
@@ -76,6 +78,7 @@ impl Broker {
             options,
             topics: TopicCache::new(router.clone()),
             placement: PlacementCache::new(router.clone()),
+            in_sync: InSyncReplicas::new(router.clone()),
             router,
             catalog_change: Mutex::default(),
             large_requests: Semaphore::new(LARGE_REQUESTS_BYTES),

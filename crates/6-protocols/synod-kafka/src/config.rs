@@ -19,6 +19,7 @@ pub(crate) struct Policy {
     pub max_compaction_lag_ms: i64,
     pub min_dirty_ratio: f64,
     pub max_batch_bytes: usize,
+    pub min_in_sync_replicas: usize,
     pub uses_log_append_time: bool,
     pub timestamp_before_max_ms: i64,
     pub timestamp_after_max_ms: i64,
@@ -47,9 +48,11 @@ pub(crate) const CONFIGS: &[(&str, &str, Values)] = &[
     ("max.message.bytes", "1048588", Between(0, MAX_BATCH_BYTES as i64)),
     ("message.timestamp.after.max.ms", "3600000", Between(0, MAX)),
     ("message.timestamp.before.max.ms", UNLIMITED, Between(0, MAX)),
+    ("message.timestamp.difference.max.ms", UNLIMITED, Between(0, MAX)),
     ("message.timestamp.type", "CreateTime", OneOf(&["CreateTime", "LogAppendTime"])),
     ("min.cleanable.dirty.ratio", "0.5", Ratio),
     ("min.compaction.lag.ms", "0", Between(0, MAX)),
+    ("min.insync.replicas", "1", Between(1, i32::MAX as i64)),
     ("retention.bytes", "-1", Between(-1, MAX)),
     ("retention.ms", "604800000", Between(-1, MAX)),
     ("segment.bytes", "1073741824", Between(1024, i32::MAX as i64)),
@@ -69,8 +72,6 @@ pub(crate) const CONFIGS: &[(&str, &str, Values)] = &[
     ("local.retention.ms", "-2", Ignored),
     ("message.downconversion.enable", "false", Ignored),
     ("message.format.version", "3.0-IV1", Ignored),
-    ("message.timestamp.difference.max.ms", UNLIMITED, Ignored),
-    ("min.insync.replicas", "1", Ignored),
     ("preallocate", "false", Ignored),
     ("remote.log.copy.disable", "false", Ignored),
     ("remote.log.delete.on.disable", "false", Ignored),
@@ -84,6 +85,15 @@ impl Policy {
     pub fn new(config: &TopicConfig) -> Self {
         let text = |name| value_of(config, name);
         let number = |name| text(name).parse().unwrap_or(MAX);
+        // The older config limits each direction that has no limit of its own.
+        let time_limit = |name: &'static str| {
+            let both = "message.timestamp.difference.max.ms";
+            number(if config.contains_key(both) && !config.contains_key(name) {
+                both
+            } else {
+                name
+            })
+        };
         Policy {
             deletes: text("cleanup.policy").contains("delete"),
             compacts: text("cleanup.policy").contains("compact"),
@@ -96,9 +106,11 @@ impl Policy {
             max_compaction_lag_ms: number("max.compaction.lag.ms"),
             min_dirty_ratio: text("min.cleanable.dirty.ratio").parse().unwrap_or(1.0),
             max_batch_bytes: number("max.message.bytes") as usize,
+            // Earlier releases stored any text.
+            min_in_sync_replicas: text("min.insync.replicas").parse().unwrap_or(1),
             uses_log_append_time: text("message.timestamp.type") == "LogAppendTime",
-            timestamp_before_max_ms: number("message.timestamp.before.max.ms"),
-            timestamp_after_max_ms: number("message.timestamp.after.max.ms"),
+            timestamp_before_max_ms: time_limit("message.timestamp.before.max.ms"),
+            timestamp_after_max_ms: time_limit("message.timestamp.after.max.ms"),
         }
     }
 }

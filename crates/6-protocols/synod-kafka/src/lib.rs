@@ -11,6 +11,7 @@ mod cleaner;
 mod config;
 mod connection;
 mod host;
+mod in_sync;
 mod maintenance;
 mod placement;
 mod session;

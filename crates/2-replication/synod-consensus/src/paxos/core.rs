@@ -328,6 +328,10 @@ impl Core for PaxosCore {
         }
     }
 
+    fn durable_index(&self) -> LogIndex {
+        self.log.durable()
+    }
+
     fn progress(&self) -> Vec<Progress> {
         let State::Leading(leading) = &self.state else { return Vec::new() };
         let progress = leading.followers.iter().map(|(&node, follower)| Progress {

@@ -434,6 +434,10 @@ impl Core for RaftCore {
         }
     }
 
+    fn durable_index(&self) -> LogIndex {
+        LogIndex(self.node.raft.raft_log.persisted)
+    }
+
     fn progress(&self) -> Vec<Progress> {
         if !self.is_leader() {
             return Vec::new();

@@ -161,6 +161,11 @@ impl PartitionHost {
             {
                 Err(CallError::OutdatedNode(peer))
             }
+            Call::Leader { call: LeaderCall::Progress, .. }
+                if !self.peers.reports_progress(peer) =>
+            {
+                Err(CallError::OutdatedNode(peer))
+            }
             Call::Create { kind, groups, .. } if !self.peers.knows_kinds(peer) => {
                 let is_inferable = inference::is_inferable(Some(kind));
                 is_inferable.then_some(Call::CreateUntyped(groups)).ok_or(CallError::Malformed)
@@ -230,6 +235,9 @@ impl PartitionHost {
             LeaderCall::Write(command) => {
                 let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
                 replica.write(id, command, is_full || self.is_over_quota).map(|()| None)
+            }
+            LeaderCall::Progress => {
+                Ok(Some(Outcome::Answer(replica.progress(&self.peers).to_bytes())))
             }
             LeaderCall::Read(query) => replica.read(id, query).map(|()| None),
             LeaderCall::Execute(call) => {

@@ -210,6 +210,16 @@ impl Replica {
         self.core.status().role == Role::Leader
     }
 
+    /// The answer to `LeaderCall::Progress`.
+    pub fn progress(&self, peers: &Peers) -> (LogIndex, Vec<LogIndex>) {
+        let mut followers = self.core.progress();
+        followers.retain(|one| {
+            self.membership.voters.contains(&one.node) && peers.callable(one.node).is_some()
+        });
+        let durable = followers.iter().map(|one| one.matched).chain([self.core.durable_index()]);
+        (self.applied.index, durable.collect())
+    }
+
     pub fn is_only_voter(&self) -> bool {
         self.membership.voters == [self.me]
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
-use synod_base::{ClusterId, ConsensusProtocol, GroupId, NodeId, Revision};
+use synod_base::{ClusterId, ConsensusProtocol, GroupId, LogIndex, NodeId, Revision, Wire};
 use synod_client::Kv;
 use synod_request::groups::{Call, CallError, LEDGER_KEY, LeaderCall, Outcome};
 use synod_request::{Member, Request};
@@ -172,6 +172,18 @@ impl Router {
             Some(Outcome::Answer(answer)) => Ok(answer),
             Some(_) => Err(TableError::unexpected()),
             None => Err(TableError::NoSuchTable(table.into())),
+        }
+    }
+
+    /// How far a group's replicas have come: see [`LeaderCall::Progress`]. It never retries.
+    pub async fn replica_progress(
+        &self,
+        leader: NodeId,
+        group: GroupId,
+    ) -> Result<(LogIndex, Vec<LogIndex>), CallError> {
+        match self.call(leader, Call::Leader { group, call: LeaderCall::Progress }).await? {
+            Outcome::Answer(answer) => Wire::from_bytes(answer).or(Err(CallError::Unknown)),
+            _ => Err(CallError::Unknown),
         }
     }
 

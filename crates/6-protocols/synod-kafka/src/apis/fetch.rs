@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::respond;
-use super::routing::Route;
+use super::routing::{Route, check_leader_epoch};
 use crate::host::Access;
 use crate::session::Session;
 
@@ -84,6 +84,8 @@ impl Session<'_> {
         let names = asked.iter().map(|(name, own)| (*name, own.index)).collect();
         let routes = self.route(names, Access::Read, true).await;
         let sources = asked.iter().zip(routes).map(|((_, asked), route)| {
+            let route = route
+                .and_then(|route| check_leader_epoch(asked.current_leader_epoch).map(|()| route));
             let fetch = Fetch {
                 offset: asked.fetch_offset,
                 max_bytes: asked.max_bytes.max(0) as u32,

@@ -5,6 +5,7 @@ use synod_kafka_wire::messages::*;
 use synod_topic_log::{Command, Query};
 
 use super::respond;
+use super::routing::check_leader_epoch;
 use crate::broker::for_all;
 use crate::host::Access;
 use crate::session::Session;
@@ -17,6 +18,7 @@ impl Session<'_> {
                 self.check_topic(name, Access::Describe)?;
                 let (topic, group) =
                     topics.as_ref().ok_or(UNAVAILABLE)?.partition(name, asked.index)?;
+                check_leader_epoch(asked.current_leader_epoch)?;
                 let query = Query::ListOffset { timestamp: asked.timestamp, read_committed };
                 self.broker.query(topic, group, query).await
             })

@@ -9,7 +9,9 @@ use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, RequestHeader};
 use synod_tables::MAX_PARTITIONS;
-use synod_topic_coordinator::{Call, Committer, GroupCall, Offset, Offsets, PartitionId, TxnCall};
+use synod_topic_coordinator::{
+    Call, Committer, GroupCall, Offset, Offsets, PartitionId, RETENTION_MS, TxnCall,
+};
 
 use super::respond;
 use super::transactions::for_old_version;
@@ -28,7 +30,9 @@ impl Session<'_> {
     pub async fn commit_offsets(&self, request: OffsetCommitRequest) -> OffsetCommitResponse {
         let OffsetCommitRequest { group_id, generation, member_id, instance_id, topics, .. } =
             request;
-        let (commit, offsets) = self.check_offsets(&topics).await;
+        let (commit, mut offsets) = self.check_offsets(&topics).await;
+        let extension_ms = (request.retention_time_ms.max(0) as u64).saturating_sub(RETENTION_MS);
+        offsets.values_mut().for_each(|offset| offset.committed_ms = extension_ms);
         let committer = Committer { generation, member_id, instance_id };
         let result =
             self.call_group::<bool>(&group_id, GroupCall::Commit { committer, offsets }).await;

@@ -20,6 +20,7 @@ use super::topics::check_name;
 use crate::broker::{APPEND_PERMITS, decode};
 use crate::config::Policy;
 use crate::host::{Access, Resource};
+use crate::in_sync::{InSyncReplicas, Required};
 use crate::session::{CloseReason, Response, Session};
 
 struct ValidBatch {
@@ -47,6 +48,14 @@ impl Session<'_> {
             Ok(batches) => batches,
             Err(code) => ByTopic::flatten(&asked).iter().map(|_| Err(code.into())).collect(),
         };
+        if acks == ALL_ACKS {
+            self.refuse_under_replicated(&mut batches).await;
+        }
+        let required =
+            Vec::from_iter(batches.iter().flatten().map(|one| one.route.required_replicas()));
+        let waits = acks == ALL_ACKS && required.iter().any(Option::is_some);
+        let (in_sync, timeout_ms) =
+            (waits.then(|| self.broker.in_sync.clone()), request.timeout_ms);
         let cost = batches.iter().flatten().map(|one| one.bytes.len().div_ceil(BYTES_PER_PERMIT));
         let cost = cost.sum::<usize>().min(APPEND_PERMITS) as u32;
         let permits = self.broker.appends.clone().acquire_many_owned(cost).await;
@@ -57,12 +66,22 @@ impl Session<'_> {
         let may_overtake = self.state().forwarded_batches > 0;
         self.state().forwarded_batches += forwarded;
         // A task, so that a client which reads no responses keeps no permits.
-        let answers = tokio::spawn(async move { (join_all(writes).await, permits).0 });
+        let answers = tokio::spawn(async move {
+            let answers = (join_all(writes).await, permits).0;
+            let confirmations = match in_sync {
+                Some(in_sync) => confirm(&in_sync, required, &answers, timeout_ms).await,
+                None => Vec::new(),
+            };
+            (answers, confirmations)
+        });
         Ok(Box::pin(async move {
-            let mut answers = answers.await.unwrap_or_default().into_iter();
+            let (answers, confirmations) = answers.await.unwrap_or_default();
+            let (mut answers, mut confirmations) = (answers.into_iter(), confirmations.into_iter());
             self.state().forwarded_batches -= forwarded;
             let results = Vec::from_iter(batches.into_iter().map(|batch| {
-                self.on_appended(&batch?, answers.next().unwrap_or(Err(CallError::Unknown)))
+                let (batch, confirmed) = (batch?, confirmations.next().unwrap_or(Ok(())));
+                self.on_appended(&batch, answers.next().unwrap_or(Err(CallError::Unknown)))
+                    .and_then(|produced| confirmed.map(|()| produced))
                     .map_err(|error| match error.code {
                         // Calls to other nodes can be reordered. After a success for the previous
                         // batch, this code would tell the producer that records were lost.
@@ -142,6 +161,33 @@ impl Session<'_> {
         }
     }
 
+    async fn refuse_under_replicated(&self, batches: &mut [Result<ValidBatch, KafkaError>]) {
+        let mut checks = Vec::new();
+        for batch in batches {
+            let Some(required) = batch.as_ref().ok().and_then(|one| one.route.required_replicas())
+            else {
+                continue;
+            };
+            checks.push(async move {
+                match self.broker.in_sync.count(required).await {
+                    Ok(count) if count >= required.count => {}
+                    Ok(count) => {
+                        let why = format!(
+                            "min.insync.replicas is {}, with {count} in sync",
+                            required.count
+                        );
+                        *batch = Err(ErrorCode::NOT_ENOUGH_REPLICAS.because(why));
+                    }
+                    Err(error) => {
+                        self.broker.placement.invalidate();
+                        *batch = Err(to_kafka_error(error));
+                    }
+                }
+            });
+        }
+        join_all(checks).await;
+    }
+
     /// Takes the bytes, which are on their way when this returns.
     fn append(
         &self,
@@ -186,6 +232,25 @@ impl ValidBatch {
     fn key(&self) -> (i64, i32, String) {
         (self.header.producer.id, self.index, self.route.topic.name.clone())
     }
+}
+
+/// Waits for the replicas that each appended batch requires.
+async fn confirm(
+    in_sync: &InSyncReplicas,
+    required: Vec<Option<Required>>,
+    answers: &[Result<Bytes, CallError>],
+    timeout_ms: i32,
+) -> Vec<Result<(), KafkaError>> {
+    let mut waits = Vec::new();
+    for (required, answer) in required.into_iter().zip(answers) {
+        waits.push(async move {
+            match required {
+                Some(required) if answer.is_ok() => in_sync.wait(required, timeout_ms).await,
+                _ => Ok(()),
+            }
+        });
+    }
+    join_all(waits).await
 }
 
 /// Reads every record, because one that consumers cannot decode would stop them. Returns the batch to store.
@@ -263,6 +328,7 @@ fn encode(
     header.encode_response::<ProduceRequest>(&ProduceResponse { topics, throttle_time_ms: 0 })
 }
 
+const ALL_ACKS: i16 = -1;
 /// Validating more would hold up the other connections of the thread.
 const MAX_INLINE_BYTES: usize = 4 * 1024 * 1024;
 /// The uncompressed records of one request.

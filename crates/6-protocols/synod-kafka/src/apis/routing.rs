@@ -9,6 +9,7 @@ use synod_kafka_wire::ErrorCode;
 use synod_tables::MAX_PARTITIONS;
 
 use crate::host::{Access, Addresses};
+use crate::in_sync::Required;
 use crate::placement::Placement;
 use crate::session::Session;
 use crate::topics::{Topic, Topics};
@@ -18,6 +19,26 @@ pub(super) struct Route {
     pub topic: Arc<Topic>,
     pub group: GroupId,
     pub leader: NodeId,
+    /// The number of voters, or fewer while that changes.
+    replica_count: usize,
+}
+
+impl Route {
+    /// What `acks=all` must wait for, if that is more than a majority.
+    pub fn required_replicas(&self) -> Option<Required> {
+        let count = self.topic.policy.min_in_sync_replicas;
+        (count > self.replica_count / 2 + 1).then_some(Required {
+            leader: self.leader,
+            group: self.group,
+            count,
+        })
+    }
+}
+
+/// Synod announces no leader epochs, so a client that expects one has it from another cluster. Some clients
+/// send 0 for none.
+pub(super) fn check_leader_epoch(expected: i32) -> Result<(), ErrorCode> {
+    ErrorCode::UNKNOWN_LEADER_EPOCH.unless(expected <= 0)
 }
 
 impl Session<'_> {
@@ -40,7 +61,9 @@ impl Session<'_> {
                 let leader = placement.leader(group).ok_or(NOT_LEADER)?;
                 let has_listener = addresses.as_ref().is_some_and(|all| all.contains_key(&leader));
                 NOT_LEADER.unless(leader == me || !has_listener)?;
-                Ok(Route { topic: topic.clone(), group, leader })
+                let voter_count = placement.groups.get(&group).map_or(0, |own| own.voters.len());
+                let replica_count = voter_count.min(topic.partitions[index as usize].nodes.len());
+                Ok(Route { topic: topic.clone(), group, leader, replica_count })
             }))
         };
         // A write finds out if this node no longer leads. A read of the local files does not.

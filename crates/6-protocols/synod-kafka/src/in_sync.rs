@@ -1,0 +1,92 @@
+//! Enforces `min.insync.replicas` where it asks for more than the majority that every write has.
+//!
+//! A replica is in sync while it is reachable, unless it lacks an entry for which a producer has waited in
+//! vain. Batches are refused before they are appended then, so that retries do not store them again.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use synod_base::{GroupId, LogIndex, NodeId};
+use synod_kafka_wire::{ErrorCode, KafkaError};
+use synod_request::groups::CallError;
+use synod_tables::Router;
+use tokio::time::{Instant, sleep};
+
+/// Asks the leaders of partitions how many replicas have their entries. Clones share their state.
+#[derive(Clone)]
+pub(crate) struct InSyncReplicas {
+    router: Router,
+    /// The entry of a partition that too few replicas had when a wait ended.
+    overdue: Arc<Mutex<BTreeMap<GroupId, LogIndex>>>,
+}
+
+/// How many replicas of a partition must have a batch.
+#[derive(Clone, Copy)]
+pub(crate) struct Required {
+    pub leader: NodeId,
+    pub group: GroupId,
+    pub count: usize,
+}
+
+impl InSyncReplicas {
+    pub fn new(router: Router) -> Self {
+        InSyncReplicas { router, overdue: Arc::default() }
+    }
+
+    /// How many replicas are in sync before an append.
+    pub async fn count(&self, required: Required) -> Result<usize, CallError> {
+        let Some((_, progress)) = self.progress(required).await? else { return Ok(required.count) };
+        let mut overdue = self.overdue();
+        let count =
+            progress.iter().filter(|own| Some(*own) >= overdue.get(&required.group)).count();
+        if count >= required.count {
+            overdue.remove(&required.group);
+        }
+        Ok(count)
+    }
+
+    /// After an append: waits until enough replicas have all that the leader has applied.
+    pub async fn wait(&self, required: Required, timeout_ms: i32) -> Result<(), KafkaError> {
+        let timeout = Duration::from_millis(timeout_ms.max(0) as u64).clamp(MIN_WAIT, MAX_WAIT);
+        let (started, mut awaited) = (Instant::now(), None);
+        while let Ok(progress) = self.progress(required).await {
+            let Some((applied, progress)) = progress else { return Ok(()) };
+            let index = *awaited.get_or_insert(applied);
+            if progress.iter().filter(|own| **own >= index).count() >= required.count {
+                return Ok(());
+            }
+            if progress.len() < required.count || started.elapsed() >= timeout {
+                self.overdue().insert(required.group, index);
+                break;
+            }
+            sleep((started.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
+        }
+        let why = format!(
+            "the batch is stored, but fewer than {} replicas have confirmed it",
+            required.count
+        );
+        Err(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND.because(why))
+    }
+
+    /// `None` if the leader runs an older version, which accepts its own producers without this check.
+    async fn progress(
+        &self,
+        required: Required,
+    ) -> Result<Option<(LogIndex, Vec<LogIndex>)>, CallError> {
+        match self.router.replica_progress(required.leader, required.group).await {
+            Err(CallError::OutdatedNode(_)) => Ok(None),
+            progress => progress.map(Some),
+        }
+    }
+
+    fn overdue(&self) -> MutexGuard<'_, BTreeMap<GroupId, LogIndex>> {
+        self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+const MIN_WAIT: Duration = Duration::from_secs(2);
+/// Below the time after which clients give up on a request.
+const MAX_WAIT: Duration = Duration::from_secs(8);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
