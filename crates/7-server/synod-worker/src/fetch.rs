@@ -20,6 +20,7 @@ use synod_jobs::cluster::shuffle::{Fetch, FetchError, MapLocation};
 use synod_jobs::error::is_resource_exhausted;
 use synod_jobs::run::writer::Section;
 
+use super::access::{JOB_TOKEN_HEADER, JobAccess};
 use super::ahead::Ahead;
 use super::serve::path_of;
 
@@ -42,6 +43,7 @@ pub(super) struct HttpFetch {
 pub(super) struct Connections {
     /// For workers whose address says `https://`.
     tls: Option<Tls>,
+    access: JobAccess,
     idle: Mutex<BTreeMap<String, Connection>>,
 }
 
@@ -71,7 +73,7 @@ impl TryError {
 impl HttpFetch {
     /// With what the worker has fetched ahead.
     pub(super) fn new(ahead: Ahead) -> HttpFetch {
-        HttpFetch { connections: Connections::new(ahead.tls()), ahead }
+        HttpFetch { connections: ahead.connections(), ahead }
     }
 }
 
@@ -85,7 +87,7 @@ impl Fetch for HttpFetch {
     ) -> Result<(), FetchError> {
         let address = from.address.as_deref().unwrap_or_default();
         let path = path_of(job, from.map, from.attempt, partition);
-        self.connections.get(address, &path, from.section.bytes, into)
+        self.connections.get(job, address, &path, from.section.bytes, into)
     }
 
     fn ahead(
@@ -107,26 +109,29 @@ impl Fetch for HttpFetch {
 }
 
 impl Connections {
-    pub(super) fn new(tls: Option<Tls>) -> Connections {
-        Connections { tls, idle: Mutex::default() }
+    pub(super) fn new(tls: Option<Tls>, access: JobAccess) -> Connections {
+        Connections { tls, access, idle: Mutex::default() }
     }
 
     /// Downloads `path` from a worker to `into`, expecting exactly `bytes` bytes. After an error, whatever
     /// was written must be discarded.
     pub(super) fn get(
         &self,
+        job: &JobId,
         address: &str,
         path: &str,
         bytes: u64,
         into: &mut dyn Write,
     ) -> Result<(), FetchError> {
+        let token = self.access.blocking_token(job);
+        let token = token.map_err(|error| FetchError::Local(io::Error::other(error)))?;
         let mut tries = 0;
         loop {
             let idle = lock(&self.idle).remove(address);
             let fresh = idle.is_none();
             let tried = idle
                 .map_or_else(|| connect(address, self.tls.as_ref()), Ok)
-                .and_then(|connection| get(connection, path, bytes, into));
+                .and_then(|connection| get(connection, path, &token, bytes, into));
             match tried {
                 Ok(connection) => {
                     lock(&self.idle).insert(address.to_owned(), connection);
@@ -192,11 +197,13 @@ fn open(address: &str) -> io::Result<TcpStream> {
 fn get(
     mut connection: Connection,
     path: &str,
+    token: &str,
     bytes: u64,
     into: &mut dyn Write,
 ) -> Result<Connection, TryError> {
     let passing = |error| TryError::of("connection lost", error);
-    let request = format!("GET {path} HTTP/1.1\r\nhost: worker\r\n\r\n");
+    let request =
+        format!("GET {path} HTTP/1.1\r\nhost: worker\r\n{JOB_TOKEN_HEADER}: {token}\r\n\r\n");
     connection.get_mut().write_all(request.as_bytes()).map_err(passing)?;
     let head = read_head(&mut connection).map_err(passing)?;
     match head.status {

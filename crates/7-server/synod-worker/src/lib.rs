@@ -4,9 +4,10 @@
 //! The decisions and the record formats are in `synod_jobs::cluster`. This crate has the watch that drives
 //! them (`service/`), task threads (`threads.rs`), the HTTP shuffle (`serve.rs`, `fetch.rs`, `ahead/`), the
 //! client side (`submit.rs`), stores other than files (`stores/`), files submitted with a job (`sending.rs`,
-//! `file_cache.rs`), status pages (`page/`), and authorization of submissions (`permissions.rs`). `worker.rs`
+//! `file_cache.rs`), status pages (`page/`), and authorization (`permissions.rs`, `access/`). `worker.rs`
 //! is the server's entry point.
 
+mod access;
 mod ahead;
 mod failpoints;
 mod fetch;
@@ -22,6 +23,7 @@ mod permissions;
 mod pool;
 mod query;
 mod records;
+mod redaction;
 mod retry;
 mod sending;
 mod serve;
@@ -35,11 +37,13 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
+pub use access::{JOB_TOKEN_HEADER, TokenIssuer, has_job_permissions, request_job_token};
 pub use memory::half_of_this_machine;
 pub use metrics::JobMetrics;
 pub use options::{JobsOptions, TooLittleMemory};
 pub use permissions::check_job_records;
 pub use query::{read_job, read_jobs};
+pub use redaction::redact_row;
 pub use stores::{
     ClusterData, Folder, NewFile, fix_topic_offsets, local_stores, local_stores_with,
     open_bucket_folder, stores_of_job,

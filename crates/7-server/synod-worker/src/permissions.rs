@@ -61,6 +61,15 @@ pub(super) fn needed_for_urls(spec: &JobSpec) -> impl Iterator<Item = (String, P
     )
 }
 
+/// All permissions of a job, except those on the records.
+pub(super) fn needed_for(spec: &JobSpec) -> Vec<Permission> {
+    let files = spec.sent.iter().map(|pack| Permission {
+        access: Access::Read,
+        range: KeyRange::prefix(pack.job.files_prefix()),
+    });
+    needed_for_urls(spec).map(|(_, permission)| permission).chain(files).collect()
+}
+
 struct Writer<'a> {
     auth: &'a Auth,
     kv: &'a Kv,
@@ -84,23 +93,24 @@ impl Writer<'_> {
         let Some(JobRecord { spec, .. }) = decode(&put.value) else {
             return self.auth.check_root(self.who);
         };
-        let files = spec.sent.iter().map(|pack| Permission {
-            access: Access::Read,
-            range: KeyRange::prefix(pack.job.files_prefix()),
-        });
-        let mut needed = needed_for_urls(&spec).map(|(_, permission)| permission).chain(files);
-        needed
-            .try_for_each(|Permission { access, range }| self.auth.check(self.who, access, &range))
-            .or_else(|refusal| if self.is_active(put, &spec) { Ok(()) } else { Err(refusal) })
+        match self.stored(put) {
+            // A dedicated worker that is coordinator must be able to advance an unfinished job, if only to
+            // fail it for its own lack of permissions.
+            Some(stored) if !stored.state.is_final() && stored.spec == spec => Ok(()),
+            // The new spec would decide who reads the map outputs and logs of the old one.
+            Some(stored) => self.check_spec(&stored.spec).and_then(|()| self.check_spec(&spec)),
+            None => self.check_spec(&spec),
+        }
     }
 
-    /// Whether the key holds an unfinished job with this very spec. A dedicated worker that is
-    /// coordinator must be able to advance such a job, if only to fail it for its own lack of
-    /// permissions.
-    fn is_active(&self, put: &PutRequest, spec: &JobSpec) -> bool {
+    fn check_spec(&self, spec: &JobSpec) -> Result<(), AuthRefusal> {
+        needed_for(spec)
+            .iter()
+            .try_for_each(|own| self.auth.check(self.who, own.access, &own.range))
+    }
+
+    fn stored(&self, put: &PutRequest) -> Option<JobRecord> {
         let request = RangeRequest { range: KeyRange::one(put.key.clone()), ..Default::default() };
-        let Ok(Ok(found)) = self.kv.range(&request) else { return false };
-        let stored = found.kvs.first().and_then(|stored| decode::<JobRecord>(&stored.value));
-        stored.is_some_and(|stored| !stored.state.is_final() && stored.spec == *spec)
+        decode(&self.kv.range(&request).ok()?.ok()?.kvs.first()?.value)
     }
 }

@@ -29,6 +29,7 @@ use synod_jobs::cluster::{JobId, TaskId, TaskKind};
 use synod_jobs::run::file::read_index;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::access::{AccessError, JobAccess};
 use super::fetch::READ_TIMEOUT;
 use super::folders::folder_of;
 use super::task_log::read_log;
@@ -71,11 +72,12 @@ pub(super) fn path_ahead_of(
 #[derive(Clone, Debug)]
 pub(super) struct JobFiles {
     folder: Arc<PathBuf>,
+    access: JobAccess,
     readers: Arc<Semaphore>,
     ahead_readers: Arc<Semaphore>,
 }
 
-/// The attempt that a path names.
+/// The attempt that a path names, of a job that the client may read.
 #[derive(Debug)]
 struct Attempt {
     job: JobId,
@@ -93,10 +95,10 @@ struct Partitions {
 
 impl JobFiles {
     /// Serves from `folder`, which has a subfolder for each job.
-    pub(super) fn new(folder: PathBuf) -> Self {
+    pub(super) fn new(folder: PathBuf, access: JobAccess) -> Self {
         let [readers, ahead_readers] =
             [MAX_READERS, MAX_AHEAD_READERS].map(|most| Arc::new(Semaphore::new(most)));
-        JobFiles { folder: Arc::new(folder), readers, ahead_readers }
+        JobFiles { folder: Arc::new(folder), access, readers, ahead_readers }
     }
 
     /// The routes for map outputs and logs.
@@ -239,17 +241,19 @@ fn open(path: &Path, partitions: &RangeInclusive<u32>) -> Result<Option<(File, u
     Ok(Some((file, sections.iter().map(|section| section.bytes).sum())))
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Attempt {
+impl FromRequestParts<JobFiles> for Attempt {
     type Rejection = Response;
 
     /// Rejects anything but valid job, task and attempt IDs.
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Response> {
-        let names = PathParts::<[String; 3]>::from_request_parts(parts, state).await;
+    async fn from_request_parts(parts: &mut Parts, files: &JobFiles) -> Result<Self, Response> {
+        let names = PathParts::<[String; 3]>::from_request_parts(parts, files).await;
         let named = names.ok().and_then(|PathParts([job, task, attempt])| {
             let attempt = number(&attempt)?;
             Some(Attempt { job: job.parse().ok()?, task: task.parse().ok()?, attempt })
         });
-        named.ok_or_else(|| refuse(StatusCode::BAD_REQUEST))
+        let named = named.ok_or_else(|| refuse(StatusCode::BAD_REQUEST))?;
+        files.access.check(parts, &named.job).await.map_err(AccessError::into_response)?;
+        Ok(named)
     }
 }
 
@@ -289,7 +293,7 @@ mod tests {
     #[tokio::test]
     async fn only_well_formed_names_are_looked_up() {
         let folder = tempfile::tempdir().unwrap();
-        let files = JobFiles::new(folder.path().to_owned());
+        let files = JobFiles::new(folder.path().to_owned(), JobAccess::Open);
         let job: JobId = "ab-1".parse().unwrap();
         let map = TaskId::map(3);
         for path in [
@@ -346,7 +350,7 @@ mod tests {
     #[tokio::test]
     async fn who_fetches_ahead_keeps_no_reduce_waiting_not_even_with_a_share_of_one_partition() {
         let folder = tempfile::tempdir().unwrap();
-        let files = JobFiles::new(folder.path().to_owned());
+        let files = JobFiles::new(folder.path().to_owned(), JobAccess::Open);
         let (job, map): (JobId, _) = ("ab-1".parse().unwrap(), TaskId::map(3));
         let answered = async |path: String| ask(&files, Method::GET, &path).await;
         let free = || (files.readers.available_permits(), files.ahead_readers.available_permits());

@@ -1,7 +1,6 @@
 //! Starts a worker, inside a node or as a dedicated process, and builds the routes that it serves.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -13,26 +12,22 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::address::{self, Scheme, host_and_port};
 use synod_client::tls::Tls;
-use synod_client::{Embedded, Kv, NodeHandle, Remote};
-use synod_jobs::cluster::names::PREFIX;
-use synod_net::auth::{Guard, Passwords};
+use synod_client::{Embedded, Kv, Remote};
 use synod_net::html::{Html, Section};
 use synod_net::origin::OriginGuard;
 use synod_net::port::{ClientBytes, ClientPort, PortOptions};
-use synod_state::auth::{Access, Permission};
-use synod_state::kv::KeyRange;
 use tokio::sync::{oneshot, watch};
 
+use super::access::{JobAccess, TokenIssuer};
 use super::failpoints::Failpoints;
 use super::host::host_of_this_process;
 use super::serve::JobFiles;
 use super::{ClusterData, JobMetrics, JobService, JobsOptions, NodeFacts, page};
 
-/// The status pages of a node, for users who may read the job records.
-pub fn status_pages(node: &NodeHandle, passwords: Arc<Passwords>, name: String) -> Router {
-    let needs = Permission { access: Access::Read, range: KeyRange::prefix(PREFIX) };
-    let guard = Guard::new(node.clone(), passwords, needs);
-    guard.before(page::routes(Embedded::new(node.clone()), name, Section::Jobs.menu()))
+/// The status pages of a node and the tokens of jobs, for users who may read the job records.
+pub fn status_pages(issuer: TokenIssuer, name: String) -> Router {
+    let (kv, access) = (Embedded::new(issuer.node.clone()), JobAccess::in_node(issuer.clone()));
+    page::routes(kv, access, name, Section::Jobs.menu()).merge(issuer.routes())
 }
 
 /// A worker that has not started yet. Any worker may be elected coordinator.
@@ -58,14 +53,15 @@ impl Worker {
     /// `protected` paths.
     pub fn in_node(
         self,
-        node: NodeHandle,
+        issuer: TokenIssuer,
         data: ClusterData,
         protected: Vec<PathBuf>,
         metrics: JobMetrics,
     ) -> (Router, BoxFuture<'static, ()>) {
-        let service = JobService::new(Embedded::new(node), self.facts(), self.options, self.stop);
+        let (kv, access) = (Embedded::new(issuer.node.clone()), JobAccess::in_node(issuer));
+        let service = JobService::new(kv, self.facts(access.clone()), self.options, self.stop);
         let task = service.with_data(data).protecting(protected).counting_in(metrics).run();
-        (JobFiles::new(self.folder).routes(), Box::pin(task))
+        (JobFiles::new(self.folder, access).routes(), Box::pin(task))
     }
 
     /// The port and the task of a worker without a node. The port serves as long as the task runs.
@@ -77,7 +73,7 @@ impl Worker {
         ready: oneshot::Sender<()>,
         drain: watch::Receiver<bool>,
     ) -> (ClientPort, BoxFuture<'static, ()>) {
-        let facts = self.facts();
+        let facts = self.facts(JobAccess::dedicated(kv.clone()));
         let (keep_serving, stop_port) = watch::channel(false);
         let port = port_of_worker(kv.clone(), &facts, stop_port);
         let service = JobService::new(kv.clone(), facts, self.options, self.stop)
@@ -91,11 +87,12 @@ impl Worker {
         (port, Box::pin(task))
     }
 
-    fn facts(&self) -> NodeFacts {
+    fn facts(&self, access: JobAccess) -> NodeFacts {
         NodeFacts {
             name: self.name.clone(),
             address: advertised_address(&self.url),
             tls: self.tls.clone(),
+            access,
             folder: self.folder.clone(),
             runs_commands: self.options.commands.unwrap_or(self.is_loopback),
             host: host_of_this_process(),
@@ -120,8 +117,8 @@ pub(super) fn port_of_worker<K: Kv>(
     stop: watch::Receiver<bool>,
 ) -> ClientPort {
     // It has no console that a menu could lead to.
-    let routes = page::routes(kv, facts.name.clone(), Html::default())
-        .merge(JobFiles::new(facts.folder.clone()).routes())
+    let routes = page::routes(kv, facts.access.clone(), facts.name.clone(), Html::default())
+        .merge(JobFiles::new(facts.folder.clone(), facts.access.clone()).routes())
         .route("/health", any(health))
         .fallback(async || nothing_here());
     let options = PortOptions {

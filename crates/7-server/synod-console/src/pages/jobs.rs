@@ -6,7 +6,7 @@ use synod_jobs::cluster::shown::JobRow;
 use synod_net::html;
 use synod_net::html::{Html, Section};
 use synod_state::kv::KeyRange;
-use synod_worker::{Cancelling, cancel_job, read_job, read_jobs};
+use synod_worker::{Cancelling, cancel_job, has_job_permissions, read_job, read_jobs, redact_row};
 
 use super::summary::Summary;
 use crate::error::PageError;
@@ -59,6 +59,14 @@ async fn all(request: &PageRequest) -> Result<Vec<JobRow>, PageError> {
     let view = read_jobs(&request.store).await?;
     let mut all: Vec<_> =
         view.jobs.iter().rev().filter_map(|(id, job)| JobRow::of(id, job, None)).collect();
+    for row in &mut all {
+        if row.message.is_some()
+            && let Some(job) = &view.jobs[&row.id].job
+            && has_job_permissions(&request.node, &job.record.spec).await != Ok(true)
+        {
+            redact_row(row);
+        }
+    }
     all.sort_by_key(has_ended);
     Ok(all)
 }

@@ -16,6 +16,5 @@ mod tokens;
 pub use authenticator::{Authenticator, RevisionAhead};
 pub use jwt::{JwtOptions, Signer};
 pub use keys::KeyError;
-pub use pages::Guard;
 pub use passwords::{Passwords, max_concurrent_hashes};
 pub use snapshot::{AuthSnapshot, User};

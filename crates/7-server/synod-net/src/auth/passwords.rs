@@ -12,7 +12,7 @@ use synod_state::auth::{
 };
 use tokio::sync::Semaphore;
 
-use super::Authenticator;
+use super::{Authenticator, tokens};
 
 /// Hashes and verifies passwords.
 pub struct Passwords {
@@ -100,6 +100,18 @@ impl Credentials for Passwords {
 }
 
 impl Passwords {
+    /// A secret that all nodes compute alike. It is empty while authentication is disabled.
+    pub async fn secret_for(&self, purpose: &str) -> Result<String, RequestError> {
+        if self.authenticator.lacks_key() {
+            let token_key = self.new_token_key().or(Err(RequestError::Overloaded))?;
+            self.node.request(Request::ChangeAuth(AuthCommand::Enable { token_key })).await?;
+        }
+        let mut users = self.authenticator.known();
+        let known = users.wait_for(|known| !known.enabled || !known.token_key.0.is_empty()).await;
+        let known = known.map_err(|_| RequestError::Stopped)?;
+        Ok(if known.enabled { tokens::derive(&known.token_key, purpose) } else { String::new() })
+    }
+
     /// Verifies the password, and returns the identity of its user.
     pub(super) async fn check(
         &self,

@@ -34,6 +34,11 @@ pub(super) fn read(key: &TokenKey, token: &str) -> Option<Claims> {
     Some(Claims { name, proved_at, issued_at })
 }
 
+/// A secret for one purpose. The payload of no token starts like this.
+pub(super) fn derive(key: &TokenKey, purpose: &str) -> String {
+    hex(hmac::sign(&hmac_key(key), format!("secret:{purpose}").as_bytes()).as_ref())
+}
+
 /// The revision that a token names, whoever has signed it.
 pub(super) fn revision_of(token: &str) -> Option<AuthRevision> {
     let (revision, _) = token.split_once('.')?;

@@ -2,13 +2,13 @@
 
 use synod_files::Files;
 use synod_protocol::Service;
-use synod_worker::{ClusterData, JobMetrics, Worker, status_pages};
+use synod_worker::{ClusterData, JobMetrics, TokenIssuer, Worker, status_pages};
 
 use super::ServerContext;
 
 pub(super) fn pages(context: &ServerContext<'_>) -> Option<Service> {
     let name = context.options.name.clone();
-    Some(Service::new(status_pages(&context.node, context.passwords.clone(), name)))
+    Some(Service::new(status_pages(issuer(context), name)))
 }
 
 pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
@@ -30,6 +30,10 @@ pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
     let data = ClusterData::new(context.topics.clone(), files, context.tables.clone());
     let mut protected = context.folder.state_paths();
     protected.extend(context.extra.backups.iter().map(|schedule| schedule.location.clone().into()));
-    let (routes, task) = worker.in_node(context.node.clone(), data, protected, metrics);
+    let (routes, task) = worker.in_node(issuer(context), data, protected, metrics);
     Some(Service::new(routes).with_task(task))
+}
+
+fn issuer(context: &ServerContext<'_>) -> TokenIssuer {
+    TokenIssuer::new(context.node.clone(), context.passwords.clone())
 }

@@ -27,6 +27,7 @@ use synod_jobs::Progress;
 use synod_jobs::cluster::shuffle::FetchError;
 use synod_jobs::cluster::{JobId, TaskId};
 
+use super::access::JobAccess;
 use super::fetch::Connections;
 use order::Order;
 pub(super) use order::Piece;
@@ -49,6 +50,7 @@ type Output = (TaskId, u32);
 pub(super) struct Ahead {
     shared: Arc<Shared>,
     tls: Option<Tls>,
+    access: JobAccess,
 }
 
 #[derive(Debug, Default)]
@@ -100,13 +102,13 @@ enum Found {
 
 impl Ahead {
     /// Starts empty. `tls` is used for workers that require TLS.
-    pub(super) fn new(tls: Option<Tls>) -> Ahead {
-        Ahead { tls, ..Ahead::default() }
+    pub(super) fn new(tls: Option<Tls>, access: JobAccess) -> Ahead {
+        Ahead { tls, access, ..Ahead::default() }
     }
 
-    /// The TLS configuration, for attempts that fetch directly.
-    pub(super) fn tls(&self) -> Option<Tls> {
-        self.tls.clone()
+    /// A new set of connections to other workers.
+    pub(super) fn connections(&self) -> Connections {
+        Connections::new(self.tls.clone(), self.access.clone())
     }
 
     /// Those of these map outputs that were not asked for yet.
@@ -160,7 +162,7 @@ impl Ahead {
     /// The body of a prefetch thread. Before a job's first piece, `room_in` creates the job folder and
     /// returns its disk budget in bytes.
     pub(super) fn work(&self, room_in: impl Fn(&Path) -> u64) {
-        let connections = Connections::new(self.tls());
+        let connections = self.connections();
         while let Some(order) = self.shared.next() {
             if !self.shared.has_room(&order, &room_in) {
                 self.shared.reject(&order);

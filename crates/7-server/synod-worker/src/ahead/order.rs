@@ -59,7 +59,7 @@ impl Order {
         let file = BufWriter::new(File::create(&coming).map_err(FetchError::Local)?);
         let mut arriving = Arriving { file, order: self, since: None };
         let path = path_ahead_of(&self.job, *map, *attempt, partitions.clone());
-        match connections.get(address, &path, *bytes, &mut arriving) {
+        match connections.get(&self.job, address, &path, *bytes, &mut arriving) {
             // `Arriving` aborted the download; this is not a disk error.
             Err(FetchError::Local(error)) if error.kind() == io::ErrorKind::TimedOut => {
                 Err(FetchError::Unreadable(error.to_string()))

@@ -18,20 +18,22 @@ mod status_view;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, Request, State};
 use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use bytes::Bytes;
 use synod_client::Kv;
 use synod_jobs::cluster::JobId;
 use synod_net::html::Html;
 use tokio::sync::{mpsc, oneshot};
+
+use crate::access::{JobAccess, Viewer};
 
 /// Maximum requests queued for the view; further ones get status 503.
 const MAX_WAITING: usize = 32;
@@ -62,11 +64,12 @@ enum Wanted {
 /// A request to the view. An answer of `None` means that the job does not exist.
 struct Question {
     wanted: Wanted,
+    viewer: Viewer,
     answer: oneshot::Sender<Option<Bytes>>,
 }
 
 /// The pages of the jobs whose records are in this store, on the node of this name, below this menu.
-pub(super) fn routes<K: Kv>(kv: K, node: String, menu: Html) -> Router {
+pub(super) fn routes<K: Kv>(kv: K, access: JobAccess, node: String, menu: Html) -> Router {
     let start =
         move |questions| status_view::start(kv.clone(), node.clone(), menu.clone(), questions);
     let page = JobsPage {
@@ -81,7 +84,16 @@ pub(super) fn routes<K: Kv>(kv: K, node: String, menu: Html) -> Router {
         .route("/style.css", get(async || respond(StatusCode::OK, STYLE, synod_net::html::STYLE)))
         .fallback(async || nothing_here());
     let all = Router::new().route("/jobs", get(list_page)).nest("/jobs/", below);
-    all.layer(from_fn(only_get)).with_state(page)
+    all.layer(from_fn(only_get)).layer(from_fn_with_state(access, admit)).with_state(page)
+}
+
+async fn admit(State(access): State<JobAccess>, request: Request, next: Next) -> Response {
+    let (mut parts, body) = request.into_parts();
+    match access.viewer(&parts).await {
+        Ok(viewer) => parts.extensions.insert(viewer),
+        Err(error) => return error.into_response(),
+    };
+    next.run(Request::from_parts(parts, body)).await
 }
 
 async fn only_get(request: Request, next: Next) -> Response {
@@ -92,20 +104,28 @@ async fn only_get(request: Request, next: Next) -> Response {
     ([(ALLOW, HeaderValue::from_static("GET"))], refused).into_response()
 }
 
-async fn list_page(State(page): State<JobsPage>) -> Response {
-    page.answer(Wanted::ListPage, HTML).await
+async fn list_page(State(page): State<JobsPage>, Extension(viewer): Extension<Viewer>) -> Response {
+    page.answer(viewer, Wanted::ListPage, HTML).await
 }
 
-async fn list_json(State(page): State<JobsPage>) -> Response {
-    page.answer(Wanted::ListJson, JSON).await
+async fn list_json(State(page): State<JobsPage>, Extension(viewer): Extension<Viewer>) -> Response {
+    page.answer(viewer, Wanted::ListJson, JSON).await
 }
 
-async fn job_page(State(page): State<JobsPage>, JobName(job): JobName) -> Response {
-    page.answer(Wanted::JobPage(job), HTML).await
+async fn job_page(
+    State(page): State<JobsPage>,
+    Extension(viewer): Extension<Viewer>,
+    JobName(job): JobName,
+) -> Response {
+    page.answer(viewer, Wanted::JobPage(job), HTML).await
 }
 
-async fn job_json(State(page): State<JobsPage>, JobName(job): JobName) -> Response {
-    page.answer(Wanted::JobJson(job), JSON).await
+async fn job_json(
+    State(page): State<JobsPage>,
+    Extension(viewer): Extension<Viewer>,
+    JobName(job): JobName,
+) -> Response {
+    page.answer(viewer, Wanted::JobJson(job), JSON).await
 }
 
 /// The job that a path names.
@@ -122,8 +142,8 @@ impl<S: Send + Sync> FromRequestParts<S> for JobName {
 }
 
 impl JobsPage {
-    async fn answer(&self, wanted: Wanted, content_type: &'static str) -> Response {
-        match tokio::time::timeout(QUERY_TIMEOUT, self.ask(wanted)).await {
+    async fn answer(&self, viewer: Viewer, wanted: Wanted, content_type: &'static str) -> Response {
+        match tokio::time::timeout(QUERY_TIMEOUT, self.ask(viewer, wanted)).await {
             Ok(Ok(Some(body))) => respond(StatusCode::OK, content_type, body),
             Ok(Ok(None)) => respond(StatusCode::NOT_FOUND, TEXT, "job not found\n"),
             Ok(Err(Busy)) | Err(_) => {
@@ -134,9 +154,9 @@ impl JobsPage {
         }
     }
 
-    async fn ask(&self, wanted: Wanted) -> Result<Option<Bytes>, Busy> {
+    async fn ask(&self, viewer: Viewer, wanted: Wanted) -> Result<Option<Bytes>, Busy> {
         let (answer, answered) = oneshot::channel();
-        self.send(Question { wanted, answer })?;
+        self.send(Question { wanted, viewer, answer })?;
         // A view that has just exited as idle drops the request; a retry starts a new view.
         answered.await.map_err(|_| Busy)
     }

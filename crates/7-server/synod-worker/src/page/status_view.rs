@@ -3,7 +3,7 @@
 //! It watches the records like any client. Plans and reports are large, so the view omits them; a finished
 //! job's report is read on demand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,7 +22,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Question, Wanted, html};
+use crate::access::Viewer;
 use crate::query::read_jobs_as;
+use crate::redaction::{redact_detail, redact_row};
 
 /// Jobs that a list shows, the newest ones.
 const MAX_JOBS: usize = 200;
@@ -167,34 +169,42 @@ impl<K: Kv> StatusView<K> {
     }
 
     async fn answer(&self, view: &mut View, question: Question) {
-        let Question { wanted, answer } = question;
+        let Question { wanted, viewer, answer } = question;
         if answer.is_closed() {
             // The request has timed out.
             return;
         }
         let body = match &wanted {
-            Wanted::ListPage => Some(html::list(&self.list(view), &self.menu)),
-            Wanted::ListJson => Some(json(&self.list(view))),
-            Wanted::JobPage(id) => self.one(view, id).await.map(|one| html::job(&one, &self.menu)),
-            Wanted::JobJson(id) => self.one(view, id).await.map(|one| json(&one)),
+            Wanted::ListPage => Some(html::list(&self.list(view, &viewer).await, &self.menu)),
+            Wanted::ListJson => Some(json(&self.list(view, &viewer).await)),
+            Wanted::JobPage(id) => {
+                self.one(view, id, &viewer).await.map(|one| html::job(&one, &self.menu))
+            }
+            Wanted::JobJson(id) => self.one(view, id, &viewer).await.map(|one| json(&one)),
         };
         // The client may have disconnected.
         drop(answer.send(body));
     }
 
-    fn list(&self, view: &View) -> List<'_> {
+    async fn list(&self, view: &View, viewer: &Viewer) -> List<'_> {
         let newest = view.jobs.iter().rev().take(MAX_JOBS);
+        let mut jobs: Vec<JobRow> =
+            newest.filter_map(|(id, job)| JobRow::of(id, job, self.estimate(id))).collect();
+        let failed =
+            jobs.iter().filter(|job| job.message.is_some()).map(|job| job.id.clone()).collect();
+        let permitted = permitted(viewer, failed).await;
+        jobs.iter_mut().filter(|job| !permitted.contains(&job.id)).for_each(redact_row);
         List {
             node: &self.node,
             now_ms: self.kv.cluster_clock().now_ms(),
-            jobs: newest.filter_map(|(id, job)| JobRow::of(id, job, self.estimate(id))).collect(),
+            jobs,
             jobs_left_out: view.jobs.len().saturating_sub(MAX_JOBS),
             workers: workers(view),
             slots: total_slots(view.workers.values().map(|worker| &worker.record)),
         }
     }
 
-    async fn one(&self, view: &mut View, id: &JobId) -> Option<One<'_>> {
+    async fn one(&self, view: &mut View, id: &JobId, viewer: &Viewer) -> Option<One<'_>> {
         let job = view.jobs.get(id)?.job.as_ref()?;
         if job.record.state.is_final() {
             let get = self.kv.get(id.key(JobKey::Report));
@@ -204,12 +214,22 @@ impl<K: Kv> StatusView<K> {
         }
         let detail = JobDetail::of(id, view, self.estimate(id));
         view.jobs.get_mut(id)?.stored_report = None;
-        Some(One { node: &self.node, now_ms: self.kv.cluster_clock().now_ms(), job: detail? })
+        let mut job = detail?;
+        if !permitted(viewer, vec![id.clone()]).await.contains(id) {
+            redact_detail(&mut job);
+        }
+        Some(One { node: &self.node, now_ms: self.kv.cluster_clock().now_ms(), job })
     }
 
     fn estimate(&self, id: &JobId) -> Option<Estimate> {
         self.estimates.get(id).map(|(_, estimate)| *estimate)
     }
+}
+
+/// The jobs whose messages may be shown; none if that cannot be found out.
+async fn permitted(viewer: &Viewer, jobs: Vec<JobId>) -> BTreeSet<JobId> {
+    let permitted = tokio::time::timeout(REPORT_TIMEOUT, viewer.permitted(jobs)).await;
+    permitted.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Whether the event belongs in the view.

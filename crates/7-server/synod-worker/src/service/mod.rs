@@ -26,7 +26,7 @@ use futures_util::FutureExt;
 use synod_base::Revision;
 use synod_client::tls::Tls;
 use synod_client::{ClientError, Consistency, Kv, WatchBatch, Watcher};
-use synod_jobs::cluster::names::PREFIX;
+use synod_jobs::cluster::names::{JobKey, Key, PREFIX};
 use synod_jobs::cluster::{Change, JobId, TaskId, TaskSelector, View, WorkerId};
 use synod_jobs::{JobSpec, Stores};
 use tokio::runtime::Handle;
@@ -34,6 +34,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::access::JobAccess;
 use super::ahead::Ahead;
 use super::failpoints::Failpoints;
 use super::file_cache::FileCache;
@@ -57,6 +58,7 @@ pub(crate) struct NodeFacts {
     pub address: String,
     /// For fetching from others within TLS.
     pub tls: Option<Tls>,
+    pub access: JobAccess,
     /// Where map outputs are kept.
     pub folder: PathBuf,
     /// Whether jobs may run programs here.
@@ -167,7 +169,7 @@ impl<K: Kv> JobService<K> {
             folders: BTreeMap::new(),
             file_cache: BTreeMap::new(),
             logs: BTreeSet::new(),
-            ahead: Ahead::new(facts.tls.clone()),
+            ahead: Ahead::new(facts.tls.clone(), facts.access.clone()),
             looked_ahead: None,
             warned: BTreeSet::new(),
             pool: Pool::default(),
@@ -183,9 +185,10 @@ impl<K: Kv> JobService<K> {
         };
         JobService {
             kv,
+            // It has the map outputs and logs of other jobs.
+            protected: vec![facts.folder.clone()],
             facts,
             options,
-            protected: Vec::new(),
             data: None,
             id: worker_id(),
             build: String::new(),
@@ -216,7 +219,7 @@ impl<K: Kv> JobService<K> {
     /// Keeps jobs from using these files and directories as inputs or outputs.
     #[must_use]
     pub(crate) fn protecting(mut self, paths: Vec<PathBuf>) -> Self {
-        self.protected = paths;
+        self.protected.extend(paths);
         self
     }
 
@@ -379,6 +382,13 @@ impl<K: Kv> JobService<K> {
     fn apply_batch(&mut self, batch: &WatchBatch) {
         for event in &batch.events {
             self.records.view.apply(&event.event);
+            // A new job with the ID of a deleted one must not inherit its map outputs and logs.
+            if event.event.kv.version == 1
+                && let Some(Key::Job(id, JobKey::Record)) = Key::parse(&event.event.kv.key)
+                && (self.tasks.logs.contains(&id) || self.tasks.folders.contains_key(&id))
+            {
+                remove_folder(folder_of(&self.facts.folder, &id));
+            }
         }
     }
 

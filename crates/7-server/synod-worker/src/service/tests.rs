@@ -59,6 +59,7 @@ impl ByHand {
         });
         let Kind { failpoints, limits, lease_seconds, .. } = kind.unhurried();
         let facts = NodeFacts {
+            access: Default::default(),
             tls: None,
             name: "w".into(),
             address: "127.0.0.1:9".into(),

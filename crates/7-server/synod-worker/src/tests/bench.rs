@@ -133,6 +133,7 @@ impl Bench {
         let cable = Cable::lay(socket.local_addr().unwrap()).await;
         let folder = self.path(&name).join("jobs");
         let facts = NodeFacts {
+            access: Default::default(),
             tls: None,
             name: name.clone(),
             address: cable.address().to_string(),

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
 
+use bytes::Bytes;
 use hyper::StatusCode;
 use serde_json::json;
-use synod::client::Remote;
+use synod::client::{Access, Remote};
 use synod::jobs::cluster::status::{JobDetail, workers};
 use synod::jobs::cluster::{JobId, TaskId, View};
 use synod::server::read_job;
+use synod_net::http_client::HttpClient;
+use synod_worker::{JOB_TOKEN_HEADER, request_job_token};
 
 use super::{print_json, unknown};
 use crate::cli::connect::Cluster;
@@ -45,6 +48,7 @@ pub async fn logs(
     if attempts.is_empty() {
         return Err(Failure::Failed(format!("no matching attempt found for job {}", wanted.job)));
     }
+    let token = request_job_token(&kv, &wanted.job).await?;
     let addresses = addresses(&kv, &view, &job).await;
     let mut unreachable = BTreeSet::new();
     let mut any = false;
@@ -52,7 +56,7 @@ pub async fn logs(
         let path = format!("/jobs/v1/{}/log/{task}/{attempt}", wanted.job);
         let answer = match addresses.get(node).filter(|address| !address.is_empty()) {
             Some(address) => {
-                let get = http::get(address, &path, &access, MAX_LOG_BYTES);
+                let get = get(address, &path, &access, &token);
                 tokio::time::timeout(cluster.timeout, get).await.ok().flatten()
             }
             None => None,
@@ -78,6 +82,19 @@ pub async fn logs(
         eprintln!("these attempts have no log output");
     }
     Ok(())
+}
+
+/// Sends no password, because every user of jobs can register a worker's address.
+async fn get(
+    address: &str,
+    path: &str,
+    access: &Access,
+    token: &str,
+) -> Option<(StatusCode, Bytes)> {
+    let request = http::request(address, path, None).header(JOB_TOKEN_HEADER, token);
+    let request = request.body(Bytes::new()).ok()?;
+    let response = HttpClient::new(access).fetch(address, request, MAX_LOG_BYTES).await.ok()?;
+    Some((response.status(), response.into_body()))
 }
 
 fn print_log(
