@@ -11,6 +11,7 @@ pub mod listen;
 pub mod log_limit;
 pub mod origin;
 pub mod port;
+pub mod preconditions;
 pub mod response;
 pub mod threads;
 pub mod tls;

@@ -16,7 +16,7 @@ pub use body::{decode, decode_ignoring_unknown};
 pub use datacenter::{Datacenter, InvalidDatacenter};
 pub use endpoint::{CatalogWrite, ClusterQuery, Endpoint, SessionCall, clean_path};
 pub use error::ApiError;
-pub use query::{ConsistencyMode, Query};
+pub use query::{ConsistencyMode, Query, ensure_default_tenancy};
 
 use bytes::Bytes;
 use serde::Serialize;

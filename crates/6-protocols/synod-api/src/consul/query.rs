@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::body::duration;
-use super::{ApiError, Datacenter};
+use super::{ApiError, ClusterQuery, Datacenter, Endpoint};
 
 /// The parameters of a request, decoded.
 #[derive(Clone, Debug)]
@@ -36,8 +36,26 @@ impl Query {
         }
         let query = Query(pairs.map(pair).collect::<Result<_, ApiError>>()?);
         datacenter.check(query.text("dc"))?;
-        ensure_default_tenancy(&["ns", "partition", "peer"].map(|name| query.text(name)))?;
+        let tenancy = ["ns", "partition", "peer", "sameness-group"];
+        ensure_default_tenancy(&tenancy.map(|name| query.text(name)))?;
         Ok(query)
+    }
+
+    /// Rejects a condition or a filter that the endpoint would not apply.
+    pub fn check_supported_by(&self, endpoint: &Endpoint) -> Result<(), ApiError> {
+        if self.has("cas") && !matches!(endpoint, Endpoint::Kv(_)) {
+            return Err(ApiError::bad_request("Only /v1/kv accepts the parameter cas"));
+        }
+        let accepts_filter = match endpoint {
+            Endpoint::CatalogQuery(_) => true,
+            // The others have no rows to select, and clients reuse their options for them.
+            Endpoint::ClusterQuery(query) => *query != ClusterQuery::Members,
+            _ => false,
+        };
+        match accepts_filter || self.text("filter").is_empty() {
+            true => Ok(()),
+            false => Err(ApiError::bad_request("This endpoint does not accept a filter")),
+        }
     }
 
     /// The first value of a parameter.
@@ -101,6 +119,8 @@ impl Query {
     pub fn consistency_mode(&self) -> Result<ConsistencyMode, ApiError> {
         match (self.has("stale"), self.has("consistent")) {
             (true, true) => Err(ApiError::bad_request("Cannot specify ?stale with ?consistent")),
+            // A current answer is within any limit.
+            _ if !self.text("max_stale").is_empty() => Ok(ConsistencyMode::Consistent),
             (true, false) => Ok(ConsistencyMode::Stale),
             (false, true) => Ok(ConsistencyMode::Consistent),
             (false, false) => Ok(ConsistencyMode::Default),
@@ -116,7 +136,8 @@ impl Query {
     }
 }
 
-pub(super) fn ensure_default_tenancy(places: &[&str]) -> Result<(), ApiError> {
+/// Rejects any namespace, partition or peer but the default one.
+pub fn ensure_default_tenancy(places: &[&str]) -> Result<(), ApiError> {
     match places.iter().all(|place| matches!(*place, "" | "default")) {
         true => Ok(()),
         false => Err(ApiError::unsupported("namespaces, partitions or peers")),

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{
     ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
-    IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE,
+    IF_RANGE, LAST_MODIFIED, RANGE,
 };
 use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Datelike, Timelike};
@@ -15,7 +15,7 @@ use synod_protocol::objects::ObjectError;
 use tokio::sync::mpsc;
 
 use super::range;
-use super::routes::{ESCAPED, FileRequest, STALL_TIMEOUT, etag, failed, lists};
+use super::routes::{ESCAPED, FileRequest, STALL_TIMEOUT, etag, failed};
 
 pub(super) async fn get(request: &FileRequest, is_head: bool) -> Result<Response, ObjectError> {
     let mut attempts = 1;
@@ -35,7 +35,7 @@ async fn respond(
     is_head: bool,
 ) -> Result<Response, ObjectError> {
     let (size_bytes, tag) = (file.size_bytes, etag(file));
-    if request.header(IF_NONE_MATCH).is_some_and(|tags| lists(&tags.replace("W/", ""), file)) {
+    if request.excludes(file) {
         return Ok((StatusCode::NOT_MODIFIED, [(ETAG, tag)]).into_response());
     }
     let asked =

@@ -1,5 +1,6 @@
 //! Files over HTTP. A URL that ends with a slash is a directory.
 
+mod conditions;
 mod download;
 mod listing;
 mod range;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{AsHeaderName, IF_MATCH};
+use axum::http::header::AsHeaderName;
 use axum::http::{HeaderMap, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
@@ -14,6 +14,7 @@ use synod_files::{FileError, FileInfo, Files, Layout, WINDOW_CHUNKS};
 use synod_protocol::objects::ObjectError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::conditions::{check_unchanged, is_excluded, precondition_failed};
 use super::{download, listing, upload};
 use crate::rights::Authorized;
 use crate::server::FilesServer;
@@ -63,7 +64,11 @@ async fn dispatch(server: Arc<FilesServer>, request: Request) -> Result<Response
     match method {
         Method::PUT => upload::put(&request, body).await,
         Method::DELETE => {
-            request.files.remove_versions(&[request.stat().await?]).await.map_err(failed)?;
+            let file = request.stat().await?;
+            if request.excludes(&file) {
+                return Err(precondition_failed("the file matches If-None-Match"));
+            }
+            request.files.remove_versions(&[file]).await.map_err(failed)?;
             Ok(StatusCode::NO_CONTENT.into_response())
         }
         _ if is_directory => listing::page(&request, uri.query().unwrap_or_default()).await,
@@ -76,15 +81,15 @@ impl FileRequest {
         self.headers.get(name).map(|value| value.to_str().unwrap_or_default())
     }
 
-    /// The current version, unless `If-Match` asks for another.
+    /// The current version, unless a precondition asks for another.
     pub async fn stat(&self) -> Result<FileInfo, ObjectError> {
         let file = self.files.stat(&self.path).await.map_err(failed)?;
-        match self.header(IF_MATCH).is_none_or(|tags| lists(tags, &file)) {
-            true => Ok(file),
-            false => {
-                Err(ObjectError::new(StatusCode::PRECONDITION_FAILED, "the file was replaced"))
-            }
-        }
+        check_unchanged(&self.headers, &file).map(|()| file)
+    }
+
+    /// Whether `If-None-Match` names this version.
+    pub fn excludes(&self, file: &FileInfo) -> bool {
+        is_excluded(&self.headers, file)
     }
 
     /// Reserves the memory for a transfer of this size.
@@ -99,11 +104,6 @@ impl FileRequest {
 /// The time tells apart the files of two clusters that have had the same address.
 pub(super) fn etag(file: &FileInfo) -> String {
     format!("\"{:x}-{:x}\"", file.id.0, file.modified_ms)
-}
-
-/// Whether a list of entity tags includes this version.
-pub(super) fn lists(tags: &str, file: &FileInfo) -> bool {
-    tags.split(',').map(str::trim).any(|tag| tag == "*" || tag == etag(file))
 }
 
 /// The HTTP status of an error.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::http::StatusCode;
-use axum::http::header::{CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::header::{CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -30,10 +30,10 @@ async fn store(
     declared_bytes: Option<u64>,
     body: &mut BodyDataStream,
 ) -> Result<Response, ObjectError> {
-    let condition = match [IF_NONE_MATCH, IF_MATCH, CONTENT_RANGE].map(|name| request.header(name))
-    {
-        [None, None, None] => Condition::Always,
-        [Some("*"), None, None] => Condition::Vacant(request.path.clone()),
+    let headers = [IF_NONE_MATCH, IF_MATCH, IF_UNMODIFIED_SINCE, CONTENT_RANGE];
+    let condition = match headers.map(|name| request.header(name)) {
+        [None, None, None, None] => Condition::Always,
+        [Some("*"), None, None, None] => Condition::Vacant(request.path.clone()),
         [.., None] => return Err(invalid("the only condition for a PUT is `If-None-Match: *`")),
         [.., Some(_)] => return Err(invalid("a PUT must have the whole file, not a range")),
     };

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use synod_net::port::{NeedsLeader, PortOptions};
+use synod_net::preconditions;
 use synod_net::response::not_found;
 use synod_protocol::{Context, Protocol, Service};
 use synod_storage::engine::{Engine, EngineError};
@@ -82,8 +83,8 @@ pub(crate) fn start(
         needs_leader: Some(NeedsLeader::new(context.has_leader.clone(), election_timeout)),
         ..context.port_options.clone()
     };
-    let client_port =
-        context.serve_http(options, all.routes.fallback(not_found), listeners.client)?;
+    let routes = preconditions::enforce(all.routes);
+    let client_port = context.serve_http(options, routes.fallback(not_found), listeners.client)?;
 
     let options = PortOptions { name: "metrics port", ..context.port_options.clone() };
     let routes = health::routes(context).fallback(not_found);

@@ -17,12 +17,14 @@ use super::entry::LockState;
 use super::keys::{ALIVE, DELAYS, LOCKS, SESSIONS, VALUES, key};
 use crate::consul::body::{GoDuration, duration, seconds};
 use crate::consul::services::{AGENT, CheckFinder, CheckLocation, NODES, SERF_HEALTH};
-use crate::consul::{ApiError, Reply};
+use crate::consul::{ApiError, Reply, ensure_default_tenancy};
 
 /// The body of `session/create`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct SessionDefinition {
+    namespace: String,
+    partition: String,
     name: String,
     node: String,
     lock_delay: Option<GoDuration>,
@@ -68,6 +70,7 @@ impl SessionDefinition {
         catalog: &Catalog,
         finder: &mut CheckFinder,
     ) -> Result<Session, ApiError> {
+        ensure_default_tenancy(&[&self.namespace, &self.partition])?;
         self.validate()?;
         let lock_delay = match self.lock_delay {
             None => DEFAULT_DELAY,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use synod_api::consul::services::Agent;
 use synod_api::consul::store::MAX_VALUE_BYTES;
-use synod_api::consul::{ApiError, Endpoint, Query};
+use synod_api::consul::{ApiError, Endpoint, Query, ensure_default_tenancy};
 use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
 use synod_net::auth::logins::basic;
@@ -44,7 +44,21 @@ impl Call {
         let (mut parts, body) = request.into_parts();
         let query =
             Query::parse(parts.uri.query().unwrap_or_default(), &consul.directory.datacenter)?;
+        query.check_supported_by(endpoint)?;
+        for value in TENANCY_HEADERS.iter().filter_map(|name| parts.headers.get(*name)) {
+            ensure_default_tenancy(&[&String::from_utf8_lossy(value.as_bytes())])?;
+        }
         let written = password_as_token(&parts, &query);
+        // Otherwise the request would run with the rights of its certificate.
+        if written.is_none()
+            && !query.text("token").is_empty()
+            && consul.passwords.is_auth_enabled()
+        {
+            return Err(ApiError::new(
+                403,
+                "ACL not found: the parameter token must be NAME:PASSWORD",
+            ));
+        }
         if let Some(sender) = parts.extensions.get_mut::<Sender>()
             && written.is_some()
             && consul.passwords.is_auth_enabled()
@@ -102,5 +116,6 @@ fn password_as_token(request: &Parts, query: &Query) -> Option<(String, String)>
     Some((name.to_owned(), password.to_owned()))
 }
 
+const TENANCY_HEADERS: [&str; 2] = ["x-consul-namespace", "x-consul-partition"];
 const MAX_DEFINITION_BYTES: usize = 128 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -32,6 +32,7 @@ use synod_client::mirror::Mirror;
 use synod_net::auth::Passwords;
 use synod_net::auth::logins::Logins;
 use synod_net::port::PortOptions;
+use synod_net::preconditions;
 use synod_net::response::respond;
 use synod_node::NodeStatus;
 use synod_protocol::{
@@ -93,7 +94,8 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let routes = context.apis.count_http("consul", routes, is_blocking_query);
     let mut stop = context.stop.clone();
     let options = PortOptions { name: "Consul port", ..context.port_options.clone() };
-    let own_port = context.serve_http(options, routes.clone(), sockets.take_tcp(&LISTENER))?;
+    let own_routes = preconditions::enforce(routes.clone());
+    let own_port = context.serve_http(options, own_routes, sockets.take_tcp(&LISTENER))?;
     Ok(Service::new(routes).merge(own_port).with_task(async move {
         tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => {}

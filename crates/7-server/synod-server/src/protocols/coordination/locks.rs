@@ -1,8 +1,10 @@
 //! Locks, shared locks and semaphores. Whoever holds one over HTTP keeps its lease alive.
 
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use synod_base::{LeaseId, Revision};
 use synod_client::{Kv, OwnershipError, Session};
@@ -11,16 +13,16 @@ use synod_protocol::objects::locks::{Wish, hold, unlock_and_revoke};
 
 use super::{CoordinationApi, ParsedRequest, to_response};
 
-/// What was answered when it was taken.
+/// Clients may send back all that was answered when it was taken.
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Held {
     lease: String,
-    token: i64,
-}
-
-#[derive(Deserialize)]
-struct Kept {
-    lease: String,
+    token: Option<i64>,
+    #[serde(rename = "key")]
+    _key: Option<IgnoredAny>,
+    #[serde(rename = "ttl")]
+    _ttl: Option<IgnoredAny>,
 }
 
 fn lease(text: &str) -> LeaseId {
@@ -44,8 +46,15 @@ pub(super) async fn take(State(api): State<CoordinationApi>, request: Request) -
 
 pub(super) async fn keep(State(api): State<CoordinationApi>, request: Request) -> Response {
     let kept = async {
-        let parsed: ParsedRequest<Kept> = api.read(request).await?;
-        match parsed.kv.lease_keep_alive(lease(&parsed.body.lease)).await? {
+        let parsed: ParsedRequest<Held> = api.read(request).await?;
+        let lease = lease(&parsed.body.lease);
+        if let Some(token) = parsed.body.token {
+            let (_, held) = parsed.kv.get(format!("{}/{lease}", parsed.name())).await?;
+            if held.is_none_or(|held| held.create_revision != Revision(token)) {
+                return Err(ObjectError::conflict("the lock is not held with this token"));
+            }
+        }
+        match parsed.kv.lease_keep_alive(lease).await? {
             (_, ttl @ 1..) => Ok(json!({ "ttl": ttl })),
             _ => Err(OwnershipError::SessionLost.into()),
         }
@@ -58,7 +67,9 @@ pub(super) async fn release(State(api): State<CoordinationApi>, request: Request
         let parsed: ParsedRequest<Held> = api.read(request).await?;
         let lease = lease(&parsed.body.lease);
         let key = format!("{}/{lease}", parsed.name()).into();
-        unlock_and_revoke(&parsed.kv, &key, Revision(parsed.body.token), lease).await?;
+        let missing = || ObjectError::new(StatusCode::BAD_REQUEST, "missing field `token`");
+        let token = parsed.body.token.ok_or_else(missing)?;
+        unlock_and_revoke(&parsed.kv, &key, Revision(token), lease).await?;
         Ok::<Value, ObjectError>(json!({}))
     };
     to_response(released.await)
