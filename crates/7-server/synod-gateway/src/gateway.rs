@@ -10,6 +10,7 @@ use futures_util::future::try_join_all;
 use prometheus_client::registry::Registry;
 use synod_base::request_stats::RequestCounters;
 use synod_client::Kv;
+use synod_base::memory::MemoryBudget;
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::listen::{Bound, addresses, urls};
 use synod_net::threads::{Dispatcher, NetworkThreads};
@@ -38,6 +39,7 @@ pub struct Gateway {
     connector: Connector,
     access_log: Option<AccessLog>,
     metrics: Arc<Metrics>,
+memory: Option<MemoryBudget>,
 }
 
 /// Why a gateway cannot start.
@@ -72,12 +74,19 @@ impl Gateway {
         let access_log = options.access_log.clone().map(open).transpose()?;
         Ok(Gateway {
             connector: Connector::new(&options)?,
+memory: None,
             options,
             listeners,
             access_log,
             metrics,
         })
     }
+
+/// Makes large bodies draw on a node's budget.
+#[must_use]
+pub fn with_memory(self, budget: &MemoryBudget) -> Gateway {
+Gateway { memory: Some(budget.new_account()), ..self }
+}
 
     /// The requests of all routes together.
     pub fn request_counters(&self) -> Arc<RequestCounters> {
@@ -97,7 +106,7 @@ impl Gateway {
         on_ready: impl FnOnce(),
         stop: impl Future<Output = ()>,
     ) -> Result<(), GatewayError> {
-        let Gateway { options, listeners, connector, access_log, metrics } = self;
+        let Gateway { options, listeners, connector, access_log, metrics, memory } = self;
         let mut stop = pin!(stop);
         let Subscriptions { router, services, routes } = tokio::select! {
             opened = Box::pin(Subscriptions::open(&kv, &options.name)) => opened?,
@@ -107,6 +116,7 @@ impl Gateway {
             started: Instant::now(),
             phase: watch::Sender::new(Phase::Serving),
             routes: Default::default(),
+memory,
             services,
             endpoints: Endpoints::new(connector, options.threads),
             limiter: Limiter::new(fastrand::u64(..)),

@@ -3,6 +3,7 @@
 use std::fmt::Arguments;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use synod_base::memory::MemoryBudget;
 use synod_net::log_limit::LogLimit;
 use synod_registry::View;
 use synod_routing::lock;
@@ -25,6 +26,8 @@ pub(crate) struct State {
     pub services: View,
     pub endpoints: Endpoints,
     pub limiter: Limiter,
+/// The gateway's account, if it runs in a node.
+pub memory: Option<MemoryBudget>,
     pub metrics: Arc<Metrics>,
     pub access_log: Option<AccessLog>,
     pub log_limit: Mutex<LogLimit>,

@@ -45,7 +45,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let store = Store::start(Embedded::new(context.node.clone()), router_id);
     let cluster = Cluster::new(store, Arc::new(SecretsTable(context.tables.clone())));
     let server = Arc::new(SqlServer {
-        router: Router::new(cluster.clone()),
+        router: Router::new(cluster.clone(), context.node.memory().clone()),
         cluster,
         guard: ApiGuard::new(context),
         logins: Logins::new(context.passwords.clone()),

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use synod_base::memory::MemoryBudget;
 use synod_mysql_wire::{SqlError, code, status};
 use synod_sql::Shard;
 use tokio::runtime::{Handle, Id};
@@ -58,11 +59,21 @@ struct Entry {
 
 /// Identifies a session to the pools. Dropping it gives up the session's reserved connections.
 #[derive(Debug, Default)]
-pub struct Borrower(Arc<()>);
+pub struct Borrower {
+identity: Arc<()>,
+account: Option<MemoryBudget>,
+}
+
+impl Borrower {
+/// One whose large rows count in this account.
+pub fn new(account: MemoryBudget) -> Self {
+Borrower { identity: Arc::default(), account: Some(account) }
+}
+}
 
 impl Entry {
     fn belongs_to(&self, borrower: &Borrower) -> bool {
-        self.borrower.as_ptr() == Arc::as_ptr(&borrower.0)
+        self.borrower.as_ptr() == Arc::as_ptr(&borrower.identity)
     }
 
     fn is_abandoned(&self) -> bool {
@@ -109,7 +120,8 @@ impl Pool {
                 SqlError::new(code::SHARD_UNAVAILABLE, error.message)
             })?,
         };
-        entry.borrower = Arc::downgrade(&borrower.0);
+        entry.borrower = Arc::downgrade(&borrower.identity);
+entry.connection.packets.set_account(borrower.account.clone());
         self.in_use.fetch_add(1, Relaxed);
         Ok(Pooled { entry: Some(entry), pool: self, is_private: false })
     }
@@ -318,6 +330,7 @@ impl Drop for Pooled {
             && let Some(mut entry) = self.entry.take()
         {
             entry.idle_checks = 0;
+entry.connection.packets.set_account(None);
             lock(&self.pool.idle).push(entry);
             self.pool.released.notify_one();
         }

@@ -58,7 +58,7 @@ impl Client {
             return Err(disconnected(io::ErrorKind::BrokenPipe.into()));
         }
         let sent = if self.packets.is_full() {
-            timeout(WRITE_TIMEOUT, self.packets.flush())
+            timeout(WRITE_TIMEOUT, Box::pin(self.packets.flush_unless_stalled()))
                 .await
                 .unwrap_or_else(|late| Err(late.into()))
         } else {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use synod_base::memory::MemoryBudget;
 use synod_mysql_shards::{Borrower, Pooled, Variables};
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Characteristics, Query, ShardId};
@@ -14,6 +15,8 @@ pub(crate) struct Connections<'a> {
     pub router: &'a Router,
     capabilities: u32,
     borrower: Borrower,
+/// Counts all large buffers of the session.
+pub account: MemoryBudget,
     /// At most one per shard.
     pub held: Vec<Held>,
     pub transaction: Option<Transaction>,
@@ -42,11 +45,12 @@ impl Held {
 }
 
 impl<'a> Connections<'a> {
-    pub fn new(router: &'a Router, capabilities: u32) -> Self {
+    pub fn new(router: &'a Router, capabilities: u32, account: MemoryBudget) -> Self {
         Connections {
             router,
             capabilities,
-            borrower: Borrower::default(),
+            borrower: Borrower::new(account.clone()),
+account,
             held: Vec::new(),
             transaction: None,
             next_characteristics: Characteristics::default(),
@@ -168,7 +172,7 @@ impl<'a> Connections<'a> {
     pub async fn close(&mut self) {
         self.rollback().await;
         self.release();
-        *self = Connections::new(self.router, self.capabilities);
+        *self = Connections::new(self.router, self.capabilities, self.account.clone());
     }
 }
 

@@ -9,6 +9,7 @@ mod commands;
 mod connections;
 mod cursor;
 mod login;
+mod memory;
 mod prepared;
 mod read;
 mod router;

@@ -5,6 +5,7 @@ use synod_mysql_wire::{Column, Format, OkPacket, SqlError, code, status};
 use synod_sql::{Catalog, Kind, Merge, Merger, Query, ShardId, Step};
 
 use crate::client::Outcome;
+use crate::memory::BufferMemory;
 use crate::router::lock;
 use crate::session::Session;
 use crate::statement::Request;
@@ -183,8 +184,9 @@ impl Session<'_> {
 
     async fn merge(&mut self, mut merger: Merger, queries: &[Query<'_>]) -> Result<u64, SqlError> {
         self.client.write_head(merger.columns(), self.status());
-        let mut rows = 0;
-        loop {
+let (mut rows, mut memory) = (0, BufferMemory::default());
+loop {
+memory.grow_to(&self.shards.account, merger.buffer_bytes())?;
             match merger.step()? {
                 Step::Need(index) => {
                     merger.feed(index, self.shards.get(queries[index].shard).read_row().await?)?

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use synod_base::memory::MemoryBudget;
 use synod_base::request_stats::RequestCounters;
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
@@ -22,6 +23,7 @@ use crate::settings::Defaults;
 pub struct Router {
     pub counters: Counters,
     pub(crate) cluster: Arc<Cluster>,
+pub(crate) memory: MemoryBudget,
     pub(crate) defaults: Defaults,
     /// Generated for the first password that arrives without TLS.
     pub(crate) key_pair: OnceCell<Arc<KeyPair>>,
@@ -68,10 +70,11 @@ struct Registration<'a> {
 
 impl Router {
     /// A router without sessions.
-    pub fn new(cluster: Arc<Cluster>) -> Arc<Self> {
+    pub fn new(cluster: Arc<Cluster>, memory: MemoryBudget) -> Arc<Self> {
         Arc::new(Router {
             counters: Counters::default(),
             cluster,
+memory,
             defaults: Defaults::default(),
             key_pair: OnceCell::new(),
             started: Instant::now(),

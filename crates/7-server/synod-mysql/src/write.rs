@@ -8,6 +8,7 @@ use synod_mysql_wire::{Column, OkPacket, SqlError, code};
 use synod_sql::{Catalog, Query, ShardId, UniqueCheck, Write};
 
 use crate::client::Outcome;
+use crate::memory::BufferMemory;
 use crate::session::Session;
 use crate::statement::Request;
 
@@ -17,6 +18,7 @@ struct Part {
     ok: OkPacket,
     columns: Vec<Column>,
     rows: VecDeque<Vec<u8>>,
+memory: BufferMemory,
 }
 
 impl Session<'_> {
@@ -146,14 +148,19 @@ impl Session<'_> {
         query: &Query<'_>,
     ) -> Result<Part, SqlError> {
         self.send(request, query).await?;
+let (account, mut reserved) = (self.shards.account.clone(), Ok(()));
         let (connection, mut part, mut bytes) = (self.shards.get(query.shard), Part::default(), 0);
         if let Head::Columns(columns) = connection.read_head().await? {
             part.columns = columns;
             while let Some(row) = connection.read_row().await? {
                 bytes += row.len() + size_of::<Vec<u8>>();
-                part.rows.extend((bytes <= MAX_RETURNING_BYTES).then(|| row.to_vec()));
+                if bytes <= MAX_RETURNING_BYTES && reserved.is_ok() {
+reserved = part.memory.grow_to(&account, bytes);
+part.rows.push_back(row.to_vec());
+}
             }
         }
+reserved?;
         if bytes > MAX_RETURNING_BYTES {
             let limit = MAX_RETURNING_BYTES >> 20;
             return Err(SqlError::refused(format!(
@@ -215,7 +222,7 @@ impl Session<'_> {
         let mut rows = Vec::from_iter(
             row_order.iter().filter_map(|index| parts.get_mut(*index)?.rows.pop_front()),
         );
-        rows.extend(parts.into_iter().flat_map(|part| part.rows));
+        rows.extend(parts.iter_mut().flat_map(|part| part.rows.drain(..)));
         for row in &rows {
             self.client.write_row(row).await?;
         }

@@ -197,7 +197,7 @@ fn backoff(retry: u8, response: Option<&HeaderMap>) -> Option<Duration> {
     (delay <= MAX_REQUESTED_DELAY).then_some(delay)
 }
 
-fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
+pub(super) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 

@@ -6,6 +6,7 @@ mod attempts;
 mod exchange;
 mod grpc;
 pub(crate) mod limits;
+mod memory;
 mod outgoing;
 mod prefetch;
 mod rejection;

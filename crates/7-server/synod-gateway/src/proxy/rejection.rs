@@ -23,6 +23,7 @@ pub(crate) enum Rejection {
     RateLimited { retry_after: Duration },
     RateLimitUnavailable,
     Unavailable(Unavailable),
+OutOfMemory,
     Unreachable,
     UpstreamFailed,
     Timeout,
@@ -64,6 +65,7 @@ impl Rejection {
             Self::Unavailable(Unavailable::CircuitOpen) => {
                 unavailable("circuit-open", "the service keeps failing; try again later")
             }
+Self::OutOfMemory => unavailable("out-of-memory", "the gateway has too many large transfers"),
             Self::Unreachable => unavailable("unreachable", "cannot connect to the service"),
             Self::UpstreamFailed => {
                 (502, Code::Unavailable, "upstream-failed", "no valid response from the service")

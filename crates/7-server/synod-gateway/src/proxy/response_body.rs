@@ -14,6 +14,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::exchange::Exchange;
 use super::grpc;
+use super::memory::BodyMemory;
 use super::prefetch::Prefetched;
 use super::rejection::Rejection;
 use super::request_body::RequestBody;
@@ -39,6 +40,7 @@ pub(super) struct Relay {
     pub exchange: Exchange,
     pub request: RequestBody,
     pub response: Prefetched<UpstreamBody>,
+pub response_memory: Option<BodyMemory>,
     /// Since when the instance has sent nothing.
     waiting_since: Option<Instant>,
     timer: Option<Pin<Box<Sleep>>>,
@@ -63,7 +65,8 @@ impl Relay {
             exchange,
             request,
             response,
-            waiting_since: None,
+            response_memory: None,
+waiting_since: None,
             timer: None,
             unread_for: Duration::ZERO,
             is_abandoned: false,
@@ -82,7 +85,7 @@ impl Relay {
             && self.request.progress().is_none_or(|upload| upload.last_frame_at.elapsed() > limit)
         {
             (self.response.rest, self.exchange.rejection) = (None, Some(Rejection::Timeout));
-            self.is_abandoned = true;
+            (self.is_abandoned, self.response_memory) = (true, None);
         }
     }
 
@@ -96,7 +99,9 @@ impl Relay {
         if self.is_abandoned {
             return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
         }
-        let frame = match self.response.poll_frame(context) {
+        let polled = self.response.poll_frame(context);
+if let Some(memory) = &mut self.response_memory { memory.on_poll(&polled); }
+let frame = match polled {
             Poll::Ready(None) => return Poll::Ready(None),
             Poll::Ready(Some(Ok(frame))) => frame,
             Poll::Ready(Some(Err(_)))

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
-use hyper::header::{CONNECTION, HeaderValue};
+use hyper::header::{CONNECTION, CONTENT_LENGTH, HeaderValue};
 use hyper::http::{request, response};
 use hyper::{Method, Request, Response, StatusCode, Version};
 use synod_base::grpc_timeout;
@@ -16,6 +16,7 @@ use synod_routing::table::{normalize_host, normalize_path};
 
 use super::exchange::Exchange;
 use super::limits::MAX_TARGET_BYTES;
+use super::memory::BodyMemory;
 use super::outgoing::Outgoing;
 use super::prefetch::Prefetched;
 use super::rejection::Rejection;
@@ -79,6 +80,13 @@ async fn forward(
         handshake.prepare(&mut outgoing);
     }
     let mut response = attempts::send(relay, &mut outgoing).await?;
+if handshake.is_none() && !relay.response.is_complete() {
+let length = attempts::number(&response.headers, CONTENT_LENGTH.as_str());
+let memory = BodyMemory::charge(relay.exchange.client.state.memory.as_ref(), length, response.version);
+// The response to a request that has changed something must not be lost.
+memory.as_ref().filter(|_| outgoing.method.is_safe()).map_or(Ok(()), BodyMemory::check_limit)?;
+relay.response_memory = memory;
+}
     let is_valid = match handshake {
         Some(handshake) => handshake.can_relay(response.status),
         None => !response.status.is_informational(),
