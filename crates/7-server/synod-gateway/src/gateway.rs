@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use prometheus_client::registry::Registry;
+use synod_base::memory::MemoryBudget;
 use synod_base::request_stats::RequestCounters;
 use synod_client::Kv;
-use synod_base::memory::MemoryBudget;
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::listen::{Bound, addresses, urls};
 use synod_net::threads::{Dispatcher, NetworkThreads};
@@ -39,7 +39,7 @@ pub struct Gateway {
     connector: Connector,
     access_log: Option<AccessLog>,
     metrics: Arc<Metrics>,
-memory: Option<MemoryBudget>,
+    memory: Option<MemoryBudget>,
 }
 
 /// Why a gateway cannot start.
@@ -74,7 +74,7 @@ impl Gateway {
         let access_log = options.access_log.clone().map(open).transpose()?;
         Ok(Gateway {
             connector: Connector::new(&options)?,
-memory: None,
+            memory: None,
             options,
             listeners,
             access_log,
@@ -82,11 +82,11 @@ memory: None,
         })
     }
 
-/// Makes large bodies draw on a node's budget.
-#[must_use]
-pub fn with_memory(self, budget: &MemoryBudget) -> Gateway {
-Gateway { memory: Some(budget.new_account()), ..self }
-}
+    /// Makes large bodies draw on a node's budget.
+    #[must_use]
+    pub fn with_memory(self, budget: &MemoryBudget) -> Gateway {
+        Gateway { memory: Some(budget.new_account()), ..self }
+    }
 
     /// The requests of all routes together.
     pub fn request_counters(&self) -> Arc<RequestCounters> {
@@ -116,7 +116,7 @@ Gateway { memory: Some(budget.new_account()), ..self }
             started: Instant::now(),
             phase: watch::Sender::new(Phase::Serving),
             routes: Default::default(),
-memory,
+            memory,
             services,
             endpoints: Endpoints::new(connector, options.threads),
             limiter: Limiter::new(fastrand::u64(..)),

@@ -26,8 +26,8 @@ pub(crate) struct State {
     pub services: View,
     pub endpoints: Endpoints,
     pub limiter: Limiter,
-/// The gateway's account, if it runs in a node.
-pub memory: Option<MemoryBudget>,
+    /// The gateway's account, if it runs in a node.
+    pub memory: Option<MemoryBudget>,
     pub metrics: Arc<Metrics>,
     pub access_log: Option<AccessLog>,
     pub log_limit: Mutex<LogLimit>,

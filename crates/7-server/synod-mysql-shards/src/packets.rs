@@ -21,13 +21,13 @@ pub struct Packets {
     /// Where the current payload is in `input`, unless it is in `large`.
     payload: Range<usize>,
     large: Vec<u8>,
-/// The account of the session that uses the socket.
-account: Option<MemoryBudget>,
-/// For `large`, and for the copies that are made of it on its way.
-reservation: Option<Reservation>,
+    /// The account of the session that uses the socket.
+    account: Option<MemoryBudget>,
+    /// For `large`, and for the copies that are made of it on its way.
+    reservation: Option<Reservation>,
     output: Vec<u8>,
-/// How much of `output` has been sent.
-sent: usize,
+    /// How much of `output` has been sent.
+    sent: usize,
     /// The number of the next packet to write.
     pub sequence: u8,
     /// A longer payload is skipped, and reported as [`ErrorKind::FileTooLarge`].
@@ -52,24 +52,24 @@ impl Packets {
             position: 0,
             payload: 0..0,
             large: Vec::new(),
-account: None,
-reservation: None,
+            account: None,
+            reservation: None,
             output: Vec::new(),
-sent: 0,
+            sent: 0,
             sequence,
             max_payload_bytes: 1 << 30,
         }
     }
 
-/// Makes large payloads wait for memory, and count in this account until the next read.
-pub fn set_account(&mut self, account: Option<MemoryBudget>) {
-self.drop_payload();
-self.account = account;
-}
+    /// Makes large payloads wait for memory, and count in this account until the next read.
+    pub fn set_account(&mut self, account: Option<MemoryBudget>) {
+        self.drop_payload();
+        self.account = account;
+    }
 
-fn drop_payload(&mut self) {
-(self.large, self.payload, self.reservation) = (Vec::new(), 0..0, None);
-}
+    fn drop_payload(&mut self) {
+        (self.large, self.payload, self.reservation) = (Vec::new(), 0..0, None);
+    }
 
     /// Reads a handshake packet and nothing beyond it, because TLS may follow.
     pub async fn read_unbuffered(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
@@ -93,7 +93,7 @@ fn drop_payload(&mut self) {
 
     /// Reads the next payload.
     pub async fn read(&mut self) -> io::Result<&[u8]> {
-self.drop_payload();
+        self.drop_payload();
         let size = self.read_header().await?;
         if size <= BUFFER_BYTES {
             self.fill(size).await?;
@@ -107,8 +107,8 @@ self.drop_payload();
 
     /// Waits for the first byte of the next packet.
     pub async fn wait_for_input(&mut self) -> io::Result<()> {
-self.drop_payload();
-self.fill(1).await
+        self.drop_payload();
+        self.fill(1).await
     }
 
     /// What [`Self::read`] returned last.
@@ -130,11 +130,11 @@ self.fill(1).await
         loop {
             total += size;
             let (mut missing, fits) = (size, total <= self.max_payload_bytes);
-if fits {
-self.reserve(COPIES * total).await?;
-}
-while missing > 0 {
-self.continue_large(1).await?;
+            if fits {
+                self.reserve(COPIES * total).await?;
+            }
+            while missing > 0 {
+                self.continue_large(1).await?;
                 let count = missing.min(self.input.len() - self.position);
                 if fits {
                     self.large.extend_from_slice(&self.input[self.position..][..count]);
@@ -145,45 +145,45 @@ self.continue_large(1).await?;
             if size < MAX_PACKET_BYTES {
                 return if fits { Ok(()) } else { Err(ErrorKind::FileTooLarge.into()) };
             }
-self.continue_large(4).await?;
-size = self.read_header().await?;
-}
-}
+            self.continue_large(4).await?;
+            size = self.read_header().await?;
+        }
+    }
 
-async fn reserve(&mut self, bytes: usize) -> io::Result<()> {
-let Some(account) = &self.account else { return Ok(()) };
-// A session that waits while it holds memory could wait for itself.
-if account.account_bytes() > 0 {
-self.reservation.get_or_insert_with(|| account.charge(0)).resize(bytes);
-return Ok(());
-}
-let reserved = timeout(MAX_MEMORY_WAIT, account.reserve(bytes)).await;
-self.reservation = Some(reserved.map_err(|_| {
-account.note_refusal();
-io::Error::other(MemoryExhausted)
-})?);
-Ok(())
-}
+    async fn reserve(&mut self, bytes: usize) -> io::Result<()> {
+        let Some(account) = &self.account else { return Ok(()) };
+        // A session that waits while it holds memory could wait for itself.
+        if account.account_bytes() > 0 {
+            self.reservation.get_or_insert_with(|| account.charge(0)).resize(bytes);
+            return Ok(());
+        }
+        let reserved = timeout(MAX_MEMORY_WAIT, account.reserve(bytes)).await;
+        self.reservation = Some(reserved.map_err(|_| {
+            account.note_refusal();
+            io::Error::other(MemoryExhausted)
+        })?);
+        Ok(())
+    }
 
-/// A peer that stalls within a payload loses its reservation once others need the memory.
-async fn continue_large(&mut self, size: usize) -> io::Result<()> {
-loop {
-match timeout(STALL_TIMEOUT, self.fill(size)).await {
-Ok(filled) => return filled,
-Err(_) => self.check_stalled()?,
-}
-}
-}
+    /// A peer that stalls within a payload loses its reservation once others need the memory.
+    async fn continue_large(&mut self, size: usize) -> io::Result<()> {
+        loop {
+            match timeout(STALL_TIMEOUT, self.fill(size)).await {
+                Ok(filled) => return filled,
+                Err(_) => self.check_stalled()?,
+            }
+        }
+    }
 
-fn check_stalled(&self) -> io::Result<()> {
-match &self.account {
-Some(account) if account.account_bytes() > 0 && account.is_exhausted() => {
-account.note_eviction();
-Err(io::Error::other(MemoryExhausted))
-}
-_ => Ok(()),
-}
-}
+    fn check_stalled(&self) -> io::Result<()> {
+        match &self.account {
+            Some(account) if account.account_bytes() > 0 && account.is_exhausted() => {
+                account.note_eviction();
+                Err(io::Error::other(MemoryExhausted))
+            }
+            _ => Ok(()),
+        }
+    }
 
     async fn fill(&mut self, size: usize) -> io::Result<()> {
         while self.input.len() - self.position < size {
@@ -216,29 +216,29 @@ _ => Ok(()),
 
     /// Sends the output.
     pub async fn flush(&mut self) -> io::Result<()> {
-while self.sent < self.output.len() {
-match self.stream.write(&self.output[self.sent..]).await? {
-0 => return Err(ErrorKind::WriteZero.into()),
-count => self.sent += count,
-}
-}
-self.sent = 0;
+        while self.sent < self.output.len() {
+            match self.stream.write(&self.output[self.sent..]).await? {
+                0 => return Err(ErrorKind::WriteZero.into()),
+                count => self.sent += count,
+            }
+        }
+        self.sent = 0;
         self.output.clear();
         self.output.shrink_to(4 * BUFFER_BYTES);
         self.stream.flush().await
     }
 
-/// As [`Self::flush`], but fails if the peer stops reading while it holds memory that others need.
-pub async fn flush_unless_stalled(&mut self) -> io::Result<()> {
-loop {
-let sent = self.sent;
-match timeout(STALL_TIMEOUT, self.flush()).await {
-Ok(flushed) => return flushed,
-Err(_) if self.sent == sent => self.check_stalled()?,
-Err(_) => {}
-}
-}
-}
+    /// As [`Self::flush`], but fails if the peer stops reading while it holds memory that others need.
+    pub async fn flush_unless_stalled(&mut self) -> io::Result<()> {
+        loop {
+            let sent = self.sent;
+            match timeout(STALL_TIMEOUT, self.flush()).await {
+                Ok(flushed) => return flushed,
+                Err(_) if self.sent == sent => self.check_stalled()?,
+                Err(_) => {}
+            }
+        }
+    }
 
     /// Sends as much of the output as is possible without waiting.
     pub(crate) fn try_flush(&mut self) {

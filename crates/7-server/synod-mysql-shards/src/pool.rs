@@ -60,15 +60,15 @@ struct Entry {
 /// Identifies a session to the pools. Dropping it gives up the session's reserved connections.
 #[derive(Debug, Default)]
 pub struct Borrower {
-identity: Arc<()>,
-account: Option<MemoryBudget>,
+    identity: Arc<()>,
+    account: Option<MemoryBudget>,
 }
 
 impl Borrower {
-/// One whose large rows count in this account.
-pub fn new(account: MemoryBudget) -> Self {
-Borrower { identity: Arc::default(), account: Some(account) }
-}
+    /// One whose large rows count in this account.
+    pub fn new(account: MemoryBudget) -> Self {
+        Borrower { identity: Arc::default(), account: Some(account) }
+    }
 }
 
 impl Entry {
@@ -121,7 +121,7 @@ impl Pool {
             })?,
         };
         entry.borrower = Arc::downgrade(&borrower.identity);
-entry.connection.packets.set_account(borrower.account.clone());
+        entry.connection.packets.set_account(borrower.account.clone());
         self.in_use.fetch_add(1, Relaxed);
         Ok(Pooled { entry: Some(entry), pool: self, is_private: false })
     }
@@ -330,7 +330,7 @@ impl Drop for Pooled {
             && let Some(mut entry) = self.entry.take()
         {
             entry.idle_checks = 0;
-entry.connection.packets.set_account(None);
+            entry.connection.packets.set_account(None);
             lock(&self.pool.idle).push(entry);
             self.pool.released.notify_one();
         }

@@ -15,8 +15,8 @@ pub(crate) struct Connections<'a> {
     pub router: &'a Router,
     capabilities: u32,
     borrower: Borrower,
-/// Counts all large buffers of the session.
-pub account: MemoryBudget,
+    /// Counts all large buffers of the session.
+    pub account: MemoryBudget,
     /// At most one per shard.
     pub held: Vec<Held>,
     pub transaction: Option<Transaction>,
@@ -50,7 +50,7 @@ impl<'a> Connections<'a> {
             router,
             capabilities,
             borrower: Borrower::new(account.clone()),
-account,
+            account,
             held: Vec::new(),
             transaction: None,
             next_characteristics: Characteristics::default(),

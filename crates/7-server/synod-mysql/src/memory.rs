@@ -15,7 +15,10 @@ impl BufferMemory {
         if bytes <= self.0.as_ref().map_or(STEP_BYTES, Reservation::bytes) {
             return Ok(());
         }
-        let (used, limit) = (account.used_bytes(MemoryUse::Connections), account.limit_bytes(MemoryUse::Connections));
+        let (used, limit) = (
+            account.used_bytes(MemoryUse::Connections),
+            account.limit_bytes(MemoryUse::Connections),
+        );
         if used >= limit && used.saturating_sub(account.account_bytes()) > limit / 2 {
             account.note_refusal();
             return Err(SqlError::new(OUT_OF_RESOURCES, MemoryExhausted));

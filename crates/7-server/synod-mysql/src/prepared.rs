@@ -21,10 +21,10 @@ pub(crate) struct PreparedStatement {
     long_data: BTreeMap<usize, Vec<u8>>,
     /// Including what was dropped for being over the limit.
     long_data_bytes: usize,
-long_data_memory: BufferMemory,
-/// Fails the next execution.
-long_data_error: Option<SqlError>,
-_statement_memory: BufferMemory,
+    long_data_memory: BufferMemory,
+    /// Fails the next execution.
+    long_data_error: Option<SqlError>,
+    _statement_memory: BufferMemory,
     cursor: Option<Cursor>,
 }
 
@@ -41,8 +41,8 @@ impl Session<'_> {
         let (statement, []) = Statement::parse(sql, &catalog, self.settings.mode)? else {
             return Err(SqlError::new(code::PARSE, "only one statement can be prepared at a time"));
         };
-let mut memory = BufferMemory::default();
-memory.grow_to(&self.shards.account, sql.len())?;
+        let mut memory = BufferMemory::default();
+        memory.grow_to(&self.shards.account, sql.len())?;
         let Prepared { parameters, columns, .. } = self.describe(&statement).await?;
         if parameters.len() != statement.parameter_count() {
             return Err(SqlError::refused("it cannot have parameters"));
@@ -61,9 +61,9 @@ memory.grow_to(&self.shards.account, sql.len())?;
                 types: Vec::new(),
                 long_data,
                 long_data_bytes: 0,
-long_data_memory: BufferMemory::default(),
-long_data_error: None,
-_statement_memory: memory,
+                long_data_memory: BufferMemory::default(),
+                long_data_error: None,
+                _statement_memory: memory,
                 cursor: None,
             },
         );
@@ -89,12 +89,13 @@ _statement_memory: memory,
         let prepared = self.find_statement(request)?;
         prepared.cursor = None;
         let (statement, long_data) = (prepared.statement.clone(), take(&mut prepared.long_data));
-let (_memory, error) = (take(&mut prepared.long_data_memory), prepared.long_data_error.take());
+        let (_memory, error) =
+            (take(&mut prepared.long_data_memory), prepared.long_data_error.take());
         if take(&mut prepared.long_data_bytes) > max_bytes {
             let message = "the parameters are longer than 'max_allowed_packet' bytes";
             return Err(SqlError::new(code::UNKNOWN, message));
         }
-error.map_or(Ok(()), Err)?;
+        error.map_or(Ok(()), Err)?;
         let count = statement.parameter_count();
         let parameters = &Execute::parameters(request, count, &mut prepared.types, &long_data)?;
         // A procedure can have several results, and gets no cursor.
@@ -128,13 +129,14 @@ error.map_or(Ok(()), Err)?;
     /// This command has no response, so the next execution reports its errors.
     pub fn add_long_data(&mut self, request: &[u8]) {
         let (max_bytes, has_room) = (self.settings.max_allowed_packet, self.has_room());
-let account = self.shards.account.clone();
+        let account = self.shards.account.clone();
         if let (Ok(prepared), Some([low, high, data @ ..])) =
             (self.find_statement(request), request.get(5..))
         {
             prepared.long_data_bytes += if has_room { data.len() } else { max_bytes + 1 };
             if prepared.long_data_bytes <= max_bytes && prepared.long_data_error.is_none() {
-prepared.long_data_error = prepared.long_data_memory.grow_to(&account, prepared.long_data_bytes).err();
+                prepared.long_data_error =
+                    prepared.long_data_memory.grow_to(&account, prepared.long_data_bytes).err();
                 let position = u16::from_le_bytes([*low, *high]).into();
                 prepared.long_data.entry(position).or_default().extend_from_slice(data);
             }
@@ -145,7 +147,7 @@ prepared.long_data_error = prepared.long_data_memory.grow_to(&account, prepared.
         let prepared = self.find_statement(request)?;
         prepared.cursor = None;
         (prepared.long_data, prepared.long_data_bytes) = (BTreeMap::new(), 0);
-(prepared.long_data_memory, prepared.long_data_error) = Default::default();
+        (prepared.long_data_memory, prepared.long_data_error) = Default::default();
         Ok(())
     }
 

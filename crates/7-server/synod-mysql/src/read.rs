@@ -184,9 +184,9 @@ impl Session<'_> {
 
     async fn merge(&mut self, mut merger: Merger, queries: &[Query<'_>]) -> Result<u64, SqlError> {
         self.client.write_head(merger.columns(), self.status());
-let (mut rows, mut memory) = (0, BufferMemory::default());
-loop {
-memory.grow_to(&self.shards.account, merger.buffer_bytes())?;
+        let (mut rows, mut memory) = (0, BufferMemory::default());
+        loop {
+            memory.grow_to(&self.shards.account, merger.buffer_bytes())?;
             match merger.step()? {
                 Step::Need(index) => {
                     merger.feed(index, self.shards.get(queries[index].shard).read_row().await?)?

@@ -23,7 +23,7 @@ use crate::settings::Defaults;
 pub struct Router {
     pub counters: Counters,
     pub(crate) cluster: Arc<Cluster>,
-pub(crate) memory: MemoryBudget,
+    pub(crate) memory: MemoryBudget,
     pub(crate) defaults: Defaults,
     /// Generated for the first password that arrives without TLS.
     pub(crate) key_pair: OnceCell<Arc<KeyPair>>,
@@ -74,7 +74,7 @@ impl Router {
         Arc::new(Router {
             counters: Counters::default(),
             cluster,
-memory,
+            memory,
             defaults: Defaults::default(),
             key_pair: OnceCell::new(),
             started: Instant::now(),

@@ -49,12 +49,16 @@ impl<'a> Session<'a> {
     ) -> Self {
         lock(&handle.activity).user.clone_from(&client.login.user);
         client.packets.max_payload_bytes = settings.max_allowed_packet;
-let account = router.memory.new_account();
-client.packets.set_account(Some(account.clone()));
+        let account = router.memory.new_account();
+        client.packets.set_account(Some(account.clone()));
         Session {
             router,
             handle,
-            shards: Connections::new(router, client.login.capabilities & capability::FOUND_ROWS, account),
+            shards: Connections::new(
+                router,
+                client.login.capabilities & capability::FOUND_ROWS,
+                account,
+            ),
             client,
             settings,
             statements: BTreeMap::new(),

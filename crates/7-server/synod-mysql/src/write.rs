@@ -18,7 +18,7 @@ struct Part {
     ok: OkPacket,
     columns: Vec<Column>,
     rows: VecDeque<Vec<u8>>,
-memory: BufferMemory,
+    memory: BufferMemory,
 }
 
 impl Session<'_> {
@@ -148,19 +148,19 @@ impl Session<'_> {
         query: &Query<'_>,
     ) -> Result<Part, SqlError> {
         self.send(request, query).await?;
-let (account, mut reserved) = (self.shards.account.clone(), Ok(()));
+        let (account, mut reserved) = (self.shards.account.clone(), Ok(()));
         let (connection, mut part, mut bytes) = (self.shards.get(query.shard), Part::default(), 0);
         if let Head::Columns(columns) = connection.read_head().await? {
             part.columns = columns;
             while let Some(row) = connection.read_row().await? {
                 bytes += row.len() + size_of::<Vec<u8>>();
                 if bytes <= MAX_RETURNING_BYTES && reserved.is_ok() {
-reserved = part.memory.grow_to(&account, bytes);
-part.rows.push_back(row.to_vec());
-}
+                    reserved = part.memory.grow_to(&account, bytes);
+                    part.rows.push_back(row.to_vec());
+                }
             }
         }
-reserved?;
+        reserved?;
         if bytes > MAX_RETURNING_BYTES {
             let limit = MAX_RETURNING_BYTES >> 20;
             return Err(SqlError::refused(format!(

@@ -15,7 +15,7 @@ const TABLES: [&str; 2] = [
 ];
 
 /// `users` is on two shards, and `notes` on the primary.
-fn deploy(servers: usize) -> Option<Deployment> {
+pub fn deploy(servers: usize) -> Option<Deployment> {
     let deployment = Deployment::start(1, servers, 2)?;
     deployment.sql(&["shard", "users", "--by", "id % 2"]);
     for table in TABLES {
@@ -79,9 +79,8 @@ fn observe(client: &mut Client, sql: &str) -> String {
     format!("{rows:?}, {} affected, ID {}, status {flags}", ok.affected_rows, ok.insert_id)
 }
 
-#[test]
-fn two_sessions_see_what_they_would_on_one_server() {
-    let Some(deployment) = deploy(1) else { return };
+/// Returns the two sessions through Synod.
+pub fn compare_with_one_server(deployment: &Deployment, script: &str) -> [Client; 2] {
     let url = deployment.servers[0].create_database("plain");
     let mut plain = [(); 2].map(|()| Client::open(&url).unwrap());
     let mut routed = [(); 2].map(|()| deployment.connect());
@@ -89,7 +88,7 @@ fn two_sessions_see_what_they_would_on_one_server() {
         plain[0].execute(table);
     }
     let mut differences = Vec::new();
-    for line in SCRIPT.split(';').map(str::trim) {
+    for line in script.split(';').map(str::trim) {
         let (session, sql) = line.strip_prefix('>').map_or((0, line), |sql| (1, sql));
         let (expected, got) =
             (observe(&mut plain[session], sql), observe(&mut routed[session], sql));
@@ -98,6 +97,13 @@ fn two_sessions_see_what_they_would_on_one_server() {
         }
     }
     assert!(differences.is_empty(), "{differences:#?}");
+    routed
+}
+
+#[test]
+fn two_sessions_see_what_they_would_on_one_server() {
+    let Some(deployment) = deploy(1) else { return };
+    let mut routed = compare_with_one_server(&deployment, SCRIPT);
 
     let [client, other] = &mut routed;
     assert_eq!(other.error("SET NAMES gbk").code, code::NOT_SUPPORTED);

@@ -7,3 +7,4 @@ mod console;
 mod consul;
 mod discovery;
 mod gateway;
+mod origin_guard;

@@ -82,8 +82,10 @@ impl Merger {
         self.count_column.as_ref().map_or(self.layout.visible(), std::slice::from_ref)
     }
 
-/// The size of the groups that wait to be sorted.
-pub fn buffer_bytes(&self) -> usize { self.buffer_bytes }
+    /// The size of the groups that wait to be sorted.
+    pub fn buffer_bytes(&self) -> usize {
+        self.buffer_bytes
+    }
 
     /// Answers [`Step::Need`] with a row's payload, or with `None` at the end of the query.
     pub fn feed(&mut self, query: usize, row: Option<&[u8]>) -> Result<(), SqlError> {

@@ -22,7 +22,11 @@ pub(super) struct BodyMemory {
 impl BodyMemory {
     /// For an incomplete body that arrives over this version of HTTP. `None` if it is small, or without a
     /// budget.
-    pub fn charge(budget: Option<&MemoryBudget>, length: Option<u64>, version: Version) -> Option<Self> {
+    pub fn charge(
+        budget: Option<&MemoryBudget>,
+        length: Option<u64>,
+        version: Version,
+    ) -> Option<Self> {
         let window = if version == Version::HTTP_2 { STREAM_WINDOW_BYTES as usize } else { 0 };
         let capacity = MAX_BUFFERED_BYTES + MAX_BUFFER_BYTES + window;
         let max_bytes = length.unwrap_or(u64::MAX).min(capacity as u64) as usize;

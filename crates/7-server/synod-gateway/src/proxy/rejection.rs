@@ -23,7 +23,7 @@ pub(crate) enum Rejection {
     RateLimited { retry_after: Duration },
     RateLimitUnavailable,
     Unavailable(Unavailable),
-OutOfMemory,
+    OutOfMemory,
     Unreachable,
     UpstreamFailed,
     Timeout,
@@ -65,7 +65,9 @@ impl Rejection {
             Self::Unavailable(Unavailable::CircuitOpen) => {
                 unavailable("circuit-open", "the service keeps failing; try again later")
             }
-Self::OutOfMemory => unavailable("out-of-memory", "the gateway has too many large transfers"),
+            Self::OutOfMemory => {
+                unavailable("out-of-memory", "the gateway has too many large transfers")
+            }
             Self::Unreachable => unavailable("unreachable", "cannot connect to the service"),
             Self::UpstreamFailed => {
                 (502, Code::Unavailable, "upstream-failed", "no valid response from the service")

@@ -52,12 +52,12 @@ impl RequestBody {
         if body.size_hint().lower() > route.max_body_bytes {
             return Err(Rejection::BodyTooLarge);
         }
-let length = body.size_hint().exact();
+        let length = body.size_hint().exact();
         let mut body = Prefetched::new(ClientBody { body, version });
         let filled = poll_fn(|context| Poll::Ready(body.poll_fill(context))).await;
-let budget = exchange.client.state.memory.as_ref().filter(|_| !body.is_complete());
-let memory = BodyMemory::charge(budget, length, version);
-memory.as_ref().map_or(Ok(()), BodyMemory::check_limit)?;
+        let budget = exchange.client.state.memory.as_ref().filter(|_| !body.is_complete());
+        let memory = BodyMemory::charge(budget, length, version);
+        memory.as_ref().map_or(Ok(()), BodyMemory::check_limit)?;
         if filled?.is_pending() && !exchange.is_grpc && !route.stream_requests {
             fill(&mut body, exchange.started + exchange.client.state.options.header_timeout)
                 .await?;
@@ -71,8 +71,12 @@ memory.as_ref().map_or(Ok(()), BodyMemory::check_limit)?;
         let progress =
             Progress { last_frame_at: Instant::now(), is_waiting_for_client: false, failure: None };
         let progress = Arc::new(Mutex::new(progress));
-        let upload =
-            Upload { body, memory, remaining_bytes: route.max_body_bytes, progress: progress.clone() };
+        let upload = Upload {
+            body,
+            memory,
+            remaining_bytes: route.max_body_bytes,
+            progress: progress.clone(),
+        };
         Ok(RequestBody::Streaming(ReplayBuffer::new(tonic::body::Body::new(upload)), progress))
     }
 
@@ -144,7 +148,7 @@ impl Body for ClientBody {
 
 struct Upload {
     body: Prefetched<ClientBody>,
-memory: Option<BodyMemory>,
+    memory: Option<BodyMemory>,
     remaining_bytes: u64,
     progress: Arc<Mutex<Progress>>,
 }
@@ -167,7 +171,9 @@ impl Body for Upload {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let polled = self.body.poll_frame(context);
-if let Some(memory) = &mut self.memory { memory.on_poll(&polled); }
+        if let Some(memory) = &mut self.memory {
+            memory.on_poll(&polled);
+        }
         let polled = polled.map(|next| next.map(|frame| self.count(frame?)));
         let mut progress = lock(&self.progress);
         progress.is_waiting_for_client = polled.is_pending();

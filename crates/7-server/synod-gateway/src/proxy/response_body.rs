@@ -40,7 +40,7 @@ pub(super) struct Relay {
     pub exchange: Exchange,
     pub request: RequestBody,
     pub response: Prefetched<UpstreamBody>,
-pub response_memory: Option<BodyMemory>,
+    pub response_memory: Option<BodyMemory>,
     /// Since when the instance has sent nothing.
     waiting_since: Option<Instant>,
     timer: Option<Pin<Box<Sleep>>>,
@@ -66,7 +66,7 @@ impl Relay {
             request,
             response,
             response_memory: None,
-waiting_since: None,
+            waiting_since: None,
             timer: None,
             unread_for: Duration::ZERO,
             is_abandoned: false,
@@ -100,8 +100,10 @@ waiting_since: None,
             return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
         }
         let polled = self.response.poll_frame(context);
-if let Some(memory) = &mut self.response_memory { memory.on_poll(&polled); }
-let frame = match polled {
+        if let Some(memory) = &mut self.response_memory {
+            memory.on_poll(&polled);
+        }
+        let frame = match polled {
             Poll::Ready(None) => return Poll::Ready(None),
             Poll::Ready(Some(Ok(frame))) => frame,
             Poll::Ready(Some(Err(_)))

@@ -80,13 +80,20 @@ async fn forward(
         handshake.prepare(&mut outgoing);
     }
     let mut response = attempts::send(relay, &mut outgoing).await?;
-if handshake.is_none() && !relay.response.is_complete() {
-let length = attempts::number(&response.headers, CONTENT_LENGTH.as_str());
-let memory = BodyMemory::charge(relay.exchange.client.state.memory.as_ref(), length, response.version);
-// The response to a request that has changed something must not be lost.
-memory.as_ref().filter(|_| outgoing.method.is_safe()).map_or(Ok(()), BodyMemory::check_limit)?;
-relay.response_memory = memory;
-}
+    if handshake.is_none() && !relay.response.is_complete() {
+        let length = attempts::number(&response.headers, CONTENT_LENGTH.as_str());
+        let memory = BodyMemory::charge(
+            relay.exchange.client.state.memory.as_ref(),
+            length,
+            response.version,
+        );
+        // The response to a request that has changed something must not be lost.
+        memory
+            .as_ref()
+            .filter(|_| outgoing.method.is_safe())
+            .map_or(Ok(()), BodyMemory::check_limit)?;
+        relay.response_memory = memory;
+    }
     let is_valid = match handshake {
         Some(handshake) => handshake.can_relay(response.status),
         None => !response.status.is_informational(),

@@ -35,7 +35,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     }
     let listeners = Listeners { http, tcp, admin: Vec::new(), acceptor: context.acceptor.clone() };
     let gateway = Gateway::new(options(context)?, listeners).map_err(io::Error::other)?;
-let gateway = gateway.with_memory(context.node.memory());
+    let gateway = gateway.with_memory(context.node.memory());
     context.apis.register("gateway", gateway.request_counters());
     context.metrics.with(|registry| gateway.register_metrics(registry));
     let (kv, mut stop) = (Embedded::new(context.node.clone()), context.stop.clone());

@@ -1,7 +1,7 @@
 //! A service for HTTP/1.1 and HTTP/2. It echoes the body, and each request header as `got-NAME`.
 //!
 //! `/hold` delays the response until it is released, and `/stream` the end of the body.
-//! `/endless` never ends.
+//! `/endless` never ends. A request with `challenge` gets 401 with that `WWW-Authenticate`.
 
 use std::io;
 use std::sync::Arc;
@@ -84,20 +84,28 @@ async fn serve(socket: std::net::TcpListener, state: Arc<State>) {
     loop {
         let ((stream, _), state) = (socket.accept().await.unwrap(), state.clone());
         stream.set_nodelay(true).unwrap();
-        state.connections.fetch_add(1, SeqCst);
-        let service = service_fn(move |request| respond(state.clone(), request));
+        let connection = state.connections.fetch_add(1, SeqCst);
+        let service = service_fn(move |request| respond(state.clone(), connection, request));
         let builder = Builder::new(TokioExecutor::new());
         tokio::spawn(builder.serve_connection(TokioIo::new(stream), service).into_owned());
     }
 }
 
-async fn respond(state: Arc<State>, request: Request<Incoming>) -> hyper::Result<Response<Body>> {
+async fn respond(
+    state: Arc<State>,
+    connection: usize,
+    request: Request<Incoming>,
+) -> hyper::Result<Response<Body>> {
     state.requests.fetch_add(1, SeqCst);
     let (request, body) = request.into_parts();
     let mut response = Response::builder()
         .status(state.status.load(SeqCst))
         .header("x-instance", state.id)
+        .header("x-connection", format!("{}{connection}", state.id))
         .header("got", format!("{} {} {:?}", request.method, request.uri, request.version));
+    if let Some(challenge) = request.headers.get("challenge") {
+        response = response.status(401).header("www-authenticate", challenge);
+    }
     for (name, value) in &request.headers {
         response = response.header(format!("got-{name}"), value);
     }

@@ -6,6 +6,8 @@ mod client;
 mod clients;
 mod envoy;
 mod forwarding;
+mod logins;
+mod memory;
 mod observability;
 mod rate_limits;
 mod resilience;

@@ -1,0 +1,114 @@
+//! Sessions share connections and memory, but neither their state nor their restrictions.
+
+use std::thread::scope;
+
+use synod_testkit::{TIMEOUT, wait_for};
+
+use crate::sql_sessions::{compare_with_one_server, deploy};
+use crate::sql_support::{Client, Deployment, Routers, Server, is_mysql};
+
+const RESTRICTIONS: &str = "
+    INSERT INTO users (id) VALUES (1), (2), (3), (4), (5), (6); INSERT INTO notes VALUES (1, 'x');
+    SET TRANSACTION READ ONLY; SELECT 1; DELETE FROM notes; DELETE FROM users;
+    DELETE FROM users WHERE id = 1; > UPDATE users SET name = 'a'; SELECT COUNT(*) FROM users;
+    UPDATE users SET name = 'b';
+    SET @@tx_read_only = 1; > UPDATE users SET name = 'c'; DELETE FROM users WHERE id = 1; COMMIT;
+    UPDATE users SET name = 'd';
+    SET TRANSACTION READ ONLY; COMMIT AND CHAIN; DELETE FROM users; SET @@tx_read_only = 0; COMMIT;
+    SET TRANSACTION READ ONLY; SET SESSION TRANSACTION READ WRITE; UPDATE users SET name = 'e';
+    SET SESSION TRANSACTION READ ONLY; DELETE FROM users; TRUNCATE users; DROP TABLE users;
+    ALTER TABLE users ADD n INT; > UPDATE users SET name = 'f'; SET TRANSACTION READ WRITE;
+    UPDATE users SET name = 'g' WHERE id = 1; DELETE FROM users WHERE id = 1;
+    BEGIN; SET SESSION TRANSACTION READ WRITE; DELETE FROM users WHERE id = 1; COMMIT;
+    > BEGIN; > UPDATE users SET name = 'h'; SET @@tx_isolation = 'READ-UNCOMMITTED';
+    SELECT name FROM users ORDER BY id; SELECT name FROM users ORDER BY id; > ROLLBACK;
+    SET sql_safe_updates = 1; DELETE FROM users; UPDATE users SET name = 'i' WHERE name = 'f';
+    UPDATE users SET name = 'j' WHERE id = 2; > UPDATE users SET name = 'k'; SET sql_safe_updates = 0;
+    SET max_join_size = 1; > SET max_join_size = 1; > SET sql_big_selects = 1;
+    > SELECT name FROM users; SELECT name FROM users; SET max_join_size = DEFAULT;
+    SELECT name FROM users";
+const ONLY_MARIADB: &str = "
+    START TRANSACTION READ ONLY; CREATE TABLE one (n INT); SET TRANSACTION READ ONLY;
+    CREATE TABLE two (n INT); DELETE FROM notes";
+
+#[test]
+fn restrictions_apply_as_on_one_server() {
+    let Some(deployment) = deploy(1) else { return };
+    let script = match is_mysql() {
+        true => RESTRICTIONS.replace("@@tx_", "@@transaction_"),
+        false => format!("{RESTRICTIONS};{ONLY_MARIADB}"),
+    };
+    let [mut idle, mut other] = compare_with_one_server(&deployment, &script);
+    idle.execute("SET wait_timeout = 1");
+    wait_for("the idle session is closed", TIMEOUT, || {
+        let is_open = idle.with(async |connection| {
+            tokio::task::yield_now().await;
+            connection.is_usable()
+        });
+        (!is_open).then_some(())
+    });
+    assert_eq!(other.number("SELECT COUNT(*) FROM users"), 6);
+}
+
+const PROGRAMS: [&str; 3] = [
+    "CREATE FUNCTION leave_state() RETURNS INT DETERMINISTIC BEGIN
+        SET @secret = 7, foreign_key_checks = 0;
+        CREATE TEMPORARY TABLE scratch (n INT);
+        RETURN GET_LOCK(CONCAT('own', CONNECTION_ID()), 0);
+    END",
+    "CREATE VIEW hidden AS SELECT leave_state()",
+    "CREATE TRIGGER noted BEFORE INSERT ON notes FOR EACH ROW SET NEW.body = leave_state()",
+];
+const STATE: &str = "SELECT @secret, @@foreign_key_checks, \
+    IS_USED_LOCK(CONCAT('own', CONNECTION_ID())) IS NOT NULL";
+
+#[test]
+fn what_a_stored_program_leaves_reaches_only_its_own_session() {
+    let Some(deployment) = deploy(1) else { return };
+    // Synod is not told about them.
+    let mut primary = deployment.shard(0);
+    for sql in PROGRAMS {
+        primary.execute(sql);
+    }
+    let assert_clean = |client: &mut Client| {
+        assert_eq!(client.text(STATE), "NULL,1,0");
+        assert_eq!(client.error("SELECT * FROM scratch").code, 1146);
+    };
+    for sql in ["SELECT leave_state()", "SELECT * FROM hidden", "INSERT INTO notes () VALUES ()"] {
+        let (mut owner, mut other) = (deployment.connect(), deployment.connect());
+        owner.execute(sql);
+        assert_clean(&mut other);
+        assert_eq!(owner.text(STATE), "7,0,1", "{sql}");
+    }
+
+    // Sessions now take over each other's connections. The function fails if it finds its table.
+    primary.execute("SET GLOBAL max_connections = 10");
+    let mut clients = Vec::from_iter((0..20).map(|_| deployment.connect()));
+    for client in &mut clients {
+        assert_eq!(client.number("SELECT leave_state()"), 1);
+    }
+    assert_clean(&mut deployment.connect());
+    drop(clients);
+    let locks = "SELECT COUNT(IS_USED_LOCK(CONCAT('own', ID))) FROM information_schema.PROCESSLIST";
+    wait_for("the locks are released", TIMEOUT, || (primary.number(locks) == 0).then_some(()));
+}
+
+#[test]
+fn a_client_that_does_not_read_a_large_row_gives_way_to_those_that_wait_for_memory() {
+    let Some(server) = Server::start() else { return };
+    let routers = Routers::start(1, &["--memory-budget", "64MiB"]);
+    let deployment = Deployment { routers, servers: vec![server] };
+    deployment.add_shard(0);
+    let (mut stalled, large) = (deployment.connect(), "SELECT REPEAT('x', 15000000)");
+    stalled.with(async |connection| {
+        connection.send_query(large).await.unwrap();
+        connection.read_head().await.unwrap();
+    });
+    assert_eq!(deployment.connect().number("SELECT 1"), 1);
+    scope(|threads| {
+        for mut client in [deployment.connect(), deployment.connect()] {
+            threads.spawn(move || assert_eq!(client.text(large).len(), 15_000_000));
+        }
+    });
+    assert!(stalled.with(async |connection| connection.read_row().await.is_err()));
+}
