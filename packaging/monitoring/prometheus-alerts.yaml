@@ -103,6 +103,14 @@ groups:
           summary: "Over 1% of the {{ $labels.api }} requests to {{ $labels.job }} take more than a second"
           description: The console's charts show which nodes are slow.
 
+      - alert: SynodClockDisagrees
+        expr: synod_clock_disagrees > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the other members'"
+          description: Check NTP. synod doctor shows the difference.
+
       - alert: SynodDataDamaged
         expr: synod_storage_damaged > 0 or synod_replicas_differ > 0 or synod_member_lost_data > 0
         for: 10m

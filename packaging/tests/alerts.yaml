@@ -39,6 +39,8 @@ tests:
       - {series: 'synod_api_request_seconds_bucket{job="synod-broken",le="2.048"}', values: '0+100x70'}
       - {series: 'synod_api_request_seconds_bucket{job="synod-healthy",le="+Inf"}', values: '0+100x70'}
       - {series: 'synod_api_request_seconds_bucket{job="synod-broken",le="+Inf"}', values: '0+100x70'}
+      - {series: 'synod_clock_disagrees{job="synod-healthy"}', values: '0x70'}
+      - {series: 'synod_clock_disagrees{job="synod-broken"}', values: '1x70'}
       - {series: 'synod_storage_damaged{job="synod-healthy"}', values: '0x70'}
       - {series: 'synod_storage_damaged{job="synod-broken"}', values: '1x70'}
       - {series: 'synod_backup_age_seconds{job="synod-healthy"}', values: '900x70'}
@@ -49,5 +51,5 @@ tests:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 14}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 15}
           - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

@@ -228,3 +228,21 @@ fn assignors_cover_each_partition_once_and_uniform_moves_only_to_the_new_member(
         }
     }
 }
+
+#[test]
+fn offsets_from_an_old_backup_expire_a_week_after_the_restore() {
+    let mut leader = Leader::default();
+    let (producer, _) = leader.txn(Producer::NONE, TxnCall::Init { timeout_ms: 5000 }).unwrap();
+    let commit = TxnCall::End { txn: leader.begin_with_offset(producer, 1), commit: true };
+    leader.txn(producer, commit).unwrap();
+    let mut batch = WriteBatch::default();
+    adapt_restored(&leader.engine, 1_000_000, &mut batch).unwrap();
+    leader.engine.write(batch).unwrap();
+    leader.clock_ms = synod_base::time::RESTORED_ID_EPOCH_SECONDS * 1000;
+    for expected in [Some(1), None] {
+        leader.fail_over();
+        leader.pass(600_000);
+        assert_eq!(leader.offset(), (expected, true));
+        leader.clock_ms += 7 * 24 * 3_600_000;
+    }
+}
