@@ -31,6 +31,21 @@ pub fn avoid_huge_pages_if_tight(budget_bytes: u64) {
 /// From here on jobs keep to their budget with them, and large tables are an eighth faster.
 const HUGE_PAGES_FROM_BYTES: u64 = 256 << 20;
 
+/// Keeps the allocator's own overhead within the headroom of a node with a small budget. Under bulk load, a
+/// second's worth of freed buffers and partly used huge pages would exceed it.
+pub fn fit_to_node_budget(budget_bytes: u64) {
+    if budget_bytes <= SMALL_NODE_BYTES {
+        #[cfg(feature = "mimalloc")]
+        if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+            mimalloc_option::set(mimalloc_option::PURGE_DELAY, 10);
+        }
+        #[cfg(target_os = "linux")]
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
+}
+
+const SMALL_NODE_BYTES: u64 = 1 << 30;
+
 /// Has the first failure to get memory say why, if somebody has limited it: the process may end by that with
 /// nothing but a number of bytes.
 pub fn install_error_handler() {

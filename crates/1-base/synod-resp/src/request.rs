@@ -14,6 +14,8 @@ pub struct Parser {
     bytes: usize,
     /// The remaining bytes of an argument of an oversized command.
     to_skip: usize,
+    /// The length, with its header, of the argument that has not arrived completely.
+    awaited_bytes: usize,
 }
 
 /// Why the input is not a valid command.
@@ -79,6 +81,18 @@ impl Parser {
         if self.bytes > MAX_COMMAND_BYTES { Err(ProtocolError::TooLarge) } else { Ok(Some(words)) }
     }
 
+    /// The size of the arguments that it keeps for an incomplete command.
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        if self.words.is_empty() { 0 } else { self.bytes.min(MAX_COMMAND_BYTES) }
+    }
+
+    /// How much input the next argument needs; 0 if that is not known yet.
+    #[must_use]
+    pub fn awaited_bytes(&self) -> usize {
+        self.awaited_bytes
+    }
+
     /// Returns whether it made progress.
     fn word(
         &mut self,
@@ -107,12 +121,14 @@ impl Parser {
         if self.bytes + whole > MAX_COMMAND_BYTES {
             self.to_skip = whole;
         } else if input.len() < whole {
+            self.awaited_bytes = whole;
             return Ok(false);
         } else {
             input.advance(end);
             self.words.push(input.split_to(length).freeze());
             input.advance(2);
         }
+        self.awaited_bytes = 0;
         (self.bytes, self.missing) = (self.bytes + whole + size_of::<Bytes>(), self.missing - 1);
         Ok(true)
     }

@@ -17,7 +17,6 @@ use synod_topic_log::{Command, CommandResult, MAX_COMMAND_BYTES, Query};
 use synod_topics::{TopicClient, TopicError, Transport};
 use tokio::sync::{Mutex, Semaphore, oneshot};
 
-use crate::connection::LARGE_REQUESTS_BYTES;
 use crate::host::{Host, Unrestricted};
 use crate::in_sync::InSyncReplicas;
 use crate::placement::PlacementCache;
@@ -34,8 +33,6 @@ pub struct Broker {
     pub(crate) in_sync: InSyncReplicas,
     /// Concurrent changes to the catalog would conflict and be repeated.
     pub(crate) catalog_change: Mutex<()>,
-    /// In bytes.
-    pub(crate) large_requests: Semaphore,
     /// Each may need the memory of the largest uncompressed batch.
     pub(crate) decompressions: Arc<Semaphore>,
     pub(crate) file_reads: Arc<Semaphore>,
@@ -81,7 +78,6 @@ impl Broker {
             in_sync: InSyncReplicas::new(router.clone()),
             router,
             catalog_change: Mutex::default(),
-            large_requests: Semaphore::new(LARGE_REQUESTS_BYTES),
             decompressions: Semaphore::new(MAX_DECOMPRESSIONS).into(),
             file_reads: Semaphore::new(MAX_FILE_READS).into(),
             appends: Semaphore::new(APPEND_PERMITS).into(),

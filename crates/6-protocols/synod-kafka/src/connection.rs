@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
+use synod_base::MemoryBudget;
+use synod_base::memory::Reservation;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
@@ -18,8 +20,8 @@ use crate::broker::Broker;
 use crate::host::Host;
 use crate::session::{CloseReason, Response, Session};
 
-/// With its shares of the connection's and of the broker's memory.
-type Pending<'a> = (Response<'a>, [Option<SemaphorePermit<'a>>; 2]);
+/// With its shares of the connection's window and of the node's memory.
+type Pending<'a> = (Response<'a>, (Option<SemaphorePermit<'a>>, Reservation));
 
 impl Broker {
     /// Serves a Kafka client until it disconnects or must be disconnected.
@@ -31,12 +33,14 @@ impl Broker {
         let (mut input, mut output) = tokio::io::split(stream);
         let (session, window) = (Session::new(self, host), Semaphore::new(WINDOW_BYTES));
         let (sender, pending) = mpsc::unbounded_channel();
-        let input = Input { stream: &mut input, buffer: BytesMut::new() };
-        let mut writing = pin!(write_responses(&mut output, pending));
+        let memory = &self.router.memory().new_account();
+        let input = Input { stream: &mut input, buffer: BytesMut::new(), memory };
+        let mut writing = pin!(write_responses(&mut output, pending, memory));
         let result = tokio::select! {
             biased;
             result = read_requests(input, &session, &window, sender) => result,
             result = &mut writing => return result,
+            () = memory.evicted() => return Err(CloseReason::Timeout),
         };
         drop(timeout(CLOSE_TIMEOUT, writing).await);
         result
@@ -46,6 +50,7 @@ impl Broker {
 struct Input<'a> {
     stream: &'a mut (dyn AsyncRead + Send + Unpin),
     buffer: BytesMut,
+    memory: &'a MemoryBudget,
 }
 
 async fn read_requests<'a>(
@@ -67,16 +72,17 @@ async fn read_requests<'a>(
             return Err(CloseReason::NotAuthenticated);
         }
         let own = window.acquire_many(length.clamp(MIN_COST_BYTES, WINDOW_BYTES) as u32).await.ok();
-        let mut shared = None;
-        let response = if length > MAX_REQUEST_BYTES {
+        let is_too_large = length > MAX_REQUEST_BYTES;
+        // Earlier requests free their memory without this task, so it may wait.
+        let mut reserved = input.memory.reserve(if is_too_large { 0 } else { length }).await;
+        let response = if is_too_large {
             input.refuse(session, length).await?
         } else {
-            if length > LARGE_BYTES {
-                shared = session.broker.large_requests.acquire_many(length as u32).await.ok();
-            }
-            session.start(input.take(length, TRANSFER_TIMEOUT).await?).await?
+            let request = input.take(length, TRANSFER_TIMEOUT).await?;
+            reserved.set_waits_for_client(false);
+            session.start(request).await?
         };
-        drop(pending.send((response, [own, shared])));
+        drop(pending.send((response, (own, reserved))));
     }
 }
 
@@ -97,8 +103,9 @@ impl Input<'_> {
         let ahead = (4 * length).clamp(MIN_READ_BYTES, SMALL_BYTES);
         self.buffer.reserve(length - self.buffer.len() + ahead);
         while self.buffer.len() < length {
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return Err(CloseReason::Disconnected);
+            match self.stream.read_buf(&mut self.buffer).await? {
+                0 => return Err(CloseReason::Disconnected),
+                count => self.memory.note_traffic(count),
             }
         }
         Ok(())
@@ -126,6 +133,7 @@ impl Input<'_> {
 async fn write_responses(
     stream: &mut (dyn AsyncWrite + Send + Unpin),
     mut pending: mpsc::UnboundedReceiver<Pending<'_>>,
+    memory: &MemoryBudget,
 ) -> Result<(), CloseReason> {
     let mut chunks = VecDeque::new();
     while let Some((mut response, permits)) = pending.recv().await {
@@ -133,14 +141,14 @@ async fn write_responses(
         let result = match (&mut response).now_or_never() {
             Some(result) => result,
             None => {
-                flush(stream, &mut chunks).await?;
+                flush(stream, &mut chunks, memory).await?;
                 response.await
             }
         };
         drop(permits);
         let response = match result {
             Ok(response) => response,
-            Err(reason) => return flush(stream, &mut chunks).await.and(Err(reason)),
+            Err(reason) => return flush(stream, &mut chunks, memory).await.and(Err(reason)),
         };
         let length: usize = response.iter().map(Bytes::len).sum();
         if !response.is_empty() {
@@ -148,7 +156,7 @@ async fn write_responses(
             chunks.extend(response.into_iter().filter(|chunk| !chunk.is_empty()));
         }
         if pending.is_empty() || length > SMALL_BYTES || chunks.len() >= MAX_CHUNKS_PER_WRITE {
-            flush(stream, &mut chunks).await?;
+            flush(stream, &mut chunks, memory).await?;
         }
     }
     Ok(())
@@ -157,7 +165,9 @@ async fn write_responses(
 async fn flush(
     stream: &mut (dyn AsyncWrite + Send + Unpin),
     chunks: &mut VecDeque<Bytes>,
+    memory: &MemoryBudget,
 ) -> Result<(), CloseReason> {
+    let _reserved = memory.charge(chunks.iter().map(Bytes::len).sum());
     let write = async {
         while !chunks.is_empty() {
             let slices =
@@ -166,6 +176,7 @@ async fn flush(
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
+            memory.note_traffic(written);
             while let Some(first) = chunks.front_mut().filter(|_| written > 0) {
                 written -= first.split_to(written.min(first.len())).len();
                 if first.is_empty() {
@@ -181,9 +192,8 @@ async fn flush(
 
 /// As in Kafka.
 const MAX_REQUEST_BYTES: usize = 100 * 1024 * 1024;
-/// The memory for the requests of all connections that are longer than `LARGE_BYTES`.
-pub(crate) const LARGE_REQUESTS_BYTES: usize = 256 * 1024 * 1024;
-const LARGE_BYTES: usize = 1024 * 1024 + SMALL_BYTES;
+/// An idle connection keeps the buffer of a request up to this size.
+const LARGE_BYTES: usize = 256 * 1024;
 const SMALL_BYTES: usize = 64 * 1024;
 /// The unanswered requests of one connection, each of which counts for at least `MIN_COST_BYTES`.
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;

@@ -86,7 +86,14 @@ impl RedisService {
     ) {
         match self.register(addrs) {
             Some((client, lane)) => {
-                Box::pin(Session::new(self, client, lane, host, &mut stream).run()).await;
+                let account = self.router.memory().new_account();
+                let session =
+                    Box::pin(Session::new(self, client, lane, host, &mut stream, &account).run());
+                tokio::select! {
+                    biased;
+                    () = session => {}
+                    () = account.evicted() => {}
+                }
             }
             None => drop(stream.write_all(b"-ERR max number of clients reached\r\n").await),
         }

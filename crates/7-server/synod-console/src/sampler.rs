@@ -82,7 +82,7 @@ impl Sampler {
         // Holding the lock limits the encoding to one thread.
         let history = self.sample().await;
         let encode = move || serde_json::to_vec(&history.report(period));
-        match tokio::task::spawn_blocking(encode).await {
+        match synod_net::blocking::run_for_client(encode).await {
             Ok(Ok(json)) => respond(StatusCode::OK, JSON, json),
             _ => text(StatusCode::INTERNAL_SERVER_ERROR, "cannot encode the history\n"),
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::{Sender, is_grpc};
 use synod_base::Wire;
-use synod_files::{FileError, MAX_CALL_BYTES, Transport};
+use synod_files::{Call, FileError, Layout, MAX_CALL_BYTES, Transport};
 use synod_net::grpc_frames::{read_message, respond_with};
 use synod_net::response::not_found;
 use synod_node::{Identity, RequestError};
@@ -41,7 +41,13 @@ async fn call(server: Arc<FilesServer>, mut request: Request) -> Result<Bytes, R
         return Err(AuthRefusal::InvalidToken.into());
     }
     let result = match read_message(request.into_body(), MAX_CALL_BYTES).await {
-        Some(call) => sender.send(call).await,
+        Some(call) => {
+            // The port counts the response from when it exists.
+            let chunk_bytes = Layout::DEFAULT.chunk_bytes as usize;
+            let bytes = if matches!(call, Call::Read { .. }) { chunk_bytes } else { 0 };
+            let _reserved = sender.server.node.memory().reserve(bytes).await;
+            sender.send(call).await
+        }
         None => {
             Err(FileError::Invalid(format!("the call is malformed or over {MAX_CALL_BYTES} bytes")))
         }

@@ -10,7 +10,7 @@ use synod_files::{CALL_PATH, Layout};
 use synod_net::auth::AuthSnapshot;
 use synod_node::Readers;
 use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::{grpc, http};
 
@@ -25,7 +25,7 @@ pub fn service_options(readers: Readers) -> ServiceOptions {
         layout: Layout::DEFAULT,
         chunk_partitions: CHUNK_PARTITIONS,
         upload_timeout_seconds: 60,
-        run_blocking: |work| drop(tokio::task::spawn_blocking(work)),
+        run_blocking: synod_net::blocking::spawn_for_client,
     }
 }
 
@@ -35,8 +35,6 @@ pub(crate) struct FilesServer {
     pub node: NodeHandle,
     pub users: watch::Receiver<AuthSnapshot>,
     pub guard: ApiGuard,
-    /// One permit for each byte that HTTP transfers may have in flight.
-    pub buffers: Arc<Semaphore>,
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
@@ -46,7 +44,6 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         node: context.node.clone(),
         users: context.users.clone(),
         guard: ApiGuard::new(context),
-        buffers: Arc::new(Semaphore::new(MAX_BUFFER_BYTES.min(Semaphore::MAX_PERMITS))),
     });
     let routes = http::routes().route(CALL_PATH, post(grpc::answer)).with_state(server);
     // An HTTP upload takes as long as its file needs.
@@ -61,5 +58,3 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
 
 /// With three replicas each, they spread evenly over a few dozen nodes.
 const CHUNK_PARTITIONS: u32 = 32;
-/// Enough for 512 large transfers.
-const MAX_BUFFER_BYTES: usize = 2 << 30;

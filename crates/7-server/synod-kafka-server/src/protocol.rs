@@ -79,6 +79,6 @@ pub fn broker_options(settings: &Settings, node: NodeId, readers: Readers) -> Br
         auto_create_topics: settings.get(&AUTO_CREATE) != Some("never"),
         default_partitions: partitions.unwrap_or(1),
         cleanup_interval: Duration::from_secs(5),
-        run_blocking: |work| drop(tokio::task::spawn_blocking(work)),
+        run_blocking: synod_net::blocking::spawn_for_client,
     }
 }

@@ -11,10 +11,10 @@ use rsa::PrivateKey;
 use rsa::pkcs8::{EncodePublicKey, LineEnding};
 use synod_mysql_shards::{Packets, configure_socket};
 use synod_mysql_wire::{Greeting, Login, OkPacket, SqlError, capability, code, status};
+use synod_net::blocking::run_for_client;
 use synod_net::tls::{Acceptor, Stream};
 use synod_sql::Catalog;
 use tokio::net::TcpStream;
-use tokio::task::spawn_blocking;
 
 use crate::Router;
 use crate::client::Client;
@@ -148,13 +148,13 @@ async fn read_password(router: &Router, client: &mut Client) -> Result<Vec<u8>, 
     if response != key_request {
         return Err(denied("use TLS, or let the client request the server's public key"));
     }
-    let generate = || async { spawn_blocking(KeyPair::generate).await.map_err(denied)? };
+    let generate = || async { run_for_client(KeyPair::generate).await.map_err(denied)? };
     let keys = router.key_pair.get_or_try_init(generate).await?.clone();
     client.packets.write(&[&[1], keys.public_pem.as_bytes()].concat());
     let encrypted = client.exchange().await?.to_vec();
     let decrypt = move || keys.private.oaep_decrypt::<sha1::Sha1>(&encrypted);
     // A wrong padding must look like a wrong password.
-    let masked = spawn_blocking(decrypt).await.map_err(denied)?.unwrap_or_else(|_| vec![0; 20]);
+    let masked = run_for_client(decrypt).await.map_err(denied)?.unwrap_or_else(|_| vec![0; 20]);
     Ok(masked.iter().zip(client.nonce.iter().cycle()).map(|(byte, mask)| byte ^ mask).collect())
 }
 

@@ -9,6 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::descriptors::check_client_socket;
+use crate::log_limit::LogLimit;
 use crate::threads::Dispatcher;
 
 /// Why a connection is not served.
@@ -45,14 +47,47 @@ pub async fn accept_on<T, F: Future<Output = ()> + Send + 'static>(
     on_refused: impl Fn(AcceptError),
     serve: impl Fn(TcpStream) -> F,
 ) -> T {
+    accept_checked(dispatcher, socket, slots, until, on_refused, serve, check_client_socket).await
+}
+
+/// As [`accept`], but the connections may use the file descriptors that clients may not.
+pub async fn accept_peers<T, F: Future<Output = ()> + Send + 'static>(
+    socket: TcpListener,
+    slots: Arc<Semaphore>,
+    until: impl Future<Output = T>,
+    on_refused: impl Fn(AcceptError),
+    serve: impl Fn(TcpStream) -> F,
+) -> T {
+    accept_checked(&Dispatcher::default(), socket, slots, until, on_refused, serve, |_| Ok(()))
+        .await
+}
+
+async fn accept_checked<T, F: Future<Output = ()> + Send + 'static>(
+    dispatcher: &Dispatcher,
+    socket: TcpListener,
+    slots: Arc<Semaphore>,
+    until: impl Future<Output = T>,
+    on_refused: impl Fn(AcceptError),
+    serve: impl Fn(TcpStream) -> F,
+    check: fn(&TcpStream) -> io::Result<()>,
+) -> T {
     let mut until = pin!(until);
-    let mut connections = JoinSet::new();
+    let (mut connections, mut log_limit) = (JoinSet::new(), LogLimit::new());
     let ended = loop {
         let accepted = tokio::select! {
             ended = &mut until => break ended,
             accepted = socket.accept() => accepted,
             Some(_) = connections.join_next() => continue,
         };
+        if let Ok((stream, _)) = &accepted
+            && let Err(error) = check(stream)
+        {
+            if let Some(suppressed) = log_limit.pass() {
+                tracing::warn!(suppressed, "refused a connection: {error}");
+            }
+            on_refused(AcceptError::TooMany);
+            continue;
+        }
         match accepted.and_then(|(stream, _)| dispatcher.assign(stream)) {
             Ok((stream, runtime)) => match slots.clone().try_acquire_owned() {
                 Ok(slot) => {

@@ -3,7 +3,9 @@
 
 pub mod accept;
 pub mod auth;
+pub mod blocking;
 mod der;
+pub mod descriptors;
 pub mod grpc_frames;
 pub mod html;
 pub mod http_client;

@@ -87,7 +87,7 @@ impl Context {
         routes: Router,
         sockets: Vec<Bound>,
     ) -> io::Result<Service> {
-        let port = ClientPort::new(routes, options, self.stop.clone());
+        let port = ClientPort::new(routes, options, self.node.memory().clone(), self.stop.clone());
         sockets.into_iter().try_fold(Service::default(), |service, bound| {
             let Bound { socket, is_tls } = bound.into_tokio()?;
             let acceptor = self.acceptor.clone().filter(|_| is_tls);

@@ -12,11 +12,11 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use synod_net::blocking::run_for_client;
 use synod_redis::RdbFile;
 use synod_resp::Reply;
 use synod_tables::Router;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
 use crate::rdb_export::{ExportError, export};
 
@@ -73,7 +73,7 @@ impl RdbFiles {
                 File::open(&directory)?.sync_all()?;
                 modified_at(&directory)
             };
-            self.last_save.store(spawn_blocking(finish).await??, SeqCst);
+            self.last_save.store(run_for_client(finish).await??, SeqCst);
             Ok(Reply::OK)
         };
         let saved = saved.await;
@@ -94,7 +94,7 @@ impl RdbFiles {
             let end = offset + chunk.len() as u64;
             let read =
                 move || file.read_exact_at(&mut chunk, offset).map(|()| (chunk, (file, end)));
-            spawn_blocking(read).await.ok()?.ok().filter(|_| end > offset)
+            run_for_client(read).await.ok()?.ok().filter(|_| end > offset)
         });
         Ok(RdbFile { length, chunks: chunks.boxed() })
     }
@@ -103,14 +103,14 @@ impl RdbFiles {
         let path = self.directory.join(TEMPORARY_NAME);
         let create =
             || File::options().read(true).write(true).create(true).truncate(true).open(path);
-        let file = Arc::new(spawn_blocking(create).await??);
+        let file = Arc::new(run_for_client(create).await??);
         Ok((file.clone(), export(&self.router, file).await?))
     }
 
     async fn remove_temporary(&self) {
         let path = self.directory.join(TEMPORARY_NAME);
         // It is gone if it was renamed.
-        drop(spawn_blocking(|| fs::remove_file(path)).await);
+        drop(run_for_client(|| fs::remove_file(path)).await);
     }
 
     pub fn info(&self) -> Vec<(&'static str, String)> {

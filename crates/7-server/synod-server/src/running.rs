@@ -244,6 +244,7 @@ impl Startup<'_> {
         let disk = Arc::new(RealDisk::new(folder.path()));
         let is_restart = origin.start == Start::Restart;
         let (mut node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
+        node.set_watch_memory(self.memory.clone());
         node.set_tuning(protocols::tuning::rules(&extra.settings));
         if let Some(wanted) = extra.consensus.filter(|own| is_restart && *own != node.protocol()) {
             tracing::warn!(

@@ -11,6 +11,7 @@ use std::time::Duration;
 use synod_base::{ClusterId, NodeId};
 use synod_client::NodeHandle;
 use synod_net::auth::max_concurrent_hashes;
+use synod_net::blocking::client_thread_count;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -206,7 +207,7 @@ pub(crate) fn make_runtime() -> std::io::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_name("synod-blocking")
-        .max_blocking_threads(BLOCKING_THREADS + max_concurrent_hashes())
+        .max_blocking_threads(BLOCKING_THREADS + max_concurrent_hashes() + client_thread_count())
         .build()
 }
 
@@ -235,8 +236,8 @@ const STUCK: &str = "a write to the storage engine has been stuck for more than 
     background threads may have stopped after a disk error)";
 
 /// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, the file
-/// scrub, and snapshots and backups, which must not take the places of the others. Passwords have more of
-/// their own.
+/// scrub, and snapshots and backups, which must not take the places of the others. Passwords and clients'
+/// requests have more of their own.
 const BLOCKING_THREADS: usize = 6 + MAX_SNAPSHOTS + MAX_BACKUPS;
 
 /// A persist may be under way when the server stops; it is not waited for longer than this.

@@ -157,7 +157,7 @@ async fn permit_of(readers: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
 }
 
 async fn answer_log(folder: PathBuf, task: TaskId, attempt: u32) -> Response {
-    let read = tokio::task::spawn_blocking(move || read_log(&folder, task, attempt)).await;
+    let read = synod_net::blocking::run_for_client(move || read_log(&folder, task, attempt)).await;
     let log = match read {
         Ok(Ok(Some(log))) => log,
         Ok(Ok(None)) => return refuse(StatusCode::NOT_FOUND),
@@ -180,7 +180,7 @@ async fn answer_output(
     partitions: RangeInclusive<u32>,
     permit: OwnedSemaphorePermit,
 ) -> Response {
-    let opened = tokio::task::spawn_blocking(move || open(&path, &partitions)).await;
+    let opened = synod_net::blocking::run_for_client(move || open(&path, &partitions)).await;
     let (file, left) = match opened {
         Ok(Ok(Some(opened))) => opened,
         Ok(Ok(None)) => return refuse(StatusCode::NOT_FOUND),
@@ -198,7 +198,7 @@ async fn answer_output(
     };
     let pieces = Pieces { file, left, _permit: permit };
     let stream = futures_util::stream::try_unfold(pieces, |mut pieces| async move {
-        let read = tokio::task::spawn_blocking(move || pieces.next().map(|p| (p, pieces)));
+        let read = synod_net::blocking::run_for_client(move || pieces.next().map(|p| (p, pieces)));
         let (piece, pieces) = read.await.map_err(io::Error::other)??;
         Ok::<_, io::Error>(piece.map(|bytes| (bytes, pieces)))
     });

@@ -135,7 +135,8 @@ pub(super) fn port_of_worker<K: Kv>(
         connections_refused: Counter::default(),
         bytes: ClientBytes::default(),
     };
-    ClientPort::new(routes, options, stop)
+    // A worker has no node, and the memory of its tasks is limited separately.
+    ClientPort::new(routes, options, synod_base::MemoryBudget::new(u64::MAX), stop)
 }
 
 async fn health(method: Method) -> (StatusCode, Body) {

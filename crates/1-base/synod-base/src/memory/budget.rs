@@ -3,17 +3,18 @@
 //! The budget allocates nothing. Caches and buffers of storage size themselves from their limits and report
 //! to their gauges. Connections share one limit, so they make reservations (`reservation.rs`).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::account::{Account, Watched};
 use super::pool::Pool;
 
 /// The memory that one node may use. Clones share the counters.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
     shared: Arc<Shared>,
-    /// The bytes that are reserved through this handle and its clones, if it is an account.
-    pub(super) account: Option<MemoryGauge>,
+    /// Set in the handles of one connection.
+    pub(super) account: Option<Arc<Account>>,
 }
 
 #[derive(Debug)]
@@ -21,6 +22,7 @@ struct Shared {
     total_bytes: u64,
     gauges: [MemoryGauge; MemoryUse::ALL.len()],
     pool: Pool,
+    watched: Mutex<Watched>,
 }
 
 impl MemoryBudget {
@@ -32,7 +34,12 @@ impl MemoryBudget {
     /// A budget of which nothing is used.
     pub fn new(total_bytes: u64) -> Self {
         let pool = Pool::new(MemoryUse::Connections.share_of(total_bytes));
-        let shared = Arc::new(Shared { total_bytes, gauges: Default::default(), pool });
+        let shared = Arc::new(Shared {
+            total_bytes,
+            gauges: Default::default(),
+            pool,
+            watched: Mutex::default(),
+        });
         MemoryBudget { shared, account: None }
     }
 
@@ -60,12 +67,16 @@ impl MemoryBudget {
     /// A handle on the same budget that also counts its own reservations, for one connection.
     #[must_use]
     pub fn new_account(&self) -> Self {
-        MemoryBudget { shared: self.shared.clone(), account: Some(MemoryGauge::default()) }
+        MemoryBudget { shared: self.shared.clone(), account: Some(Arc::default()) }
     }
 
-    /// What is reserved through this account; 0 if the handle is not one.
+    /// The reserved bytes that wait for this account's client; 0 if the handle is not one.
     pub fn account_bytes(&self) -> u64 {
-        self.account.as_ref().map_or(0, MemoryGauge::get)
+        self.account.as_ref().map_or(0, |account| account.held_bytes.load(Relaxed))
+    }
+
+    pub(super) fn watched(&self) -> MutexGuard<'_, Watched> {
+        self.shared.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn pool(&self) -> &Pool {

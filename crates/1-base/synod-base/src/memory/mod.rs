@@ -1,5 +1,6 @@
 //! A node's memory budget, and the reservations that connections make in it.
 
+mod account;
 mod budget;
 mod pool;
 mod reservation;
@@ -7,5 +8,5 @@ mod reservation;
 mod tests;
 
 pub use budget::{MemoryBudget, MemoryGauge, MemoryUse};
-pub use pool::SMALL_BYTES;
+pub use pool::{LARGE_BYTES, SMALL_BYTES};
 pub use reservation::{MemoryExhausted, Reservation, Reserve};

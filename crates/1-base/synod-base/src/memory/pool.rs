@@ -11,10 +11,15 @@ use std::task::Waker;
 /// A reservation of up to this size never waits or fails, so that locks and leases work at the limit.
 pub const SMALL_BYTES: usize = 16 * 1024;
 
+/// Only a request or response above this size is refused for lack of memory.
+pub const LARGE_BYTES: usize = 64 * 1024;
+
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    limit_bytes: u64,
+    pub limit_bytes: u64,
     used_bytes: AtomicU64,
+    /// The part of `used_bytes` by which single reservations exceed half of the limit.
+    excess_bytes: AtomicU64,
     /// The length of `queue`.
     waiting: AtomicUsize,
     /// The wanted bytes by ticket. A ticket that is no longer here has its memory.
@@ -76,6 +81,18 @@ impl Pool {
 
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes.load(SeqCst)
+    }
+
+    /// The use, with no reservation counted for more than half of the limit.
+    pub fn capped_bytes(&self) -> u64 {
+        self.used_bytes().saturating_sub(self.excess_bytes.load(SeqCst))
+    }
+
+    pub fn on_resized(&self, from_bytes: u64, to_bytes: u64) {
+        let [from, to] = [from_bytes, to_bytes].map(|own| own.saturating_sub(self.limit_bytes / 2));
+        if from != to {
+            self.excess_bytes.fetch_add(to.wrapping_sub(from), SeqCst);
+        }
     }
 
     pub fn waiting(&self) -> usize {

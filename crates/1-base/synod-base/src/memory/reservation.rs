@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use super::{MemoryBudget, SMALL_BYTES};
+use super::{LARGE_BYTES, MemoryBudget, SMALL_BYTES};
 
 impl MemoryBudget {
     /// Waits until the connections' share has room. Any size is granted once half of the share is free.
@@ -26,7 +26,8 @@ impl MemoryBudget {
 
     /// Counts memory that is already allocated, even beyond the limit.
     pub fn charge(&self, bytes: usize) -> Reservation {
-        let mut reservation = Reservation { budget: self.clone(), bytes: 0 };
+        let mut reservation =
+            Reservation { budget: self.clone(), bytes: 0, waits_for_client: true };
         reservation.resize(bytes);
         reservation
     }
@@ -39,6 +40,26 @@ impl MemoryBudget {
     /// Whether the connections' share is used up, or reservations wait.
     pub fn is_exhausted(&self) -> bool {
         self.free_bytes() == 0
+    }
+
+    /// Whether connections use more than this percentage of their share. No reservation counts for more
+    /// than 50, so that one very large request does not get all others refused.
+    pub fn is_above_percent(&self, percent: u64) -> bool {
+        self.pool().capped_bytes() > self.pool().limit_bytes / 100 * percent
+    }
+
+    /// Whether the buffers that cannot wait have taken connections far beyond their share.
+    pub fn is_overdrawn(&self) -> bool {
+        self.is_above_percent(OVERDRAWN_PERCENT)
+    }
+
+    /// For a buffer that cannot wait: refuses a large one while the share is overdrawn. It reserves nothing.
+    pub fn admit(&self, bytes: impl FnOnce() -> usize) -> Result<(), MemoryExhausted> {
+        if self.is_overdrawn() && bytes() > LARGE_BYTES {
+            self.note_refusal();
+            return Err(MemoryExhausted);
+        }
+        Ok(())
     }
 
     /// The reservations that wait now.
@@ -78,6 +99,7 @@ impl MemoryBudget {
 pub struct Reservation {
     budget: MemoryBudget,
     bytes: usize,
+    waits_for_client: bool,
 }
 
 impl Reservation {
@@ -119,8 +141,25 @@ impl Reservation {
     /// Moves up to `bytes` into a new reservation.
     pub fn split(&mut self, bytes: usize) -> Reservation {
         let bytes = bytes.min(self.bytes);
-        self.bytes -= bytes;
-        Reservation { budget: self.budget.clone(), bytes }
+        self.record(self.bytes - bytes);
+        let mut part = Reservation { budget: self.budget.clone(), bytes: 0, ..*self };
+        part.record(bytes);
+        part
+    }
+
+    /// False while the node works on the data: a client is not evicted for the node's slowness.
+    #[inline]
+    pub fn set_waits_for_client(&mut self, waits: bool) {
+        if self.bytes > 0
+            && waits != self.waits_for_client
+            && let Some(account) = &self.budget.account
+        {
+            match waits {
+                true => account.held_bytes.fetch_add(self.bytes as u64, Relaxed),
+                false => account.held_bytes.fetch_sub(self.bytes as u64, Relaxed),
+            };
+        }
+        self.waits_for_client = waits;
     }
 
     /// The same data, which keeps this reservation until its last slice is dropped.
@@ -130,9 +169,10 @@ impl Reservation {
 
     /// Notes a size that the pool has already counted.
     fn record(&mut self, bytes: usize) {
-        if let Some(account) = &self.budget.account {
-            account.add(bytes as u64);
-            account.sub(self.bytes as u64);
+        let (from, to) = (self.bytes as u64, bytes as u64);
+        self.budget.pool().on_resized(from, to);
+        if let Some(account) = self.budget.account.as_ref().filter(|_| self.waits_for_client) {
+            account.held_bytes.fetch_add(to.wrapping_sub(from), Relaxed);
         }
         self.bytes = bytes;
     }
@@ -199,3 +239,6 @@ impl Drop for Reserve {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the node's memory for connections is used up; retry later, or raise --memory-budget")]
 pub struct MemoryExhausted;
+
+/// The excess is 10 % of the budget, which the headroom covers.
+const OVERDRAWN_PERCENT: u64 = 150;

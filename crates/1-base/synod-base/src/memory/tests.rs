@@ -70,3 +70,37 @@ fn attached_data_counts_until_its_last_slice_is_dropped() {
     drop(slice);
     assert_eq!((account.account_bytes(), account.used_bytes(MemoryUse::Connections)), (0, 0));
 }
+
+#[test]
+fn one_very_large_buffer_gets_nobody_refused_but_several_do() {
+    let budget = budget();
+    let _first = budget.charge(500 * MB);
+    assert_eq!(budget.admit(|| MB), Ok(()));
+    let others = [(); 3].map(|()| budget.charge(8 * MB));
+    assert_eq!((budget.admit(|| MB), budget.admit(|| LARGE_BYTES)), (Err(MemoryExhausted), Ok(())));
+    drop(others);
+    assert_eq!((budget.admit(|| MB), budget.refusal_count()), (Ok(()), 1));
+}
+
+#[test]
+fn only_a_client_that_hardly_moves_is_evicted_and_only_when_others_wait() {
+    let budget = budget();
+    let accounts = [(); 4].map(|()| budget.new_account());
+    let [trickling, reading, served, _idle] = &accounts;
+    let mut held = [trickling, reading, served].map(|account| account.charge(6 * MB));
+    held[2].set_waits_for_client(false);
+    let mut evictions = accounts.each_ref().map(|account| Box::pin(account.evicted()));
+    let mut after_ten_seconds = || {
+        for _ in 0..10 {
+            trickling.note_traffic(1000);
+            reading.note_traffic(MB);
+            budget.evict_stalled();
+        }
+        let context = &mut Context::from_waker(Waker::noop());
+        evictions.each_mut().map(|evicted| evicted.as_mut().poll(context).is_ready())
+    };
+    assert_eq!([after_ten_seconds(), after_ten_seconds()], [[false; 4]; 2]);
+    let mut waiter = budget.reserve(5 * MB);
+    assert!(poll(&mut waiter).is_none());
+    assert_eq!(after_ten_seconds(), [true, false, false, false]);
+}

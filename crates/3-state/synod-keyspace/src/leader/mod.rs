@@ -6,16 +6,18 @@
 
 mod batches;
 mod blocking;
+mod buffers;
 pub(crate) mod cross_partition;
 mod invalidations;
 mod listings;
+mod long_replies;
 mod publications;
 mod receipts;
 mod sites;
 mod stats;
 mod transfers;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,9 +34,11 @@ use crate::merging::Site;
 use crate::pubsub::PubSub;
 use crate::store::Store;
 use blocking::Waiters;
+use buffers::Buffers;
 use invalidations::Invalidations;
 use listings::Listings;
-use receipts::{BatchId, Lane, LongReply};
+use long_replies::LongReplies;
+use receipts::{BatchId, Lane};
 use sites::Replication;
 use transfers::Transfers;
 
@@ -55,7 +59,8 @@ pub struct Leader {
     origin: Option<Lane>,
     announced_expirations: u64,
     replication: Replication,
-    long_replies: BTreeMap<Lane, LongReply>,
+    long_replies: LongReplies,
+    buffers: Buffers,
     /// A reusable buffer for encoding receipts.
     scratch: Vec<u8>,
     swept_at_ms: u64,
@@ -115,7 +120,8 @@ impl Leader {
             origin: None,
             announced_expirations: 0,
             replication: Replication::default(),
-            long_replies: BTreeMap::new(),
+            long_replies: LongReplies::default(),
+            buffers: Buffers::default(),
             scratch: Vec::new(),
             swept_at_ms: 0,
             sweep_due_ms: 0,
@@ -142,18 +148,22 @@ impl Leader {
     /// Queues an encoded [`Call`]. Returns false if the queue is full.
     #[must_use]
     pub fn take(&mut self, id: ProposalId, call: Bytes) -> bool {
-        let has_room = self.inbox_bytes <= MAX_INBOX_BYTES;
+        let is_fetch = self.is_fetch(&call);
+        let has_room = is_fetch || self.inbox_bytes <= MAX_INBOX_BYTES;
         if has_room {
             self.inbox_bytes += call.len();
-            self.inbox.push_back((id, call));
+            match is_fetch {
+                true => self.inbox.push_front((id, call)),
+                false => self.inbox.push_back((id, call)),
+            }
         }
         has_room
     }
 
-    /// Whether calls wait for a turn.
+    /// Whether calls wait for a turn, and not for long replies to be fetched.
     #[must_use]
     pub fn has_calls(&self) -> bool {
-        !self.inbox.is_empty()
+        self.inbox.front().is_some_and(|(_, call)| self.has_memory_for(call))
     }
 
     /// Whether the next turn has a patch, as far as is known.
@@ -188,6 +198,7 @@ impl Leader {
         // Before new calls, which could use up every turn.
         self.resume_listings().map_err(fatal)?;
         while !self.is_over_budget()
+            && self.has_calls()
             && let Some((id, call)) = self.inbox.pop_front()
         {
             self.inbox_bytes -= call.len();
@@ -235,13 +246,14 @@ impl Leader {
         self.invalidations.check_loans(poll_ms, &self.db.lent);
         self.invalidations.maintain(poll_ms, &mut self.answers);
         self.transfers.expire(poll_ms);
-        self.long_replies.retain(|_, long| long.is_wanted(poll_ms));
+        self.long_replies.expire(poll_ms);
         let answered = |(id, answer): (_, Answer)| Answered {
             id,
             bytes: self.transfers.encode(poll_ms, id, &answer),
             clients: clients_of(&answer),
         };
         let answers = self.answers.drain(..).map(answered).collect();
+        self.buffers.report(self.long_replies.bytes() + self.transfers.bytes());
         self.cost_limit = self.db.cost + TURN_BYTES;
         Ok(Output { patch: self.db.take_patch(fragment_bytes), answers })
     }
@@ -304,6 +316,7 @@ impl Leader {
                 number,
                 (from as usize, total as usize),
                 &part,
+                self.buffer_limit_bytes(),
             ))),
             Request::Uploaded(number) => match self.transfers.take_upload(id, number) {
                 Some(call) => self.serve(id, call),

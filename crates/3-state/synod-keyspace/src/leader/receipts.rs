@@ -1,16 +1,16 @@
 //! Exactly-once execution of batches. A batch's answer is logged with its effects, in one receipt cell per
 //! node and lane, and a retry gets that answer. Lanes are reused, so receipts need no cleanup.
 //!
-//! Replies too long for a frame stay in memory and are fetched in parts.
+//! Replies too long for a frame stay in memory and are fetched in parts (`long_replies.rs`).
 
 use bytes::Bytes;
 use synod_base::{Encoder, NodeId, ProposalId, Wire};
 use synod_resp::partition::{Answer, Executed, Ticket};
 
 use super::Leader;
+use super::long_replies::PART_BYTES;
 use crate::error::Result;
 use crate::header::RECEIPT;
-use crate::long_poll::CALLER_TIMEOUT_MS;
 use crate::patch::take_varint;
 
 pub(super) type Lane = (NodeId, u32);
@@ -21,20 +21,6 @@ pub(super) struct BatchId {
     pub lane: Lane,
     /// The node's start, and the ticket's number.
     pub number: (u64, u64),
-}
-
-pub(super) struct LongReply {
-    batch_id: BatchId,
-    bytes: Bytes,
-    last_seen_ms: u64,
-    is_fetched: bool,
-}
-
-impl LongReply {
-    /// Whether its caller may still fetch it.
-    pub fn is_wanted(&self, now: u64) -> bool {
-        now.abs_diff(self.last_seen_ms) <= CALLER_TIMEOUT_MS
-    }
 }
 
 impl BatchId {
@@ -94,23 +80,13 @@ impl Leader {
     ) -> Answer {
         let (has_more, mut replies) = (replies.len() > PART_BYTES, Bytes::from(replies));
         if has_more {
-            let long = LongReply {
+            let limit_bytes = self.buffer_limit_bytes();
+            self.long_replies.insert(
+                self.poll_clock.now_ms,
                 batch_id,
-                bytes: replies.clone(),
-                last_seen_ms: self.poll_clock.now_ms,
-                is_fetched: false,
-            };
-            while self.long_replies.values().map(|one| one.bytes.len()).sum::<usize>()
-                > RETAINED_BYTES
-            {
-                let oldest = self
-                    .long_replies
-                    .values()
-                    .min_by_key(|one| (!one.is_fetched, one.last_seen_ms));
-                let lane = oldest.expect("some have bytes").batch_id.lane;
-                self.long_replies.remove(&lane);
-            }
-            self.long_replies.insert(batch_id.lane, long);
+                replies.clone(),
+                limit_bytes,
+            );
             replies.truncate(PART_BYTES);
         }
         Answer::Executed(Executed { count, replies, has_more })
@@ -123,20 +99,14 @@ impl Leader {
         from: usize,
     ) -> Answer {
         let batch_id = BatchId::of(id, ticket);
-        match self.long_replies.get_mut(&batch_id.lane) {
-            Some(long) if long.batch_id == batch_id && from <= long.bytes.len() => {
-                let end = long.bytes.len().min(from + PART_BYTES);
-                let (replies, has_more) = (long.bytes.slice(from..end), end < long.bytes.len());
-                (long.last_seen_ms, long.is_fetched) = (self.poll_clock.now_ms, !has_more);
+        match self.long_replies.part(self.poll_clock.now_ms, batch_id, from) {
+            Some((replies, has_more)) => {
                 self.db.cost += replies.len();
                 Answer::Executed(Executed { count: 0, replies, has_more })
             }
-            _ => Answer::Forgotten,
+            None => Answer::Forgotten,
         }
     }
 }
 
 const SCRATCH_BYTES: usize = 4096;
-const PART_BYTES: usize = 2 * 1024 * 1024;
-/// The limit on all retained long replies except the newest.
-const RETAINED_BYTES: usize = 512 * 1024 * 1024;

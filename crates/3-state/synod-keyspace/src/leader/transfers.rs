@@ -34,10 +34,15 @@ impl Transfers {
         number: u64,
         (from, total): (usize, usize),
         part: &[u8],
+        limit_bytes: usize,
     ) -> Answer {
         let id = (call.node, call.start_number, number);
         let reserved: usize = self.uploads.values().map(|own| own.data.1).sum();
-        if from == 0 && total.saturating_add(reserved) <= MAX_UPLOAD_BYTES {
+        // The limit applies to the others, so that a call of any size gets its turn.
+        if from == 0
+            && reserved <= limit_bytes
+            && total.saturating_add(reserved) <= MAX_UPLOAD_BYTES
+        {
             let data = (Vec::with_capacity(total), total);
             self.uploads.insert(id, Transfer { data, last_seen_ms: now });
         }
@@ -80,6 +85,11 @@ impl Transfers {
             self.downloads.insert(id, Transfer { data, last_seen_ms: now });
         }
         Answer::Part(part)
+    }
+
+    pub fn bytes(&self) -> usize {
+        let uploads = self.uploads.values().map(|own| own.data.0.len());
+        uploads.chain(self.downloads.values().map(|own| own.data.len())).sum()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -23,6 +23,11 @@ impl Node {
         self.groups.storage.clone()
     }
 
+    /// Limits the events on their way to watchers by this budget. Call it before the first turn.
+    pub fn set_watch_memory(&mut self, memory: synod_base::MemoryBudget) {
+        self.state.hub.set_memory(memory);
+    }
+
     /// For reading this node's replicas without a request.
     #[must_use]
     pub fn readers(&self) -> Readers {

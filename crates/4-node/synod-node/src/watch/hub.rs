@@ -8,13 +8,16 @@
 //! Invariants: a watcher is in exactly one of the synced indexes or in `unsynced`; synced watchers have
 //! received everything up to `seen`; a stream with at least `MAX_STREAM_OUTSTANDING_BYTES` in flight gets
 //! no further events.
+//!
+//! While memory is short, a watcher with large events stays unsynced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_REQUEST_BYTES;
-use synod_base::{Instant, Revision};
+use synod_base::memory::LARGE_BYTES;
+use synod_base::{Instant, MemoryBudget, MemoryUse, Revision};
 use synod_state::auth::AuthRefusal;
 use synod_state::kv::{Event, EventKind, KeyRange, Kv, Refusal};
 use synod_storage::engine::EngineError;
@@ -32,6 +35,9 @@ pub const WATCH_DELIVERY_MIN_BYTES: usize = 512;
 /// History read per catching-up watcher and turn.
 const CATCH_UP_BYTES: usize = 1024 * 1024;
 
+/// Replaces both the step and the window while memory is short.
+const SHORT_MEMORY_BYTES: usize = LARGE_BYTES / 2;
+
 /// Watchers that catch up in one turn.
 const CATCH_UP_WATCHERS: usize = 16;
 
@@ -46,6 +52,8 @@ struct Watcher {
     /// The cursor. Earlier events were delivered or not requested.
     next: Revision,
     next_progress: Instant,
+    /// Its next events are large, so it waits while the budget is overdrawn.
+    has_large_events: bool,
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +83,9 @@ pub struct WatchHub {
     next_progress: Instant,
     /// How often an idle watch with `progress_notify` is notified.
     progress_interval: Duration,
+    memory: MemoryBudget,
+    /// The sum over all streams.
+    outstanding_bytes: usize,
 }
 
 impl WatchHub {
@@ -82,6 +93,11 @@ impl WatchHub {
     #[must_use]
     pub fn new(revision: Revision, progress_interval: Duration) -> Self {
         WatchHub { seen: revision, progress_interval, ..WatchHub::default() }
+    }
+
+    /// Replaces the default budget. Call it before the first request.
+    pub fn set_memory(&mut self, memory: MemoryBudget) {
+        self.memory = memory;
     }
 
     /// Marks all watchers as unsynced after a snapshot has replaced the store.
@@ -123,14 +139,11 @@ impl WatchHub {
                         self.remove((stream, watch_id));
                     }
                 }
+                self.on_drained(stream, usize::MAX);
                 self.streams.remove(&stream);
                 self.progress_asked.remove(&stream);
             }
-            WatchRequest::Drained { stream, bytes } => {
-                if let Some(stream) = self.streams.get_mut(&stream) {
-                    stream.outstanding_bytes = stream.outstanding_bytes.saturating_sub(bytes);
-                }
-            }
+            WatchRequest::Drained { stream, bytes } => self.on_drained(stream, bytes),
         }
     }
 
@@ -193,7 +206,7 @@ impl WatchHub {
     /// Whether another turn has work to do at once.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        self.unsynced.iter().any(|key| self.has_room(key.0))
+        self.unsynced.iter().any(|key| self.can_catch_up(*key))
     }
 
     /// How many watches there are.
@@ -231,7 +244,12 @@ impl WatchHub {
         state.watch_ids.insert(spec.watch_id);
         let key = (stream, spec.watch_id);
         let next = if spec.start_revision.0 > 0 { spec.start_revision } else { self.seen.next() };
-        let watcher = Watcher { spec, next, next_progress: now + self.progress_interval };
+        let watcher = Watcher {
+            spec,
+            next,
+            next_progress: now + self.progress_interval,
+            has_large_events: false,
+        };
         self.watchers.insert(key, watcher);
         if next > self.seen {
             self.index_synced(key);
@@ -278,10 +296,29 @@ impl WatchHub {
         true
     }
 
+    fn on_drained(&mut self, stream: StreamId, bytes: usize) {
+        let Some(stream) = self.streams.get_mut(&stream) else { return };
+        let bytes = bytes.min(stream.outstanding_bytes);
+        stream.outstanding_bytes -= bytes;
+        self.outstanding_bytes -= bytes;
+        self.memory.gauge(MemoryUse::Connections).sub(bytes as u64);
+    }
+
+    fn is_memory_short(&self) -> bool {
+        self.outstanding_bytes as u64 > self.memory.limit_bytes(MemoryUse::Connections) / 4
+            || self.memory.is_overdrawn()
+    }
+
     fn has_room(&self, stream: StreamId) -> bool {
-        self.streams
-            .get(&stream)
-            .is_some_and(|s| s.outstanding_bytes < MAX_STREAM_OUTSTANDING_BYTES)
+        self.streams.get(&stream).is_some_and(|stream| match stream.outstanding_bytes {
+            ..SHORT_MEMORY_BYTES => true,
+            bytes => bytes < MAX_STREAM_OUTSTANDING_BYTES && !self.is_memory_short(),
+        })
+    }
+
+    fn can_catch_up(&self, key: WatcherKey) -> bool {
+        self.has_room(key.0)
+            && !(self.memory.is_overdrawn() && self.watchers[&key].has_large_events)
     }
 
     fn notify_synced(
@@ -317,7 +354,7 @@ impl WatchHub {
             let first = self.seen.next();
             self.seen = Revision(history.next.0 - 1);
             for (key, events) in wanted {
-                if self.has_room(key.0) {
+                if self.has_room(key.0) && !(are_large(&events) && self.is_memory_short()) {
                     self.deliver_events(header, key, events, out);
                 } else {
                     self.unindex_synced(key);
@@ -348,7 +385,7 @@ impl WatchHub {
         let before = self.unsynced.iter().filter(|key| start.is_some_and(|start| **key <= start));
         let chosen: Vec<WatcherKey> = after
             .chain(before)
-            .filter(|key| self.has_room(key.0))
+            .filter(|key| self.can_catch_up(**key))
             .take(CATCH_UP_WATCHERS)
             .copied()
             .collect();
@@ -373,7 +410,9 @@ impl WatchHub {
         let next = if watcher.next > self.seen {
             watcher.next
         } else {
-            match kv.history(watcher.next, CATCH_UP_BYTES)? {
+            let step_bytes =
+                if self.is_memory_short() { SHORT_MEMORY_BYTES } else { CATCH_UP_BYTES };
+            match kv.history(watcher.next, step_bytes)? {
                 Ok(history) => {
                     for event in &history.events {
                         if watcher.spec.range.contains(&event.kv.key) && wants(watcher, event) {
@@ -395,6 +434,10 @@ impl WatchHub {
             }
         };
         if let Some(watcher) = self.watchers.get_mut(&key) {
+            watcher.has_large_events = self.memory.is_overdrawn() && are_large(&events);
+            if watcher.has_large_events {
+                return Ok(());
+            }
             watcher.next = next;
         }
         if !events.is_empty() {
@@ -478,6 +521,8 @@ impl WatchHub {
         let bytes = WATCH_DELIVERY_MIN_BYTES.max(bytes);
         if let Some(state) = self.streams.get_mut(&stream) {
             state.outstanding_bytes += bytes;
+            self.outstanding_bytes += bytes;
+            self.memory.gauge(MemoryUse::Connections).add(bytes as u64);
         }
         out.push(WatchDelivery { stream, watch_id, header, kind, bytes });
     }
@@ -498,6 +543,10 @@ fn wants(watcher: &Watcher, event: &Event) -> bool {
 fn with_prev_kv(watcher: &Watcher, event: &Event, kv: &Kv) -> Result<WatchEvent, EngineError> {
     let prev_kv = if watcher.spec.prev_kv { kv.prev_kv(event)? } else { None };
     Ok(WatchEvent { event: event.clone(), prev_kv })
+}
+
+fn are_large(events: &[WatchEvent]) -> bool {
+    events.iter().map(event_bytes).sum::<usize>() > LARGE_BYTES
 }
 
 fn event_bytes(event: &WatchEvent) -> usize {

@@ -16,7 +16,7 @@ mod topics;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use synod_base::{GroupId, NodeId, Revision};
+use synod_base::{GroupId, MemoryBudget, NodeId, Revision};
 use synod_client::{Embedded, NodeHandle};
 
 use crate::ask::{Ask, Reply};
@@ -53,6 +53,12 @@ impl Router {
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         Router { kv: Embedded::new(node), cache: Arc::default() }
+    }
+
+    /// The memory budget of the router's node.
+    #[must_use]
+    pub fn memory(&self) -> &MemoryBudget {
+        self.kv.node().memory()
     }
 
     fn cache(&self) -> MutexGuard<'_, RouteCache> {

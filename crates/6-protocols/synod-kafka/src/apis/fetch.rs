@@ -6,11 +6,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
+use synod_base::memory::{Reservation, SMALL_BYTES};
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::messages::*;
 use synod_topic_log::{Fetch, Fetched, LogReader, Query};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::respond;
 use super::routing::{Route, check_leader_epoch};
@@ -30,6 +31,8 @@ struct Source {
 struct Budget {
     max_bytes: usize,
     used_bytes: usize,
+    /// False if the node has no memory for a batch above `max_bytes`.
+    can_exceed: bool,
 }
 
 impl Session<'_> {
@@ -46,7 +49,10 @@ impl Session<'_> {
         let watch = Watch::new(self.broker.last_watch_id.fetch_add(1, Relaxed), &sources);
         let max_bytes = (request.max_bytes.max(0) as usize).min(MAX_RESPONSE_BYTES);
         let results = loop {
-            let mut budget = Budget { max_bytes, used_bytes: 0 };
+            let reserved = self.reserve_response(&sources, max_bytes).await;
+            let max_bytes =
+                max_bytes.min(reserved.as_ref().map_or(SMALL_BYTES, Reservation::bytes));
+            let mut budget = Budget { max_bytes, used_bytes: 0, can_exceed: reserved.is_some() };
             let results = self.read(&sources, &mut budget).await;
             let is_at_end =
                 |own: &Fetched| own.next_offset >= own.bounds.limit(request.read_committed);
@@ -57,6 +63,7 @@ impl Session<'_> {
                 self.broker.counters.fetched_bytes.fetch_add(budget.used_bytes as u64, Relaxed);
                 break results;
             }
+            drop((results, reserved));
             // Reading the same records again after every append would take quadratic time.
             if budget.used_bytes > 0 || sources.iter().any(|source| source.log.is_none()) {
                 sleep_until(deadline.min(now + POLL_INTERVAL)).await;
@@ -77,6 +84,15 @@ impl Session<'_> {
             },
         });
         FetchResponse { topics, ..Default::default() }
+    }
+
+    /// The memory for reading; the connection counts the response from when it exists. Responses get smaller
+    /// as memory runs out. `None` after a timeout, because this connection's own requests may hold it.
+    async fn reserve_response(&self, sources: &[Source], max_bytes: usize) -> Option<Reservation> {
+        let memory = self.broker.router.memory();
+        let asked_bytes: usize = sources.iter().map(|own| own.fetch.max_bytes as usize).sum();
+        let bytes = max_bytes.min(asked_bytes).min(memory.free_bytes() / 4).max(BATCH_BYTES);
+        timeout(MEMORY_TIMEOUT, memory.reserve(bytes)).await.ok()
     }
 
     async fn sources(&self, request: &FetchRequest) -> Arc<[Source]> {
@@ -145,10 +161,10 @@ fn read_local(sources: &[Source], mut budget: Budget) -> Vec<Result<Fetched, Err
 }
 
 impl Budget {
-    /// The first batch of a response is never left out, or a large one would stop its consumer.
+    /// The first batch of a response is not left out, or a large one would stop its consumer.
     fn limit(self, fetch: Fetch) -> Fetch {
         let max_bytes = fetch.max_bytes.min(self.max_bytes.saturating_sub(self.used_bytes) as u32);
-        Fetch { max_bytes, needs_one_batch: self.used_bytes == 0, ..fetch }
+        Fetch { max_bytes, needs_one_batch: self.can_exceed && self.used_bytes == 0, ..fetch }
     }
 
     fn count(&mut self, result: Result<Fetched, ErrorCode>) -> Result<Fetched, ErrorCode> {
@@ -192,6 +208,9 @@ impl Wake for Signal {
 
 /// Only a single batch can exceed it.
 const MAX_RESPONSE_BYTES: usize = 8 * 1024 * 1024;
+/// The usual limit of a batch, which a response has even if less was requested.
+const BATCH_BYTES: usize = 1024 * 1024;
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Rights and leaders are checked again with the next request.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 /// On the connection's thread, which saves waking another.

@@ -8,10 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
+use synod_base::MemoryBudget;
+use synod_base::memory::Reservation;
 use synod_resp::limits::MAX_COMMAND_BYTES;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::memory::BufferMemory;
 use crate::stats::Traffic;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -22,6 +25,7 @@ pub(super) struct Connection<'a> {
     stream: &'a mut dyn Stream,
     pub input: BytesMut,
     pub output: Vec<u8>,
+    pub memory: BufferMemory,
     written: usize,
     traffic: Arc<Traffic>,
     /// The client has closed its side of the stream.
@@ -29,12 +33,13 @@ pub(super) struct Connection<'a> {
 }
 
 impl<'a> Connection<'a> {
-    pub fn new(stream: &'a mut dyn Stream, traffic: Arc<Traffic>) -> Self {
+    pub fn new(stream: &'a mut dyn Stream, traffic: Arc<Traffic>, account: &MemoryBudget) -> Self {
         Connection {
             stream,
             traffic,
             input: BytesMut::new(),
             output: Vec::new(),
+            memory: BufferMemory::new(account),
             written: 0,
             is_eof: false,
         }
@@ -55,6 +60,7 @@ impl<'a> Connection<'a> {
 
     /// Writes output until input arrives or the output buffer is no longer full. Cancel safe.
     pub async fn exchange(&mut self) -> io::Result<()> {
+        let mut waiting = None;
         poll_fn(|context| {
             let was_full = self.is_output_full();
             let is_written = self.poll_write(context)?.is_ready();
@@ -65,14 +71,31 @@ impl<'a> Connection<'a> {
             } else if self.input.len() > MAX_INPUT_BYTES {
                 return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
             }
-            if self.input.is_empty() && self.input.try_reclaim(RETAINED_CAPACITY_BYTES) {
-                self.input = BytesMut::new();
+            if self.input.len() < READ_BYTES
+                && self.input.try_reclaim(RETAINED_CAPACITY_BYTES)
+                && self.memory.awaited_bytes < RETAINED_CAPACITY_BYTES
+            {
+                self.input = BytesMut::from(&self.input[..]);
             }
+            let allowed_bytes =
+                ready!(self.memory.poll_input(context, self.input.len(), &mut waiting))?;
             self.input.reserve(READ_BYTES);
-            let count = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context))?;
+            let mut room = (&mut self.input).limit(allowed_bytes);
+            let count = ready!(pin!(self.stream.read_buf(&mut room)).poll(context))?;
+            self.memory.account().note_traffic(count);
             self.is_eof = count == 0;
             self.traffic.input_bytes.fetch_add(count as u64, Relaxed);
             Poll::Ready(Ok(()))
+        })
+        .await
+    }
+
+    /// Waits for the memory of a reply. It writes the output meanwhile, which may hold that memory.
+    pub async fn reserve_reply(&mut self, bytes: usize) -> io::Result<Reservation> {
+        let mut reserve = self.memory.account().reserve(bytes);
+        poll_fn(|context| {
+            let _is_written = self.poll_write(context)?;
+            Pin::new(&mut reserve).poll(context).map(Ok)
         })
         .await
     }
@@ -93,19 +116,29 @@ impl<'a> Connection<'a> {
     }
 
     fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let written = self.poll_write_all(context)?;
+        self.memory.set_waits_for_client(true);
+        self.memory.count_output(self.output.len())?;
+        written.map(Ok)
+    }
+
+    fn poll_write_all(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.output.len() {
             let rest = &self.output[self.written..];
             match ready!(Pin::new(&mut *self.stream).poll_write(context, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 count => {
                     self.written += count;
+                    self.memory.account().note_traffic(count);
                     self.traffic.output_bytes.fetch_add(count as u64, Relaxed);
                 }
             }
         }
         self.written = 0;
         self.output.clear();
-        self.output.shrink_to(RETAINED_CAPACITY_BYTES);
+        if self.output.capacity() > RETAINED_CAPACITY_BYTES {
+            self.output = Vec::new();
+        }
         Pin::new(&mut *self.stream).poll_flush(context)
     }
 }

@@ -11,6 +11,7 @@ mod info_sections;
 mod introspection;
 mod latency;
 mod local;
+mod memory;
 mod monitor;
 mod pubsub;
 mod rdb_transfer;
@@ -30,8 +31,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_base::MemoryBudget;
 use synod_resp::commands::{self, ALL_PARTITIONS, BLOCKS, LOCAL, SCRIPT, Spec};
-use synod_resp::limits::{MAX_CALL_BYTES, MAX_KEY_BYTES};
+use synod_resp::limits::{MAX_CALL_BYTES, MAX_COMMAND_BYTES, MAX_KEY_BYTES};
 use synod_resp::partition::{Batch, Mode, Topic, Watched};
 use synod_resp::{Parser, Protocol, ProtocolError, Reply};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -82,6 +84,7 @@ impl<'a> Session<'a> {
         lane: u32,
         host: Box<dyn Host>,
         stream: &'a mut dyn Stream,
+        account: &MemoryBudget,
     ) -> Self {
         client.state().user = host.user();
         let (mode, traffic) = (host.mode(), service.traffic.clone());
@@ -90,7 +93,7 @@ impl<'a> Session<'a> {
             client,
             lane,
             host,
-            connection: Connection::new(stream, traffic),
+            connection: Connection::new(stream, traffic, account),
             parser: Parser::default(),
             access: Access::Unauthenticated,
             protocol: Protocol::Resp2,
@@ -155,6 +158,7 @@ impl<'a> Session<'a> {
 
     async fn process_commands(&mut self) {
         self.access = self.host.access();
+        self.connection.memory.set_waits_for_client(false);
         let (mut bytes, mut last) = (0, None);
         while !self.is_closing && !self.connection.is_output_full() {
             let words = match self
@@ -207,6 +211,14 @@ impl<'a> Session<'a> {
             let now = Instant::now();
             self.client.state().last = Some((spec.name, now));
             self.flush_pipeline(now).await;
+        }
+        let queued_bytes =
+            self.transaction.as_ref().map_or(0, |own| own.bytes.min(MAX_COMMAND_BYTES));
+        let Connection { memory, input, .. } = &mut self.connection;
+        memory.parsed_bytes = self.parser.held_bytes() + queued_bytes;
+        memory.awaited_bytes = self.parser.awaited_bytes();
+        if last.is_some() {
+            memory.on_commands_done(input.len());
         }
     }
 

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
+use synod_base::memory::{LARGE_BYTES, Reservation};
 use synod_resp::commands::{Spec, WRITE};
 use synod_resp::partition::{Answer, Executed, Mode};
 use synod_resp::{Reply, number, slot};
@@ -22,6 +23,7 @@ impl Session<'_> {
         }
         let (mut all_specs, mut all) = std::mem::take(&mut self.pipeline);
         let (mut specs, mut failed) = (&all_specs[..], None);
+        let mut granted = None;
         while !all.is_empty() {
             let (from, mut count) = (self.connection.output.len(), 1);
             // Once a batch has found no leader, fail the rest rather than let each time out.
@@ -29,7 +31,20 @@ impl Session<'_> {
                 Some(error) => Err(error),
                 None => self.send_next_batch(specs, &mut all, &mut count).await,
             };
+            let reserved = granted.take();
             match done {
+                Ok(executed)
+                    if executed.replies.len() > LARGE_BYTES
+                        && !self.keeps(specs, &executed, reserved.is_some()) =>
+                {
+                    // The reads run again when there is memory for their replies.
+                    granted = Box::pin(self.wait_for_memory(executed)).await;
+                    if granted.is_none() {
+                        self.is_closing = true;
+                        return;
+                    }
+                    continue;
+                }
                 Ok(executed) => {
                     count = (executed.count as usize).clamp(1, count);
                     self.connection.append(executed.replies);
@@ -46,6 +61,7 @@ impl Session<'_> {
                     failed = Some(reported);
                 }
             }
+            drop(reserved);
             let replies = &self.connection.output[from..];
             let micros = super::stats::count(&self.service, &specs[..count], replies, started_at);
             self.record_if_slow(
@@ -69,6 +85,29 @@ impl Session<'_> {
         }
     }
 
+    /// Whether large replies stay in memory. Those of writes must, and a connection with counted input
+    /// cannot wait.
+    fn keeps(&mut self, specs: &[&'static Spec], executed: &Executed, has_waited: bool) -> bool {
+        let only_reads =
+            specs.iter().take(executed.count.max(1) as usize).all(|spec| spec.only_reads());
+        let bytes = self.connection.output.len() + executed.replies.len();
+        let memory = &mut self.connection.memory;
+        memory.try_grow_output(bytes, has_waited) || !only_reads || memory.holds_input()
+    }
+
+    /// Drops the replies, and waits for as much memory. `None` if the connection ends.
+    async fn wait_for_memory(&mut self, executed: Executed) -> Option<Reservation> {
+        let bytes = executed.replies.len();
+        drop(executed);
+        let mut reserved = tokio::select! {
+            biased;
+            reserved = self.connection.reserve_reply(bytes) => reserved.ok()?,
+            () = self.client.killed() => return None,
+        };
+        reserved.set_waits_for_client(false);
+        Some(reserved)
+    }
+
     async fn drain_output(&mut self) -> bool {
         while self.connection.is_output_full() && !self.client.state().is_killed {
             tokio::select! {
@@ -87,6 +126,7 @@ impl Session<'_> {
         all: &mut Vec<Words>,
         count: &mut usize,
     ) -> Result<Executed, CommandError> {
+        self.connection.memory.set_waits_for_client(false);
         let partition_client = self.partition_client().await?;
         let mut partition = Some(0);
         let mut length = all.len();

@@ -74,10 +74,11 @@ impl Session<'_> {
     pub(super) fn process_messages(&mut self) {
         let mut state = self.client.state();
         self.is_closing |= state.is_killed;
+        self.connection.memory.queued_bytes = state.message_bytes;
         if state.message_bytes == 0 || self.connection.is_output_full() {
             return;
         }
-        state.message_bytes = 0;
+        (state.message_bytes, self.connection.memory.queued_bytes) = (0, 0);
         let (messages, notices) =
             (std::mem::take(&mut state.messages), std::mem::take(&mut state.notices));
         drop(state);

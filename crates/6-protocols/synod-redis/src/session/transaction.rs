@@ -17,7 +17,7 @@ use crate::partition_client::CommandError;
 #[derive(Default)]
 pub(super) struct Transaction {
     commands: Vec<Command>,
-    bytes: usize,
+    pub bytes: usize,
     pub is_aborted: bool,
 }
 

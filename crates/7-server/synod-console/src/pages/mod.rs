@@ -9,6 +9,7 @@ pub(super) mod jobs;
 pub(super) mod key;
 pub(super) mod keys;
 pub(super) mod locks;
+mod memory;
 pub(super) mod nodes;
 pub(super) mod overview;
 pub(super) mod placement;

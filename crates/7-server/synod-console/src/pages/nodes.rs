@@ -67,6 +67,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
         ("Stored", html!("{} of {}", size(status.stored_bytes), size(status.quota_bytes))),
     ]);
     body += card("This node", own);
+    body += card("Memory", super::memory::usage(request.node.memory()));
     body += card("Self-tuning", tuning(&request.console.tuning.borrow()));
     if is_root {
         body += card("Repairs", repairs(request).await?);

@@ -8,14 +8,13 @@ use axum::http::header::{
 };
 use axum::response::{IntoResponse, Response};
 use chrono::{DateTime, Datelike, Timelike};
-use futures_util::stream;
 use percent_encoding::utf8_percent_encode;
 use synod_files::FileInfo;
 use synod_protocol::objects::ObjectError;
-use tokio::sync::mpsc;
 
+use super::chunks::contents;
 use super::range;
-use super::routes::{ESCAPED, FileRequest, STALL_TIMEOUT, etag, failed};
+use super::routes::{ESCAPED, FileRequest, etag};
 
 pub(super) async fn get(request: &FileRequest, is_head: bool) -> Result<Response, ObjectError> {
     let mut attempts = 1;
@@ -63,37 +62,6 @@ async fn respond(
     ];
     let body = if is_head { Body::empty() } else { contents(request, file, range).await? };
     Ok((status, content_range, headers, body).into_response())
-}
-
-/// The first chunk is read here, so that its error gets a status. A later one cuts the response short.
-async fn contents(
-    request: &FileRequest,
-    file: &FileInfo,
-    range: std::ops::Range<u64>,
-) -> Result<Body, ObjectError> {
-    let mut missing_bytes = range.end - range.start;
-    let spanned_bytes = missing_bytes + file.layout.chunk_bytes;
-    let permit = request.reserve(spanned_bytes.min(file.size_bytes))?;
-    let mut download = request.files.read(file, range);
-    let mut next = download.next().await.map_err(failed)?;
-    let (sender, mut chunks) = mpsc::channel(1);
-    tokio::spawn(async move {
-        while let Some(bytes) = next
-            && sender.send_timeout(bytes, STALL_TIMEOUT).await.is_ok()
-        {
-            next = download.next().await.unwrap_or_default();
-        }
-        drop(permit);
-    });
-    Ok(Body::from_stream(stream::poll_fn(move |task| {
-        chunks.poll_recv(task).map(|next| match next {
-            Some(bytes) => {
-                missing_bytes -= bytes.len() as u64;
-                Some(Ok(bytes))
-            }
-            None => (missing_bytes > 0).then_some(Err("the download has failed")),
-        })
-    })))
 }
 
 fn http_date(unix_ms: u64) -> String {

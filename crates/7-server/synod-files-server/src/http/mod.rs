@@ -1,5 +1,6 @@
 //! Files over HTTP. A URL that ends with a slash is a directory.
 
+mod chunks;
 mod conditions;
 mod download;
 mod listing;

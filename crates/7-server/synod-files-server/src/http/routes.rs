@@ -10,9 +10,12 @@ use axum::http::{HeaderMap, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use synod_files::{FileError, FileInfo, Files, Layout, WINDOW_CHUNKS};
+use synod_base::MemoryBudget;
+use synod_base::memory::{MemoryExhausted, Reservation};
+use synod_files::{FileError, FileInfo, Files};
+use synod_net::port::RequestMemory;
 use synod_protocol::objects::ObjectError;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
 use super::conditions::{check_unchanged, is_excluded, precondition_failed};
 use super::{download, listing, upload};
@@ -28,7 +31,8 @@ pub(super) struct FileRequest {
     pub path: String,
     pub is_http2: bool,
     headers: HeaderMap,
-    buffers: Arc<Semaphore>,
+    /// The connection's account.
+    pub memory: MemoryBudget,
 }
 
 pub(crate) fn routes() -> Router<Arc<FilesServer>> {
@@ -51,16 +55,18 @@ async fn answer(State(server): State<Arc<FilesServer>>, request: Request) -> Res
 async fn dispatch(server: Arc<FilesServer>, request: Request) -> Result<Response, ObjectError> {
     let (method, uri, headers) =
         (request.method().clone(), request.uri().clone(), request.headers().clone());
+    let memory = request.extensions().get::<RequestMemory>().cloned();
+    let memory = memory.map_or_else(|| server.node.memory().clone(), RequestMemory::into_account);
     let is_http2 = request.version() == Version::HTTP_2;
     let (who, body) = server.guard.identify(request).await?;
-    let (buffers, sender) = (server.buffers.clone(), Authorized { server, who });
+    let sender = Authorized { server, who };
     if !sender.is_admitted() {
         return Err(ObjectError::new(StatusCode::UNAUTHORIZED, "send a user name and password"));
     }
     let path = percent_decode_str(uri.path().strip_prefix(ROOT).unwrap_or_default()).decode_utf8();
     let path = path.map_err(|_| invalid("a path must be UTF-8"))?.into_owned();
     let is_directory = path.is_empty() || path.ends_with('/');
-    let request = FileRequest { files: Files::new(sender), path, is_http2, headers, buffers };
+    let request = FileRequest { files: Files::new(sender), path, is_http2, headers, memory };
     match method {
         Method::PUT => upload::put(&request, body).await,
         Method::DELETE => {
@@ -92,12 +98,12 @@ impl FileRequest {
         is_excluded(&self.headers, file)
     }
 
-    /// Reserves the memory for a transfer of this size.
-    pub fn reserve(&self, size_bytes: u64) -> Result<OwnedSemaphorePermit, ObjectError> {
-        let needed = size_bytes.min(WINDOW_CHUNKS as u64 * Layout::DEFAULT.chunk_bytes);
-        let permit = self.buffers.clone().try_acquire_many_owned(needed as u32);
-        permit
-            .map_err(|_| failed(FileError::Unavailable("this node has too many transfers".into())))
+    /// Waits for the memory with which a transfer starts.
+    pub async fn reserve(&self, bytes: usize) -> Result<Reservation, ObjectError> {
+        timeout(MEMORY_TIMEOUT, self.memory.reserve(bytes)).await.map_err(|_| {
+            self.memory.note_refusal();
+            out_of_memory(MemoryExhausted)
+        })
     }
 }
 
@@ -126,11 +132,17 @@ pub(super) fn failed(error: FileError) -> ObjectError {
     ObjectError::new(status_of(&error), error.to_string())
 }
 
+pub(super) fn out_of_memory(error: MemoryExhausted) -> ObjectError {
+    failed(FileError::Unavailable(error.to_string()))
+}
+
 pub(super) fn invalid(why: impl Into<String>) -> ObjectError {
     ObjectError::new(StatusCode::BAD_REQUEST, why)
 }
 
-/// A client that neither sends nor reads for this long loses its transfer.
+const MEMORY_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// A client that sends nothing for this long loses its upload.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_mins(5);
 
 pub(super) const ESCAPED: &AsciiSet =

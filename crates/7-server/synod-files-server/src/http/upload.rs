@@ -8,13 +8,14 @@ use axum::http::header::{CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH, IF_UNMODI
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use synod_files::{Condition, FileError};
+use synod_base::memory::Reservation;
+use synod_files::{Condition, FileError, Layout, WINDOW_CHUNKS};
 use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 use tokio::time::timeout;
 
 use super::listing::describe;
-use super::routes::{FileRequest, STALL_TIMEOUT, etag, failed, invalid};
+use super::routes::{FileRequest, STALL_TIMEOUT, etag, failed, invalid, out_of_memory};
 
 pub(super) async fn put(request: &FileRequest, body: Body) -> Result<Response, ObjectError> {
     let (declared_bytes, mut body) = (body.size_hint().exact(), body.into_data_stream());
@@ -42,10 +43,11 @@ async fn store(
     {
         return Err(failed(FileError::Exists(request.path.clone())));
     }
-    let _permit = request.reserve(declared_bytes.unwrap_or(u64::MAX))?;
+    let mut reserved = reserve(request, declared_bytes).await?;
+    reserved.set_waits_for_client(false);
     let mut upload = request.files.create(&request.path).await.map_err(failed)?;
     let mut size_bytes = 0;
-    while let Some(bytes) = next(body).await? {
+    while let Some(bytes) = next(body, &mut reserved).await? {
         size_bytes += bytes.len() as u64;
         upload.write(&bytes).await.map_err(failed)?;
     }
@@ -62,8 +64,28 @@ async fn store(
     Ok((StatusCode::CREATED, [(ETAG, etag(&file))], described).into_response())
 }
 
-async fn next(body: &mut BodyDataStream) -> Result<Option<Bytes>, ObjectError> {
+/// For the chunks on their way to the partitions, and the one that is being filled.
+async fn reserve(
+    request: &FileRequest,
+    declared_bytes: Option<u64>,
+) -> Result<Reservation, ObjectError> {
+    let most_bytes = (WINDOW_CHUNKS as u64 + 1) * Layout::DEFAULT.chunk_bytes;
+    let bytes = declared_bytes.unwrap_or(u64::MAX).min(most_bytes) as usize;
+    if !request.is_http2 {
+        return request.reserve(bytes).await;
+    }
+    // A stream that waited unread would block the others of its connection.
+    request.memory.admit(|| bytes).map_err(out_of_memory)?;
+    Ok(request.memory.charge(bytes))
+}
+
+async fn next(
+    body: &mut BodyDataStream,
+    reserved: &mut Reservation,
+) -> Result<Option<Bytes>, ObjectError> {
+    reserved.set_waits_for_client(true);
     let next = timeout(STALL_TIMEOUT, body.try_next()).await;
+    reserved.set_waits_for_client(false);
     let next = next.map_err(|_| ObjectError::new(StatusCode::REQUEST_TIMEOUT, INCOMPLETE))?;
     next.map_err(|_| invalid(INCOMPLETE))
 }

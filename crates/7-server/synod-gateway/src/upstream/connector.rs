@@ -33,6 +33,7 @@ impl Connector {
         alpn: &[&[u8]],
     ) -> io::Result<Stream> {
         let socket = TcpStream::connect(address).await?;
+        synod_net::descriptors::check_client_socket(&socket)?;
         socket.set_nodelay(true)?;
         sockopt::set_socket_keepalive(&socket, true)?;
         sockopt::set_tcp_keepidle(&socket, KEEPALIVE_INTERVAL)?;

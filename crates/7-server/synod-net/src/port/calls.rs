@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::response::Response;
-use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper::{Method, Request};
 use synod_api::etcd::common_name::CommonName;
@@ -21,6 +20,7 @@ use tonic::Status;
 use tower::Service as _;
 
 use super::PortOptions;
+use super::bodies::RequestBody;
 use super::needs_leader::NeedsLeader;
 use crate::auth::{Authenticator, RevisionAhead};
 use crate::origin::OriginGuard;
@@ -32,7 +32,7 @@ pub struct ClientIp(pub IpAddr);
 /// Answers the most frequent calls as the routes would, with less work.
 pub trait Bypass: std::fmt::Debug + Send + Sync {
     /// Nothing is done before the answer is polled.
-    fn answer(self: Arc<Self>, call: FastCall, request: Request<Incoming>) -> BoxedAnswer;
+    fn answer(self: Arc<Self>, call: FastCall, request: Request<RequestBody>) -> BoxedAnswer;
 }
 
 /// Answers the requests of one connection.
@@ -81,7 +81,10 @@ impl Calls {
 
 impl Calls {
     /// Has it noted who sends a request. A revision: that must be reached before.
-    fn admit(&self, request: &mut Request<Incoming>) -> Option<(Arc<Authenticator>, AuthRevision)> {
+    fn admit(
+        &self,
+        request: &mut Request<RequestBody>,
+    ) -> Option<(Arc<Authenticator>, AuthRevision)> {
         let authenticator = self.authenticator.as_ref()?;
         authenticator
             .admit(request)
@@ -90,13 +93,13 @@ impl Calls {
     }
 }
 
-impl hyper::service::Service<Request<Incoming>> for Calls {
+impl hyper::service::Service<Request<RequestBody>> for Calls {
     type Response = Response;
     type Error = Infallible;
     /// Boxed: the task of a request is moved several times before it runs, and this keeps it small.
     type Future = BoxedAnswer;
 
-    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+    fn call(&self, mut request: Request<RequestBody>) -> Self::Future {
         self.has_request.store(true, Ordering::Relaxed);
         if let Err(refusal) = self.origin_guard.check(&request, self.is_tls) {
             return Box::pin(std::future::ready(Ok(refusal.response())));

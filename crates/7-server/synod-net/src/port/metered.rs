@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use prometheus_client::metrics::counter::Counter;
+use synod_base::MemoryBudget;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Bytes on clients' connections, with all that is around their calls.
@@ -19,19 +20,21 @@ pub struct ClientBytes {
 pub(super) struct Metered<S> {
     stream: S,
     bytes: ClientBytes,
+    account: MemoryBudget,
     has_written: bool,
 }
 
 impl<S> Metered<S> {
-    /// Adds what passes to `bytes`.
-    pub(super) fn new(stream: S, bytes: ClientBytes) -> Self {
-        Metered { stream, bytes, has_written: false }
+    /// Adds what passes to `bytes`, and to the traffic of `account`.
+    pub(super) fn new(stream: S, bytes: ClientBytes, account: MemoryBudget) -> Self {
+        Metered { stream, bytes, account, has_written: false }
     }
 
     fn wrote(&mut self, written: io::Result<usize>) -> Poll<io::Result<usize>> {
         self.has_written = true;
         if let Ok(bytes) = &written {
             self.bytes.sent.inc_by(*bytes as u64);
+            self.account.note_traffic(*bytes);
         }
         Poll::Ready(written)
     }
@@ -45,7 +48,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
-        self.bytes.received.inc_by((buffer.filled().len() - before) as u64);
+        let bytes = buffer.filled().len() - before;
+        self.bytes.received.inc_by(bytes as u64);
+        self.account.note_traffic(bytes);
         Poll::Ready(read)
     }
 }

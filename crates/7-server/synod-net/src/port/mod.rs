@@ -5,6 +5,7 @@
 //! connect long before their first call, so the HTTP/2 preface counts as a first request.
 
 mod authority;
+mod bodies;
 mod calls;
 mod metered;
 mod needs_leader;
@@ -19,6 +20,7 @@ use hyper_util::server::conn::auto;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_api::etcd::common_name::CommonName;
+use synod_base::MemoryBudget;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
@@ -29,6 +31,8 @@ use crate::origin::OriginGuard;
 use crate::threads::Dispatcher;
 use crate::tls::{Acceptor, Stream};
 use authority::AuthorityRewriter;
+use bodies::CountedCalls;
+pub use bodies::{RequestBody, RequestMemory};
 use calls::Calls;
 pub use calls::{BoxedAnswer, Bypass, ClientIp};
 pub use metered::ClientBytes;
@@ -70,6 +74,7 @@ struct Shared {
     routes: Router,
     options: PortOptions,
     http: auto::Builder<TokioExecutor>,
+    memory: MemoryBudget,
     slots: Arc<Semaphore>,
     log_limit: Mutex<LogLimit>,
     stop: watch::Receiver<bool>,
@@ -77,12 +82,19 @@ struct Shared {
 
 impl ClientPort {
     /// Serves these routes until `stop` says so.
-    pub fn new(routes: Router, options: PortOptions, stop: watch::Receiver<bool>) -> Self {
+    pub fn new(
+        routes: Router,
+        options: PortOptions,
+        memory: MemoryBudget,
+        stop: watch::Receiver<bool>,
+    ) -> Self {
         let slots = Arc::new(Semaphore::new(options.max_connections.min(Semaphore::MAX_PERMITS)));
         // All handlers get their state now, and not with each request.
         let routes = routes.with_state(());
         let (http, log_limit) = (http_settings(), Mutex::new(LogLimit::new()));
-        ClientPort { shared: Arc::new(Shared { routes, options, http, slots, log_limit, stop }) }
+        ClientPort {
+            shared: Arc::new(Shared { routes, options, http, memory, slots, log_limit, stop }),
+        }
     }
 
     /// Accepts until the server stops, and returns when the answers under way have left, or their time is
@@ -153,7 +165,9 @@ impl Shared {
         let calls =
             Calls::new(routes, &self.options, common_name, caller, is_tls, has_request.clone());
         let stream = AuthorityRewriter::new(stream, has_request.clone());
-        let stream = Metered::new(stream, self.options.bytes.clone());
+        let account = self.memory.new_account();
+        let calls = CountedCalls { calls, account: Arc::new(account.clone()) };
+        let stream = Metered::new(stream, self.options.bytes.clone(), account.clone());
         let connection = self.http.serve_connection(TokioIo::new(stream), calls);
         tokio::pin!(connection);
         let mut stop = self.stop.clone();
@@ -166,6 +180,7 @@ impl Shared {
         tokio::select! {
             // A broken connection is the client's business; its requests say what they need to say.
             ended = connection.as_mut() => return drop(ended),
+            () = account.evicted() => return,
             () = silent => {}
             _ = stop.wait_for(|stop| *stop) => {}
         }

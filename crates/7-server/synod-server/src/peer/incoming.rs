@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use synod_base::NodeId;
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
-use synod_net::accept::{AcceptError, accept};
+use synod_net::accept::{AcceptError, accept_peers};
 use synod_net::log_limit::LogLimit;
 use synod_net::tls::{Acceptor, Stream};
 use tokio::io::AsyncWriteExt;
@@ -137,7 +137,7 @@ impl Listener {
                 }
             }
         };
-        accept(socket, shared.slots.clone(), std::future::pending(), on_refused, serve).await
+        accept_peers(socket, shared.slots.clone(), std::future::pending(), on_refused, serve).await
     }
 }
 

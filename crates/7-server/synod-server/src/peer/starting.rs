@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::select_all;
-use synod_net::accept::accept;
+use synod_net::accept::accept_peers;
 use synod_net::tls::{Acceptor, Stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -26,7 +26,7 @@ pub(crate) async fn refuse_all(sockets: Vec<(TcpListener, Option<Acceptor>)>) ->
             async move { drop(timeout(ANSWER_TIMEOUT, refuse(stream, acceptor)).await) }
         };
         // Connections over the limit are closed without a response.
-        accept(socket, slots.clone(), std::future::pending(), drop, serve)
+        accept_peers(socket, slots.clone(), std::future::pending(), drop, serve)
     };
     select_all(sockets.into_iter().map(|socket| Box::pin(answer(socket)))).await.0
 }

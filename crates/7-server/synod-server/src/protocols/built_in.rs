@@ -14,7 +14,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::{
-    alerts, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json, topic_metrics,
+    alerts, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json, memory,
+    topic_metrics,
 };
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
@@ -29,6 +30,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     etcd::start,
     json::start,
     health::start,
+    memory::start,
     compaction::start,
     backups::start,
     file_scrub::start,

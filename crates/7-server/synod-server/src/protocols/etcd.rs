@@ -7,9 +7,8 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
-use hyper::body::Incoming;
 use synod_api::etcd::service::{FastCall, FastPath, routes_with_users};
-use synod_net::port::{BoxedAnswer, Bypass};
+use synod_net::port::{BoxedAnswer, Bypass, RequestBody};
 use synod_protocol::Service;
 
 use super::ServerContext;
@@ -46,7 +45,7 @@ impl std::fmt::Debug for MeteredFastPath {
 }
 
 impl Bypass for MeteredFastPath {
-    fn answer(self: Arc<Self>, call: FastCall, request: Request<Incoming>) -> BoxedAnswer {
+    fn answer(self: Arc<Self>, call: FastCall, request: Request<RequestBody>) -> BoxedAnswer {
         Box::pin(async move {
             let counted = self.metrics.calls.begin(request.uri().path());
             let answer = self.fast_path.answer(call, request.map(tonic::body::Body::new)).await;

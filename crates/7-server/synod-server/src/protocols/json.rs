@@ -103,7 +103,7 @@ async fn convert<T: Send + 'static>(
     if bytes <= MAX_BYTES_IN_PLACE {
         return Ok(work());
     }
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = synod_net::blocking::run_for_client(work).await;
     done.map_err(|error| Status::internal(error.to_string()))
 }
 

@@ -17,6 +17,7 @@ mod gateway;
 mod health;
 mod jobs;
 mod json;
+mod memory;
 mod peer_exchange;
 mod reflection;
 pub(crate) mod released;

@@ -243,6 +243,7 @@ pub fn serve_with(
     on_ready: impl FnOnce(),
 ) -> Outcome {
     check_exposure(&options, &extra)?;
+    crate::allocator::fit_to_node_budget(extra.memory_budget_bytes);
     start_log();
     if let Some(wal_dir) = wal_dir {
         synod::server::set_wal_dir(&options.data, &wal_dir)

@@ -1,14 +1,15 @@
 //! `etcdserverpb.KV`.
 
+use prost::Message;
 use synod_client::NodeHandle;
 use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::kv_server::Kv;
-use synod_request::Response as NodeResponse;
+use synod_request::{RequestError, Response as NodeResponse};
 use tonic::{Request, Response, Status};
 
 use super::identity::node_for;
 use super::large_range;
-use crate::etcd::{kv, txn};
+use crate::etcd::{Rejection, kv, txn};
 
 /// Reads, writes, transactions, compaction.
 #[derive(Clone, Debug)]
@@ -21,6 +22,12 @@ impl KvService {
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         KvService { node }
+    }
+
+    /// A read has no effect, so its response can be dropped when there is no memory to keep it.
+    fn admit_read<T: Message>(&self, response: T) -> Result<Response<T>, Rejection> {
+        self.node.memory().admit(|| response.encoded_len()).or(Err(RequestError::Overloaded))?;
+        Ok(Response::new(response))
     }
 }
 
@@ -36,7 +43,7 @@ impl Kv for KvService {
             Ok((from, NodeResponse::LargeRange(range))) => {
                 Ok(large_range::answer(node.clone(), from, range))
             }
-            reply => Ok(Response::new(kv::range_response(reply)?)),
+            reply => Ok(self.admit_read(kv::range_response(reply)?)?),
         }
     }
 
@@ -64,7 +71,9 @@ impl Kv for KvService {
     ) -> Result<Response<pb::TxnResponse>, Status> {
         let node = node_for(&self.node, request.extensions())?;
         let request = txn::txn_request(request.into_inner())?;
-        Ok(Response::new(txn::txn_response(node.request(request).await)?))
+        let is_read = matches!(request, synod_request::Request::ReadTxn { .. });
+        let response = txn::txn_response(node.request(request).await)?;
+        Ok(if is_read { self.admit_read(response)? } else { Response::new(response) })
     }
 
     async fn compact(

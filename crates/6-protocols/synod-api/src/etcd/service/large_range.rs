@@ -1,6 +1,6 @@
 //! Streams a large range response as one gRPC message. The node knows the length prefix before it reads any
 //! value, so the message is encoded in parts as the client reads, and is never in memory as a whole. A
-//! stalled client costs only a cursor.
+//! stalled client costs a cursor and the parts that are on their way.
 //!
 //! Concatenated protobuf messages decode as one, so the parts are the header, batches of keys, and the
 //! remaining fields. The service returns an empty response with a [`LargeResponse`] extension, which
@@ -115,6 +115,9 @@ async fn keys(
     answer: &LargeResponse,
     rest: RangeRest,
 ) -> Result<(Bytes, Option<RangeRest>), Status> {
+    // The port counts the part from when it exists.
+    let _reserved =
+        answer.node.memory().reserve(answer.range.listed_bytes.min(PART_BYTES) as usize).await;
     match answer.node.request(Request::RangePart(rest)).await {
         Ok((_, NodeResponse::RangePart(RangePart { kvs, rest }))) => {
             let kvs = kvs.into_iter().map(key_value).collect();
@@ -140,3 +143,6 @@ fn trailers(status: &Status) -> (Result<Frame<Bytes>, Status>, Option<Next>) {
     let added = status.add_header(&mut headers);
     (added.map(|()| Frame::trailers(headers)), None)
 }
+
+/// The estimate for a part: most are smaller, and one with a large value is larger.
+const PART_BYTES: u64 = 1024 * 1024;

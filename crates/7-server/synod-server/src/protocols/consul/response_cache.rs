@@ -65,7 +65,7 @@ impl ResponseCache {
             return make();
         }
         let turn = self.beside.clone().acquire_owned().await;
-        let made = tokio::task::spawn_blocking(move || {
+        let made = synod_net::blocking::run_for_client(move || {
             let _turn = turn;
             make()
         });

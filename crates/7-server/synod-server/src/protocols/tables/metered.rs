@@ -8,6 +8,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use synod_base::request_stats::RequestCounters;
+use synod_request::rows::PAGE_BYTES;
 use synod_tables::{Ask, Reply, Router, TableError, Tables};
 
 /// Tables' names are no labels: there may be thousands.
@@ -36,6 +37,21 @@ impl MeteredRouter {
         });
         MeteredRouter { router, api, kinds: Arc::new(kinds) }
     }
+
+    /// A scan waits for the memory of its page. The size of a read is unknown before, so it may be refused.
+    async fn ask_within_budget(&self, ask: Ask) -> Result<Reply, TableError> {
+        let (memory, only_reads) = (self.router.memory(), ask.only_reads());
+        let _reserved = match ask {
+            Ask::Scan { .. } => Some(memory.reserve(PAGE_BYTES).await),
+            _ => None,
+        };
+        let reply = self.router.ask(ask).await?;
+        if only_reads && let Reply::Txn(result) = &reply {
+            let bytes = || result.values.iter().flatten().map(|value| value.len()).sum();
+            memory.admit(bytes).map_err(|error| TableError::Unavailable(error.to_string()))?;
+        }
+        Ok(reply)
+    }
 }
 
 impl Tables for MeteredRouter {
@@ -48,7 +64,7 @@ impl Tables for MeteredRouter {
             _ => catalog,
         };
         let began = Instant::now();
-        let result = self.router.ask(ask).await;
+        let result = self.ask_within_budget(ask).await;
         let took = began.elapsed();
         self.api.add_one(Some(took), result.is_err());
         seconds.observe(took.as_secs_f64());

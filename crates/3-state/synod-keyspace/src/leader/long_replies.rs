@@ -1,0 +1,77 @@
+//! [`LongReplies`]: replies that are too long for a frame, kept until their callers have fetched them.
+//!
+//! The reply of a write cannot be made again. So at the limit the leader drops no unfetched reply, but runs
+//! no further command until the callers have caught up. They are nodes, which fetch without a pause.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::receipts::{BatchId, Lane};
+use crate::long_poll::CALLER_TIMEOUT_MS;
+
+#[derive(Default)]
+pub(super) struct LongReplies(BTreeMap<Lane, LongReply>);
+
+struct LongReply {
+    batch_id: BatchId,
+    bytes: Bytes,
+    last_seen_ms: u64,
+    /// It is then kept only for a retry of the last part.
+    is_fetched: bool,
+}
+
+impl LongReplies {
+    /// Fetched replies are dropped above `limit_bytes`.
+    pub fn insert(&mut self, now_ms: u64, batch_id: BatchId, bytes: Bytes, limit_bytes: usize) {
+        while let Some(oldest) =
+            self.0.values().min_by_key(|one| (!one.is_fetched, one.last_seen_ms))
+            && self.bytes()
+                > if oldest.is_fetched { limit_bytes } else { limit_bytes.max(MAX_UNFETCHED_BYTES) }
+        {
+            let lane = oldest.batch_id.lane;
+            self.0.remove(&lane);
+        }
+        self.0.insert(
+            batch_id.lane,
+            LongReply { batch_id, bytes, last_seen_ms: now_ms, is_fetched: false },
+        );
+    }
+
+    /// The part that starts at `from`, and whether more follows.
+    pub fn part(&mut self, now_ms: u64, batch_id: BatchId, from: usize) -> Option<(Bytes, bool)> {
+        let long = self
+            .0
+            .get_mut(&batch_id.lane)
+            .filter(|long| long.batch_id == batch_id && from <= long.bytes.len())?;
+        let end = long.bytes.len().min(from + PART_BYTES);
+        (long.last_seen_ms, long.is_fetched) = (now_ms, end == long.bytes.len());
+        Some((long.bytes.slice(from..end), !long.is_fetched))
+    }
+
+    pub fn expire(&mut self, now_ms: u64) {
+        self.0.retain(|_, long| now_ms.abs_diff(long.last_seen_ms) <= CALLER_TIMEOUT_MS);
+    }
+
+    /// The size of those that are being fetched. The longest is left out, so that one never stops the leader.
+    pub fn backlog_bytes(&self, now_ms: u64) -> usize {
+        let is_active =
+            |long: &&LongReply| !long.is_fetched && now_ms.abs_diff(long.last_seen_ms) <= ACTIVE_MS;
+        let lengths = self.0.values().filter(is_active).map(|long| long.bytes.len());
+        lengths.clone().sum::<usize>() - lengths.max().unwrap_or(0)
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.0.values().map(|long| long.bytes.len()).sum()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+pub(super) const PART_BYTES: usize = 2 * 1024 * 1024;
+/// A caller that has been silent for longer may have failed, and is not waited for.
+const ACTIVE_MS: u64 = 1000;
+/// The limit on the replies of such callers.
+const MAX_UNFETCHED_BYTES: usize = 512 * 1024 * 1024;
