@@ -62,7 +62,7 @@ groups:
           description: Enlarge the disk, delete data, or compact the key history.
 
       - alert: SynodDiskFull
-        expr: synod_disk_full == 1
+        expr: synod_disk_full == 1 or synod_disk_bulk_full == 1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -185,7 +185,7 @@ pub type CallResult = Result<Outcome, CallError>;
 /// All replicas of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HostReport {
-    /// The node's disk is full, so it should get no new replicas.
+    /// The node has no space for bulk data, so it should get no new replicas.
     pub is_full: bool,
     /// The highest group ID that the node has ever hosted.
     pub highest: GroupId,
@@ -222,6 +222,10 @@ pub struct ClusterView {
     pub leads: bool,
     /// Partitions are in use, on this node or on a peer.
     pub has_groups: bool,
+    /// A leader commits entries, but the node has not applied them for seconds.
+    pub is_behind: bool,
+    /// A live peer with partitions runs a version without quotas.
+    pub has_peer_without_quotas: bool,
     /// The protocol of the coordination group.
     pub protocol: ConsensusProtocol,
     /// Sorted by ID.
@@ -259,5 +263,7 @@ wire!(struct HostReport { is_full, highest, replicas });
 wire!(struct ReplicaReport {
     group, leads, rests, remembers, applied, voters, learners, calls, summary
 });
-wire!(struct ClusterView { leads, has_groups, protocol, members });
+wire!(struct ClusterView {
+    leads, has_groups, is_behind, has_peer_without_quotas, protocol, members
+});
 wire!(struct Member { id, name, is_learner, peer_urls, client_urls });

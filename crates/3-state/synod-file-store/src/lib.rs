@@ -15,4 +15,4 @@ mod tests;
 pub use chunks::{BlockKey, ChunkCommand, ChunkKey, ChunkQuery, ChunkReader, ChunkStore};
 pub use fence::Fence;
 pub use id_range::IdRange;
-pub use index::{Backlog, Index, IndexActivity, IndexCommand, IndexQuery};
+pub use index::{Backlog, Index, IndexActivity, IndexCommand, IndexQuery, top_directory};

@@ -34,7 +34,7 @@ pub use config::{COORDINATION, HostConfig, Timing};
 pub use duplicates::Duplicates;
 pub use effects::{LogBatch, StopReason};
 pub use full_peers::FullPeers;
-pub use host::{OpenError, PartitionHost, term_at};
+pub use host::{BulkRoom, OpenError, PartitionHost, term_at};
 pub use kinds::KINDS;
 pub use marks::Marks;
 pub use message::HOST_FRAME_TAG;

@@ -15,7 +15,7 @@ use synod_storage::files::FileTable;
 pub const HOST_FRAME_TAG: u8 = 0;
 
 /// The format version of this host's messages.
-pub(crate) const VERSION: u64 = 3;
+pub(crate) const VERSION: u64 = 4;
 
 /// This version knows neither partition kinds nor Paxos, and announces no version.
 pub(crate) const VERSION_WITHOUT_KINDS: u64 = 2;
@@ -80,6 +80,8 @@ pub(crate) enum Message {
     },
     /// The leader is busy with a long command, so calls to this group should not time out yet.
     Delayed(GroupId),
+    /// The sender has only this many bytes of disk space left for bulk data.
+    Room(u64),
 }
 
 /// A part of a replica's state. The first chunk is empty, so a rejection costs nothing.
@@ -102,6 +104,7 @@ wire!(enum Message {
     3 => Call { id, start_number, call }, 4 => Answer { id, result }, 5 => Chunk(chunk),
     6 => ChunkAck { transfer, next }, 7 => TypedChunk { kind, chunk },
     8 => HasFiles { transfer, files }, 9 => Delayed(group),
+    60 => Room(bytes),
 });
 wire!(struct SnapshotChunk {
     group, transfer, sequence, term, applied, membership, pairs, is_last

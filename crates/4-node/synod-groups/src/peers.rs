@@ -76,6 +76,11 @@ impl Peers {
         self.alive.get(&node).is_some_and(|peer| peer.version > VERSION_WITHOUT_KINDS)
     }
 
+    /// Whether it understands `Message::Room` and enforces quotas.
+    pub fn knows_space_limits(&self, node: NodeId) -> bool {
+        self.alive.get(&node).is_some_and(|peer| peer.version >= 4)
+    }
+
     /// Paxos came with the same version as kinds. False for a peer that is not alive.
     pub fn knows_paxos(&self, node: NodeId) -> bool {
         node == self.me || self.knows_kinds(node)

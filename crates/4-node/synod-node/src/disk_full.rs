@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use synod_base::{Instant, NodeId};
 use synod_consensus::Role;
+use synod_groups::BulkRoom;
 
 use crate::node::Node;
 
@@ -47,10 +48,26 @@ impl Node {
         self.state.kv.stored_bytes() + self.groups.stored_bytes
     }
 
-    /// Whether the quota is exceeded. Members store about the same, so a transfer would not help.
+    /// Whether the key-value store alone exceeds the quota, so that bulk data cannot stop its writes.
+    /// Members store about the same, so a transfer would not help.
     pub(crate) fn is_over_quota(&self) -> bool {
+        self.config.rules.quota_bytes.is_some_and(|quota| self.state.kv.stored_bytes() > quota)
+    }
+
+    /// Partitions stop growing when all data together exceeds the quota.
+    pub(crate) fn check_quota(&mut self) {
         let quota = self.config.rules.quota_bytes;
-        quota.is_some_and(|quota| self.stored_bytes() > quota)
+        self.groups.is_over_quota = quota.is_some_and(|quota| self.stored_bytes() > quota);
+        // Only a change sets the alarm, so that an operator can disarm it.
+        let is_over = self.is_over_quota();
+        if std::mem::replace(&mut self.io.was_over_quota, is_over) != is_over {
+            self.io.quota_alarm = is_over;
+        }
+    }
+
+    /// Reports the disk space that is left for partitions. Returns whether they are being written.
+    pub fn on_bulk_room(&mut self, room: BulkRoom) -> bool {
+        self.groups.on_bulk_room(room)
     }
 
     /// Transfers leadership once the disk has been full for `TRANSFER_DELAY`.

@@ -31,7 +31,6 @@ impl Node {
     /// first call, none is.
     pub fn on_free_space(&mut self, bytes: u64) {
         self.io.free_bytes = Some(bytes);
-        self.groups.on_free_space(bytes);
     }
 
     /// Whether this replica has neither its old nor its new state.

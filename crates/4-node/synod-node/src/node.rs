@@ -38,6 +38,7 @@ use crate::hashes::PendingHash;
 use crate::identities::Identities;
 use crate::install::PendingInstall;
 use crate::item::ChangeOp;
+use crate::lag::Lag;
 use crate::lease_clock::LeaseClock;
 use crate::lease_queries::LeaseQueries;
 use crate::member::Member;
@@ -127,6 +128,9 @@ pub(crate) struct IoState {
     pub free_bytes: Option<u64>,
     /// Set when a write exceeds the quota. Cleared when one fits, or when the operator disarms it.
     pub quota_alarm: bool,
+    /// As of the last turn with partitions.
+    pub was_over_quota: bool,
+    pub lag: Lag,
     pub full_disk_transfer: FullDiskTransfer,
 
     pub send: Vec<(NodeId, Bytes)>,
@@ -239,6 +243,8 @@ impl Node {
             next_disk_report: None,
             free_bytes: None,
             quota_alarm: false,
+            was_over_quota: false,
+            lag: Lag::default(),
             full_disk_transfer: FullDiskTransfer::default(),
             send: Vec::new(),
             replies: Vec::new(),
@@ -329,6 +335,7 @@ impl Node {
             Frame::Propose { term, items } => self.on_forwarded(from, term, items),
             Frame::Refuse { items } => {
                 self.on_disk_report(from, &items);
+                self.on_lag_notice(&items);
                 self.on_version_poll(from, &items);
                 self.on_refused(items);
             }
@@ -483,11 +490,12 @@ impl Node {
 
     /// Whether this node knows of a leader. A leader without a majority steps down, and voters campaign
     /// when their leader is silent. A learner does not, so its leader counts only while it is alive.
+    /// A node that is behind has none, so that the watches which require a leader move to another node.
     #[must_use]
     pub fn has_leader(&self) -> bool {
         let View { leader, .. } = self.consensus.view;
         let votes = || !self.state.applied.membership.learners.contains(&self.config.node);
-        leader != NodeId::NONE && !self.is_installing() && (votes() || self.is_alive(leader))
+        leader != NodeId::NONE && !self.is_behind() && (votes() || self.is_alive(leader))
     }
 
     /// This node's local status.

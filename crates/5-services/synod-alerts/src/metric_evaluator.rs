@@ -69,6 +69,8 @@ impl MetricEvaluator {
 fn disk_full(scrape: &Scrape) -> Evaluation {
     if scrape.is_set("synod_disk_full") {
         Evaluation::Holds("the disk is full, and writes are rejected".into())
+    } else if scrape.is_set("synod_disk_bulk_full") {
+        Evaluation::Holds("the disk is full for topics, files, rows and Redis keys".into())
     } else if scrape.quota().is_some_and(|(stored, quota)| stored > quota) {
         Evaluation::Holds("the key-value store is over its quota, and writes are rejected".into())
     } else {

@@ -16,10 +16,10 @@
 use crate::error::JobError;
 use crate::task::{TaskContext, TaskKind};
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use synod_base::disk::BulkFile;
 
 #[doc(hidden)]
 pub use crate::deprecated::quarantine::*;
@@ -53,7 +53,7 @@ pub(crate) struct SkippedRecord<'r> {
 pub(crate) struct Quarantine<'t> {
     task: &'t TaskContext<'t>,
     number: u32,
-    file: Option<(BufWriter<File>, PathBuf)>,
+    file: Option<(BufWriter<BulkFile>, PathBuf)>,
 }
 
 impl<'t> Quarantine<'t> {
@@ -71,7 +71,8 @@ impl<'t> Quarantine<'t> {
             };
             let folder = self.task.side_folder()?;
             let path = folder.join(format!(".skipped-{letter}-{:06}", self.number));
-            let file = File::create(&path).map_err(|error| JobError::io("create", &path, error))?;
+            let file =
+                BulkFile::create(&path).map_err(|error| JobError::io("create", &path, error))?;
             self.file = Some((BufWriter::new(file), path));
         }
         if let Some((file, path)) = &mut self.file {

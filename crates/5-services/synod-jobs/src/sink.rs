@@ -9,6 +9,7 @@ use crate::input::codec::Codec;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use synod_base::disk::BulkFile;
 
 /// Output is handed to the operating system in pieces of this size.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -33,7 +34,7 @@ pub(crate) struct Written {
 
 /// A file and the checksum of what was written to it.
 struct CheckedFile {
-    file: File,
+    file: BulkFile,
     crc: u32,
     bytes: u64,
 }
@@ -102,6 +103,7 @@ impl Sink {
             .create(true)
             .truncate(true)
             .open(path)
+            .map(BulkFile::from)
             .map_err(|error| JobError::io("create", path, error))?;
         let encoder = Encoder::new(codec, CheckedFile { file, crc: 0, bytes: 0 })
             .map_err(|error| JobError::io("create", path, error))?;
@@ -191,7 +193,7 @@ impl Sink {
         let write = |error| JobError::io("write", &self.path, error);
         let CheckedFile { file, crc, bytes } = self.encoder.finish().map_err(write)?;
         if sync {
-            file.sync_all().map_err(|error| JobError::io("sync", &self.path, error))?;
+            file.get_ref().sync_all().map_err(|error| JobError::io("sync", &self.path, error))?;
         }
         Ok((Written { bytes, records: self.records, crc32c: crc }, self.counters))
     }

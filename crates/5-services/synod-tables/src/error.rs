@@ -36,6 +36,9 @@ pub enum TableError {
     /// Read before you try again.
     #[error("the request may or may not have been applied: {0}")]
     Unknown(String),
+    /// Delete rows, or raise the table's quota.
+    #[error("{0}")]
+    QuotaExceeded(String),
 }
 
 impl TableError {
@@ -83,4 +86,5 @@ pub(crate) fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<()
 wire!(enum TableError {
     0 => Invalid(why), 1 => NoSuchTable(name), 2 => Exists(name), 3 => CrossPartition(name),
     4 => Forbidden(why), 5 => NoRoom, 6 => Unavailable(why), 7 => Unknown(why),
+    60 => QuotaExceeded(why),
 });

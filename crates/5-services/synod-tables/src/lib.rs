@@ -12,6 +12,7 @@ mod deprecated;
 mod error;
 mod overview;
 pub mod placement;
+mod quota;
 mod reconciler;
 mod remote;
 mod restore;
@@ -27,6 +28,7 @@ pub use consensus::{ConsensusReport, TableConsensus, TableProtocols};
 pub use deprecated::{Report, Standing, Survey, keep};
 pub use error::TableError;
 pub use overview::{GroupStatus, Move, Overview};
+pub use quota::QuotaTarget;
 pub use reconciler::{
     Healing, REPAIRS_PREFIX, REPLACED_PREFIX, ReconcilerEvent, reconcile, reconcile_with,
 };

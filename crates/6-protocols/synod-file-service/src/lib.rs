@@ -3,6 +3,7 @@
 
 mod collector;
 mod partitions;
+mod quotas;
 mod service;
 
 pub use service::{FileService, ServiceOptions};

@@ -36,11 +36,13 @@ pub struct ServiceOptions {
 /// A [`Transport`] with all permissions. Clones share their state.
 #[derive(Clone)]
 pub struct FileService {
-    router: Router,
+    pub(crate) router: Router,
     pub(crate) options: Arc<ServiceOptions>,
     partitions: Arc<OnceLock<Partitions>>,
     /// Keeps concurrent first uploads from competing for the catalog.
     creation: Arc<Mutex<()>>,
+    /// Held from the check of a quota until the change is committed.
+    pub(crate) limited_change: Arc<Mutex<()>>,
 }
 
 impl FileService {
@@ -52,6 +54,7 @@ impl FileService {
             options: Arc::new(options),
             partitions: Arc::default(),
             creation: Arc::default(),
+            limited_change: Arc::default(),
         }
     }
 
@@ -72,6 +75,7 @@ impl FileService {
             }
         }
         let Some(all) = self.partitions().await? else { return answer_without_files(call) };
+        let _checked = self.check_quotas(all, &call).await?;
         let change = async |command| all.write_index::<bool>(command).await.to_bytes();
         Ok(match call {
             Call::Begin(path) => {

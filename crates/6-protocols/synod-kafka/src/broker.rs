@@ -235,7 +235,9 @@ impl Transport for InProcess {
         Box::pin(async move {
             let refused = |reason: CloseReason| {
                 let code = match reason {
-                    CloseReason::Unavailable => ErrorCode::LEADER_NOT_AVAILABLE,
+                    CloseReason::Unavailable | CloseReason::Behind => {
+                        ErrorCode::LEADER_NOT_AVAILABLE
+                    }
                     _ => ErrorCode::INVALID_REQUEST,
                 };
                 code.because(reason.to_string()).into()

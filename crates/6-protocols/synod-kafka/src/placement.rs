@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_base::{GroupId, NodeId};
-use synod_tables::{Overview, Router};
+use synod_tables::{HostReport, Overview, ReplicaReport, Router};
 use tokio::time::{Instant, sleep_until};
 
 #[derive(Default)]
@@ -22,6 +22,8 @@ pub(crate) struct Replicas {
     /// Only if it has a majority.
     pub leader: Option<NodeId>,
     pub voters: Vec<NodeId>,
+    /// The voters that have fallen behind on a full disk.
+    pub stopped: Vec<NodeId>,
     pub size_bytes: u64,
 }
 
@@ -38,7 +40,8 @@ impl Placement {
         let groups = overview.group_statuses().into_iter().map(|(group, status)| {
             let leader = overview.can_serve(&status).then_some(status.node);
             let (voters, size_bytes) = (status.report.voters.clone(), status.summary().bytes);
-            (group, Replicas { leader, voters, size_bytes })
+            let stopped = stopped_replicas(overview, status.report);
+            (group, Replicas { leader, voters, stopped, size_bytes })
         });
         Placement {
             members: overview.members.iter().map(|one| (one.id, overview.name(one.id))).collect(),
@@ -47,9 +50,23 @@ impl Placement {
         }
     }
 
+    /// False if this node could not ask the members, for example because its disk is full.
+    pub fn is_known(&self) -> bool {
+        !self.members.is_empty()
+    }
+
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.groups.get(&group)?.leader
     }
+}
+
+fn stopped_replicas(overview: &Overview, latest: &ReplicaReport) -> Vec<NodeId> {
+    let is_current = |own: &HostReport| {
+        let found = own.replicas.binary_search_by_key(&latest.group, |replica| replica.group);
+        found.is_ok_and(|index| own.replicas[index].applied.index >= latest.applied.index)
+    };
+    let stopped = overview.surveys.iter().filter(|(_, own)| own.is_full && !is_current(own));
+    stopped.map(|(node, _)| *node).collect()
 }
 
 impl PlacementCache {

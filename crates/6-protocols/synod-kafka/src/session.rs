@@ -50,6 +50,8 @@ pub enum CloseReason {
     NotAuthenticated,
     #[error("the cluster has no leader")]
     Unavailable,
+    #[error("this node is out of disk space or behind its cluster")]
+    Behind,
     #[error("a batch with acks=0 failed with {0}")]
     Unacknowledged(ErrorCode),
 }

@@ -6,6 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 
+use synod_base::disk::BulkFile;
 use synod_worker::{Folder, NewFile, open_bucket_folder};
 
 use crate::error::BackupError;
@@ -134,7 +135,7 @@ struct Directory(PathBuf);
 
 /// Written as `NAME.part`.
 struct PartFile {
-    file: File,
+    file: BulkFile,
     unsynced_bytes: usize,
     part: PathBuf,
     path: PathBuf,
@@ -166,7 +167,7 @@ impl Folder for Directory {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
         let (path, part) = (self.0.join(name), self.0.join(format!("{name}.part")));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
-        Ok(Box::new(PartFile { file, unsynced_bytes: 0, part, path }))
+        Ok(Box::new(PartFile { file: file.into(), unsynced_bytes: 0, part, path }))
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
@@ -177,7 +178,7 @@ impl Folder for Directory {
 impl Write for PartFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.unsynced_bytes >= SYNC_EVERY_BYTES {
-            self.file.sync_data()?;
+            self.file.get_ref().sync_data()?;
             self.unsynced_bytes = 0;
         }
         self.file.write(bytes).inspect(|written| self.unsynced_bytes += written)
@@ -190,7 +191,7 @@ impl Write for PartFile {
 
 impl NewFile for PartFile {
     fn finish(self: Box<Self>) -> io::Result<()> {
-        self.file.sync_all()?;
+        self.file.get_ref().sync_all()?;
         fs::rename(&self.part, &self.path)?;
         File::open(self.path.parent().expect("it was created in a directory"))?.sync_all()
     }

@@ -46,7 +46,7 @@ async fn call(server: &KafkaServer, mut request: Request) -> Result<Bytes, Statu
     let result = server.broker.call(&Client::new(server, who, None), message).await;
     result.map_err(|reason| match reason {
         CloseReason::NotAuthenticated => rejected(AuthRefusal::InvalidToken.into()),
-        CloseReason::Unavailable => rejected(RequestError::NoLeader),
+        CloseReason::Unavailable | CloseReason::Behind => rejected(RequestError::NoLeader),
         other => Status::invalid_argument(other.to_string()),
     })
 }

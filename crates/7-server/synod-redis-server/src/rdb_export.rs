@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_base::disk::MinFreeSpace;
 use synod_base::{DecodeError, Wire};
 use synod_keyspace::export::{Cursor, Request, Response, Source};
 use synod_rdb::FileFrame;
@@ -141,6 +142,7 @@ impl Export<'_> {
     async fn write_at(&self, offset: u64, bytes: Bytes) -> Result<(), ExportError> {
         let file = self.file.clone();
         let write = move || {
+            MinFreeSpace::check(&file, bytes.len() as u64)?;
             let disk = rustix::fs::fstatvfs(&*file)?;
             match disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES {
                 true => Err(io::Error::from(io::ErrorKind::StorageFull)),

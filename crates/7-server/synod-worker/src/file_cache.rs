@@ -6,13 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
+use synod_base::disk::BulkFile;
 use synod_client::{ClientError, Kv};
 use synod_jobs::cluster::file_pack::{FilePack, PackVerifier, unpack};
 use synod_jobs::{JobError, JobSpec, Progress};
@@ -98,7 +99,7 @@ impl FileCache {
 
     fn download(&self, pack: &Path, progress: &Progress) -> Result<(), JobError> {
         let failed = |error| JobError::io("fetch the job's files to", pack, error);
-        let mut file = File::create(pack).map_err(failed)?;
+        let mut file = BulkFile::create(pack).map_err(failed)?;
         let mut check = PackVerifier::default();
         for number in 0..self.sent.pieces {
             progress.check_cancelled()?;

@@ -40,6 +40,7 @@ mod partitions;
 mod pipeline;
 mod progress;
 mod put;
+mod quota;
 mod recover;
 mod restore;
 mod run;
@@ -136,6 +137,7 @@ enum Command {
     Ring(partitions::RingCommand),
     Member(member::MemberCommand),
     Consensus(consensus::Consensus),
+    Quota(quota::Quota),
     Backup(backup::Backup),
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
@@ -204,6 +206,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Ring(command) => command.run(),
         Command::Member(command) => command.run(),
         Command::Consensus(command) => command.run(),
+        Command::Quota(command) => command.run(),
         Command::Backup(command) => command.run(),
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),

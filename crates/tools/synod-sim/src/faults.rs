@@ -9,6 +9,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use synod_base::NodeId;
 use synod_base::disk::Crash;
+use synod_node::BulkRoom;
 
 use crate::history::TrueTime;
 use crate::network::LinkQuality;
@@ -45,6 +46,8 @@ pub enum Fault {
     ClockJump,
     /// A disk has no room for a while.
     DiskFull,
+    /// Some disks have room only for the key-value store for a while.
+    BulkFull,
     /// An engine has no room for a while.
     EngineFull,
     /// Syncs take up to a hundred times as long for a while.
@@ -55,7 +58,7 @@ pub enum Fault {
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Fault; 15] = [
+    pub const ALL: [Fault; 16] = [
         Fault::Partition,
         Fault::Isolation,
         Fault::OneWay,
@@ -68,6 +71,7 @@ impl Fault {
         Fault::LeaderPause,
         Fault::ClockJump,
         Fault::DiskFull,
+        Fault::BulkFull,
         Fault::EngineFull,
         Fault::SlowDisk,
         Fault::Hub,
@@ -89,6 +93,7 @@ impl Fault {
             Fault::LeaderPause => "leader_pause",
             Fault::ClockJump => "clock_jump",
             Fault::DiskFull => "disk_full",
+            Fault::BulkFull => "bulk_full",
             Fault::EngineFull => "engine_full",
             Fault::SlowDisk => "slow_disk",
             Fault::Hub => "hub",
@@ -195,6 +200,18 @@ impl FaultPlan {
                     world.jump_clock(victim, Duration::from_millis(self.rng.u64(100..20_000)));
                 }
             }
+            Fault::BulkFull => {
+                let mut recoveries = Vec::new();
+                for id in hosts {
+                    if id == victim || self.rng.u8(..4) == 0 {
+                        let write_bytes = self.rng.u64(..2) * self.rng.u64(..20_000);
+                        let replication_bytes = write_bytes + self.rng.u64(..2) * 20_000;
+                        set_bulk_room(world, id, BulkRoom { write_bytes, replication_bytes });
+                        recoveries.push((end, Recovery::FreeSpace(id)));
+                    }
+                }
+                return (Vec::new(), recoveries);
+            }
             Fault::DiskFull => {
                 let disk = &world.hosts[&victim].disk;
                 disk.set_capacity(Some(disk.used_bytes()));
@@ -253,6 +270,7 @@ impl Recovery {
                 world.network.quality = LinkQuality::HEALTHY;
             }
             Recovery::FreeSpace(id) => {
+                set_bulk_room(world, id, BulkRoom::UNLIMITED);
                 if let Some(host) = world.hosts.get(&id) {
                     host.disk.set_capacity(None);
                     host.engine.set_full(false);
@@ -265,6 +283,12 @@ impl Recovery {
             }
         }
         None
+    }
+}
+
+fn set_bulk_room(world: &mut World, id: NodeId, room: BulkRoom) {
+    if let Some(process) = world.hosts.get_mut(&id).and_then(|host| host.process.as_mut()) {
+        process.node.on_bulk_room(room);
     }
 }
 

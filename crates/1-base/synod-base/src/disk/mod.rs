@@ -13,9 +13,11 @@
 //! Paths are relative to the disk's root, with `/` between parts. fjall keeps its own files and does
 //! not go through here.
 
+mod bulk_file;
 mod real;
 mod virtual_disk;
 
+pub use bulk_file::{BulkFile, MinFreeSpace};
 pub use real::RealDisk;
 pub use virtual_disk::{Crash, DiskFault, FaultCounts, VirtualDisk};
 

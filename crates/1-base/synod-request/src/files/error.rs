@@ -34,6 +34,9 @@ pub enum FileError {
     /// Look at the file before you try again.
     #[error("the request may or may not have been applied: {0}")]
     Unknown(String),
+    /// Remove files from the top-level directory, or raise its quota.
+    #[error("{0}")]
+    QuotaExceeded(String),
 }
 
 impl FileError {
@@ -47,5 +50,5 @@ impl FileError {
 wire!(enum FileError {
     0 => Invalid(why), 1 => NotFound(path), 2 => Exists(path), 3 => Changed(path),
     4 => UploadClosed, 5 => Forbidden(why), 6 => NoSpace, 7 => MissingChunk(path),
-    8 => Unavailable(why), 9 => Unknown(why),
+    8 => Unavailable(why), 9 => Unknown(why), 60 => QuotaExceeded(why),
 });

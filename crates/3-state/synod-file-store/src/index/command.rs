@@ -58,6 +58,10 @@ pub enum IndexQuery {
     List(List),
     /// Returns the [`Backlog`], with the garbage from this ID on.
     Backlog(ContentId),
+    /// Returns the size of a top-level directory, and the total size of those of the files that exist.
+    Sizes { directory: String, paths: Vec<String> },
+    /// Returns a map with the sizes of these top-level directories and of the largest ones.
+    Directories(Vec<String>),
 }
 
 /// The work for a collector, as of one moment.
@@ -85,5 +89,6 @@ wire!(enum IndexCommand {
 });
 wire!(enum IndexQuery {
     0 => Stat(path), 1 => Open(file), 2 => Upload(upload), 3 => List(list), 4 => Backlog(from),
+    60 => Sizes { directory, paths }, 61 => Directories(names),
 });
 wire!(struct Backlog { last, uploads, garbage });

@@ -13,6 +13,7 @@ use synod_request::files::{
 use synod_request::rows::Summary;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
+use super::usage::DirectorySizes;
 use super::{Backlog, IndexCommand, IndexQuery, listing};
 use crate::IdRange;
 use crate::records::{Records, Section};
@@ -23,6 +24,7 @@ pub struct Index {
     header: Header,
     uploads: BTreeMap<ContentId, Upload>,
     activity: Arc<IndexActivity>,
+    directories: DirectorySizes,
 }
 
 /// Lets the node's collector leave an idle index alone, so that its group can quiesce.
@@ -63,7 +65,13 @@ impl Index {
         let records = Records::new(engine);
         let header = records.get(Section::Header, [])?.unwrap_or_default();
         let uploads = records.load(Section::Uploads)?;
-        let index = Index { records, header, uploads, activity: Arc::default() };
+        let index = Index {
+            records,
+            header,
+            uploads,
+            activity: Arc::default(),
+            directories: DirectorySizes::default(),
+        };
         index.publish_activity();
         Ok(index)
     }
@@ -175,12 +183,14 @@ impl Index {
     fn link(&mut self, file: &FileInfo) {
         self.records.put(Section::Files, &file.path, file);
         self.header.file_count += 1;
+        self.directories.on_linked(file);
         self.header.size_bytes += stored_bytes(file);
     }
 
     fn unlink(&mut self, file: &FileInfo) {
         self.records.delete(Section::Files, &file.path);
         self.header.file_count -= 1;
+        self.directories.on_unlinked(file);
         self.header.size_bytes -= stored_bytes(file);
     }
 
@@ -251,6 +261,17 @@ impl Index {
             IndexQuery::Upload(version) => self.upload(&version).map(|open| open.layout).to_bytes(),
             IndexQuery::List(list) => {
                 Ok::<_, FileError>(listing::page(&self.records, &list)?).to_bytes()
+            }
+            IndexQuery::Sizes { directory, paths } => {
+                let mut file_bytes = 0;
+                for path in paths {
+                    file_bytes += self.file(&path)?.map_or(0, |file| file.size_bytes);
+                }
+                let directory_bytes = self.directories.of(&self.records, &directory)?;
+                Ok::<_, FileError>((directory_bytes, file_bytes)).to_bytes()
+            }
+            IndexQuery::Directories(names) => {
+                Ok::<_, FileError>(self.directories.report(&self.records, names)?).to_bytes()
             }
             IndexQuery::Backlog(from) => Ok::<_, FileError>(self.backlog(from)?).to_bytes(),
         })

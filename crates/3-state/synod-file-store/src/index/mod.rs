@@ -3,6 +3,8 @@
 mod command;
 mod listing;
 mod machine;
+mod usage;
 
 pub use command::{Backlog, IndexCommand, IndexQuery};
 pub use machine::{Index, IndexActivity};
+pub use usage::top_directory;

@@ -14,6 +14,7 @@ use synod_request::groups::{
 };
 
 use super::PartitionHost;
+use super::space::Admission;
 use crate::effects::StopReason;
 use crate::kinds::inference;
 use crate::message::Message;
@@ -210,7 +211,7 @@ impl PartitionHost {
         let last = [self.replicas.keys().next_back(), self.tombstones.keys().next_back()];
         let reports = self.replicas.iter().map(|(id, one)| one.report(!self.awake.contains(id)));
         HostReport {
-            is_full: self.is_full,
+            is_full: self.lacks_room(),
             highest: last.into_iter().flatten().max().copied().unwrap_or_default(),
             replicas: reports.collect(),
         }
@@ -226,6 +227,7 @@ impl PartitionHost {
     ) -> Result<Option<Outcome>, CallError> {
         // A follower wakes too, to find out whether the leader that it names is still alive.
         self.wake(group);
+        let admission = self.admission(group);
         let replica = self.replicas.get_mut(&group).ok_or(CallError::NoReplica)?;
         if !replica.is_leader() {
             return Err(CallError::NotLeader(replica.core.status().leader));
@@ -233,14 +235,18 @@ impl PartitionHost {
         replica.infer_kind(|| inference::from_call(&call));
         match call {
             LeaderCall::Write(command) => {
-                let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
-                replica.write(id, command, is_full || self.is_over_quota).map(|()| None)
+                let bytes = command.len();
+                let written = replica.write(id, command, admission != Admission::Open);
+                written.map_err(|error| admission.explain(error))?;
+                self.space.charge(bytes);
+                Ok(None)
             }
             LeaderCall::Progress => {
                 Ok(Some(Outcome::Answer(replica.progress(&self.peers).to_bytes())))
             }
             LeaderCall::Read(query) => replica.read(id, query).map(|()| None),
             LeaderCall::Execute(call) => {
+                self.space.admit_execution(admission, call.len())?;
                 let deadline = now + self.config.timing.request_timeout;
                 replica.execute(deadline, id, call, &mut self.out).map(|()| None)
             }

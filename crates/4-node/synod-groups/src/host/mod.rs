@@ -13,11 +13,13 @@ mod lifecycle;
 mod quiescence;
 mod retention;
 mod snapshots;
+mod space;
 mod tasks;
 mod tuning;
 
 pub(crate) use lifecycle::INITIAL_POSITION;
 pub use lifecycle::{OpenError, term_at};
+pub use space::BulkRoom;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -41,6 +43,7 @@ use backups::Backups;
 use calls::Calls;
 use lifecycle::Removal;
 use snapshots::Transfers;
+use space::Space;
 use tasks::Tasks;
 
 /// All partition replicas of one node. Pass it input, then call [`turn`](Self::turn), and then
@@ -53,8 +56,7 @@ pub struct PartitionHost {
     pub is_in_use: bool,
     /// Only the disk's reserve is left.
     pub is_full: bool,
-    /// The free bytes when the disk became full, and whether half of them have been used since.
-    reserve: Option<(u64, bool)>,
+    space: Space,
     pub full_peers: FullPeers,
     /// The node updates these two, also while the host is not in use.
     pub detector: FailureDetector,
@@ -113,7 +115,7 @@ impl PartitionHost {
             readers: Readers::default(),
             is_in_use: false,
             is_full: false,
-            reserve: None,
+            space: Space::default(),
             full_peers: FullPeers::default(),
             detector: FailureDetector::new(config.node, config.timing, Tuning::NONE),
             round_trips: RoundTrips::default(),
@@ -169,6 +171,7 @@ impl PartitionHost {
         match what {
             Message::Consensus { group, body } => self.on_consensus(from, group, body)?,
             Message::Quiesce { group, term, commit } => self.on_quiesce(from, group, term, commit),
+            Message::Room(bytes) => self.on_peer_room(now, from, bytes),
             Message::Delayed(group) => self.calls.on_delayed(now, from, group),
             Message::NoReplica(group) => drop(self.out.snapshot_requests.insert((group, from))),
             Message::Call { id, start_number, call } => {
@@ -200,12 +203,6 @@ impl PartitionHost {
                 self.ready.insert(group);
             }
         }
-    }
-
-    /// The executor has measured the free disk space.
-    pub fn on_free_space(&mut self, bytes: u64) {
-        let at_first = self.reserve.map_or(bytes, |(at_first, _)| at_first);
-        self.reserve = self.is_full.then_some((at_first, bytes < at_first / 2));
     }
 
     /// Frames to this peer were dropped.
@@ -240,6 +237,7 @@ impl PartitionHost {
             self.turn_replicas(now)?;
             self.turn_transfers(now)?;
             self.announce_delays(now);
+            self.turn_space(now);
             self.flush_outbox(now, members, send, log);
         }
         Ok(())

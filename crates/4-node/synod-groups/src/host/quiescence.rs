@@ -89,17 +89,16 @@ impl PartitionHost {
         group: GroupId,
         body: Bytes,
     ) -> Result<(), StopReason> {
+        if !self.admit_message(from, group, &body) {
+            return Ok(());
+        }
         let Some(replica) = self.replicas.get_mut(&group) else {
             self.out.send(from, Message::NoReplica(group));
             return Ok(());
         };
         replica.thrifty.on_message(from);
         let heartbeat = synod_consensus::heartbeat(&body);
-        // A majority with space keeps writing. Its records must not use up this node's reserve.
-        let lacks_space = matches!(self.reserve, Some((_, true)))
-            && body.len() > SMALL_MESSAGE_BYTES
-            && self.storage.files.has_files(replica.prefix.0);
-        let must_wait = replica.is_backlogged() || lacks_space;
+        let must_wait = replica.is_backlogged();
         if must_wait && heartbeat.is_none() && from == replica.core.status().leader {
             // Backpressure: the leader sends these entries again.
             return Ok(());
@@ -156,6 +155,3 @@ impl Replica {
 /// A leader quiesces after this many heartbeats without work.
 /// They carry its last commit index to the followers, which need it to quiesce.
 const IDLE_HEARTBEATS: u32 = 3;
-
-/// Enough for an entry that deletes data.
-const SMALL_MESSAGE_BYTES: usize = 256;

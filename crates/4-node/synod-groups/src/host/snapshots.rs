@@ -165,6 +165,9 @@ impl PartitionHost {
             // The same, so that little is left to sync after the last chunk.
             return Ok(());
         }
+        if self.space.must_delay_snapshots() {
+            return Ok(());
+        }
         let (transfer, key) = (chunk.transfer, (from, chunk.transfer));
         let next = self.store_chunk(now, key, kind, chunk)?;
         if next.is_none()
@@ -199,7 +202,7 @@ impl PartitionHost {
         chunk: SnapshotChunk,
     ) -> Result<Option<u64>, StopReason> {
         let SnapshotChunk { group, term, applied, membership, .. } = chunk;
-        if self.is_full
+        if !self.admit_chunk(now, group, &chunk.pairs)
             || !self.can_host(group, kind, &membership)
             || !self.needs_snapshot(group, applied)
         {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use synod_base::{GroupId, Instant};
 
 use super::PartitionHost;
+use super::space::Admission;
 use crate::effects::StopReason;
 use crate::record::StatePrefix;
 use crate::task::{Task, TaskError};
@@ -52,16 +53,18 @@ impl PartitionHost {
             return tasks.extend(due.map(|(_, task)| task));
         }
         tasks.append(&mut self.tasks.closing);
-        self.tasks.runnable.retain(|group| {
+        let mut runnable = std::mem::take(&mut self.tasks.runnable);
+        runnable.retain(|group| {
+            let is_full = self.admission(*group) == Admission::Full;
             let Some(replica) = self.replicas.get_mut(group) else { return false };
-            let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
             tasks.extend(replica.start_task(
                 now,
                 (!self.awaits_time).then_some(self.wall_clock_ms),
-                is_full || self.is_over_quota,
+                is_full,
             ));
             replica.wants_task() && !self.awaits_time
         });
+        self.tasks.runnable = runnable;
     }
 
     /// Takes back a task that has run. Tasks may return in any order, after any time.

@@ -13,6 +13,7 @@ mod reconfigure;
 mod tasks;
 mod thrifty;
 mod turn;
+mod unapplied;
 mod writes;
 
 use bytes::Bytes;
@@ -25,11 +26,9 @@ use synod_request::groups::{CallError, ReplicaReport};
 
 use crate::barrier::Barrier;
 use crate::config::HostConfig;
-use crate::full_peers::FullPeers;
 use crate::marks::Marks;
 use crate::outbox::{Durable, Outbox};
 use crate::partition::{HeldReply, Kind, PartitionStatus};
-use crate::peers::Peers;
 use crate::record::StatePrefix;
 use crate::task::{Capture, StateMachine};
 use apply_queue::ApplyQueue;
@@ -38,6 +37,7 @@ use hold::Hold;
 use leader::LeaderState;
 use placement::Placement;
 use thrifty::ThriftyQuorum;
+use unapplied::Unapplied;
 use writes::Writes;
 
 pub(crate) struct Replica {
@@ -76,6 +76,7 @@ pub(crate) struct Replica {
     unrecorded_change: Option<LogIndex>,
     call_count: u64,
     writes: Writes,
+    unapplied: Unapplied,
     reads: Barrier<Unconfirmed>,
     apply_queue: ApplyQueue,
     leader: Option<LeaderState>,
@@ -134,6 +135,7 @@ impl Replica {
             unrecorded_change: None,
             call_count: 0,
             writes: Writes::default(),
+            unapplied: Unapplied::default(),
             reads: Barrier::new(config.node, config.start_number),
             apply_queue: ApplyQueue::default(),
             leader: None,
@@ -201,6 +203,7 @@ impl Replica {
     }
 
     pub fn on_appended(&mut self, entries: &[Entry]) {
+        self.unapplied.on_appended(entries, self.applied.index);
         for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Membership) {
             self.last_change = self.last_change.max((entry.term, entry.index));
         }
@@ -227,11 +230,6 @@ impl Replica {
     /// Whether the partition is so far behind the log that the log must wait.
     pub fn is_backlogged(&self) -> bool {
         self.apply_queue.is_full()
-    }
-
-    /// Whether too many of the other voters have a full disk.
-    pub fn lacks_space(&self, full: &FullPeers, peers: &Peers) -> bool {
-        full.block(&self.membership.voters, |node| peers.is_alive(node))
     }
 
     /// Whether calls need consensus to make progress.

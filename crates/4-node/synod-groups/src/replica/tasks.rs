@@ -60,6 +60,7 @@ impl Replica {
         let leader = wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full));
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
+        self.unapplied.on_task_started(&machine.input.entries);
         machine.input.leader = leader;
         if self.can_capture() && !self.apply_queue.has_work_up_to(limit) {
             (machine.input.capture, self.hold) = (self.capture.take(), None);
@@ -78,6 +79,7 @@ impl Replica {
         assert!(self.is_task_running(), "a replica has one task");
         assert_eq!(machine.record.prefix, self.prefix, "the replica was replaced during its task");
         self.stored = machine.record.applied.index;
+        self.unapplied.on_task_done();
         self.status = std::mem::take(&mut machine.output.status);
         if let Some(execution) = machine.output.execution.take() {
             self.on_executed(now, execution, out);

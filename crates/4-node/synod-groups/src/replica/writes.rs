@@ -17,7 +17,7 @@ use crate::outbox::Outbox;
 #[derive(Default)]
 pub(super) struct Writes {
     queued: VecDeque<(ProposalId, Bytes)>,
-    queued_bytes: usize,
+    pub queued_bytes: usize,
     /// The entries proposed here with the callers of their commands, ordered by term and index.
     proposed: VecDeque<(LogStart, Vec<ProposalId>)>,
 }

@@ -61,7 +61,14 @@ impl Node {
         } else if call == Call::ClusterView {
             let (leads, has_groups) = (self.state.leading.is_some(), self.groups.is_in_use);
             let (protocol, members) = (self.protocol(), self.members());
-            let view = Outcome::ClusterView(ClusterView { leads, has_groups, protocol, members });
+            let view = Outcome::ClusterView(ClusterView {
+                leads,
+                has_groups,
+                is_behind: self.is_behind(),
+                has_peer_without_quotas: self.groups.has_peer_without_quotas(),
+                protocol,
+                members,
+            });
             self.reply(token, Ok((self.header(), Response::Groups(Ok(view)))));
         } else if !self.state.applied.members.contains_key(&node) {
             self.reply(token, Ok((self.header(), Response::Groups(Err(CallError::Unreachable)))));
@@ -87,11 +94,7 @@ impl Node {
             if let Err(reason) = self.groups.turn(now, members, &mut effects.send, &mut log) {
                 self.stop(reason);
             }
-            // Only a change sets the alarm, so that an operator can disarm it.
-            if self.groups.is_over_quota != self.is_over_quota() {
-                self.groups.is_over_quota = self.is_over_quota();
-                self.io.quota_alarm = self.groups.is_over_quota;
-            }
+            self.check_quota();
             self.groups.count_logged(&log.records);
             if is_shared || !log.records.is_empty() || !log.send_after.is_empty() {
                 effects.log.push(log);

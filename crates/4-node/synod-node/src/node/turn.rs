@@ -37,6 +37,7 @@ impl Node {
         self.advance_version_poll(now);
         self.resolve_deferred_removal();
         self.report_disk(now);
+        self.check_lag(now);
         self.transfer_leader_if_full(now);
         self.tune(now);
         self.propose(now);

@@ -3,6 +3,7 @@
 
 #![allow(missing_docs, reason = "tests are read, not documented")]
 
+mod bulk_space;
 mod churn;
 mod engine;
 mod full;

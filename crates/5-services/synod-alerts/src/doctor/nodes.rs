@@ -155,6 +155,14 @@ fn lag(name: &str, scrape: &Scrape, leader_earlier: &Scrape) -> Option<Finding> 
     (behind > 0.0).then(|| problem(what, advice))
 }
 
+impl NodeDiagnostics {
+    /// Whether its disk or its quota is full or nearly full.
+    #[must_use]
+    pub fn is_short_of_space(&self) -> bool {
+        self.pages.as_ref().is_ok_and(|[_, scrape]| space(&name(self), scrape).next().is_some())
+    }
+}
+
 /// The default quota is the disk, so a disk problem suppresses the quota finding.
 fn space(name: &str, scrape: &Scrape) -> impl Iterator<Item = Finding> {
     let disk = disk(name, scrape);
@@ -164,12 +172,20 @@ fn space(name: &str, scrape: &Scrape) -> impl Iterator<Item = Finding> {
 
 fn disk(name: &str, scrape: &Scrape) -> Option<Finding> {
     let advice = format!(
-        "Free up space on that disk, or delete Redis keys, rows, tables or keys. {}",
+        "Free up space on that disk, or delete topics, files, Redis keys, rows, tables or keys. {}",
         compaction_advice(scrape)
     );
     if scrape.is_set("synod_disk_full") {
         let usage = disk_usage(scrape).unwrap_or_default();
         let what = format!("The disk of {name} is full, so the node rejects writes.{usage}");
+        return Some(problem(what, advice));
+    }
+    if scrape.is_set("synod_disk_bulk_full") {
+        let what = format!(
+            "The disk of {name} is full for topics, files, rows and Redis keys. Keys, leases and \
+             registrations are still accepted.{}",
+            disk_usage(scrape).unwrap_or_default()
+        );
         return Some(problem(what, advice));
     }
     let (free, all) = scrape.disk()?;

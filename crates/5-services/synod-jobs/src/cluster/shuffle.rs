@@ -15,10 +15,11 @@ use crate::reserve::reserve;
 use crate::run::RunSource;
 use crate::run::file::{SectionFile, SectionSource, is_run_file, open_section_file};
 use crate::run::writer::Section;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufWriter, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use synod_base::disk::BulkFile;
 
 pub use crate::cluster::map_output::{MapLocation, map_file_name};
 
@@ -141,7 +142,7 @@ impl Shuffle<'_> {
         // Create the guard before the file, so that a failure leaves nothing behind.
         let section = Section { offset: 0, ..from.section };
         let source = self.lazy(path.clone(), section, true);
-        let file = File::create(&path).map_err(|error| JobError::io("create", &path, error))?;
+        let file = BulkFile::create(&path).map_err(|error| JobError::io("create", &path, error))?;
         let mut file = BufWriter::with_capacity(1 << 20, file);
         self.fetch_into(fetch, from, &path, &mut file)?;
         file.flush().map_err(|error| JobError::io("write", &path, error))?;

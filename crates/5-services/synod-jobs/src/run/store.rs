@@ -9,10 +9,10 @@ use crate::run::file::{FileSource, open_section};
 use crate::run::memory::MemoryRun;
 use crate::run::merge::{Combine, Merge, write_merged};
 use crate::run::writer::{RunIndex, RunWriter};
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use synod_base::disk::BulkFile;
 
 #[doc(hidden)]
 pub use crate::deprecated::run_store::*;
@@ -189,12 +189,7 @@ pub(crate) fn write_run_file<C: Combine>(
     progress: &Progress,
     sources: impl Fn(u32) -> Result<Vec<Box<dyn RunSource>>, JobError>,
 ) -> Result<RunIndex, JobError> {
-    let file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(path)
-        .map_err(|error| JobError::io("create", path, error))?;
+    let file = BulkFile::create(path).map_err(|error| JobError::io("create", path, error))?;
     let write = |error| JobError::io("write", path, error);
     let mut writer = RunWriter::new(file);
     for partition in 0..partitions {

@@ -4,6 +4,7 @@
 //! It runs on every node but acts only on the leader of the coordination group. Two active reconcilers are
 //! safe.
 
+mod full_replicas;
 mod planner;
 mod preferred_leaders;
 mod replacement;
@@ -23,6 +24,7 @@ use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::router::Router;
+use full_replicas::FullReplicas;
 use planner::{Operation, Planner};
 use preferred_leaders::PreferredLeaders;
 use replacement::DownMembers;
@@ -118,6 +120,7 @@ pub async fn reconcile_with(
 #[derive(Default)]
 struct Reconciler {
     planner: Planner,
+    full_replicas: FullReplicas,
     preferred: PreferredLeaders,
     down: DownMembers,
     scrub: Scrub,
@@ -163,6 +166,9 @@ impl Reconciler {
                     false => (overview, protocols) = router.collect_overview().await?,
                 }
             }
+        }
+        for operation in self.full_replicas.plan(started_at.elapsed(), &overview) {
+            self.begin(router, operation);
         }
         self.preferred.refresh(router, &overview).await;
         let consensus = router.table_consensus(&overview, &protocols).await;

@@ -7,6 +7,7 @@ mod capture;
 mod commit;
 mod keyspace;
 mod lifecycle;
+mod quotas;
 pub(crate) mod records;
 mod replication;
 mod retry;
@@ -33,6 +34,7 @@ pub use topics::{NewTopic, TopicCatalog, TopicConfig};
 pub struct Router {
     pub(crate) kv: Embedded,
     cache: Arc<Mutex<RouteCache>>,
+    quotas: Arc<quotas::QuotaCache>,
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +54,13 @@ impl Router {
     /// Creates a router with an empty cache.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
-        Router { kv: Embedded::new(node), cache: Arc::default() }
+        Router { kv: Embedded::new(node), cache: Arc::default(), quotas: Arc::default() }
+    }
+
+    /// Whether this node lacks changes to the key-value store that its cluster committed seconds ago. What
+    /// it knows locally must then not be served as current. It is false without a leader.
+    pub async fn is_behind(&self) -> bool {
+        self.roster().await.is_ok_and(|view| view.is_behind)
     }
 
     /// The memory budget of the router's node.

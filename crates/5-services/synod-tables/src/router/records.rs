@@ -29,12 +29,14 @@ pub(crate) struct Records {
     pub protocols: TableProtocols,
     /// By table name, for the topics that have any.
     pub configs: BTreeMap<String, TopicConfig>,
+    /// In bytes, by the catalog name of a `QuotaTarget`.
+    pub quotas: BTreeMap<String, u64>,
 }
 
 impl Records {
     /// Takes the keys under the catalog's prefix, in order.
     pub fn decode(stored: Vec<KeyValue>) -> Result<Self, TableError> {
-        let Records { mut ledger_revision, mut catalog, mut protocols, mut configs } =
+        let Records { mut ledger_revision, mut catalog, mut protocols, mut configs, mut quotas } =
             Records::default();
         for record in stored {
             if record.key == LEDGER_KEY {
@@ -43,6 +45,8 @@ impl Records {
                 protocols = decode(&record)?;
             } else if let Some(name) = record.key.strip_prefix(CONFIG_PREFIX.as_bytes()) {
                 configs.insert(String::from_utf8_lossy(name).into(), decode(&record)?);
+            } else if let Some(name) = record.key.strip_prefix(QUOTA_PREFIX.as_bytes()) {
+                quotas.insert(String::from_utf8_lossy(name).into(), decode(&record)?);
             } else {
                 // A stray key is an error for whoever asks for that table, not for all others.
                 catalog.tables.extend(decode_table(&record));
@@ -53,18 +57,28 @@ impl Records {
             let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
             catalog.ledger.retired.retain(|group| !live.contains(group));
         }
-        Ok(Records { ledger_revision, catalog, protocols, configs })
+        Ok(Records { ledger_revision, catalog, protocols, configs, quotas })
     }
 
-    fn change_to(&self, Records { catalog, mut protocols, mut configs, .. }: Records) -> Change {
+    fn change_to(
+        &self,
+        Records { catalog, mut protocols, mut configs, mut quotas, .. }: Records,
+    ) -> Change {
         let mut change = Change::new().if_unchanged(LEDGER_KEY, self.ledger_revision);
         change = change.put(LEDGER_KEY, encode(&catalog.ledger));
         for gone in self.catalog.tables.iter().filter(|old| catalog.table(&old.name).is_err()) {
             change = change.delete(key_of(&gone.name));
             protocols.set(gone, ConsensusProtocol::Raft);
+            quotas.remove(&gone.name);
             if configs.remove(&gone.name).is_some() {
                 change = change.delete(format!("{CONFIG_PREFIX}{}", gone.name));
             }
+        }
+        for name in self.quotas.keys().filter(|name| !quotas.contains_key(*name)) {
+            change = change.delete(format!("{QUOTA_PREFIX}{name}"));
+        }
+        for (name, new) in quotas.iter().filter(|(name, new)| self.quotas.get(*name) != Some(new)) {
+            change = change.put(format!("{QUOTA_PREFIX}{name}"), encode(new));
         }
         if protocols != self.protocols {
             change = match protocols.is_empty() {
@@ -187,10 +201,20 @@ impl Router {
         let Records { catalog, protocols, .. } = self.read_catalog().await?;
         let roster = self.roster().await?;
         let surveys = match roster.has_groups || !catalog.tables.is_empty() {
-            true => self.surveys(&roster.members).await,
+            true => self.survey_cluster(&roster.members).await?,
             false => Vec::new(),
         };
         Ok((Overview { catalog, members: roster.members, surveys }, protocols))
+    }
+
+    /// Fails if not even this node responds, because the result would say that all members are down.
+    pub(super) async fn survey_cluster(
+        &self,
+        members: &[Member],
+    ) -> Result<Vec<(NodeId, HostReport)>, TableError> {
+        let surveys = self.surveys(members).await;
+        let why = "this node is out of disk space or overloaded; ask another node";
+        if surveys.is_empty() { Err(TableError::Unavailable(why.into())) } else { Ok(surveys) }
     }
 
     pub(super) async fn surveys(&self, members: &[Member]) -> Vec<(NodeId, HostReport)> {
@@ -247,6 +271,9 @@ const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 
 /// Followed by the name of a topic's table.
 pub(crate) const CONFIG_PREFIX: &str = "synod/tables/.config/";
+
+/// Followed by the catalog name of a `QuotaTarget`. Older versions skip these keys.
+pub(super) const QUOTA_PREFIX: &str = "synod/tables/.quota/";
 
 /// The first byte of a record.
 const FORMAT: u8 = 1;

@@ -26,6 +26,11 @@ pub(super) struct Part {
 impl RetryContext<'_> {
     pub(super) async fn transact(self, txn: Txn) -> Result<TxnResult, TableError> {
         check(&txn)?;
+        let puts = txn.writes.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+        let added_bytes: usize = puts.map(|(key, value)| key.stored().len() + value.len()).sum();
+        if added_bytes > 0 {
+            self.router.check_quota(self.name, added_bytes as u64).await?;
+        }
         let mut is_fresh = false;
         loop {
             let table = self.table().await?;

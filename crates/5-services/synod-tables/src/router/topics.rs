@@ -64,7 +64,8 @@ impl Router {
     /// The members and their replicas, without the catalog. It needs no leader.
     pub async fn survey_members(&self) -> Result<Overview, TableError> {
         let view = self.roster().await?;
-        let surveys = if view.has_groups { self.surveys(&view.members).await } else { Vec::new() };
+        let surveys =
+            if view.has_groups { self.survey_cluster(&view.members).await? } else { Vec::new() };
         Ok(Overview { members: view.members, surveys, ..Overview::default() })
     }
 

@@ -47,6 +47,12 @@ impl Session<'_> {
         let (topics, cluster) = (self.broker.topics.cached(), self.cluster().await);
         // An empty list would tell the client that its topics were deleted.
         topics.revision.ok_or(CloseReason::Unavailable)?;
+        if !cluster.placement.is_known()
+            || (latest.is_none() && self.broker.router.is_behind().await)
+        {
+            // Clients then ask another broker. They would believe an answer without leaders.
+            return Err(CloseReason::Behind);
+        }
         let describe = |(name, topic_id): (Option<String>, u128)| {
             let name = name.unwrap_or_default();
             let error = match self.find_topic(&topics, &name, topic_id) {
@@ -185,6 +191,10 @@ impl Session<'_> {
             };
         };
         let (cluster, lists_all) = (self.cluster().await, self.host.addresses().await.is_none());
+        if !cluster.placement.is_known() {
+            let error = ErrorCode::KAFKA_STORAGE_ERROR;
+            return DescribeLogDirsResponse { error, ..Default::default() };
+        }
         let asked = request.topics.as_deref().map(|all| BTreeSet::from_iter(ByTopic::flatten(all)));
         let mut sizes = Vec::new();
         for topic in self.visible(&topics) {
@@ -234,7 +244,9 @@ impl Cluster {
         let mut voters = reported.map_or(&partition.nodes, |own| &own.voters).clone();
         // Tools take the first for the preferred leader.
         voters.sort_by_key(|voter| Some(voter) != partition.nodes.first());
-        let (up, down) = voters.iter().partition(|voter| self.placement.responding.contains(voter));
+        let (mut up, down): (Vec<NodeId>, _) =
+            voters.iter().partition(|voter| self.placement.responding.contains(voter));
+        up.retain(|voter| reported.is_none_or(|own| !own.stopped.contains(voter)));
         let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(broker_id).collect();
         PartitionMetadata {
             error: ErrorCode::of(&leader),

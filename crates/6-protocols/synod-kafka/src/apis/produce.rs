@@ -48,6 +48,7 @@ impl Session<'_> {
             Ok(batches) => batches,
             Err(code) => ByTopic::flatten(&asked).iter().map(|_| Err(code.into())).collect(),
         };
+        self.check_quotas(&mut batches).await;
         if acks == ALL_ACKS {
             self.refuse_under_replicated(&mut batches).await;
         }
@@ -186,6 +187,18 @@ impl Session<'_> {
             });
         }
         join_all(checks).await;
+    }
+
+    /// Clients do not retry `POLICY_VIOLATION`, so the application sees the reason at once.
+    async fn check_quotas(&self, batches: &mut [Result<ValidBatch, KafkaError>]) {
+        for batch in batches {
+            let Ok(ValidBatch { route, bytes, .. }) = batch else { continue };
+            let checked =
+                self.broker.router.check_quota(&route.topic.table, bytes.len() as u64).await;
+            if let Err(error) = checked {
+                *batch = Err(ErrorCode::POLICY_VIOLATION.because(error.to_string()));
+            }
+        }
     }
 
     /// Takes the bytes, which are on their way when this returns.

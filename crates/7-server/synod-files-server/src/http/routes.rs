@@ -121,7 +121,7 @@ pub fn status_of(error: &FileError) -> StatusCode {
         FileError::NotFound(_) => StatusCode::NOT_FOUND,
         FileError::Changed(_) | FileError::UploadClosed => StatusCode::CONFLICT,
         FileError::Exists(_) => StatusCode::PRECONDITION_FAILED,
-        FileError::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
+        FileError::NoSpace | FileError::QuotaExceeded(_) => StatusCode::INSUFFICIENT_STORAGE,
         FileError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         FileError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::INTERNAL_SERVER_ERROR,

@@ -2,16 +2,24 @@
 //! stops being full when the WAL has written its backlog and 1.25 times the reserve is free. The
 //! hysteresis prevents flapping. An engine sync that ran out of space is retried at each check.
 //!
+//! Bulk data stops earlier. Its writes leave a *headroom* above the reserve to the key-value store, and
+//! its replication leaves half of that.
+//!
 //! Space that accepted writes will still take does not count as free: that of data which the node holds
 //! in memory, and that of the engine's next compactions. A reserve of 0 turns all this off.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use prometheus_client::metrics::gauge::Gauge;
 use synod_base::Instant;
+use synod_base::disk::MinFreeSpace;
+use synod_node::{BulkRoom, Node};
+use synod_protocol::MetricRegistry;
 use synod_storage::engine::{Engine, MAX_WORKING_BYTES};
 
-use crate::data_folder::{DataFolder, wal_path};
+use super::ballast::Ballast;
+use crate::data_folder::wal_path;
 
 /// Monitors the free space of the data directory's file system.
 #[derive(Debug)]
@@ -28,6 +36,11 @@ pub(super) struct DiskMonitor {
     persist_retry: Option<u64>,
     /// As last reported to the node.
     full: bool,
+    bulk_room: BulkRoom,
+    bulk_full: Gauge,
+    /// For job files and backups on the disks of the data and of the WAL.
+    min_free: [Option<MinFreeSpace>; 2],
+    ballast: Ballast,
 }
 
 impl DiskMonitor {
@@ -43,6 +56,37 @@ impl DiskMonitor {
             available_bytes: None,
             persist_retry: None,
             full: false,
+            bulk_room: BulkRoom::UNLIMITED,
+            bulk_full: Gauge::default(),
+            min_free: [None, None],
+            ballast: Ballast::new(reserve_bytes),
+        }
+    }
+
+    /// Exports its metric, and limits the other writers of this process.
+    pub(super) fn register(mut self, registry: &MetricRegistry) -> Self {
+        let help = "1 if topics, files, rows and Redis keys are refused for lack of disk space";
+        registry.with(|all| all.register("synod_disk_bulk_full", help, self.bulk_full.clone()));
+        self.min_free =
+            [&self.data, &wal_path(&self.data)].map(|path| MinFreeSpace::new(path).ok());
+        self
+    }
+
+    /// Whether bulk data must be refused.
+    pub(super) fn is_full_for_bulk(&self) -> bool {
+        self.full || self.bulk_room.write_bytes == 0
+    }
+
+    /// Passes on the result of a check. Near the limit writers wait for the next one, so it follows soon.
+    pub(super) fn report_bulk_room(&mut self, now: Instant, node: &mut Node) {
+        if node.on_bulk_room(self.bulk_room) && self.bulk_room.write_bytes < LITTLE_ROOM_BYTES {
+            self.next_check = self.next_check.min(now + RETRY);
+        }
+        let is_full = self.is_full_for_bulk();
+        match (self.bulk_full.set(is_full.into()), is_full) {
+            (0, true) => tracing::warn!("the disk is nearly full: bulk data is rejected"),
+            (1, false) => tracing::info!("bulk data is accepted again"),
+            _ => {}
         }
     }
 
@@ -88,31 +132,46 @@ impl DiskMonitor {
         unwritten_bytes: u64,
     ) -> bool {
         self.log_bytes_to_check = u64::MAX;
-        let free = DataFolder::free_bytes(&self.data);
         if self.is_due(now) {
             self.next_check = now + if self.log_full { RETRY } else { INTERVAL };
         }
         // If the free space is unknown, a failed write still detects a full disk.
-        if let Ok(free) = free {
-            let wanted = if self.below_reserve {
-                self.reserve_bytes.saturating_add(self.reserve_bytes / 4)
-            } else {
-                self.reserve_bytes
-            };
-            let room = free.saturating_sub(wanted).saturating_sub(unwritten_bytes * ENGINE_COPIES);
-            // The engine lists its files to answer, which is not needed far from the limit.
-            let is_ample = room > 2 * MAX_WORKING_BYTES;
-            let working = if is_ample { MAX_WORKING_BYTES } else { engine.working_bytes() };
+        if let Some(data) = Volume::measure(&self.data, self.reserve_bytes) {
             // The WAL may be on a disk of its own.
-            let wal_free = DataFolder::free_bytes(&wal_path(&self.data)).unwrap_or(free);
-            let room = room.saturating_sub(working).min(wal_free.saturating_sub(wanted));
-            self.below_reserve = self.reserve_bytes > 0 && room == 0;
-            if room > 0 {
-                self.log_bytes_to_check = (room / CHECKS_PER_ROOM).max(MIN_CHECK_BYTES);
+            let wal = Volume::measure(&wal_path(&self.data), self.reserve_bytes).unwrap_or(data);
+            let data = data.keeping(unwritten_bytes * ENGINE_COPIES);
+            // The engine lists its files to answer, which is not needed far from the limit.
+            let is_ample = data.room(data.headroom_bytes) > 2 * MAX_WORKING_BYTES;
+            let working = if is_ample { MAX_WORKING_BYTES } else { engine.working_bytes() };
+            self.available_bytes = Some(data.free_bytes.saturating_sub(self.reserve_bytes));
+            match self.reserve_bytes {
+                0 => self.below_reserve = false,
+                _ => self.set_levels(data.keeping(working), wal),
             }
-            self.available_bytes = Some(free.saturating_sub(self.reserve_bytes));
         }
         self.changed()
+    }
+
+    fn set_levels(&mut self, data: Volume, wal: Volume) {
+        let hysteresis = if self.below_reserve { self.reserve_bytes / 4 } else { 0 };
+        let key_room = data.room(hysteresis).min(wal.room(hysteresis));
+        self.below_reserve = key_room == 0;
+        let room_above = |eighths: u64| {
+            let room = |disk: Volume| disk.room((disk.headroom_bytes / 8).saturating_mul(eighths));
+            room(data).min(room(wal))
+        };
+        let stays_full = self.bulk_room.write_bytes == 0 && room_above(9) == 0;
+        let write_bytes = if stays_full { 0 } else { room_above(8) };
+        self.bulk_room = BulkRoom { write_bytes, replication_bytes: room_above(4) };
+        if let Some(room) = [write_bytes, room_above(4), key_room].iter().find(|room| **room > 0) {
+            self.log_bytes_to_check = (room / CHECKS_PER_ROOM).max(MIN_CHECK_BYTES);
+        }
+        for (limit, disk) in self.min_free.iter().zip([data, wal]) {
+            if let Some(limit) = limit {
+                limit.set(disk.kept_bytes.saturating_add(disk.headroom_bytes));
+            }
+        }
+        self.ballast.adjust(&self.data, data.free_bytes, key_room);
     }
 
     /// A persist of the store found no room and must be done again.
@@ -130,6 +189,39 @@ impl DiskMonitor {
         std::mem::replace(&mut self.full, full) != full
     }
 }
+
+/// One file system at one check.
+#[derive(Clone, Copy)]
+struct Volume {
+    free_bytes: u64,
+    /// The reserve, and what accepted writes will still take.
+    kept_bytes: u64,
+    headroom_bytes: u64,
+}
+
+impl Volume {
+    fn measure(path: &Path, reserve_bytes: u64) -> Option<Self> {
+        let stat = rustix::fs::statvfs(path).ok()?;
+        let [free_bytes, size_bytes] =
+            [stat.f_bavail, stat.f_blocks].map(|blocks| blocks.saturating_mul(stat.f_frsize));
+        let headroom_bytes = (size_bytes / 20).min(MAX_HEADROOM_BYTES).max(reserve_bytes / 4 * 3);
+        Some(Volume { free_bytes, kept_bytes: reserve_bytes, headroom_bytes })
+    }
+
+    fn keeping(self, bytes: u64) -> Self {
+        Volume { kept_bytes: self.kept_bytes.saturating_add(bytes), ..self }
+    }
+
+    fn room(self, margin_bytes: u64) -> u64 {
+        self.free_bytes.saturating_sub(self.kept_bytes).saturating_sub(margin_bytes)
+    }
+}
+
+/// Limits the part of the headroom that follows from the size of the disk.
+const MAX_HEADROOM_BYTES: u64 = 1024 * 1024 * 1024;
+
+/// Writers can be charged this much between two periodic checks.
+const LITTLE_ROOM_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Between periodic checks.
 const INTERVAL: Duration = Duration::from_secs(1);

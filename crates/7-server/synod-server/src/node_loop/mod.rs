@@ -11,6 +11,7 @@
 //! there is to group commit. The loop shares its thread with the sockets, so before it turns the node
 //! it lets the connections' tasks run once.
 
+mod ballast;
 mod clock;
 mod deferred_reads;
 mod disk_space;
@@ -156,7 +157,8 @@ impl NodeLoop {
             tasks: PartitionTasks::new(parts.partition_threads),
             deferred_reads: DeferredReads::new(parts.metrics.clone()),
             streams: Streams::new(parts.metrics.watch_streams.clone()),
-            disk: DiskMonitor::new(parts.data, parts.disk_reserve_bytes, now),
+            disk: DiskMonitor::new(parts.data, parts.disk_reserve_bytes, now)
+                .register(&parts.metrics.registry),
             traffic: PeerTraffic::new(parts.metrics.clone()),
             metrics: parts.metrics,
             clock: parts.clock,
@@ -520,7 +522,7 @@ impl NodeLoop {
             self.write_log(std::iter::empty())?;
         }
         self.check_disk_space(now);
-        self.reclaimer.on_check(self.disk.is_full());
+        self.reclaimer.on_check(self.disk.is_full_for_bulk());
         if let Some(ticket) = self.disk.take_persist_retry() {
             self.persist(ticket);
         }
@@ -538,6 +540,7 @@ impl NodeLoop {
         if self.disk.check(now, &*self.engine, self.node.unwritten_bytes()) {
             self.report_disk_state();
         }
+        self.disk.report_bulk_room(now, &mut self.node);
         if let Some(bytes) = self.disk.available_bytes() {
             self.node.on_free_space(bytes);
         }

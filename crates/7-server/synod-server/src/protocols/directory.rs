@@ -1,6 +1,7 @@
 //! What Consul's API and DNS both answer from: the registry, and the cluster as one agent.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use synod_api::consul::Datacenter;
 use synod_api::consul::services::{Agent, CatalogScope, CatalogSnapshot};
@@ -8,6 +9,8 @@ use synod_client::{ClientError, NodeHandle};
 use synod_node::{Request, Response};
 use synod_protocol::{Context, Setting, SettingError, SettingKind};
 use synod_registry::View;
+use synod_tables::Router;
+use tokio::sync::watch;
 
 pub(super) const DATACENTER: Setting = Setting {
     name: "datacenter",
@@ -27,6 +30,8 @@ fn validate_datacenter(name: &str) -> Result<(), SettingError> {
 pub(super) struct Directory {
     pub services: View,
     pub datacenter: Datacenter,
+    /// Tells whether `services` is behind the cluster.
+    pub router: Router,
     agent: Mutex<Option<Arc<Agent>>>,
 }
 
@@ -34,7 +39,12 @@ impl Directory {
     pub(super) fn new(context: &Context) -> Self {
         let parse = |name: &str| name.parse().expect("settings are validated when they are set");
         let datacenter = context.settings.get(&DATACENTER).map(parse).unwrap_or_default();
-        Directory { services: context.services.clone(), datacenter, agent: Mutex::default() }
+        Directory {
+            services: context.services.clone(),
+            datacenter,
+            router: context.tables.clone(),
+            agent: Mutex::default(),
+        }
     }
 
     /// The very same one until the members change. Where users are asked for, it is refused to who is none.
@@ -54,7 +64,20 @@ impl Directory {
     }
 }
 
+/// Returns when this node is behind its cluster. It then has no leader, so a healthy one is never polled.
+pub(super) async fn fallen_behind(router: &Router, has_leader: &watch::Receiver<bool>) {
+    loop {
+        drop(has_leader.clone().wait_for(|has| !has).await);
+        if Box::pin(router.is_behind()).await {
+            return;
+        }
+        tokio::time::sleep(LAG_CHECK_INTERVAL).await;
+    }
+}
+
 /// For what is only remembered, and is whole after a panic, too.
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(1);

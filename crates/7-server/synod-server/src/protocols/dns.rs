@@ -1,4 +1,5 @@
 //! DNS over UDP and TCP. It answers from this node's copy of the registry, with or without a leader.
+//! A node that is behind its leader answers SERVFAIL.
 //!
 //! Queries carry no credentials. With authentication enabled, they have the permissions of the user `dns`.
 
@@ -151,6 +152,9 @@ impl Resolver {
         let Some(name) = services.read(|catalog| Name::of(question, catalog, datacenter)) else {
             return Ok(question.refusal(Code::Refused));
         };
+        if self.directory.router.is_behind().await {
+            return Err(RequestError::NoLeader.into());
+        }
         let seed = fastrand::u64(..);
         let mut answer =
             Answer::to(question, datacenter, &name, &self.snapshots(&name).await?, seed);

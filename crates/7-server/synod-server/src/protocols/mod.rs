@@ -19,6 +19,7 @@ mod jobs;
 mod json;
 mod memory;
 mod peer_exchange;
+mod quotas;
 mod reflection;
 pub(crate) mod released;
 pub(crate) mod services;
@@ -46,6 +47,7 @@ pub const PROTOCOLS: &[Protocol] = &[
     tables::PROTOCOL,
     zone::PROTOCOL,
     synod_files_server::PROTOCOL,
+    quotas::PROTOCOL,
     tuning::PROTOCOL,
     reflection::PROTOCOL,
     synod_console::PROTOCOL,

@@ -3,7 +3,7 @@
 //! The file has a temporary name until it is complete. A download that is too slow or no longer needed is
 //! aborted.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use synod_base::disk::BulkFile;
 use synod_jobs::cluster::shuffle::FetchError;
 use synod_jobs::cluster::{JobId, TaskId};
 
@@ -56,7 +57,7 @@ impl Order {
             return Err(FetchError::Unreadable("the prefetch is no longer needed".to_owned()));
         }
         let coming = self.coming();
-        let file = BufWriter::new(File::create(&coming).map_err(FetchError::Local)?);
+        let file = BufWriter::new(BulkFile::create(&coming).map_err(FetchError::Local)?);
         let mut arriving = Arriving { file, order: self, since: None };
         let path = path_ahead_of(&self.job, *map, *attempt, partitions.clone());
         match connections.get(&self.job, address, &path, *bytes, &mut arriving) {
@@ -75,7 +76,7 @@ impl Order {
 
 /// Writes a piece to its file. Fails when the piece is no longer needed or arrives too slowly.
 struct Arriving<'a> {
-    file: BufWriter<File>,
+    file: BufWriter<BulkFile>,
     order: &'a Order,
     /// The start of the current throughput window, and the bytes received by then.
     since: Option<(Instant, u64)>,

@@ -3,6 +3,7 @@
 
 mod nodes;
 mod sites;
+mod space;
 mod sql;
 mod tables;
 mod work;
@@ -47,7 +48,8 @@ impl Doctor {
             let of_tables = Box::pin(tables::examine(&self.cluster, &mut examination)).await?;
             let of_sql = Box::pin(sql::examine(&self.cluster, &mut examination)).await?;
             let of_sites = Box::pin(sites::examine(&self.cluster, &mut examination)).await?;
-            Ok((examination, [of_tables, of_sql, of_sites]))
+            let of_space = Box::pin(space::examine(&self.cluster, &examination)).await?;
+            Ok((examination, [of_space, of_tables, of_sql, of_sites]))
         })?;
         let mut findings = examination.findings();
         findings.extend(others.into_iter().flatten());

@@ -113,7 +113,7 @@ pub struct Flags {
     /// the machine or cgroup]
     #[arg(long, env = "SYNOD_MEMORY_BUDGET", value_name = "SIZE", value_parser = parse::memory_budget)]
     memory_budget: Option<u64>,
-    /// Reject writes when free disk space falls below this many bytes
+    /// Reject writes when free disk space falls below this many bytes; bulk data is rejected earlier
     #[arg(long, value_name = "SIZE", value_parser = parse::size)]
     disk_reserve_bytes: Option<u64>,
     /// Reject writes while keys, values and their history exceed this many bytes [default: limited

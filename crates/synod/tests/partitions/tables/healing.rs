@@ -206,8 +206,8 @@ fn rows_and_redis_keys_count_toward_the_quota() {
     assert!((0..6).all(|key| run(&format!("table put t {key} {large}"))));
     let mut redis = nodes.client(0);
     assert_eq!(redis.call(&["set", "large", &large.repeat(6)]), Reply::OK);
-    wait_for("the quota to be exceeded", TIMEOUT, || (!run("put k v")).then_some(()));
-    assert!(!run("table put t 7 row"));
+    wait_for("the quota to be exceeded", TIMEOUT, || (!run("table put t 7 row")).then_some(()));
+    assert!(run("put k v"), "bulk data must not use up the quota of keys");
     assert!(matches!(redis.ask("set k v"), Reply::Error(why) if why.starts_with(b"OOM")));
     assert!(run("table remove t"));
     wait_for("space", TIMEOUT, || {

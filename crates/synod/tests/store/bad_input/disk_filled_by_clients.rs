@@ -16,7 +16,7 @@ use synod_testkit::{TIMEOUT, http, succeed, synod, wait_for};
 use super::disk_full::{MIB, SmallDisk};
 
 const DISK_MIB: u64 = 240;
-const RESERVE_BYTES: u64 = 32 * MIB;
+pub(super) const RESERVE_BYTES: u64 = 32 * MIB;
 const VALUE_BYTES: usize = 250_000;
 
 /// Longer than Redis data stays in memory, after which a node may find that it has space again.
@@ -62,6 +62,7 @@ fn rows_fill_a_disk_and_removing_their_table_frees_it() {
         Err(error) => panic!("{error}"),
     };
     let written = fill(&disks, &mut |number| put("old", number));
+    succeed(&["put", "k", "v", "--endpoints", &client]);
     assert!(runtime.block_on(tables.get_row("old", "k0")).unwrap().unwrap() == value(0));
     runtime.block_on(tables.delete_row("old", "k0")).unwrap();
     runtime.block_on(tables.remove_table("old")).unwrap();
@@ -109,6 +110,7 @@ fn fill_with_redis_keys(sizes_mib: &[u64]) {
     };
     let written = fill(&disks, &mut write);
     for node in 0..disks.len() as u16 {
+        succeed(&["put", "k", "v", "--endpoints", &disks[usize::from(node)].node.client()]);
         assert!(ask(ports.number(node), "GET k0") == Reply::bulk(value(0)));
     }
     assert_eq!(ask(ports.number(0), "DEL k0"), Reply::Int(1));
@@ -126,21 +128,25 @@ fn ask(port: u16, line: &str) -> Reply {
 }
 
 /// A cluster with disks of these sizes, and its Redis ports.
-fn start(sizes_mib: &[u64]) -> Option<(Vec<SmallDisk>, Ports)> {
+pub(super) fn start(sizes_mib: &[u64]) -> Option<(Vec<SmallDisk>, Ports)> {
     let (reserve, ports) = (RESERVE_BYTES.to_string(), Ports::claim(sizes_mib.len() as u16));
     let mut disks = Vec::new();
     for (size, number) in sizes_mib.iter().zip(0..) {
         let own = ["--disk-reserve-bytes", &reserve, "--listen-redis", &ports.address(number)];
         disks.push(SmallDisk::mount_for(&format!("n{}", number + 1), *size, &own)?);
     }
+    start_cluster(&mut disks);
+    Some((disks, ports))
+}
+
+pub(super) fn start_cluster(disks: &mut [SmallDisk]) {
     let member = |disk: &SmallDisk| format!("{}={}", disk.node.name, disk.node.peer());
     let members = Vec::from_iter(disks.iter().map(member)).join(",");
-    for disk in &mut disks {
+    for disk in disks.iter_mut() {
         disk.node.arguments.extend(["--initial-cluster".to_owned(), members.clone()]);
         disk.node.start();
     }
     disks.iter_mut().for_each(|disk| disk.node.wait_ready());
-    Some((disks, ports))
 }
 
 /// Writes until the cluster rejects it steadily, and returns the number of values written.

@@ -62,14 +62,19 @@ impl SmallDisk {
         root.join(data.strip_prefix("/").expect("an absolute path")).join(name)
     }
 
+    pub fn segment_count(&self) -> usize {
+        fs::read_dir(self.path("segments")).into_iter().flatten().count()
+    }
+
     pub fn free_bytes(&self) -> u64 {
         let stat = rustix::fs::statvfs(self.path("")).expect("the disk is mounted");
         stat.f_bavail * stat.f_frsize
     }
 
     /// Leaves at most this much free, also if the node takes its share at the same time.
-    fn fill(&self, leave_bytes: u64) {
-        let mut ballast = File::create(self.path("ballast")).expect("there is room for a name");
+    pub fn fill(&self, leave_bytes: u64) {
+        let ballast = File::options().append(true).create(true).open(self.path("ballast"));
+        let mut ballast = ballast.expect("there is room for a name");
         loop {
             if self.free_bytes() <= leave_bytes {
                 return;
@@ -82,7 +87,7 @@ impl SmallDisk {
         }
     }
 
-    fn make_room(&self) {
+    pub fn make_room(&self) {
         fs::remove_file(self.path("ballast")).expect("it can be removed");
     }
 }

@@ -4,6 +4,7 @@
 
 mod disk_filled_by_clients;
 mod disk_full;
+mod disk_priority;
 mod extremes;
 mod giants;
 mod job_input;

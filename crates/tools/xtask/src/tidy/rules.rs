@@ -159,6 +159,7 @@ const NONDETERMINISM_SOURCES: [(&str, &[&str], &[&str]); 5] = [
 
 /// Path, what it may use, and the reason. A directory's path ends with a slash.
 const ALLOWLIST: &[(&str, &[&str], &str)] = &[
+    ("synod-base/src/disk/bulk_file.rs", &["files"], "files of jobs and backups"),
     ("synod-base/src/disk/real.rs", &["files"], "the real disk"),
     ("synod-storage/src/engine/fjall.rs", &["files", "threads"], "fjall owns its files"),
     ("synod-storage/src/engine/fjall/", &["files", "threads"], "as above"),

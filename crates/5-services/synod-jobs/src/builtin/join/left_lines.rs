@@ -10,9 +10,9 @@ use crate::run::file::open_section;
 use crate::run::record;
 use crate::run::writer::{RunWriter, Section};
 use crate::task::TaskContext;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use synod_base::disk::BulkFile;
 
 /// The spill threshold; it can be exceeded by one line.
 const SPILL_BYTES: usize = 1 << 20;
@@ -33,7 +33,7 @@ struct OnDisk {
 }
 
 enum State {
-    Writing(RunWriter<File>),
+    Writing(RunWriter<BulkFile>),
     Written(Section),
 }
 
@@ -90,7 +90,7 @@ impl<'t> LeftLines<'t> {
 impl OnDisk {
     fn create(folder: &Path) -> Result<OnDisk, JobError> {
         let path = folder.join("left-lines");
-        let file = File::create(&path).map_err(|error| JobError::io("create", &path, error))?;
+        let file = BulkFile::create(&path).map_err(|error| JobError::io("create", &path, error))?;
         let mut writer = RunWriter::new(file);
         writer.begin_partition().map_err(|error| JobError::io("write", &path, error))?;
         Ok(OnDisk { path, state: State::Writing(writer) })

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::call::Call;
 use super::{Consul, Freshness};
+use crate::protocols::directory::fallen_behind;
 
 impl Consul {
     pub(super) async fn list(
@@ -22,7 +23,13 @@ impl Consul {
         let mut freshness = self.catch_up_services(mode).await?;
         let part = self.directory.services.read(|catalog| listing.scope(catalog, &call.query))?;
         call.may(Access::Read, part.keys()).await?;
-        if self.wait_for_services(call, &listing, &part).await? {
+        let behind = fallen_behind(&self.directory.router, &self.has_leader);
+        let has_waited = tokio::select! {
+            biased;
+            has_waited = self.wait_for_services(call, &listing, &part) => has_waited?,
+            () = behind, if mode != ConsistencyMode::Stale => return Err(behind_error()),
+        };
+        if has_waited {
             if mode == ConsistencyMode::Consistent || freshness == Freshness::LastKnown {
                 freshness = self.catch_up_services(mode).await?;
             }
@@ -51,7 +58,7 @@ impl Consul {
         let services = &self.directory.services;
         services.loaded().await?;
         let caught_up = services.catch_up(&self.kv);
-        Ok(match mode {
+        let freshness = match mode {
             ConsistencyMode::Stale => Freshness::Stale,
             ConsistencyMode::Consistent => caught_up.await.map(|()| Freshness::Fresh)?,
             ConsistencyMode::Default => tokio::select! {
@@ -62,7 +69,11 @@ impl Consul {
                     _ => Freshness::LastKnown,
                 },
             },
-        })
+        };
+        if freshness == Freshness::LastKnown && self.directory.router.is_behind().await {
+            return Err(behind_error());
+        }
+        Ok(freshness)
     }
 
     /// Whether it has waited.
@@ -97,6 +108,10 @@ impl Consul {
         let CatalogQuery::AgentService(_) = listing else { return None };
         listing.content_hash(&self.directory.snapshot(&call.agent, part))
     }
+}
+
+fn behind_error() -> ApiError {
+    ApiError::new(503, "This node is behind its cluster; use another node")
 }
 
 /// A leader that has just died is still believed in for a while.

@@ -22,6 +22,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::routes::{NodeRoutes, OpenStream, not_served};
+use crate::protocols::directory::fallen_behind;
 
 pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
     let (streams, rejections) = (Gauge::default(), Counter::default());
@@ -40,6 +41,8 @@ pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
     let discovery = Discovery {
         node: context.node.clone(),
         view: context.services.clone(),
+        tables: context.tables.clone(),
+        has_leader: context.has_leader.clone(),
         logins: Logins::new(context.passwords.clone()),
         stop: context.stop.clone(),
         routes,
@@ -72,6 +75,8 @@ pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
 struct Discovery {
     node: NodeHandle,
     view: View,
+    tables: synod_tables::Router,
+    has_leader: watch::Receiver<bool>,
     logins: Logins,
     stop: watch::Receiver<bool>,
     routes: Arc<NodeRoutes>,
@@ -88,6 +93,9 @@ impl Discovery {
     ) -> Result<Response<BoxStream<'static, Result<DiscoveryResponse, Status>>>, Status> {
         // An empty catalog would take away what the client knows.
         self.view.loaded().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        if self.tables.is_behind().await {
+            return Err(Status::unavailable(BEHIND));
+        }
         let (_, extensions, requests) = request.into_parts();
         self.streams.inc();
         let stream = self.routes.open(kind.map(Stream::only).unwrap_or_default());
@@ -111,11 +119,13 @@ struct Client {
 impl Client {
     async fn next(&mut self) -> Result<Option<DiscoveryResponse>, Status> {
         loop {
-            let (Discovery { view, node, stop, .. }, stream) = (&mut self.server, &self.stream);
+            let (Discovery { view, node, stop, tables, has_leader, .. }, stream) =
+                (&mut self.server, &self.stream);
             let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
             let request = tokio::select! {
                 biased;
                 () = stopped => return Err(Status::unavailable("the node is stopping")),
+                () = fallen_behind(tables, has_leader) => return Err(Status::unavailable(BEHIND)),
                 update = view.wait_for(|all| stream.with(|own, made| own.next(all, made))) => {
                     may_read(node, &update.services).await.map_err(refusal)?;
                     return Ok(Some(update.response));
@@ -189,4 +199,5 @@ const NOT_SERVED: [(&str, &str); 10] = [
     ("extension.v3.ExtensionConfigDiscoveryService/{method}", "ECDS"),
 ];
 
+const BEHIND: &str = "this node is behind its cluster; use another node";
 const MAX_REQUEST_BYTES: usize = 1024 * 1024;

@@ -42,6 +42,7 @@ impl From<TableError> for ApiError {
             TableError::Exists(_) => (StatusCode::CONFLICT, "table_exists"),
             TableError::CrossPartition(_) => (StatusCode::CONFLICT, "cross_partition"),
             TableError::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden"),
+            TableError::QuotaExceeded(_) => (StatusCode::INSUFFICIENT_STORAGE, "quota_exceeded"),
             TableError::NoRoom => (StatusCode::INSUFFICIENT_STORAGE, "no_room"),
             TableError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             _ => (StatusCode::GATEWAY_TIMEOUT, "unknown"),

@@ -1,0 +1,257 @@
+//! Keeps partitions out of the disk space that the coordination group needs.
+//!
+//! The executor measures the room for bulk data. Between two measurements, each accepted byte is charged
+//! against it, so that no burst can overrun it. Members with little room tell each other.
+//!
+//! - A leader rejects commands that add data unless it and a majority of its voters have room.
+//! - A follower stores entries a little longer, and then drops them. It keeps voting.
+//! - A group without room writes only deletions and needs its full followers for them, so they store those.
+//!
+//! The reconciler rebuilds a replica that is too far behind to see a deletion (`synod-tables`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_base::{GroupId, Instant, NodeId};
+use synod_request::groups::CallError;
+
+use super::PartitionHost;
+use crate::message::Message;
+use crate::replica::Replica;
+
+/// How much more disk space the partitions of a node may take.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BulkRoom {
+    /// For new writes and for snapshots.
+    pub write_bytes: u64,
+    /// For entries that a leader has already accepted. At least `write_bytes`.
+    pub replication_bytes: u64,
+}
+
+impl BulkRoom {
+    /// Applies until the first measurement.
+    pub const UNLIMITED: Self = BulkRoom { write_bytes: u64::MAX, replication_bytes: u64::MAX };
+    /// Only deletions are stored.
+    pub const NONE: Self = BulkRoom { write_bytes: 0, replication_bytes: 0 };
+}
+
+/// Ordered from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Admission {
+    Full,
+    /// What was accepted may use up the room. The next measurement will tell.
+    Wait,
+    Open,
+}
+
+impl Admission {
+    /// Without room for certain, a refused write is only told to retry.
+    pub fn explain(self, error: CallError) -> CallError {
+        match (self, error) {
+            (Admission::Wait, CallError::DiskFull) => CallError::Overloaded,
+            _ => error,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Budget {
+    room_bytes: u64,
+    /// Of commands and entries that the measurement did not include.
+    accepted_bytes: u64,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Budget { room_bytes: u64::MAX, accepted_bytes: 0 }
+    }
+}
+
+impl Budget {
+    fn admission(self) -> Admission {
+        match self.room_bytes {
+            0 => Admission::Full,
+            room if self.accepted_bytes > room / DISK_COPIES => Admission::Wait,
+            _ => Admission::Open,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Space {
+    writes: Budget,
+    replication: Budget,
+    /// The peers with little room, and when their reports expire.
+    peers: BTreeMap<NodeId, (Budget, Instant)>,
+    /// The groups whose snapshot did not fit, and when another may be tried.
+    failed_snapshots: BTreeMap<GroupId, Instant>,
+    next_report: Instant,
+    next_truncation: Instant,
+}
+
+impl Space {
+    pub fn charge(&mut self, bytes: usize) {
+        let peers = self.peers.values_mut().map(|(budget, _)| budget);
+        for budget in peers.chain([&mut self.writes, &mut self.replication]) {
+            budget.accepted_bytes += bytes as u64;
+        }
+    }
+
+    /// Whether a call adds data shows only when it is executed, so all large ones count.
+    pub fn admit_execution(&mut self, admission: Admission, bytes: usize) -> Result<(), CallError> {
+        match admission {
+            Admission::Wait if bytes > SMALL_CALL_BYTES => return Err(CallError::Overloaded),
+            Admission::Open if bytes > SMALL_CALL_BYTES => self.charge(bytes),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    pub fn must_delay_snapshots(&self) -> bool {
+        self.writes.admission() == Admission::Wait
+    }
+}
+
+impl PartitionHost {
+    /// The executor has measured the disk. Returns whether writes are in progress, in which case it should
+    /// measure again soon if there is little room.
+    pub fn on_bulk_room(&mut self, room: BulkRoom) -> bool {
+        let was_in_use = self.space.writes.accepted_bytes > 0;
+        let accepted_bytes = self.accepted_bytes();
+        self.space.writes = Budget { room_bytes: room.write_bytes, accepted_bytes };
+        self.space.replication = Budget { room_bytes: room.replication_bytes, accepted_bytes };
+        self.space.next_report = Instant::ZERO;
+        was_in_use || accepted_bytes > 0
+    }
+
+    /// Whether a live peer runs a version that does not enforce quotas.
+    #[must_use]
+    pub fn has_peer_without_quotas(&self) -> bool {
+        self.peers.alive_nodes().any(|peer| !self.peers.knows_space_limits(peer))
+    }
+
+    pub(super) fn on_peer_room(&mut self, now: Instant, from: NodeId, room_bytes: u64) {
+        let budget = Budget { room_bytes, accepted_bytes: self.accepted_bytes() };
+        self.space.peers.insert(from, (budget, now + self.config.timing.election_timeout()));
+    }
+
+    /// Reports little room to the peers, and frees the WAL when there is none.
+    pub(super) fn turn_space(&mut self, now: Instant) {
+        let (space, timing) = (&mut self.space, self.config.timing);
+        if now < space.next_report {
+            return;
+        }
+        space.next_report = now + timing.tick * timing.heartbeat_ticks;
+        space.peers.retain(|_, (_, until)| *until > now);
+        space.failed_snapshots.retain(|_, until| *until > now);
+        let room_bytes = space.writes.room_bytes;
+        if room_bytes < REPORT_BELOW_BYTES {
+            let peers = self.peers.alive_nodes().filter(|id| self.peers.knows_space_limits(*id));
+            peers.for_each(|peer| self.out.send(peer, Message::Room(room_bytes)));
+        }
+        // Otherwise only further writes would truncate the log, and they are refused.
+        if room_bytes == 0 && space.next_truncation <= now {
+            space.next_truncation = now + TRUNCATION_INTERVAL;
+            let retained: usize = self.replicas.values().map(|own| own.core.log_bytes()).sum();
+            if retained > self.config.mark_every_bytes / 4 {
+                self.logged_bytes = self.logged_bytes.max(self.config.mark_every_bytes + 1);
+            }
+        }
+    }
+
+    /// Whether this node should neither lead partitions nor get new replicas.
+    pub(super) fn lacks_room(&self) -> bool {
+        self.admission_on(self.config.node) == Admission::Full
+            || !self.space.failed_snapshots.is_empty()
+    }
+
+    /// Whether this node, as the group's leader, may add data.
+    pub(super) fn admission(&self, group: GroupId) -> Admission {
+        match self.replicas.get(&group).filter(|replica| replica.holds_bulk_data()) {
+            Some(_) if self.is_over_quota => Admission::Full,
+            Some(replica) => self.admission_under(self.config.node, replica),
+            None => Admission::Open,
+        }
+    }
+
+    /// Whether a consensus message may be processed. If not, it counts as lost.
+    pub(super) fn admit_message(&mut self, from: NodeId, group: GroupId, body: &Bytes) -> bool {
+        let is_admitted = self.space.replication.admission() == Admission::Open
+            || self.replicas.get(&group).is_none_or(|own| self.is_needed(from, own, body));
+        if is_admitted && synod_consensus::heartbeat(body).is_none() {
+            self.space.charge(body.len());
+        }
+        is_admitted
+    }
+
+    /// Whether a chunk of a snapshot may be stored. If not, the transfer ends.
+    pub(super) fn admit_chunk(
+        &mut self,
+        now: Instant,
+        group: GroupId,
+        pairs: &[(Bytes, Bytes)],
+    ) -> bool {
+        let is_full = self.admission_on(self.config.node) == Admission::Full;
+        if self.space.writes.room_bytes == 0 && !pairs.is_empty() {
+            // Discarding the received part frees space, and the next attempt would fill it again.
+            self.space.failed_snapshots.insert(group, now + SNAPSHOT_RETRY_DELAY);
+        }
+        self.space.charge(pairs.iter().map(|(key, value)| key.len() + value.len()).sum());
+        !is_full && !self.space.failed_snapshots.contains_key(&group)
+    }
+
+    /// Whether a replica without room must process this message anyway.
+    fn is_needed(&self, from: NodeId, replica: &Replica, body: &Bytes) -> bool {
+        let Ok(message) = synod_consensus::describe(body) else { return true };
+        let bytes: usize = message.entries.iter().map(|entry| entry.payload.len()).sum();
+        // A replica that is far behind would have to store all the data before it gets to the deletion.
+        let is_current =
+            message.commit <= Some(replica.core.status().last_index) || bytes <= SMALL_LAG_BYTES;
+        bytes == 0
+            || !replica.holds_bulk_data()
+            || (is_current && self.admission_under(from, replica) == Admission::Full)
+    }
+
+    fn admission_under(&self, leader: NodeId, replica: &Replica) -> Admission {
+        let voters = &replica.membership.voters;
+        let is_short_of = |wanted: Admission| {
+            let has = |node: &NodeId| self.admission_on(*node) >= wanted;
+            let alive = voters.iter().filter(|node| has(node) && self.peers.is_alive(**node));
+            !has(&leader) || (!voters.iter().all(has) && alive.count() * 2 <= voters.len())
+        };
+        match is_short_of(Admission::Open) {
+            false => Admission::Open,
+            true if is_short_of(Admission::Wait) => Admission::Full,
+            true => Admission::Wait,
+        }
+    }
+
+    fn admission_on(&self, node: NodeId) -> Admission {
+        if node == self.config.node {
+            if self.is_full { Admission::Full } else { self.space.writes.admission() }
+        } else if self.full_peers.0.contains_key(&node) {
+            Admission::Full
+        } else {
+            self.space.peers.get(&node).map_or(Admission::Open, |(budget, _)| budget.admission())
+        }
+    }
+
+    fn accepted_bytes(&self) -> u64 {
+        self.replicas.values().map(|replica| replica.accepted_bytes()).sum()
+    }
+}
+
+/// A byte may be on disk this many times: in the WAL, a journal, a table and a compaction's output.
+const DISK_COPIES: u64 = 4;
+
+/// More room than this outlasts what leaders have in flight.
+const REPORT_BELOW_BYTES: u64 = 1024 * 1024 * 1024;
+
+const SMALL_CALL_BYTES: usize = 4096;
+
+/// Far below the size to which a leader fills the messages for a follower that lags.
+const SMALL_LAG_BYTES: usize = 64 * 1024;
+
+const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(10);
+const TRUNCATION_INTERVAL: Duration = Duration::from_secs(1);

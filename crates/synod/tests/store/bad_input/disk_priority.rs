@@ -1,0 +1,156 @@
+//! Bulk data fills a disk: coordination goes on, deleting helps, and a stuck node sends its clients away.
+
+use std::io::{Read, Write};
+use std::net::{TcpStream, UdpSocket};
+use std::time::Duration;
+
+use synod::client::Kv;
+use synod::files::Files;
+use synod::kv::PutRequest;
+use synod::topics::{Record, TopicClient};
+use synod_testkit::load::{remote, runtime};
+use synod_testkit::port::Ports;
+use synod_testkit::{TIMEOUT, http, succeed, synod, wait_for};
+
+use super::disk_filled_by_clients::{RESERVE_BYTES, start, start_cluster};
+use super::disk_full::{MIB, SmallDisk};
+
+#[test]
+fn a_topic_that_fills_the_disk_stops_no_lock_and_can_be_deleted_without_free_space() {
+    let Some((disks, _ports)) = start(&[200]) else { return };
+    let disk = &disks[0];
+    run(disk, "topics create logs");
+    let (runtime, clients) = (runtime(), [disk.node.client()]);
+    runtime.block_on(async {
+        let mut producer = TopicClient::new(remote(&clients)).producer("logs").await.unwrap();
+        let record = Record { value: Some(vec![7; 500_000].into()), ..Record::default() };
+        let flood = async { while producer.send(record.clone()).await.is_ok() {} };
+        // The producer retries for a long time, so the refusal is seen in the metrics.
+        let full = async {
+            let mut checks = tokio::time::interval(Duration::from_millis(100));
+            let mut full_checks = 0;
+            while full_checks < 30 {
+                checks.tick().await;
+                full_checks =
+                    if has_metric(disk, "synod_disk_bulk_full 1") { full_checks + 1 } else { 0 };
+                assert!(has_metric(disk, "synod_disk_full 0"));
+            }
+        };
+        tokio::select! { () = flood => {} () = full => {} }
+    });
+    wait_for("doctor to name the topic", TIMEOUT, || {
+        let doctor = synod(&["doctor", "--endpoints", &disk.node.client()]).output().unwrap();
+        let report = String::from_utf8_lossy(&doctor.stdout);
+        (report.contains("is full for topics") && report.contains("topic logs (")).then_some(())
+    });
+    run(disk, "lock leader true");
+    run(disk, "services register web 127.0.0.1:1");
+    assert!(disk.free_bytes() > RESERVE_BYTES && http::is_healthy(&disk.node.client()));
+
+    disk.fill(RESERVE_BYTES / 8);
+    wait_for("the node to release space", TIMEOUT, || {
+        (disk.free_bytes() > RESERVE_BYTES / 4).then_some(())
+    });
+    let before = disk.free_bytes();
+    run(disk, "topics delete logs");
+    wait_for("free space", TIMEOUT, || (disk.free_bytes() > before + 8 * MIB).then_some(()));
+}
+
+#[test]
+fn a_full_follower_keeps_its_reserve_and_recovers_when_files_are_removed() {
+    let Some((disks, _ports)) = start(&[900, 900, 200]) else { return };
+    let (small, runtime) = (&disks[2], runtime());
+    let files = Files::new(runtime.block_on(async { remote(&[disks[0].node.client()]) }));
+    let contents = vec![7; 10 * MIB as usize];
+    for number in 0..16 {
+        let path = format!("big/{number}");
+        // An upload fails while leadership moves away from the full node.
+        wait_for("an upload", TIMEOUT, || runtime.block_on(files.put(&path, &contents)).ok());
+        assert!(small.free_bytes() >= RESERVE_BYTES);
+    }
+    wait_for_metric(small, "synod_disk_bulk_full 1");
+    run(small, "put k v");
+    assert!(
+        runtime
+            .block_on(async { Files::new(remote(&[small.node.client()])).get("big/15").await })
+            .unwrap()
+            == contents
+    );
+    (0..16).for_each(|number| run(small, &format!("files rm big/{number}")));
+    wait_for_metric(small, "synod_disk_bulk_full 0");
+    let tables = runtime.block_on(async { remote(&[small.node.client()]) });
+    wait_for("all replicas to be back and empty", 2 * TIMEOUT, || {
+        let overview = runtime.block_on(synod::tables::Tables::overview(&tables)).ok()?;
+        (overview.moves().is_empty() && small.segment_count() == 0).then_some(())
+    });
+}
+
+#[test]
+fn a_node_that_cannot_write_does_not_serve_its_outdated_state() {
+    let ports = Ports::claim(2);
+    let (dns, kafka) = (ports.address(0), ports.address(1));
+    let own = ["--disk-reserve-bytes", "0", "--listen-dns", &dns, "--listen-kafka", &kafka];
+    let nodes = [("n1", 900, &own[..0]), ("n2", 900, &own[..0]), ("n3", 160, &own[..])];
+    let mounted = nodes.map(|(name, size, flags)| SmallDisk::mount_for(name, size, flags));
+    let Some(mut disks) = Option::<Vec<_>>::from_iter(mounted) else { return };
+    start_cluster(&mut disks);
+    let (stuck, runtime) = (&disks[2], runtime());
+    run(stuck, "services register web 127.0.0.1:1");
+    run(stuck, "topics create logs");
+    let status = |path| http::get(&stuck.node.client(), path).map(|(status, _)| status);
+    let serves = || [dns_code(&dns) == 0, has_metadata(&kafka), status(CATALOG) == Some(200)];
+    assert_eq!(serves(), [true; 3]);
+
+    let kv = runtime.block_on(async { remote(&[disks[0].node.client()]) });
+    // Enough to use up the preallocated WAL.
+    let mut sizes = std::iter::repeat_n(MIB as usize, 80);
+    wait_for("the node to fall behind", 2 * TIMEOUT, || {
+        stuck.fill(0);
+        // It fails while the full node is still the leader.
+        let value = vec![7; sizes.next().unwrap_or(1)].into();
+        let put = PutRequest { key: "k".into(), value, ..PutRequest::default() };
+        wait_for("a put", TIMEOUT, || runtime.block_on(kv.put(put.clone())).ok());
+        (dns_code(&dns) == SERVFAIL).then_some(())
+    });
+    assert_eq!((serves(), status(CATALOG)), ([false; 3], Some(503)));
+    assert_eq!(status("/v1/catalog/service/web?stale"), Some(200));
+    assert_eq!(status("/health?serializable=true&exclude=NOSPACE"), Some(200));
+    stuck.make_room();
+    wait_for("the node to catch up", TIMEOUT, || (serves() == [true; 3]).then_some(()));
+}
+
+fn run(disk: &SmallDisk, line: &str) {
+    let client = disk.node.client();
+    succeed(&Vec::from_iter(["--endpoints", &client].into_iter().chain(line.split(' '))));
+}
+
+fn wait_for_metric(disk: &SmallDisk, line: &str) {
+    wait_for(line, TIMEOUT, || has_metric(disk, line).then_some(()));
+}
+
+fn has_metric(disk: &SmallDisk, line: &str) -> bool {
+    http::get(&disk.node.client(), "/metrics")
+        .is_some_and(|(_, page)| page.lines().any(|own| own == line))
+}
+
+/// The response code of an A query for the service `web`.
+fn dns_code(address: &str) -> u8 {
+    let (socket, mut answer) = (UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 512]);
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let header = [0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    let query = [&header[..], b"\x03web\x07service\x06consul", &[0, 0, 1, 0, 1]].concat();
+    socket.send_to(&query, address).unwrap();
+    socket.recv(&mut answer).unwrap();
+    answer[3] & 0x0f
+}
+
+/// Whether the broker responds to a Metadata request of version 0 for all topics.
+fn has_metadata(address: &str) -> bool {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.write_all(&[0, 0, 0, 14, 0, 3, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0]).unwrap();
+    stream.read_exact(&mut [0; 4]).is_ok()
+}
+
+const CATALOG: &str = "/v1/catalog/service/web";
+const SERVFAIL: u8 = 2;
