@@ -5,6 +5,7 @@
 mod clocks;
 mod files;
 mod kafka_clients;
+mod memory;
 mod redis;
 mod redis_access;
 mod redis_caching;

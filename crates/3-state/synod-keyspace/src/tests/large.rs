@@ -72,3 +72,30 @@ fn a_subscriber_outlasts_a_busy_leader_but_not_its_own_silence() {
         assert_eq!(partition.run(&words("publish __keyevent x")), Reply::Int(subscribers));
     }
 }
+
+#[test]
+fn commands_wait_while_too_many_long_replies_are_unfetched_but_not_for_silent_callers() {
+    let mut partition = Partition::new(Protocol::Resp2, 1000);
+    partition.run(&["set".into(), "k".into(), large()]);
+    let ticket = |lane| Ticket { lane, number: 1 };
+    let calls = [1, 2, 3, 4, 5].map(|lane| {
+        let batch =
+            Batch { ticket: ticket(lane), commands: vec![words("get k")], ..Batch::default() };
+        partition.send(Request::Run(batch))
+    });
+    let is_answered =
+        |partition: &mut Partition, call| (0..5).any(|_| partition.answer_to(call).is_some());
+    assert_eq!(
+        calls.map(|call| is_answered(&mut partition, call)),
+        [true, true, true, false, false]
+    );
+    let last_part = partition.send(Request::More { ticket: ticket(1), from: large().len() as u64 });
+    assert_eq!(
+        [last_part, calls[3], calls[4]].map(|call| is_answered(&mut partition, call)),
+        [true, true, false]
+    );
+    assert!((0..20).any(|_| {
+        partition.wall_clock_ms += 100;
+        is_answered(&mut partition, calls[4])
+    }));
+}

@@ -373,3 +373,20 @@ fn fragments_are_small_and_say_whether_more_follows() {
     let WatchKind::Events { more, .. } = &deliveries.last().unwrap().kind else { panic!() };
     assert!(!more);
 }
+
+#[test]
+fn large_events_wait_while_the_budget_is_overdrawn_and_small_ones_pass() {
+    let (mut fixture, memory) = (Fixture::new(), MemoryBudget::default());
+    fixture.hub.set_memory(memory.clone());
+    fixture.create(from(0, of("large")));
+    fixture.create(from(0, of("lock")));
+    let others = [(); 4].map(|()| memory.charge(100 << 20));
+    let (large, lock) = (fixture.put("large", vec![0; 1 << 20]).0, fixture.put("lock", "1").0);
+    let deliveries = fixture.run_until_idle();
+    assert_eq!((revisions(&deliveries, 0), revisions(&deliveries, 1)), (vec![], vec![lock]));
+    drop(others);
+    assert_eq!(revisions(&fixture.run_until_idle(), 0), [large]);
+    assert!(memory.used_bytes(MemoryUse::Connections) > 1 << 20);
+    fixture.ask(WatchRequest::Close { stream: STREAM });
+    assert_eq!(memory.used_bytes(MemoryUse::Connections), 0);
+}

@@ -24,6 +24,7 @@ use synod_net::auth::logins::{Logins, basic};
 use synod_net::response::{JSON, respond};
 use synod_node::RequestError;
 use synod_protocol::Service;
+use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
@@ -39,20 +40,31 @@ const FRAME_HEAD_BYTES: usize = 5;
 /// A larger message is turned from or into JSON on a thread of its own: the node's own waits for nobody.
 const MAX_BYTES_IN_PLACE: usize = 64 * 1024;
 
+/// A large range is built as a whole, and counts against the memory budget only once it is complete.
+const MAX_LARGE_RANGES: usize = 2;
+
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let services = routes(context);
     let logins = Logins::new(context.passwords.clone());
+    let ranges = Arc::new(Semaphore::new(MAX_LARGE_RANGES));
     let routes = calls().into_iter().fold(Router::new(), |routes, call| {
         let (services, path, call) = (services.clone(), call.path, Arc::new(call));
-        let logins = logins.clone();
-        let handler =
-            move |request| answer(services.clone(), logins.clone(), call.clone(), request);
+        let (logins, ranges) = (logins.clone(), ranges.clone());
+        let handler = move |request| {
+            answer(services.clone(), logins.clone(), ranges.clone(), call.clone(), request)
+        };
         routes.route(path, post(handler))
     });
     Some(Service::new(routes))
 }
 
-async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Request) -> Response {
+async fn answer(
+    services: Router,
+    logins: Logins,
+    ranges: Arc<Semaphore>,
+    call: Arc<Call>,
+    request: Request,
+) -> Response {
     let (parts, body) = request.into_parts();
     let sender = match logins.who(&parts.extensions, basic(&parts.headers)).await {
         Ok(who) => Sender(Ok(who)),
@@ -80,7 +92,7 @@ async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Requ
     {
         return error_response(&status);
     }
-    let mut answers = Answers { call, body: answer.into_body(), held: BytesMut::new() };
+    let mut answers = Answers { call, ranges, body: answer.into_body(), held: BytesMut::new() };
     if answers.call.is_server_streaming {
         return respond(StatusCode::OK, JSON, Body::from_stream(lines(answers)));
     }
@@ -137,17 +149,23 @@ fn as_grpc(call: &Call, messages: &[Bytes]) -> axum::http::Request<Body> {
 struct Answers {
     call: Arc<Call>,
     body: Body,
+    ranges: Arc<Semaphore>,
     held: BytesMut,
 }
 
 impl Answers {
     /// The next one as JSON, `None` behind the last.
     async fn next(&mut self) -> Result<Option<Vec<u8>>, Status> {
+        let mut turn = None;
         loop {
             if let Some(message) = self.take_held() {
                 let call = self.call.clone();
                 let text = convert(message.len(), move || call.write(message)).await?;
                 return text.map(Some).map_err(|error| Status::internal(error.to_string()));
+            }
+            let is_large = self.next_length().is_some_and(|length| length > MAX_BYTES_IN_PLACE);
+            if is_large && turn.is_none() && self.call.method.ends_with("/Range") {
+                turn = self.ranges.clone().acquire_owned().await.ok();
             }
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             let frame = frame.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -165,10 +183,13 @@ impl Answers {
         }
     }
 
+    fn next_length(&self) -> Option<usize> {
+        Some(self.held.get(1..FRAME_HEAD_BYTES)?.get_u32() as usize)
+    }
+
     /// A message that is there as a whole.
     fn take_held(&mut self) -> Option<Bytes> {
-        let mut head = self.held.get(1..FRAME_HEAD_BYTES)?;
-        let length = head.get_u32() as usize;
+        let length = self.next_length()?;
         if self.held.len() < FRAME_HEAD_BYTES + length {
             return None;
         }
