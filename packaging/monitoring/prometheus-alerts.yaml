@@ -119,6 +119,19 @@ groups:
           summary: "{{ $labels.instance }} reports corrupt, differing or lost data"
           description: No automatic repair has fixed it. Run synod doctor.
 
+      - alert: SynodReplicaQuarantined
+        expr: synod_replicas_quarantined > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has replicas with missing or corrupt data"
+          description: They have not been repaired from another replica. Run synod doctor.
+      - alert: SynodBackupPartial
+        expr: max by (job) (synod_backup_partial) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest backup of {{ $labels.job }} is partial"
+          description: Partitions were unavailable or damaged. Run synod doctor.
       - alert: SynodBackupOverdue
         expr: min by (job) (synod_backup_age_seconds) > 2 * max by (job) (synod_backup_interval_seconds > 0)
         for: 1h

@@ -9,6 +9,7 @@ use synod_base::{DecodeError, Decoder, GroupId, LogIndex, LogStart, NodeId, Wire
 use thiserror::Error;
 
 use crate::member::Member;
+use crate::repair::RepairCall;
 
 /// The coordination key that every catalog change writes. It is accepted even on a full disk, or the
 /// table that filled the disk could not be dropped.
@@ -52,6 +53,10 @@ pub enum Call {
     Remove(Vec<(GroupId, Option<LogStart>)>),
     /// Reports all replicas on the node.
     HostReport,
+    /// Answers with an encoded list of the node's [`Quarantine`](crate::repair::Quarantine)s.
+    Quarantines,
+    /// Concerns the node's replica of a damaged partition.
+    Repair { group: GroupId, call: RepairCall },
     /// Reports the cluster's members.
     ClusterView,
     /// Reports the replicas on the node that do not run Raft.
@@ -144,6 +149,8 @@ pub enum Outcome {
     Protocols(Vec<(GroupId, ConsensusProtocol)>),
     /// The view contains all entries up to here, and no others.
     Captured(LogStart),
+    /// Like `Captured`, but the view has only the readable parts of some segment files.
+    CapturedDamaged(LogStart),
     StateChunk(StateChunk),
     PreferredLeaders(Vec<(GroupId, NodeId)>),
 }
@@ -174,8 +181,8 @@ pub enum CallError {
     /// Returned only for calls that older versions never make, because they cannot decode it.
     #[error("node {0} runs an older version of Synod: upgrade it first")]
     OutdatedNode(NodeId),
-    /// Only for reads of a view.
-    #[error("one of its segment files is corrupt or unreadable")]
+    /// Only for reads of a view, and for repairs.
+    #[error("one of its files is corrupt or unreadable")]
     UnreadableFile,
 }
 
@@ -201,7 +208,7 @@ pub struct ReplicaReport {
     pub leads: bool,
     /// The replica is quiesced: it neither ticks nor sends.
     pub rests: bool,
-    /// The membership below is durable.
+    /// Its stored data can be relied on: the membership below is durable, and it is not quarantined.
     pub remembers: bool,
     /// Its last applied entry.
     pub applied: LogStart,
@@ -237,6 +244,7 @@ wire!(enum Call {
     0 => Leader { group, call }, 1 => CreateUntyped(groups), 2 => Remove(groups), 3 => HostReport,
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
     7 => Backup { backup, call }, 8 => PreferredLeaders,
+    45 => Quarantines, 46 => Repair { group, call },
 });
 wire!(enum BackupCall {
     0 => Capture(group), 1 => Read { group, from, to }, 2 => Renew, 3 => Release,
@@ -254,6 +262,7 @@ wire!(enum Outcome {
     0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report),
     4 => ClusterView(view), 5 => Protocols(groups), 6 => Captured(position), 7 => StateChunk(chunk),
     8 => PreferredLeaders(groups),
+    45 => CapturedDamaged(position),
 });
 wire!(enum CallError {
     0 => NotLeader(leader), 1 => NoReplica, 2 => Unreachable, 3 => Overloaded, 4 => DiskFull,

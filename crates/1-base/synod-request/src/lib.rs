@@ -8,6 +8,7 @@ pub mod files;
 pub mod groups;
 pub mod kv;
 pub mod member;
+pub mod repair;
 pub mod request;
 pub mod rows;
 pub mod watch;

@@ -19,6 +19,8 @@ pub(crate) const ABORTED: u64 = 0;
 pub(crate) struct Index {
     engine: Arc<dyn Engine>,
     recent: Mutex<BTreeMap<Bytes, Bytes>>,
+    /// The list and number of the last entry that could not be read.
+    failed: Mutex<Option<(u64, u64)>>,
 }
 
 /// The start of a batch, and what precedes it in its segment. All fields ascend.
@@ -42,7 +44,7 @@ wire!(struct AbortedTxn { producer_id, first_offset, marker_offset, stable_offse
 
 impl Index {
     pub fn new(engine: Arc<dyn Engine>) -> Self {
-        Index { engine, recent: Mutex::default() }
+        Index { engine, recent: Mutex::default(), failed: Mutex::default() }
     }
 
     pub fn put(&self, list: u64, number: u64, entry: &impl Wire, changes: &mut WriteBatch) {
@@ -62,8 +64,14 @@ impl Index {
     pub fn get<T: Wire>(&self, list: u64, number: u64) -> Result<T, EngineError> {
         let key = key(list, number);
         let recent = self.recent().get(&key).cloned();
-        let value = if recent.is_some() { recent } else { self.engine.get(Space::Data, &key)? };
-        decode(value.unwrap_or_default())
+        let value = if recent.is_some() { Ok(recent) } else { self.engine.get(Space::Data, &key) };
+        value.and_then(|value| decode(value.unwrap_or_default())).inspect_err(|_| {
+            *self.failed.lock().unwrap_or_else(PoisonError::into_inner) = Some((list, number));
+        })
+    }
+
+    pub fn take_failed(&self) -> Option<(u64, u64)> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// The first number whose entry fails `is_before`, by binary search.

@@ -1,5 +1,7 @@
 //! [`Log`]: applies the commands of one partition. It is the only writer of its files and records.
 
+mod salvage;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;

@@ -163,11 +163,29 @@ impl LogReader {
                     return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
                 }
                 Err(error) => {
-                    self.store.note_error(error);
+                    // An error in a segment file has marked that file.
+                    if self.is_index_damaged() {
+                        self.store.note_state_error(self.owner, error);
+                    }
                     return Err(ErrorCode::KAFKA_STORAGE_ERROR);
                 }
             }
         }
+    }
+
+    /// Whether the last index entry that could not be read is still in use, and still unreadable.
+    fn is_index_damaged(&self) -> bool {
+        let Some((list, number)) = self.index.take_failed() else { return false };
+        let is_unreadable = match list {
+            ABORTED => self.index.get::<AbortedTxn>(list, number).is_err(),
+            _ => self.index.get::<IndexEntry>(list, number).is_err(),
+        };
+        let published = self.lock();
+        is_unreadable
+            && match list {
+                ABORTED => published.aborted.contains(&number),
+                file => published.segments.iter().any(|segment| segment.file == file),
+            }
     }
 
     /// `None` if the offset is out of range.
@@ -199,7 +217,7 @@ impl LogReader {
     }
 
     /// Appends the batches that fit, and returns the offset after them.
-    fn read_segment(
+    pub(crate) fn read_segment(
         &self,
         segment: &Segment,
         mut offsets: Range<i64>,
@@ -235,7 +253,7 @@ impl LogReader {
     }
 
     /// The position of the first batch that ends after this offset.
-    fn position_of(&self, segment: &Segment, offset: i64) -> Result<u64, EngineError> {
+    pub(crate) fn position_of(&self, segment: &Segment, offset: i64) -> Result<u64, EngineError> {
         if let Some(position) = self.lock().position(segment, offset) {
             return Ok(position);
         }
@@ -311,7 +329,7 @@ impl LogReader {
     }
 
     /// Appends up to `max_bytes` of the segment.
-    fn read(
+    pub(crate) fn read(
         &self,
         segment: &Segment,
         position: u64,
@@ -320,7 +338,10 @@ impl LogReader {
     ) -> Result<(), EngineError> {
         let start = out.len();
         out.resize(start + max_bytes.min((segment.size_bytes - position) as usize), 0);
-        self.store.read(self.file(segment), position, &mut out[start..])
+        let file = self.file(segment);
+        self.store
+            .read(file, position, &mut out[start..])
+            .map_err(|error| self.store.note_error(file, error))
     }
 
     fn file(&self, segment: &Segment) -> FileId {
@@ -328,7 +349,9 @@ impl LogReader {
     }
 
     fn corrupt(&self, segment: &Segment) -> EngineError {
-        EngineError::Damaged(format!("a batch in {} fails its checksum", self.file(segment).path()))
+        let file = self.file(segment);
+        let what = format!("a batch in {} fails its checksum", file.path());
+        self.store.note_error(file, EngineError::Damaged(what))
     }
 }
 

@@ -14,6 +14,7 @@ mod effects;
 mod full_peers;
 mod host;
 mod kinds;
+mod logged;
 mod marks;
 mod message;
 mod outbox;
@@ -36,6 +37,7 @@ pub use effects::{LogBatch, StopReason};
 pub use full_peers::FullPeers;
 pub use host::{BulkRoom, OpenError, PartitionHost, term_at};
 pub use kinds::KINDS;
+pub use logged::Logged;
 pub use marks::Marks;
 pub use message::HOST_FRAME_TAG;
 pub use partition::{
@@ -43,6 +45,6 @@ pub use partition::{
     PartitionStatus,
 };
 pub use readers::{Reader, Readers};
-pub use restore::{ReplicaRestore, RestoredGroup};
+pub use restore::{ReplicaRestore, RestoredGroup, first_id_at};
 pub use task::{Task, run_tasks};
 pub use view::Storage;

@@ -52,6 +52,8 @@ pub(crate) enum Message {
     },
     /// The sender received a consensus message, but has no replica.
     NoReplica(GroupId),
+    /// The sender cannot read the state of its replica. Since version 4.
+    NeedsState(GroupId),
     /// Valid only for this start of the receiver, because a restart forgets which calls it has seen.
     Call {
         id: ProposalId,
@@ -104,6 +106,7 @@ wire!(enum Message {
     3 => Call { id, start_number, call }, 4 => Answer { id, result }, 5 => Chunk(chunk),
     6 => ChunkAck { transfer, next }, 7 => TypedChunk { kind, chunk },
     8 => HasFiles { transfer, files }, 9 => Delayed(group),
+    45 => NeedsState(group),
     60 => Room(bytes),
 });
 wire!(struct SnapshotChunk {

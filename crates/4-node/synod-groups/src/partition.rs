@@ -25,7 +25,7 @@ use thiserror::Error;
 
 use crate::readers::Reader;
 
-/// The state machine of one replica. An [`EngineError`] or [`ApplyError`] stops the node.
+/// The state machine of one replica. [`EngineError::Damaged`] quarantines it. Other errors stop the node.
 pub trait Partition: Send {
     /// Loads the state. An empty engine holds the initial state.
     fn open(context: OpenContext) -> Result<Self, EngineError>

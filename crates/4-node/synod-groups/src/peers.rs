@@ -72,6 +72,11 @@ impl Peers {
         self.alive.keys().copied()
     }
 
+    /// Repairs of single replicas came with version 4.
+    pub fn knows_repairs(&self, node: NodeId) -> bool {
+        node == self.me || self.alive.get(&node).is_some_and(|peer| peer.version >= 4)
+    }
+
     pub fn knows_kinds(&self, node: NodeId) -> bool {
         self.alive.get(&node).is_some_and(|peer| peer.version > VERSION_WITHOUT_KINDS)
     }

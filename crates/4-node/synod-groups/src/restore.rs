@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_base::time::RESTORED_ID_EPOCH_SECONDS;
 use synod_base::{ConsensusProtocol, GroupId, HardState, LogStart, NodeId};
 use synod_consensus::Membership;
 use synod_request::groups::PartitionKind;
@@ -45,10 +46,22 @@ impl ReplicaRestore {
 
     /// Completes a replica that has all its keys.
     pub fn finish(&self, restored: RestoredGroup) -> Result<(), ApplyError> {
+        let (group, mut batch) = (restored.group, WriteBatch::default());
+        self.adapt(prefix_of(group), INITIAL_POSITION, restored)?.save(group, &mut batch);
+        Ok(self.storage.engine.write(batch)?)
+    }
+
+    /// Prepares the state under `prefix`, and returns its record. An empty one starts after `initial`.
+    pub(crate) fn adapt(
+        &self,
+        prefix: StatePrefix,
+        initial: LogStart,
+        restored: RestoredGroup,
+    ) -> Result<ReplicaRecord, ApplyError> {
         let RestoredGroup { group, kind, protocol, voters, state } = restored;
         let unknown = || EngineError::Io(format!("partitions of kind {} are unknown", kind.0));
         let open = kinds::find(KINDS, kind).ok_or_else(unknown)?.open;
-        let (prefix, applied) = (prefix_of(group), state.clone().unwrap_or(INITIAL_POSITION));
+        let applied = state.clone().unwrap_or(initial);
         if !self.storage.finish_receiving(prefix)? {
             return Err(
                 EngineError::Damaged(format!("group {group} lacks a part of its files")).into()
@@ -69,18 +82,23 @@ impl ReplicaRestore {
         };
         partition.on_restored(self.first_id, &mut batch)?;
         scope.write(batch)?;
-        let record = ReplicaRecord {
+        Ok(ReplicaRecord {
             kind: Some(kind),
             prefix,
             installed: applied,
             vote: HardState { term: applied.term, voted_for: NodeId::NONE },
             applied,
             membership: Membership::of_voters(voters).with_protocol(protocol),
-        };
-        let mut batch = WriteBatch::default();
-        record.save(group, &mut batch);
-        Ok(self.storage.engine.write(batch)?)
+        })
     }
+}
+
+/// Counts microseconds from 2026. No cluster issues a million revisions or tokens per second over its whole
+/// life, so this is ahead of them even if the old cluster was itself restored. It stays exact in the doubles
+/// of JavaScript and Lua.
+#[must_use]
+pub fn first_id_at(time_seconds: u64) -> u64 {
+    (time_seconds + 1).saturating_sub(RESTORED_ID_EPOCH_SECONDS) * 1_000_000
 }
 
 /// A running host allocates only numbers above 2^32.

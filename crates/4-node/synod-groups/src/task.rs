@@ -129,6 +129,8 @@ pub(crate) struct TaskOutput {
 pub(crate) enum TaskError {
     /// The task must be run again. It continues with its write.
     NoSpace,
+    /// The partition's state cannot be read, for this reason.
+    Unreadable(String),
     Fatal(StopReason),
 }
 
@@ -143,7 +145,10 @@ impl From<EngineError> for TaskError {
 
 /// Only writes can be retried: any other error leaves the partition half updated.
 fn fatal(error: EngineError) -> TaskError {
-    TaskError::Fatal(error.into())
+    match error {
+        EngineError::Damaged(reason) => TaskError::Unreadable(reason),
+        error => TaskError::Fatal(error.into()),
+    }
 }
 
 impl StateMachine {
@@ -257,10 +262,13 @@ impl StateMachine {
         self.unwritten = WriteBatch::default();
         let Some(partition) = &mut self.partition else { return Ok(()) };
         partition.on_written();
-        for (id, query) in self.input.queries.drain(..) {
-            let answer = partition.query(query).map_err(fatal)?;
-            self.output.answers.push((id, answer.map(Outcome::Answer).ok_or(CallError::Malformed)));
+        for (id, query) in &self.input.queries {
+            let answer = partition.query(query.clone()).map_err(fatal)?;
+            self.output
+                .answers
+                .push((*id, answer.map(Outcome::Answer).ok_or(CallError::Malformed)));
         }
+        self.input.queries.clear();
         if let Some(input) = self.input.leader.take() {
             assert_eq!(input.term, self.record.applied.term, "a leader starts from the whole log");
             self.output.execution = Some(partition.execute(input).map_err(fatal)?);

@@ -31,11 +31,19 @@ impl Storage {
         Scope::new(self.engine.clone(), prefix.start())
     }
 
-    /// Only between two tasks of the replica.
-    pub(crate) fn view(&self, prefix: StatePrefix) -> Result<View, EngineError> {
-        let files = FileView::new(self.files.clone(), prefix.0, &self.scope(prefix))?;
+    pub(crate) fn has_damaged_files(&self, prefix: StatePrefix) -> bool {
+        !self.files.damaged_files(prefix.0).is_empty()
+    }
+
+    /// Only between two tasks of the replica. `None` if its state is damaged.
+    pub(crate) fn view(&self, prefix: StatePrefix) -> Result<Option<View>, EngineError> {
+        let files = FileView::new(self.files.clone(), prefix.0, &self.scope(prefix));
+        let files = match files.map_err(|error| self.files.note_state_error(prefix.0, error)) {
+            Err(EngineError::Damaged(_)) => return Ok(None),
+            files => files?,
+        };
         let engine = Arc::new(ReadOnlyEngine::new(self.engine.long_snapshot()?));
-        Ok(View { engine, prefix, files })
+        Ok(Some(View { engine, prefix, files }))
     }
 
     /// Stores pairs of a view under a new prefix, together with `batch`.
@@ -66,6 +74,14 @@ impl View {
         Arc::new(Scope::new(self.engine.clone(), self.prefix.start()))
     }
 
+    /// Has the replica quarantined if the error says that its state is damaged. Others stop the node.
+    pub fn on_error<T>(&self, error: EngineError) -> Result<Result<T, CallError>, EngineError> {
+        match self.files.note_state_error(error) {
+            EngineError::Damaged(_) => Ok(Err(CallError::UnreadableFile)),
+            error => Err(error),
+        }
+    }
+
     /// Visits pairs until they reach `target_bytes`, and returns the next key. `visit` returns the size
     /// that a pair counts for. Files are included only if the range has no end.
     pub fn read(
@@ -76,7 +92,7 @@ impl View {
     ) -> Result<Result<Option<Bytes>, CallError>, EngineError> {
         if let Some(at) = FileCursor::from_key(from) {
             let next = self.files.read(at, target_bytes, &mut |key, value| _ = visit(key, value));
-            // The node keeps serving. The file store has noted the damage for the scrub.
+            // The node keeps serving. The file store has marked the file.
             return Ok(next
                 .map(|at| at.map(FileCursor::to_key))
                 .or(Err(CallError::UnreadableFile)));

@@ -183,6 +183,7 @@ pub fn boot(
     let storage = Storage { engine: engine.clone(), files: FileStore::open(disk)? };
     let mut groups = PartitionHost::new(config.for_host(start_number), storage);
     records.extend(groups.recover(recovered.groups)?);
+    groups.logged.on_write(&mut records);
     wal.append(&records)?;
     wal.sync()?;
 

@@ -423,6 +423,9 @@ impl Node {
         if self.groups.is_in_use {
             self.turn_groups(now, effects, earlier_batches);
         }
+        for batch in &mut effects.log[earlier_batches..] {
+            self.groups.logged.on_write(&mut batch.records);
+        }
         if let Some(reason) = self.io.stopped.clone()
             && !self.io.stop_reported
         {

@@ -1,11 +1,13 @@
 //! All table requests as one type, which is the unit of transmission and authorization.
 
 use synod_base::{ConsensusProtocol, wire};
+use synod_request::repair::Loss;
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
 
 use crate::catalog::SiteChange;
 use crate::consensus::ConsensusReport;
 use crate::overview::Overview;
+use crate::router::QuarantinedReplica;
 use crate::table::{Settings, Table, TableChange};
 
 /// The argument of the gRPC method `Ask`. Each variant corresponds to a method of `Tables`. `Create`,
@@ -26,6 +28,8 @@ pub enum Ask {
     Alter { table: String, change: TableChange },
     Consensus,
     SetConsensus(ConsensusProtocol),
+    Quarantined,
+    GiveUp { table: String, partition: u32, dry_run: bool },
 }
 
 /// The response to an [`Ask`].
@@ -40,6 +44,8 @@ pub enum Reply {
     Table(Table),
     Overview(Overview),
     Consensus(ConsensusReport),
+    Quarantined(Vec<QuarantinedReplica>),
+    GivenUp(Vec<Loss>),
 }
 
 impl Ask {
@@ -49,6 +55,8 @@ impl Ask {
         match self {
             Ask::Txn { txn, .. } => txn.writes.is_empty(),
             Ask::Scan { .. } | Ask::Describe { .. } | Ask::Overview | Ask::Consensus => true,
+            Ask::Quarantined => true,
+            Ask::GiveUp { dry_run, .. } => *dry_run,
             _ => false,
         }
     }
@@ -60,8 +68,10 @@ wire!(enum Ask {
     6 => Merge { table, at }, 7 => ChangeSite { node, change }, 8 => Overview,
     9 => CreateWith { table, settings, consensus }, 10 => Alter { table, change },
     11 => Consensus, 12 => SetConsensus(protocol),
+    45 => Quarantined, 46 => GiveUp { table, partition, dry_run },
 });
 wire!(enum Reply {
     0 => Done, 1 => Txn(result), 2 => Page(page), 3 => Table(table), 4 => Overview(overview),
     5 => Consensus(report),
+    45 => Quarantined(replicas), 46 => GivenUp(losses),
 });

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::ConsensusProtocol;
+use synod_request::repair::Loss;
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
 
 use crate::ask::{Ask, Reply};
@@ -11,6 +12,7 @@ use crate::catalog::SiteChange;
 use crate::consensus::ConsensusReport;
 use crate::error::TableError;
 use crate::overview::Overview;
+use crate::router::QuarantinedReplica;
 use crate::table::{Settings, Table, TableChange};
 
 type Result<T> = std::result::Result<T, TableError>;
@@ -159,6 +161,32 @@ pub trait Tables: Clone + Send + Sync + 'static {
         protocol: ConsensusProtocol,
     ) -> impl Future<Output = Result<()>> + Send {
         async move { self.ask(Ask::SetConsensus(protocol)).await.map(drop) }
+    }
+
+    /// The replicas with missing or corrupt data, on the nodes that respond.
+    fn quarantined(&self) -> impl Future<Output = Result<Vec<QuarantinedReplica>>> + Send {
+        async move {
+            match self.ask(Ask::Quarantined).await? {
+                Reply::Quarantined(replicas) => Ok(replicas),
+                _ => Err(TableError::unexpected()),
+            }
+        }
+    }
+
+    /// Gives up the data of a partition of which no copy is left, and returns what it was. A dry run changes
+    /// nothing. Files that lose data keep their paths until the caller removes them.
+    fn give_up(
+        &self,
+        table: &str,
+        partition: u32,
+        dry_run: bool,
+    ) -> impl Future<Output = Result<Vec<Loss>>> + Send {
+        async move {
+            match self.ask(Ask::GiveUp { table: table.into(), partition, dry_run }).await? {
+                Reply::GivenUp(losses) => Ok(losses),
+                _ => Err(TableError::unexpected()),
+            }
+        }
     }
 
     /// Returns the catalog and the state of every node's replicas.

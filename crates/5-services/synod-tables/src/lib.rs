@@ -35,10 +35,12 @@ pub use reconciler::{
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use restore::RestoredCatalog;
 pub use router::{
-    Capture, CapturedPartition, NewTopic, Router, Section, TopicCatalog, TopicConfig,
+    Capture, CapturedPartition, NewTopic, QuarantinedReplica, Router, Section, TopicCatalog,
+    TopicConfig,
 };
 pub use synod_base::{ConsensusProtocol, GroupId};
 pub use synod_request::groups::{HostReport, ReplicaReport};
+pub use synod_request::repair::Loss;
 pub use synod_request::rows::{
     Expect, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page,
     Span, Summary, Txn, TxnResult,

@@ -82,6 +82,10 @@ impl Overview {
         self.surveys.iter().find(|(id, _)| *id == node).map(|(_, survey)| survey)
     }
 
+    pub(crate) fn responding(&self) -> Vec<NodeId> {
+        self.surveys.iter().map(|(node, _)| *node).collect()
+    }
+
     /// The name of a member, or its ID if it is unnamed or removed.
     #[must_use]
     pub fn name(&self, node: NodeId) -> String {
@@ -115,7 +119,9 @@ impl Overview {
             let status = statuses.get(&partition.group);
             let voters = status.map_or(&partition.nodes, |status| &status.report.voters);
             let has_replica = |own: &HostReport| {
-                own.replicas.binary_search_by_key(&partition.group, |one| one.group).is_ok()
+                let found = own.replicas.binary_search_by_key(&partition.group, |one| one.group);
+                // This node may have the last intact copy of a quarantined replica's file.
+                found.is_ok_and(|index| own.replicas[index].remembers)
             };
             let is_up = |voter: &&NodeId| self.survey(**voter).is_some_and(has_replica);
             let others = voters.iter().filter(|voter| **voter != node).filter(is_up).count();

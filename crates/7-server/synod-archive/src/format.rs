@@ -44,11 +44,33 @@ wire!(struct Manifest { time_ms, cluster, revision, is_stale, protocol, expected
 wire!(enum Record { 0 => Snapshot(bytes), 1 => Partition { group, pairs } });
 
 impl Manifest {
-    /// Whether it is consistent but lacks partitions. Its file's name says so.
+    /// Whether it is consistent but lacks partitions, or parts of them. Its file's name says so.
     #[must_use]
     pub fn is_partial(&self) -> bool {
-        let tables = &self.capture.catalog.tables;
-        !self.is_stale && tables.iter().any(|table| !self.missing(table).is_empty())
+        !self.is_stale && !self.gaps().is_empty()
+    }
+
+    /// Describes each table of which partitions are missing or damaged.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<String> {
+        let mut gaps = Vec::new();
+        for table in &self.capture.catalog.tables {
+            let (mut missing, mut damaged) = (Vec::new(), Vec::new());
+            for (index, partition) in table.all_partitions().enumerate() {
+                match self.capture.partition(partition.group) {
+                    None => missing.push(index.to_string()),
+                    Some(view) if view.is_damaged() => damaged.push(index.to_string()),
+                    Some(_) => {}
+                }
+            }
+            for (state, indexes) in [("missing", missing), ("damaged", damaged)] {
+                if !indexes.is_empty() {
+                    let indexes = indexes.join(", ");
+                    gaps.push(format!("{state} partitions of table {}: {indexes}", table.name));
+                }
+            }
+        }
+        gaps
     }
 
     /// The indexes of a table's partitions that the backup lacks. Only a stale or partial one lacks any.

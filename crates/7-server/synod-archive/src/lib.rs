@@ -22,3 +22,6 @@ pub use rows::TableRows;
 
 /// The key that holds the time of the last complete backup, in seconds since 1970.
 pub const LAST_BACKUP_KEY: &str = "synod/backup/last";
+
+/// Exists while the newest backup is partial. Its value is that backup's time, as for [`LAST_BACKUP_KEY`].
+pub const PARTIAL_BACKUP_KEY: &str = "synod/backup/partial";

@@ -1,8 +1,8 @@
-//! Repairs a member whose files are corrupt. The node stops and leaves a record. Its next start asks the
-//! peers to replace it (`peer/replace.rs`), deletes its state, and joins as a new member.
+//! Repairs a member whose engine or WAL is corrupt. The node stops and leaves a record. Its next start asks
+//! the peers to replace it (`peer/replace.rs`), deletes its state, and joins as a new member.
 //!
 //! All partitions share the engine's files, and a corrupt block also stops their compaction. So it is the
-//! whole node that is rebuilt.
+//! whole node that is rebuilt. A damaged segment file only quarantines its replica.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -45,7 +45,7 @@ pub(crate) fn on_boot_error(options: &ServerOptions, error: &ServerError) {
 pub(crate) fn on_stop(data: &Path, storage: &Storage, error: &ServerError) {
     let verify = || storage.engine.verify(&mut |_| ControlFlow::Continue(())).err();
     if matches!(error, ServerError::Engine(_) | ServerError::Stopped(StopReason::Storage(_)))
-        && let Some(EngineError::Damaged(_)) = storage.files.damage().or_else(verify)
+        && let Some(EngineError::Damaged(_)) = verify()
     {
         schedule(data, error);
     }

@@ -24,6 +24,7 @@ mod files;
 mod gateway;
 mod generate;
 mod get;
+mod give_up;
 mod health;
 mod http;
 mod id;
@@ -142,6 +143,7 @@ enum Command {
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
     Recover(recover::Recover),
+    GiveUp(give_up::GiveUp),
     Import(import::Import),
     Status(status::Status),
     Health(health::Health),
@@ -211,6 +213,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),
         Command::Recover(command) => command.run(),
+        Command::GiveUp(command) => command.run(),
         Command::Import(command) => command.run(),
         Command::Status(command) => command.run(),
         Command::Health(command) => command.run(),

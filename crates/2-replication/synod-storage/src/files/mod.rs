@@ -7,6 +7,7 @@
 //! All replicas of a partition append the same bytes to the same file numbers, and never reuse a number. So
 //! a lagging replica's file is a prefix of the leader's, and a snapshot needs to send only the rest.
 
+mod damage;
 mod set;
 mod store;
 mod table;

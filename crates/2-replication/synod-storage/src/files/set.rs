@@ -35,7 +35,7 @@ struct Checkpoint {
 }
 
 impl FileSet {
-    /// Deletes the owner's files that the file table in `state` does not list.
+    /// Deletes the owner's files that the file table in `state` does not list, and marks missing ones.
     pub fn open(
         store: Arc<FileStore>,
         owner: u64,
@@ -44,9 +44,10 @@ impl FileSet {
         let mut found = store.files_of(owner);
         for (number, contents) in table::load(state)? {
             let id = FileId { owner, number };
-            let missing = || EngineError::Damaged(format!("{} is missing", id.path()));
-            found.remove(&number).ok_or_else(missing)?;
             store.lock().files.insert(id, contents);
+            if found.remove(&number).is_none() {
+                store.mark_missing(id);
+            }
         }
         found.into_keys().try_for_each(|number| store.delete_now(FileId { owner, number }))?;
         let (buffers, appended, removed, checkpoints, unlisted) = Default::default();

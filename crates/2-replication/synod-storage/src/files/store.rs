@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-use synod_base::disk::{Disk, OpenMode};
+use synod_base::disk::{Disk, DiskFile, OpenMode};
 
 use super::FileCursor;
+use super::damage::{Damage, Mark, parse_marker};
 use super::table::{self, Contents, FileTable};
 use crate::engine::{Engine, EngineError, EngineRead};
 
@@ -28,7 +29,7 @@ pub struct FileId {
 
 /// Any thread may use it, but each owner has one writer. The executor calls [`FileStore::sync`].
 pub struct FileStore {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     state: Mutex<State>,
     /// Syncs are numbered from 1. The first counter changes only while `state` is locked.
     pub(super) started_sync: AtomicU64,
@@ -43,14 +44,14 @@ pub(super) struct State {
     unsynced: BTreeMap<FileId, u64>,
     unsynced_bytes: u64,
     has_directory: bool,
-    has_new_names: bool,
+    pub has_new_names: bool,
     /// No table in the engine lists them, but that may not be durable yet.
     garbage: Vec<FileId>,
     /// The number of views of each owner.
     pub views: BTreeMap<u64, usize>,
     /// After a failed sync, no later one proves anything.
     sync_error: Option<String>,
-    damage: Option<String>,
+    pub damage: Damage,
     syncer: Option<Waker>,
 }
 
@@ -63,7 +64,12 @@ impl FileStore {
         };
         let files =
             names.iter().filter_map(|name| Some((FileId::parse(name)?, Contents::default())));
-        let state = Mutex::new(State { files: files.collect(), ..State::default() });
+        let mut state = State { files: files.collect(), ..State::default() };
+        for id in names.iter().filter_map(|name| parse_marker(name)) {
+            state.files.insert(id, Contents::default());
+            state.damage.files.insert(id, Mark::default());
+        }
+        let state = Mutex::new(state);
         Ok(Arc::new(FileStore { disk, state, started_sync: 0.into(), completed_sync: 0.into() }))
     }
 
@@ -76,12 +82,11 @@ impl FileStore {
         let (path, known) = (id.path(), self.lock().files.get(&id).copied());
         let write = || {
             if known.is_none() {
-                self.create_directory()?;
-                self.disk.open(&path, OpenMode::CreateNew)?;
+                self.create(id)?;
                 self.lock().files.insert(id, Contents::default());
             }
             let before = known.unwrap_or_default();
-            self.disk.open(&path, OpenMode::Existing)?.write_at(before.length, bytes)?;
+            self.open_for_writing(id)?.write_at(before.length, bytes)?;
             Ok(before.extended(bytes))
         };
         let contents = write().map_err(|error| from_io(&path, &error))?;
@@ -101,6 +106,51 @@ impl FileStore {
         sync
     }
 
+    /// Returns the number of the sync that covers a write to the middle of a file.
+    pub(super) fn request_sync(&self, id: FileId, size_bytes: u64) -> u64 {
+        let mut state = self.lock();
+        let sync = self.started_sync.load(SeqCst) + 1;
+        state.unsynced.insert(id, sync);
+        state.unsynced_bytes += size_bytes;
+        state.has_new_names = true;
+        sync
+    }
+
+    /// A file that has disappeared is marked and created again, so that its replica can continue.
+    pub(super) fn open_for_writing(&self, id: FileId) -> io::Result<Box<dyn DiskFile>> {
+        match self.disk.open(&id.path(), OpenMode::Existing) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                let file = self.create(id)?;
+                self.mark_missing(id);
+                // The mark may be from a time when the directory was missing too.
+                self.write_marker(id);
+                Ok(file)
+            }
+            opened => opened,
+        }
+    }
+
+    fn create(&self, id: FileId) -> io::Result<Box<dyn DiskFile>> {
+        self.create_directory()?;
+        match self.disk.open(&id.path(), OpenMode::CreateNew) {
+            // A repair and the owner can both find a file missing.
+            Err(error)
+                if error.kind() == ErrorKind::AlreadyExists
+                    && self.lock().files.contains_key(&id) =>
+            {
+                self.disk.open(&id.path(), OpenMode::Existing)
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                // This fails if the whole data directory is gone, which must not be created again.
+                self.disk.list("")?;
+                self.lock().has_directory = false;
+                self.create_directory()?;
+                self.disk.open(&id.path(), OpenMode::CreateNew)
+            }
+            created => created,
+        }
+    }
+
     fn create_directory(&self) -> io::Result<()> {
         if !self.lock().has_directory {
             self.disk.create_dir_all(DIRECTORY)?;
@@ -112,13 +162,27 @@ impl FileStore {
 
     /// Fills the buffer. A file that is missing or too short counts as `Damaged`.
     pub fn read(&self, id: FileId, position: u64, buffer: &mut [u8]) -> Result<(), EngineError> {
+        match self.read_some(id, position, buffer)? == buffer.len() {
+            true => Ok(()),
+            false => Err(EngineError::Damaged(format!("{} is too short", id.path()))),
+        }
+    }
+
+    /// Returns how many bytes it has read, which is fewer only at the end of the file.
+    pub(super) fn read_some(
+        &self,
+        id: FileId,
+        position: u64,
+        buffer: &mut [u8],
+    ) -> Result<usize, EngineError> {
         let path = id.path();
         let file = self.disk.open(&path, OpenMode::Existing);
-        match file.and_then(|file| file.read_at(position, buffer)) {
-            Ok(length) if length == buffer.len() => Ok(()),
-            Ok(_) => Err(EngineError::Damaged(format!("{path} is too short"))),
-            Err(error) => Err(from_io(&path, &error)),
-        }
+        file.and_then(|file| file.read_at(position, buffer)).map_err(|error| {
+            match error.raw_os_error() {
+                Some(EIO) => EngineError::Damaged(format!("{path}: {error}")),
+                _ => from_io(&path, &error),
+            }
+        })
     }
 
     /// Whether so much is unsynced that a sync should start now. If not, `waker` is woken when it is.
@@ -136,7 +200,7 @@ impl FileStore {
     /// Whether [`FileStore::sync`] has anything to do.
     pub fn needs_sync(&self) -> bool {
         let state = self.lock();
-        state.unsynced_bytes > 0 || !state.garbage.is_empty()
+        state.unsynced_bytes > 0 || state.has_new_names || !state.garbage.is_empty()
     }
 
     /// Makes all earlier appends durable, and deletes unused files. One call runs at a time. An error must
@@ -172,7 +236,11 @@ impl FileStore {
         };
         let mut result = ids.iter().try_for_each(sync);
         if has_new_names && result.is_ok() {
-            result = self.disk.sync_dir(DIRECTORY);
+            result = match self.disk.sync_dir(DIRECTORY) {
+                // The next access to each file marks it as missing.
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                synced => synced,
+            };
         }
         let mut state = self.lock();
         if let Err(error) = result {
@@ -199,6 +267,7 @@ impl FileStore {
 
     pub(super) fn delete_now(&self, id: FileId) -> Result<(), EngineError> {
         self.lock().files.remove(&id);
+        self.unmark(id);
         match self.disk.remove(&id.path()) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(from_io(&id.path(), &error)),
             _ => Ok(()),
@@ -234,21 +303,31 @@ impl FileStore {
     /// Starts a new owner with hard links to the files of an older state of the same partition. A file that
     /// cannot be linked is left out, and so will be received.
     pub fn link_files(&self, from: u64, to: u64) {
+        let damaged = self.damaged_files(from);
         for (number, contents) in self.files_of(from) {
             let (old, new) = (FileId { owner: from, number }, FileId { owner: to, number });
             if self.disk.hard_link(&old.path(), &new.path()).is_ok() {
                 let mut state = self.lock();
                 state.has_new_names = true;
                 self.set_unsynced(&mut state, new, contents);
+                drop(state);
+                if damaged.contains_key(&number) {
+                    self.mark(new, &format!("{} is damaged", old.path()));
+                }
             }
         }
     }
 
-    /// Stores what a view has read. A chunk that does not continue its file is left out.
+    /// Stores what a view has read. A chunk that does not continue its file is left out. An empty one ends a
+    /// file that is damaged at the sender.
     pub fn receive(&self, owner: u64, at: FileCursor, bytes: &[u8]) -> Result<(), EngineError> {
         let id = FileId { owner, number: at.number };
         let known = self.lock().files.get(&id).copied();
-        if at.before.length > 0 && known != Some(at.before) {
+        if bytes.is_empty() {
+            self.lock().files.insert(id, at.before);
+            self.mark(id, &format!("{} was copied from a damaged file", id.path()));
+            return Ok(());
+        } else if at.before.length > 0 && known != Some(at.before) {
             return Ok(());
         } else if at.before.length == 0 && known.is_some() {
             self.delete_now(id)?;
@@ -272,39 +351,29 @@ impl FileStore {
         self.lock().files.values().map(|contents| contents.length).sum()
     }
 
-    /// Remembers the error if it says that a file is corrupt, and returns it.
-    pub fn note_error(&self, error: EngineError) -> EngineError {
-        if let EngineError::Damaged(what) = &error {
-            self.lock().damage = Some(what.clone());
-        }
-        error
-    }
-
-    /// The last corruption that a read has found.
-    pub fn damage(&self) -> Option<EngineError> {
-        self.lock().damage.clone().map(EngineError::Damaged)
-    }
-
-    /// Like [`Engine::verify`].
+    /// Like [`Engine::verify`], but it continues after a damaged file, and marks each one.
     pub fn verify(
         &self,
         pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
-        let files = self.lock().files.clone();
+        let (files, mut result) = (self.lock().files.clone(), Ok(()));
         for (id, expected) in files {
             let mut seen = Contents::default();
             while seen.length < expected.length {
                 if pace(VERIFY_BYTES).is_break() {
-                    return Ok(());
+                    return result;
                 }
                 match self.read_checked(id, &mut seen, expected, VERIFY_BYTES) {
                     Ok(_) => {}
                     Err(_) if !self.lock().files.contains_key(&id) => break,
-                    Err(error) => return Err(self.note_error(error)),
+                    Err(error) => {
+                        result = Err(self.note_error(id, error));
+                        break;
+                    }
                 }
             }
         }
-        Ok(())
+        result
     }
 
     /// Reads the bytes after `seen`, and verifies the checksum if they are the last.
@@ -332,17 +401,17 @@ impl FileId {
         format!("{DIRECTORY}/{:016x}-{:08x}", self.owner, self.number)
     }
 
-    fn parse(name: &str) -> Option<Self> {
+    pub(super) fn parse(name: &str) -> Option<Self> {
         let ((owner, number), hex) = (name.split_once('-')?, |own| u64::from_str_radix(own, 16));
         Some(FileId { owner: hex(owner).ok()?, number: hex(number).ok()? })
     }
 }
 
-fn ids_of(owner: u64) -> RangeInclusive<FileId> {
+pub(super) fn ids_of(owner: u64) -> RangeInclusive<FileId> {
     FileId { owner, number: 0 }..=FileId { owner, number: u64::MAX }
 }
 
-fn from_io(path: &str, error: &io::Error) -> EngineError {
+pub(super) fn from_io(path: &str, error: &io::Error) -> EngineError {
     let what = format!("{path}: {error}");
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => EngineError::NoSpace(what),
@@ -353,4 +422,6 @@ fn from_io(path: &str, error: &io::Error) -> EngineError {
 
 /// The log keeps what is unsynced, also in memory.
 const SYNC_AT_BYTES: u64 = 8 * 1024 * 1024;
+/// The error number of an unreadable sector.
+const EIO: i32 = 5;
 const VERIFY_BYTES: usize = 1024 * 1024;

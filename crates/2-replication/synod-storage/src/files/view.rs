@@ -1,6 +1,7 @@
 //! [`FileView`]: a replica's files as of an engine snapshot, for state transfers and backups.
 //!
 //! They travel as key-value pairs after those of the engine. The key of a chunk is a [`FileCursor`].
+//! Of a file that is marked as damaged, the readable bytes are sent, and then an empty chunk.
 
 use std::sync::Arc;
 
@@ -16,6 +17,8 @@ pub struct FileView {
     store: Arc<FileStore>,
     owner: u64,
     table: FileTable,
+    /// As of the view's creation. Damage that is found later fails the read.
+    damaged: FileTable,
     /// What the receiver already has.
     pub skipped: FileTable,
 }
@@ -52,7 +55,20 @@ impl FileView {
     ) -> Result<Self, EngineError> {
         let table = table::load(state)?;
         *store.lock().views.entry(owner).or_default() += 1;
-        Ok(FileView { store, owner, table, skipped: FileTable::new() })
+        let mut damaged = store.damaged_files(owner);
+        damaged.retain(|number, _| table.contains_key(number));
+        Ok(FileView { store, owner, table, damaged, skipped: FileTable::new() })
+    }
+
+    /// Whether it has files that were marked as damaged.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        !self.damaged.is_empty()
+    }
+
+    /// See [`FileStore::note_state_error`].
+    pub fn note_state_error(&self, error: EngineError) -> EngineError {
+        self.store.note_state_error(self.owner, error)
     }
 
     /// The first bytes to read in the files from this number on.
@@ -77,17 +93,47 @@ impl FileView {
         let whole = self.table.get(&number).filter(|whole| before.length < whole.length);
         let Some(&whole) = whole else { return Ok(None) };
         let id = FileId { owner: self.owner, number };
+        if self.damaged.contains_key(&number) {
+            return self.read_damaged(at, whole, max_bytes, visit);
+        }
         match self.store.read_checked(id, &mut before, whole, max_bytes) {
             Ok(bytes) => visit(&at.to_key(), &bytes),
             // The receiver's part may be the wrong one. Sending the whole file decides it.
             Err(_) if self.skipped.remove(&number).is_some() => return Ok(self.seek(number)),
-            Err(error) => return Err(self.store.note_error(error)),
+            Err(error) => return Err(self.store.note_error(id, error)),
         }
         Ok(if before == whole {
             self.seek(number + 1)
         } else {
             Some(FileCursor { number, before })
         })
+    }
+
+    fn read_damaged(
+        &self,
+        at: FileCursor,
+        whole: Contents,
+        max_bytes: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]),
+    ) -> Result<Option<FileCursor>, EngineError> {
+        let FileCursor { number, before } = at;
+        let mut bytes = vec![0; (whole.length - before.length).min(max_bytes as u64) as usize];
+        let id = FileId { owner: self.owner, number };
+        let length = match self.store.read_some(id, before.length, &mut bytes) {
+            Err(EngineError::Damaged(_)) => 0,
+            length => length?,
+        };
+        let before = before.extended(&bytes[..length]);
+        if length > 0 {
+            visit(&at.to_key(), &bytes[..length]);
+            if before.length < whole.length {
+                return Ok(Some(FileCursor { number, before }));
+            }
+        }
+        if before != whole {
+            visit(&FileCursor { number, before: whole }.to_key(), &[]);
+        }
+        Ok(self.seek(number + 1))
     }
 }
 

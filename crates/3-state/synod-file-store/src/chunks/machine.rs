@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_base::{LogStart, Wire, wire};
 use synod_request::files::{Chunk, FileError};
+use synod_request::repair::{Loss, SalvageStep};
 use synod_request::rows::Summary;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use synod_storage::files::FileSet;
@@ -178,6 +179,18 @@ impl ChunkStore {
                 Ok::<_, FileError>(chunks.filter(fits).count() as u64).to_bytes()
             }
         }
+    }
+
+    /// The command that deletes the contents to which a damaged segment file belongs.
+    #[must_use]
+    pub fn salvage(&self, file: u64) -> Option<SalvageStep> {
+        let id = self.reader.blocks().iter().find(|(_, block)| block.file == file)?.0.id;
+        let command = ChunkCommand::Delete { ids: vec![id.into()], fence: Fence::default() };
+        Some(SalvageStep {
+            commands: vec![command.to_bytes()],
+            loss: Some(Loss::File(id.0)),
+            next: None,
+        })
     }
 
     /// It has no chunks once the store is dropped.

@@ -51,7 +51,7 @@ impl ChunkReader {
         self.locate(key).is_some()
     }
 
-    /// Blocks on the disk. Corruption is also reported to the node, which then repairs itself.
+    /// Blocks on the disk. A damaged segment file is marked, which quarantines the replica.
     pub fn read(&self, key: ChunkKey) -> Result<Option<Chunk>, FileError> {
         let Some((file, position, stored)) = self.locate(key) else { return Ok(None) };
         let mut bytes = vec![0; stored.length as usize];
@@ -66,7 +66,7 @@ impl ChunkReader {
         };
         // The block, or the whole replica, may have been deleted during the read.
         let is_in_use = self.has(key) && self.store.has_files(self.owner);
-        let error = if is_in_use { self.store.note_error(error) } else { error };
+        let error = if is_in_use { self.store.note_error(file, error) } else { error };
         Err(FileError::Unavailable(error.to_string()))
     }
 

@@ -105,7 +105,9 @@ impl PartitionHost {
         read: impl FnOnce(&mut View, Kind) -> Result<CallResult, EngineError>,
     ) -> Result<CallResult, EngineError> {
         let view = self.backups.get_mut(&backup).and_then(|own| own.views.get_mut(&group));
-        view.map_or(Ok(Err(CallError::NoReplica)), |(view, kind)| read(view, *kind))
+        view.map_or(Ok(Err(CallError::NoReplica)), |(view, kind)| {
+            read(view, *kind).or_else(|error| view.on_error(error))
+        })
     }
 
     /// Called between two tasks of the replica, after one that has written all changes.
@@ -121,11 +123,20 @@ impl PartitionHost {
             return Ok(());
         }
         let kind = record.kind.and_then(|id| kinds::find(self.config.kinds, id));
-        let view = (self.storage.view(record.prefix)?, kind.unwrap_or(inference::WHILE_UNKNOWN));
+        let is_usable = |view: &View| !view.files.is_damaged() || self.peers.knows_repairs(id.node);
+        let Some(view) = self.storage.view(record.prefix)?.filter(is_usable) else {
+            self.out.reject([id], CallError::UnreadableFile);
+            return Ok(());
+        };
+        let outcome = match view.files.is_damaged() {
+            true => Outcome::CapturedDamaged(record.applied),
+            false => Outcome::Captured(record.applied),
+        };
+        let view = (view, kind.unwrap_or(inference::WHILE_UNKNOWN));
         let own = self.backups.entry(backup).or_default();
         own.views.insert(group, view);
         own.expires_at = now + VIEW_TIMEOUT;
-        self.out.answers.push((id, Ok(Outcome::Captured(record.applied))));
+        self.out.answers.push((id, Ok(outcome)));
         Ok(())
     }
 

@@ -14,6 +14,7 @@ use synod_request::groups::{
 };
 
 use super::PartitionHost;
+use super::repairs::answer;
 use super::space::Admission;
 use crate::effects::StopReason;
 use crate::kinds::inference;
@@ -162,6 +163,9 @@ impl PartitionHost {
             {
                 Err(CallError::OutdatedNode(peer))
             }
+            Call::Quarantines | Call::Repair { .. } if !self.peers.knows_repairs(peer) => {
+                Err(CallError::OutdatedNode(peer))
+            }
             Call::Leader { call: LeaderCall::Progress, .. }
                 if !self.peers.reports_progress(peer) =>
             {
@@ -190,6 +194,8 @@ impl PartitionHost {
             Call::CreateUntyped(groups) => {
                 Some(self.create(None, ConsensusProtocol::Raft, groups)?)
             }
+            Call::Quarantines => Some(Ok(answer(&self.quarantines()))),
+            Call::Repair { group, call } => self.serve_repair(id, group, call)?,
             Call::Remove(groups) => return self.remove((id, groups)),
             Call::Protocols => {
                 let all = self.replicas.iter().map(|(id, one)| (*id, one.core.protocol()));
@@ -208,8 +214,16 @@ impl PartitionHost {
 
     /// Reports all replicas without waking them.
     fn host_report(&self) -> HostReport {
-        let last = [self.replicas.keys().next_back(), self.tombstones.keys().next_back()];
-        let reports = self.replicas.iter().map(|(id, one)| one.report(!self.awake.contains(id)));
+        let last = [
+            self.replicas.keys().next_back(),
+            self.unreadable.keys().next_back(),
+            self.tombstones.keys().next_back(),
+        ];
+        let reports = self.replicas.iter().map(|(id, one)| {
+            let mut report = one.report(!self.awake.contains(id));
+            report.remembers &= !self.storage.has_damaged_files(one.prefix);
+            report
+        });
         HostReport {
             is_full: self.lacks_room(),
             highest: last.into_iter().flatten().max().copied().unwrap_or_default(),
@@ -255,7 +269,12 @@ impl PartitionHost {
             {
                 Err(CallError::Malformed)
             }
-            LeaderCall::Reconfigure(voters) => Ok(Some(replica.reconfigure(&voters, &self.peers))),
+            LeaderCall::Reconfigure(voters) => {
+                Ok(Some(match self.storage.has_damaged_files(replica.prefix) {
+                    true => replica.reconfigure_quarantined(&voters, &self.peers),
+                    false => replica.reconfigure(&voters, &self.peers),
+                }))
+            }
             LeaderCall::Interrupt => Ok(Some(Outcome::Answer(replica.interrupt(now).to_bytes()))),
             LeaderCall::Pause(backup) => replica.pause(now, Capture { id, backup }).map(|()| None),
             LeaderCall::Confirm { backup, position } => {

@@ -10,6 +10,7 @@ impl PartitionHost {
     pub fn check(&self) {
         let mut prefixes = BTreeSet::new();
         let live = self.replicas.values().map(|replica| replica.prefix);
+        let live = live.chain(self.unreadable.values().map(|replica| replica.prefix));
         let garbage = self.garbage.iter().map(|(prefix, _)| *prefix);
         for prefix in live.chain(garbage).chain(self.transfers.incoming_prefixes()) {
             assert!(prefixes.insert(prefix), "{prefix:?} has two owners");
@@ -19,6 +20,7 @@ impl PartitionHost {
             replica.check();
             assert!(*group > COORDINATION, "a partition has a reserved group ID");
             assert!(!self.tombstones.contains_key(group), "group {group} also has a tombstone");
+            assert!(!self.unreadable.contains_key(group), "group {group} is also unreadable");
             let is_runnable = self.tasks.runnable.contains(group);
             assert!(!is_runnable || !replica.is_task_running(), "group {group} would run twice");
             if !self.ready.contains(group) {

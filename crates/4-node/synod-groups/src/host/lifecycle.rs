@@ -16,10 +16,13 @@ use synod_storage::engine::{EngineError, WriteBatch};
 use synod_storage::wal::{LogRecord, RecoveredGroup};
 use thiserror::Error;
 
+use super::quarantine::Unreadable;
 use super::{PartitionHost, had_space};
 use crate::config::COORDINATION;
 use crate::effects::StopReason;
 use crate::kinds::{self, inference};
+use crate::logged::Logged;
+use crate::marks::Marks;
 use crate::partition::Kind;
 use crate::record::{Record, ReplicaRecord, StatePrefix, Tombstone};
 use crate::replica::Replica;
@@ -46,6 +49,7 @@ impl PartitionHost {
         &mut self,
         mut logs: BTreeMap<GroupId, RecoveredGroup>,
     ) -> Result<Vec<LogRecord>, OpenError> {
+        self.logged = Logged::new(logs.clone());
         logs.remove(&COORDINATION);
         let records = Record::load_all(&*self.storage.engine)?;
         if !records.is_empty() {
@@ -70,9 +74,10 @@ impl PartitionHost {
         for prefix in StatePrefix::load_garbage(&*self.storage.engine)? {
             self.discard(prefix);
         }
-        let live = BTreeSet::from_iter(self.replicas.values().map(|replica| replica.prefix.0));
+        let groups = self.replicas.keys().chain(self.unreadable.keys());
+        let live = BTreeSet::from_iter(groups.filter_map(|group| Some(self.prefix_of(*group)?.0)));
         self.storage.files.retain_owners(|owner| live.contains(&owner));
-        self.is_in_use = !self.replicas.is_empty() || !self.garbage.is_empty();
+        self.is_in_use = !live.is_empty() || !self.garbage.is_empty();
         self.logged_bytes = self.replicas.values().map(|replica| replica.core.log_bytes()).sum();
         Ok(std::mem::take(&mut self.out.records))
     }
@@ -89,7 +94,7 @@ impl PartitionHost {
             if !self.can_host(group, kind, &membership) {
                 return Ok(Err(CallError::Malformed));
             }
-            if self.replicas.contains_key(&group) || self.tombstones.contains_key(&group) {
+            if self.prefix_of(group).is_some() || self.tombstones.contains_key(&group) {
                 continue;
             }
             let (prefix, applied) = (StatePrefix(self.next_number()), INITIAL_POSITION);
@@ -126,6 +131,10 @@ impl PartitionHost {
             Some(core) => {
                 at.index > core.status().commit_index && core.term_at(at.index) != Some(at.term)
             }
+            // It keeps its log, so any state will do from which that log continues.
+            None if self.unreadable.contains_key(&group) => {
+                at.index >= self.log_of(group).start.index && self.is_log_durable(group)
+            }
             None => self.tombstones.get(&group).is_none_or(|gone| at.index > gone.index),
         }
     }
@@ -142,6 +151,7 @@ impl PartitionHost {
     ) -> Result<bool, StopReason> {
         assert!(self.needs_snapshot(group, record.applied), "acknowledged entries would be lost");
         record.vote = later(self.vote_in(group), record.vote);
+        let log = self.unreadable.contains_key(&group).then(|| self.log_of(group));
         let mut batch = WriteBatch::default();
         record.prefix.unmark_garbage(&mut batch);
         record.save(group, &mut batch);
@@ -149,7 +159,7 @@ impl PartitionHost {
             return Ok(false);
         }
         self.tombstones.remove(&group);
-        self.open(group, record, None).map_err(|error| StopReason::Storage(error.to_string()))?;
+        self.open(group, record, log).map_err(|error| StopReason::Storage(error.to_string()))?;
         Ok(true)
     }
 
@@ -184,6 +194,7 @@ impl PartitionHost {
             _ if group <= COORDINATION => return Ok(Err(CallError::Malformed)),
             (None, _) => LogIndex(u64::MAX),
             (Some(at), Some(replica)) if replica.last_change <= (at.term, at.index) => at.index,
+            (Some(at), None) if self.is_unreadable_before(group, at) => at.index,
             // With a later change in its log it may be a member again, and part of a quorum.
             (Some(_), _) => return Ok(Ok(())),
         };
@@ -204,13 +215,16 @@ impl PartitionHost {
     /// Writes a batch with the group's new record, and closes its old replica.
     fn replace(&mut self, group: GroupId, mut batch: WriteBatch) -> Result<bool, StopReason> {
         assert!(!self.is_task_running(group), "a task could overwrite the record");
-        if let Some(old) = self.replicas.get(&group) {
-            old.prefix.mark_garbage(&mut batch);
+        if let Some(old) = self.prefix_of(group) {
+            old.mark_garbage(&mut batch);
         }
         if !had_space(self.storage.engine.write(batch))? {
             return Ok(false);
         }
         self.must_persist = true;
+        if let Some(old) = self.unreadable.remove(&group) {
+            self.discard(old.prefix);
+        }
         if let Some(old) = self.replicas.remove(&group) {
             self.readers.set(group, None);
             self.discard(old.prefix);
@@ -219,12 +233,21 @@ impl PartitionHost {
         Ok(true)
     }
 
+    /// Whether the group has an unreadable replica here whose log ends no later than `at`.
+    fn is_unreadable_before(&self, group: GroupId, at: LogStart) -> bool {
+        let last = self.log_bounds(group).last;
+        self.unreadable.contains_key(&group) && (last.term, last.index) <= (at.term, at.index)
+    }
+
     fn vote_in(&self, group: GroupId) -> HardState {
+        if self.unreadable.contains_key(&group) {
+            return self.log_of(group).hard_state;
+        }
         let live = self.replicas.get(&group).map(|replica| replica.vote);
         live.or(self.tombstones.get(&group).map(|gone| gone.vote)).unwrap_or_default()
     }
 
-    fn open(
+    pub(super) fn open(
         &mut self,
         group: GroupId,
         mut record: ReplicaRecord,
@@ -240,26 +263,22 @@ impl PartitionHost {
         if log.hard_state != record.vote {
             self.out.records.push(LogRecord::HardState { group, state: record.vote });
         }
-        let kind = self.kind_of(group, &record)?;
-        record.kind = kind.map(|kind| kind.id);
-        let kind = kind.unwrap_or(inference::WHILE_UNKNOWN);
-        let machine = StateMachine::open(&self.config, self.storage.clone(), group, record, kind)?;
+        log.hard_state = record.vote;
+        let (prefix, stored) = (record.prefix, record.applied.index);
+        let (kind, machine) = match self.open_state(group, record) {
+            Err(EngineError::Damaged(reason)) => {
+                let marks = Marks::default();
+                self.keep_unreadable(group, Unreadable { prefix, stored, marks, reason });
+                return Ok(());
+            }
+            opened => opened?,
+        };
         // What a flush had reached was committed, so it is applied again even without a leader.
         let flushed = machine.output.status.consistent_from;
         let is_logged = flushed > log.start.index && term_at(&log, flushed).is_some();
-        let (record, timing) = (&machine.record, self.config.timing);
-        let start = CoreStart {
-            node: self.config.node,
-            seed: self.config.seed ^ u64::from(group.0).rotate_left(24),
-            hard_state: record.vote,
-            start: log.start,
-            entries: log.entries.clone(),
-            committed: log.committed.max(is_logged.then_some(flushed)),
-            membership: record.membership.clone(),
-            applied: record.applied.index,
-            ticks: CoreTicks { heartbeat: timing.heartbeat_ticks, election: timing.election_ticks },
-        };
-        let core = new_core(start)?;
+        log.committed = log.committed.max(is_logged.then_some(flushed));
+        let membership = machine.record.membership.clone();
+        let core = new_core(self.core_start(group, &log, membership, stored))?;
         self.readers.set(group, machine.partition.as_ref().and_then(|own| own.reader()));
         let mut replica = Replica::new(&self.config, core, kind, machine);
         replica.on_appended(&log.entries);
@@ -267,6 +286,38 @@ impl PartitionHost {
         self.replicas.insert(group, Box::new(replica));
         self.wake(group);
         Ok(())
+    }
+
+    fn open_state(
+        &self,
+        group: GroupId,
+        mut record: ReplicaRecord,
+    ) -> Result<(Kind, Box<StateMachine>), EngineError> {
+        let kind = self.kind_of(group, &record)?;
+        record.kind = kind.map(|kind| kind.id);
+        let kind = kind.unwrap_or(inference::WHILE_UNKNOWN);
+        Ok((kind, StateMachine::open(&self.config, self.storage.clone(), group, record, kind)?))
+    }
+
+    pub(super) fn core_start(
+        &self,
+        group: GroupId,
+        log: &RecoveredGroup,
+        membership: Membership,
+        applied: LogIndex,
+    ) -> CoreStart {
+        let timing = self.config.timing;
+        CoreStart {
+            node: self.config.node,
+            seed: self.config.seed ^ u64::from(group.0).rotate_left(24),
+            hard_state: log.hard_state,
+            start: log.start,
+            entries: log.entries.clone(),
+            committed: log.committed,
+            membership,
+            applied,
+            ticks: CoreTicks { heartbeat: timing.heartbeat_ticks, election: timing.election_ticks },
+        }
     }
 
     fn kind_of(&self, group: GroupId, record: &ReplicaRecord) -> Result<Option<Kind>, EngineError> {

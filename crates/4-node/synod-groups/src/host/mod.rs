@@ -10,7 +10,9 @@ mod backups;
 mod calls;
 mod invariants;
 mod lifecycle;
+mod quarantine;
 mod quiescence;
+mod repairs;
 mod retention;
 mod snapshots;
 mod space;
@@ -31,6 +33,7 @@ use crate::config::HostConfig;
 use crate::duplicates::Duplicates;
 use crate::effects::{LogBatch, StopReason};
 use crate::full_peers::FullPeers;
+use crate::logged::Logged;
 use crate::message::{self, Frame, FrameHeader, Message};
 use crate::outbox::{LogWaiter, Outbox};
 use crate::peers::Peers;
@@ -42,6 +45,7 @@ use crate::view::Storage;
 use backups::Backups;
 use calls::Calls;
 use lifecycle::Removal;
+use quarantine::Unreadable;
 use snapshots::Transfers;
 use space::Space;
 use tasks::Tasks;
@@ -52,6 +56,8 @@ pub struct PartitionHost {
     config: HostConfig,
     pub storage: Storage,
     pub readers: Readers,
+    /// The node passes it all WAL records, also while the host is not in use.
+    pub logged: Logged,
     /// Until then it must get no turn, because the first release does not understand its frames.
     pub is_in_use: bool,
     /// Only the disk's reserve is left.
@@ -72,6 +78,7 @@ pub struct PartitionHost {
     is_stopping: bool,
 
     replicas: BTreeMap<GroupId, Box<Replica>>,
+    unreadable: BTreeMap<GroupId, Unreadable>,
     tombstones: BTreeMap<GroupId, Tombstone>,
     /// The replicas that tick. The others are quiesced.
     awake: BTreeSet<GroupId>,
@@ -113,6 +120,7 @@ impl PartitionHost {
             config,
             storage,
             readers: Readers::default(),
+            logged: Logged::default(),
             is_in_use: false,
             is_full: false,
             space: Space::default(),
@@ -125,6 +133,7 @@ impl PartitionHost {
             awaits_time: false,
             is_stopping: false,
             replicas: BTreeMap::new(),
+            unreadable: BTreeMap::new(),
             tombstones: BTreeMap::new(),
             awake: BTreeSet::new(),
             ready: BTreeSet::new(),
@@ -173,6 +182,7 @@ impl PartitionHost {
             Message::Quiesce { group, term, commit } => self.on_quiesce(from, group, term, commit),
             Message::Room(bytes) => self.on_peer_room(now, from, bytes),
             Message::Delayed(group) => self.calls.on_delayed(now, from, group),
+            Message::NeedsState(group) => self.on_needs_state(from, group)?,
             Message::NoReplica(group) => drop(self.out.snapshot_requests.insert((group, from))),
             Message::Call { id, start_number, call } => {
                 if start_number == self.config.start_number && self.duplicates.first_time(id) {
@@ -248,6 +258,7 @@ impl PartitionHost {
             // Missed ticks are skipped.
             self.next_tick = (self.next_tick + self.config.timing.tick).max(now);
             self.tick();
+            self.tick_quarantine();
             self.collect_garbage()?;
         }
         while self.timers.first().is_some_and(|(until, _)| *until <= now) {
@@ -363,7 +374,11 @@ impl PartitionHost {
     fn collect_garbage(&mut self) -> Result<(), EngineError> {
         let Some((prefix, from)) = self.garbage.front_mut() else { return Ok(()) };
         let mut batch = WriteBatch::default();
-        let next = prefix.delete_some(from, &*self.storage.engine, &mut batch)?;
+        let next = match prefix.delete_some(from, &*self.storage.engine, &mut batch) {
+            // The keys behind a corrupt block stay until the node is rebuilt.
+            Err(EngineError::Damaged(_)) => None,
+            next => next?,
+        };
         if had_space(self.storage.engine.write(batch))? {
             match next {
                 Some(next) => *from = next,

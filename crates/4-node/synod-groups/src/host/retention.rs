@@ -2,7 +2,7 @@
 //!
 //! One old entry of any group keeps its segment and all later ones, so all groups truncate together.
 //! Each time the WAL has grown by its limit, every replica marks its stored position and the engine is
-//! made durable. Then each truncates up to its previous mark.
+//! made durable. Then each truncates up to its previous mark. `logged.rs` moves the entries that remain.
 
 use synod_storage::wal::LogRecord;
 
@@ -26,11 +26,14 @@ impl PartitionHost {
         }
         self.logged_bytes = 0;
         self.replicas.values_mut().for_each(|replica| replica.marks.set(replica.stored));
+        self.unreadable.values_mut().for_each(|replica| replica.marks.set(replica.stored));
         true
     }
 
     /// The engine is durable as of the last mark.
     pub fn truncate_logs(&mut self) {
+        self.logged.on_truncation(self.config.mark_every_bytes);
+        self.truncate_unreadable_logs();
         for (group, replica) in &mut self.replicas {
             let followers = replica.core.progress().into_iter();
             let alive = followers.filter(|p| self.peers.is_alive(p.node)).map(|p| p.matched);

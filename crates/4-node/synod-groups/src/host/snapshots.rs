@@ -66,7 +66,8 @@ impl PartitionHost {
         while self.transfers.outgoing.len() < MAX_OUTGOING
             && let Some((group, to)) = self.out.snapshot_requests.pop_first()
         {
-            if !self.try_start_transfer(group, to)? {
+            let leads = self.replicas.get(&group).is_some_and(|replica| replica.is_leader());
+            if leads && !self.try_start_transfer(group, to)? {
                 postponed.push((group, to));
             }
         }
@@ -94,12 +95,19 @@ impl PartitionHost {
         Ok(())
     }
 
+    /// Starts a transfer from a replica that does not lead, if that is possible now.
+    pub(super) fn offer_snapshot(&mut self, group: GroupId, to: NodeId) -> Result<(), EngineError> {
+        if self.transfers.outgoing.len() < MAX_OUTGOING {
+            self.try_start_transfer(group, to)?;
+        }
+        Ok(())
+    }
+
     /// False if it must wait for a task: until then the stored state is changing, or lacks the member.
     fn try_start_transfer(&mut self, group: GroupId, to: NodeId) -> Result<bool, EngineError> {
         let Some(replica) = self.replicas.get(&group) else { return Ok(true) };
         let is_same = |one: &Outgoing| (one.chunk.group, one.to) == (group, to);
-        let is_needed = replica.is_leader() && replica.membership.contains(to);
-        if !is_needed || self.transfers.outgoing.values().any(is_same) {
+        if !replica.membership.contains(to) || self.transfers.outgoing.values().any(is_same) {
             return Ok(true);
         }
         let Some(record) = replica.record().filter(|own| own.membership == replica.membership)
@@ -118,7 +126,8 @@ impl PartitionHost {
             pairs: Vec::new(),
             is_last: false,
         };
-        let (view, next_key) = (self.storage.view(record.prefix)?, Bytes::new());
+        let Some(view) = self.storage.view(record.prefix)? else { return Ok(true) };
+        let next_key = Bytes::new();
         let outgoing =
             Outgoing { to, view, record, chunk, next_key, attempts: 0, send_at: Instant::ZERO };
         self.transfers.outgoing.insert(transfer, outgoing);
@@ -226,7 +235,10 @@ impl PartitionHost {
         }
         let vote = HardState { term, voted_for: NodeId::NONE };
         let record = ReplicaRecord { kind, prefix, installed: applied, vote, applied, membership };
-        if self.storage.finish_receiving(prefix)? && self.install(group, record)? {
+        if !self.would_lose_files(group, prefix)
+            && self.storage.finish_receiving(prefix)?
+            && self.install(group, record)?
+        {
             self.transfers.incoming.remove(&key);
         }
         Ok(None)
@@ -240,8 +252,8 @@ impl Outgoing {
         let next = self.view.read((&self.next_key, None), target_bytes, &mut |key, value| {
             chunk.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
             key.len() + value.len()
-        })?;
-        let Ok(next) = next else {
+        });
+        let Ok(next) = next.or_else(|error| self.view.on_error(error))? else {
             // The next turn ends the transfer.
             self.attempts = u32::MAX;
             return Ok(());

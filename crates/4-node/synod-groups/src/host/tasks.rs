@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_base::{GroupId, Instant};
+use synod_request::groups::CallError;
 
 use super::PartitionHost;
 use super::space::Admission;
@@ -72,6 +73,14 @@ impl PartitionHost {
         let (group, prefix) = (task.group(), task.0.record.prefix);
         match task.0.output.error.take() {
             Some(TaskError::Fatal(reason)) => return Err(reason),
+            Some(TaskError::Unreadable(reason)) => {
+                self.tasks.without_space.remove(&prefix);
+                // Reads can be repeated on another replica. The other calls time out.
+                self.out
+                    .reject(task.0.input.queries.iter().map(|(id, _)| *id), CallError::NoReplica);
+                self.close_unreadable(group, reason);
+                return Ok(());
+            }
             Some(TaskError::NoSpace) => {
                 self.tasks.without_space.insert(prefix);
                 self.tasks.retries.push((self.retry_time(now), task));

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use synod_base::{Decoder, LogStart, Wire};
 use synod_file_store::{ChunkCommand, ChunkStore};
 use synod_request::groups::{CallError, PartitionKind};
+use synod_request::repair::SalvageCursor;
 use synod_storage::engine::{EngineError, WriteBatch};
 
 use crate::partition::{ApplyError, Kind, OpenContext, Partition, PartitionStatus};
@@ -57,6 +58,9 @@ impl Partition for ChunkPartition {
     }
 
     fn query(&mut self, query: Bytes) -> Result<Option<Bytes>, EngineError> {
+        if let Some(at) = SalvageCursor::from_query(&query) {
+            return Ok(Some(self.0.salvage(at.file).to_bytes()));
+        }
         Ok(Wire::from_bytes(query).ok().map(|query| self.0.query(query)))
     }
 

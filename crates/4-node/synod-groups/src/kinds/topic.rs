@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use synod_base::{Decoder, LogStart, Wire};
 use synod_request::groups::{CallError, PartitionKind};
+use synod_request::repair::SalvageCursor;
 use synod_request::rows::Summary;
 use synod_storage::engine::{EngineError, WriteBatch};
 use synod_topic_log::{Command, Log, MAX_COMMAND_BYTES};
@@ -59,6 +60,10 @@ impl Partition for TopicPartition {
     }
 
     fn query(&mut self, query: Bytes) -> Result<Option<Bytes>, EngineError> {
+        if let Some(at) = SalvageCursor::from_query(&query) {
+            // An error fails this step, and not the replica.
+            return Ok(self.0.salvage(at).ok().map(|step| step.to_bytes()));
+        }
         Ok(Wire::from_bytes(query).ok().map(|query| self.0.query(query)))
     }
 

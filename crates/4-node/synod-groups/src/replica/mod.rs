@@ -31,7 +31,7 @@ use crate::outbox::{Durable, Outbox};
 use crate::partition::{HeldReply, Kind, PartitionStatus};
 use crate::record::StatePrefix;
 use crate::task::{Capture, StateMachine};
-use apply_queue::ApplyQueue;
+use apply_queue::{ApplyQueue, Item};
 use capture::Pause;
 use hold::Hold;
 use leader::LeaderState;
@@ -167,6 +167,11 @@ impl Replica {
         // The caller's node keeps the deadline. Here a read waits as long as this replica leads.
         self.reads.push(Instant::ZERO, Unconfirmed::Query(id, query));
         Ok(())
+    }
+
+    /// Answers from this replica's state, which may lag.
+    pub fn read_locally(&mut self, id: ProposalId, query: Bytes) {
+        self.apply_queue.push(Item::Query(id, query));
     }
 
     pub fn execute(

@@ -47,6 +47,18 @@ impl Replica {
         Outcome::InProgress
     }
 
+    /// Like `reconfigure`, on a leader with damaged files. It hands over first. It removes no voter that is
+    /// alive, because that one may have the last intact copy.
+    pub fn reconfigure_quarantined(&mut self, wanted: &[NodeId], peers: &Peers) -> Outcome {
+        let mut kept = self.membership.voters.clone();
+        if kept.contains(&wanted[0]) && self.transfer_leadership(&wanted[..1], peers) {
+            return Outcome::InProgress;
+        }
+        kept.retain(|voter| !wanted.contains(voter) && peers.is_alive(*voter));
+        let outcome = self.reconfigure(&[wanted, &kept[..]].concat(), peers);
+        if kept.is_empty() { outcome } else { Outcome::InProgress }
+    }
+
     /// One step towards this protocol. A member of an older version would stop at the change's entry.
     pub fn set_protocol(
         &mut self,

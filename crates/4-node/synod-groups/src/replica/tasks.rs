@@ -89,12 +89,17 @@ impl Replica {
 
     /// Ends a replica that was removed, or replaced by a snapshot. Returns its last task.
     pub fn close(mut self, out: &mut Outbox) -> Task {
+        let mut machine = self.machine.take().expect("a replica is closed between tasks");
+        self.abandon(out);
+        (machine.input.step_down, machine.input.close) = (Some(NodeId::NONE), true);
+        Task(machine)
+    }
+
+    /// Rejects the calls that wait for this replica.
+    pub fn abandon(mut self, out: &mut Outbox) {
         self.step_down(NodeId::NONE, out);
         self.writes.abandon(out);
         self.apply_queue.abandon(out);
-        let mut machine = self.machine.expect("a replica is closed between tasks");
-        (machine.input.step_down, machine.input.close) = (Some(NodeId::NONE), true);
-        Task(machine)
     }
 
     fn needs_apply(&self) -> bool {

@@ -34,6 +34,13 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
         }
     }
     found.extend(overdue_backup(answers().map(|[_, scrape]| scrape)));
+    if answers().any(|[_, scrape]| scrape.is_set("synod_backup_partial")) {
+        found.push(problem(
+            "The newest backup is partial: partitions were unavailable or damaged.".to_owned(),
+            "`synod backup verify FILE` names them. Start their nodes or give them up with `synod \
+             give-up`, and take another backup.",
+        ));
+    }
     found.extend(even_voters(voters(nodes).count()));
     found.extend(leader.or(answers().next()).and_then(|[_, scrape]| history(scrape)));
     found

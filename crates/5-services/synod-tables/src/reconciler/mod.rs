@@ -1,5 +1,5 @@
 //! The reconciler drives the cluster toward the catalog, and adapts the catalog to membership, failed
-//! members, size and load. It also scrubs the replicas.
+//! members, size and load. It also scrubs and repairs the replicas.
 //!
 //! It runs on every node but acts only on the leader of the coordination group. Two active reconcilers are
 //! safe.
@@ -7,6 +7,7 @@
 mod full_replicas;
 mod planner;
 mod preferred_leaders;
+mod repairs;
 mod replacement;
 mod scrub;
 
@@ -27,6 +28,7 @@ use crate::router::Router;
 use full_replicas::FullReplicas;
 use planner::{Operation, Planner};
 use preferred_leaders::PreferredLeaders;
+use repairs::Repairs;
 use replacement::DownMembers;
 pub use replacement::REPLACED_PREFIX;
 use scrub::Scrub;
@@ -124,6 +126,7 @@ struct Reconciler {
     preferred: PreferredLeaders,
     down: DownMembers,
     scrub: Scrub,
+    repairs: Repairs,
     /// The last input for which rebalancing changed nothing.
     placed: (Catalog, Vec<Member>),
     tasks: JoinSet<()>,
@@ -177,8 +180,10 @@ impl Reconciler {
         {
             report(event);
         }
+        let quarantined = self.repairs.round(router, &overview).await;
+        let now = started_at.elapsed();
         for operation in
-            self.planner.plan(started_at.elapsed(), &overview, &consensus, &self.preferred)
+            self.planner.plan(now, &overview, &consensus, &self.preferred, &quarantined)
         {
             self.begin(router, operation);
         }

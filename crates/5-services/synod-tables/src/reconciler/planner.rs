@@ -7,6 +7,7 @@ use synod_base::{ConsensusProtocol, GroupId, LogStart, NodeId};
 use synod_request::rows::{Key, Span, TxnId};
 
 use super::preferred_leaders::PreferredLeaders;
+use super::repairs::Quarantined;
 use crate::catalog::MAX_PARTITIONS;
 use crate::consensus::TableConsensus;
 use crate::overview::{GroupStatus, Overview};
@@ -78,6 +79,7 @@ struct Round<'a> {
     now: Duration,
     overview: &'a Overview,
     preferred: &'a PreferredLeaders,
+    quarantined: &'a Quarantined,
     /// The groups that have a leader.
     led: BTreeMap<GroupId, GroupStatus<'a>>,
     old: Planner,
@@ -92,12 +94,21 @@ impl Planner {
         overview: &Overview,
         consensus: &[TableConsensus],
         preferred: &PreferredLeaders,
+        quarantined: &Quarantined,
     ) -> Vec<Operation> {
         let mut led = overview.group_statuses();
         led.retain(|_, status| status.report.leads);
         let old = std::mem::take(self);
-        let mut round =
-            Round { now, overview, preferred, led, old, new: self, operations: Vec::new() };
+        let mut round = Round {
+            now,
+            overview,
+            preferred,
+            quarantined,
+            led,
+            old,
+            new: self,
+            operations: Vec::new(),
+        };
         round.plan_removals();
         for table in &overview.catalog.tables {
             for partition in &table.partitions {
@@ -126,7 +137,11 @@ impl Round<'_> {
     /// Deletes replicas that are no longer members of their group, and retired groups.
     fn plan_removals(&mut self) {
         for (node, survey) in &self.overview.surveys {
-            let led = survey.replicas.iter().filter_map(|report| self.led.get(&report.group));
+            // A replica whose state is unreadable is in no report.
+            let quarantined = self.quarantined.iter().filter(|(host, _)| host == node);
+            let groups = survey.replicas.iter().map(|report| report.group);
+            let groups = groups.chain(quarantined.map(|(_, group)| *group));
+            let led = groups.filter_map(|group| self.led.get(&group));
             let out = led.filter(|s| s.report.remembers && s.members().all(|id| id != *node));
             let out: Vec<_> = out.map(|s| (s.report.group, Some(s.report.applied))).collect();
             self.operations
@@ -191,8 +206,18 @@ impl Round<'_> {
             voters = has.clone();
             voters.sort_by_key(|node| *node != status.node);
         }
-        let preferred = self.preferred.of(partition.group, status.node).filter(is_available);
+        let is_intact = |node: &NodeId| !self.quarantined.contains(&(*node, partition.group));
+        let can_lead = |node: &NodeId| is_available(node) && is_intact(node);
+        if !voters.iter().any(is_intact) {
+            // The voters that should leave may have the last intact copies.
+            let is_kept =
+                |node: &NodeId| !voters.contains(node) && self.overview.survey(*node).is_some();
+            let kept = Vec::from_iter(has.iter().copied().filter(is_kept));
+            voters.extend(kept);
+        }
+        let preferred = self.preferred.of(partition.group, status.node).filter(can_lead);
         let leader = voters.iter().position(|node| Some(*node) == preferred);
+        let leader = leader.or_else(|| voters.iter().position(can_lead));
         let leader = leader.or_else(|| voters.iter().position(is_available))?;
         voters.swap(0, leader);
         let is_converged = status.members().count() == voters.len()

@@ -1,8 +1,9 @@
 //! Replaces the replicas of a member that stays down, by draining it, and undoes that when it returns.
 //!
 //! A move adds a replica before it removes one, so it never weakens a majority. A member is drained only if
-//! the others can hold all its replicas, because otherwise partitions would shrink. All its partitions must
-//! also be serving, or the catalog would no longer show where their data is.
+//! the others can hold all its replicas, because otherwise partitions would shrink. A partition that cannot
+//! serve without the member does not hold up the others. It stays on the member's disk, and serves again when
+//! that returns.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,8 +51,8 @@ fn can_replace(member: &Member, overview: &Overview) -> bool {
     let statuses = overview.group_statuses();
     let serves = |group| statuses.get(&group).is_some_and(|status| overview.can_serve(status));
     hosts.iter().any(|host| host.id == member.id)
-        && !own.is_empty()
-        && own.iter().all(|claim| claim.nodes.len() <= usable && serves(claim.group))
+        && own.iter().any(|claim| serves(claim.group))
+        && own.iter().all(|claim| claim.nodes.len() <= usable)
 }
 
 impl Router {
@@ -155,6 +156,21 @@ mod tests {
         assert_eq!(replaced(&mut down, 500, &healthy), None);
         assert_eq!(replaced(&mut down, 700, &overview), None);
         assert_eq!(replaced(&mut down, 1300, &overview), Some(1));
+    }
+
+    #[test]
+    fn an_unavailable_partition_does_not_hold_up_the_replacement() {
+        let (mut down, mut overview) = (DownMembers::default(), cluster(4, 3));
+        let settings = Settings { replicas: 1, ..Scheme::Hash(8).into() };
+        overview.catalog.create("scratch", settings, &overview.members).unwrap();
+        assert_eq!([0, 900].map(|at| replaced(&mut down, at, &overview)), [None, Some(1)]);
+    }
+
+    #[test]
+    fn a_member_keeps_its_data_while_another_replica_is_quarantined() {
+        let mut overview = cluster(3, 3);
+        overview.surveys[0].1.replicas[0].remembers = false;
+        assert!(overview.table_that_needs(NodeId(1)).is_some());
     }
 
     #[test]

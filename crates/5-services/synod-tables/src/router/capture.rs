@@ -29,7 +29,7 @@ pub struct Capture {
     pub id: u64,
     pub catalog: Catalog,
     pub protocols: TableProtocols,
-    /// All partitions of the catalog, unless only one node was captured.
+    /// All partitions of the catalog, unless some were unavailable or only one node was captured.
     pub partitions: Vec<CapturedPartition>,
 }
 
@@ -40,7 +40,7 @@ pub struct CapturedPartition {
     pub node: NodeId,
     /// The last log entry in it.
     pub position: LogStart,
-    /// The approximate size of its data.
+    /// The approximate size of its data, unless it [is damaged](Self::is_damaged).
     pub bytes: u64,
 }
 
@@ -50,6 +50,14 @@ pub struct CapturedPartition {
 pub enum Section {
     Metadata,
     Data,
+}
+
+/// Which partitions a capture needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted<'a> {
+    All,
+    Table(&'a str),
+    Available,
 }
 
 impl Capture {
@@ -70,6 +78,17 @@ impl Capture {
     #[must_use]
     pub fn nodes(&self) -> BTreeSet<NodeId> {
         self.partitions.iter().map(|partition| partition.node).collect()
+    }
+}
+
+impl CapturedPartition {
+    /// The value of `bytes` for a view that has only the readable parts of some segment files.
+    pub const DAMAGED: u64 = u64::MAX;
+
+    /// Whether it lacks parts of its segment files. It is then restored as a quarantined replica.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.bytes == Self::DAMAGED
     }
 }
 
@@ -98,26 +117,42 @@ impl Router {
         first_id: u64,
         view_store: impl Fn(Revision) -> V,
     ) -> Result<(Capture, V), TableError> {
-        self.capture_only(None, first_id, view_store).await
+        self.capture_only(Wanted::All, first_id, view_store).await
+    }
+
+    /// Like [`Router::capture`], but after a few seconds it leaves out the partitions that cannot serve, and
+    /// accepts damaged ones.
+    pub async fn capture_available<V>(
+        &self,
+        first_id: u64,
+        view_store: impl Fn(Revision) -> V,
+    ) -> Result<(Capture, V), TableError> {
+        self.capture_only(Wanted::Available, first_id, view_store).await
     }
 
     /// Captures the partitions of one table at one moment. There are none if it does not exist.
     pub async fn capture_table(&self, first_id: u64, name: &str) -> Result<Capture, TableError> {
-        Ok(self.capture_only(Some(name), first_id, |_| ()).await?.0)
+        Ok(self.capture_only(Wanted::Table(name), first_id, |_| ()).await?.0)
     }
 
     async fn capture_only<V>(
         &self,
-        table: Option<&str>,
+        wanted: Wanted<'_>,
         first_id: u64,
         view_store: impl Fn(Revision) -> V,
     ) -> Result<(Capture, V), TableError> {
         let (started_at, mut id) = (Instant::now(), first_id);
         loop {
             id = id.wrapping_add(1);
-            match self.try_capture(table, id, &view_store).await.map_err(TableError::into_retryable)
+            let is_early = wanted == Wanted::Available && started_at.elapsed() < PARTIAL_AFTER;
+            let wanted = if is_early { Wanted::All } else { wanted };
+            match self
+                .try_capture(wanted, id, &view_store)
+                .await
+                .map_err(TableError::into_retryable)
             {
-                Err(TableError::Unavailable(_)) if started_at.elapsed() < CAPTURE_TIMEOUT => {}
+                Err(TableError::Unavailable(_))
+                    if is_early || started_at.elapsed() < CAPTURE_TIMEOUT => {}
                 result => return result,
             }
             // Clients get more time than the attempts, and two backups drift apart.
@@ -128,17 +163,20 @@ impl Router {
 
     async fn try_capture<V>(
         &self,
-        only: Option<&str>,
+        wanted: Wanted<'_>,
         id: u64,
         view_store: &impl Fn(Revision) -> V,
     ) -> Result<(Capture, V), TableError> {
         let (overview, _) = self.collect_overview().await?;
         let Records { ledger_revision, mut catalog, protocols, .. } = self.read_catalog().await?;
-        catalog.tables.retain(|table| only.is_none_or(|name| table.name == name));
-        let partitions = leaders(&catalog, &overview)?;
+        if let Wanted::Table(name) = wanted {
+            catalog.tables.retain(|table| table.name == name);
+        }
+        let may_be_partial = wanted == Wanted::Available;
+        let partitions = leaders(&catalog, &overview, may_be_partial)?;
         let mut capture = Capture { id, catalog, protocols, partitions };
         let paused = async {
-            let pause = |one| self.pause(id, one);
+            let pause = |one| self.pause(id, one, may_be_partial);
             let pauses: Vec<_> = capture.partitions.iter_mut().map(pause).collect();
             try_join_all(pauses).await?;
             let view = view_store(self.kv.get(LEDGER_KEY).await?.0.revision);
@@ -159,10 +197,18 @@ impl Router {
         }
     }
 
-    async fn pause(&self, id: u64, partition: &mut CapturedPartition) -> Result<(), TableError> {
+    async fn pause(
+        &self,
+        id: u64,
+        partition: &mut CapturedPartition,
+        may_be_partial: bool,
+    ) -> Result<(), TableError> {
         let CapturedPartition { group, node, .. } = *partition;
         match self.call(node, Call::Leader { group, call: LeaderCall::Pause(id) }).await {
             Ok(Outcome::Captured(position)) => partition.position = position,
+            Ok(Outcome::CapturedDamaged(position)) if may_be_partial => {
+                (partition.position, partition.bytes) = (position, CapturedPartition::DAMAGED);
+            }
             other => return Err(failure(group, other)),
         }
         Ok(())
@@ -199,12 +245,14 @@ impl Router {
         for (group, status) in overview.group_statuses() {
             if listed.contains(&group) {
                 let call = Call::Backup { backup: id, call: BackupCall::Capture(group) };
-                let position = match self.call(node, call).await {
-                    Ok(Outcome::Captured(position)) => position,
-                    Err(CallError::NoReplica) => continue,
+                let (position, bytes) = match self.call(node, call).await {
+                    Ok(Outcome::Captured(position)) => (position, status.summary().bytes),
+                    Ok(Outcome::CapturedDamaged(position)) => {
+                        (position, CapturedPartition::DAMAGED)
+                    }
+                    Err(CallError::NoReplica | CallError::UnreadableFile) => continue,
                     other => return Err(failure(group, other)),
                 };
-                let bytes = status.summary().bytes;
                 partitions.push(CapturedPartition { group, node, position, bytes });
             }
         }
@@ -255,7 +303,12 @@ impl Router {
                         "node {node} restarted during the backup, or the backup stalled"
                     )));
                 }
-                Err(_) if started_at.elapsed() < READ_TIMEOUT => sleep(READ_BACKOFF).await,
+                Err(error)
+                    if error != CallError::UnreadableFile
+                        && started_at.elapsed() < READ_TIMEOUT =>
+                {
+                    sleep(READ_BACKOFF).await
+                }
                 other => return Err(failure(group, other)),
             }
         }
@@ -278,18 +331,31 @@ impl Router {
     }
 }
 
-/// The leaders of all partitions, sorted by group. Nothing is paused unless each has one.
-fn leaders(catalog: &Catalog, overview: &Overview) -> Result<Vec<CapturedPartition>, TableError> {
+/// The leaders of all partitions, sorted by group. Unless the capture may be partial, nothing is paused
+/// until each has an intact one.
+fn leaders(
+    catalog: &Catalog,
+    overview: &Overview,
+    may_be_partial: bool,
+) -> Result<Vec<CapturedPartition>, TableError> {
     let (statuses, mut leaders) = (overview.group_statuses(), Vec::new());
     for table in &catalog.tables {
         for (index, partition) in table.all_partitions().enumerate() {
             let group = partition.group;
-            let led =
-                statuses.get(&group).filter(|one| table.is_founded && overview.can_serve(one));
+            let has_started = table.is_founded || (may_be_partial && index < table.started_count());
+            let led = statuses.get(&group).filter(|one| has_started && overview.can_serve(one));
+            if led.is_none() && may_be_partial {
+                continue;
+            }
             let status = led.ok_or_else(|| {
                 let name = &table.name;
                 TableError::Unavailable(format!("partition {index} of table {name} has no leader"))
             })?;
+            if !status.report.remembers && !may_be_partial {
+                let why =
+                    format!("partition {index} of table {} is quarantined or moving", table.name);
+                return Err(TableError::Unavailable(why));
+            }
             let (node, position, bytes) =
                 (status.node, status.report.applied, status.summary().bytes);
             leaders.push(CapturedPartition { group, node, position, bytes });
@@ -302,9 +368,7 @@ fn leaders(catalog: &Catalog, overview: &Overview) -> Result<Vec<CapturedPartiti
 fn failure(group: GroupId, result: Result<Outcome, CallError>) -> TableError {
     match result {
         Err(error @ CallError::OutdatedNode(_)) => TableError::Invalid(error.to_string()),
-        Err(error @ CallError::UnreadableFile) => {
-            TableError::Invalid(format!("group {group}: {error}"))
-        }
+        Ok(Outcome::CapturedDamaged(_)) => failure(group, Err(CallError::UnreadableFile)),
         Err(error) => TableError::Unavailable(format!("group {group}: {error}")),
         Ok(_) => TableError::Unavailable(format!("group {group} changed while it was paused")),
     }
@@ -315,6 +379,8 @@ const DATA_SPACE: &[u8] = &[6];
 
 /// No attempt starts later. It covers several elections.
 const CAPTURE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Long enough for an election, or for a quarantined leader to hand over.
+const PARTIAL_AFTER: Duration = Duration::from_secs(6);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_BACKOFF: Duration = Duration::from_millis(100);
 

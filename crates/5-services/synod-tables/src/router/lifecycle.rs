@@ -10,7 +10,9 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{GroupId, NodeId};
 use synod_request::groups::{Call, CallError, ConsensusProtocol, LeaderCall, PartitionKind};
-use synod_request::rows::{Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, Span, Step};
+use synod_request::rows::{
+    Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, RowChunk, Span, Step,
+};
 use tokio::time::{sleep, timeout};
 
 use super::{RetryContext, Router};
@@ -183,6 +185,23 @@ impl RetryContext<'_> {
             if should_seal && wanted.is_some() {
                 context.retry_on_lock(giver, || context.step(handover, giver, Step::Seal)).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// After a partition was given up: if the source no longer has the span, the target serves it with the
+    /// rows that it has.
+    pub(super) async fn end_transfer_without_source(
+        self,
+        handover: &Handover,
+    ) -> Result<(), TableError> {
+        let expect = Step::Expect(handover.span.clone());
+        let Some(from) = self.step_target(handover, expect).await? else { return Ok(()) };
+        self.step(handover, handover.giver, Step::Offer(handover.span.clone())).await?;
+        let query = Query::NextChunk { number: handover.number, from: from.clone() };
+        if self.read(handover.giver, &query).await? == Answer::Nothing {
+            let last = RowChunk { from, next: None, is_caught_up: true, rows: Vec::new() };
+            self.step_target(handover, Step::Ingest(last)).await?;
         }
         Ok(())
     }

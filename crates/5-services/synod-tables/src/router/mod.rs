@@ -5,10 +5,12 @@
 
 mod capture;
 mod commit;
+mod give_up;
 mod keyspace;
 mod lifecycle;
 mod quotas;
 pub(crate) mod records;
+mod repair;
 mod replication;
 mod retry;
 mod rows;
@@ -26,6 +28,7 @@ use crate::client::Tables;
 use crate::error::TableError;
 use crate::table::{Table, is_internal};
 pub use capture::{Capture, CapturedPartition, Section};
+pub use repair::QuarantinedReplica;
 use retry::RetryContext;
 pub use topics::{NewTopic, TopicCatalog, TopicConfig};
 
@@ -78,6 +81,11 @@ impl Router {
             Ask::Txn { .. } | Ask::Scan { .. } => return Err(TableError::unexpected()),
             Ask::Describe { table } => return Ok(Reply::Table(self.read_table(&table).await?.1)),
             Ask::Overview => return Ok(Reply::Overview(self.collect_overview().await?.0)),
+            Ask::Quarantined => return self.list_quarantined().await.map(Reply::Quarantined),
+            Ask::GiveUp { table, partition, dry_run } => {
+                let losses = Box::pin(self.give_up_partition(&table, partition as usize, dry_run));
+                return losses.await.map(Reply::GivenUp);
+            }
             Ask::Consensus => return self.consensus_report().await.map(Reply::Consensus),
             Ask::SetConsensus(protocol) => {
                 return self.set_coordination_protocol(protocol).await.map(|()| Reply::Done);

@@ -13,8 +13,7 @@ use synod_archive::{BackupError, Reader, Record};
 use synod_backup::{Bump, HashCheck, Snapshot};
 use synod_base::Revision;
 use synod_base::checksum::crc32c_append;
-use synod_base::time::RESTORED_ID_EPOCH_SECONDS;
-use synod_groups::{ApplyError, ReplicaRestore, Storage};
+use synod_groups::{ApplyError, ReplicaRestore, Storage, first_id_at};
 use synod_request::groups::StateChunk;
 use synod_state::kv::Imported;
 use synod_storage::engine::{Engine, EngineError};
@@ -113,7 +112,7 @@ pub(super) fn restore_into(
 ) -> Result<RestoredBackup, BackupRestoreError> {
     let (protocol, mut replicas) = (backup.manifest.protocol, 0);
     let mut restore =
-        Restore { backup: &mut backup, first_id: first_id(options.time_seconds), progress };
+        Restore { backup: &mut backup, first_id: first_id_at(options.time_seconds), progress };
     let restored = fill(folder, &options.member, protocol, |storage, origin| {
         let (imported, next) =
             restore.key_value_store(folder.path(), &storage.engine, options.without_auth)?;
@@ -199,13 +198,6 @@ impl Restore<'_> {
         own.into_values().try_for_each(|group| replicas.finish(group))?;
         Ok(count)
     }
-}
-
-/// Counts microseconds from 2026. No cluster issues a million revisions or tokens per second over its whole
-/// life, so this is ahead of them even if the old cluster was itself restored. It stays exact in the doubles
-/// of JavaScript and Lua.
-fn first_id(time_seconds: u64) -> u64 {
-    (time_seconds + 1).saturating_sub(RESTORED_ID_EPOCH_SECONDS) * 1_000_000
 }
 
 /// The start of the year 2200. A larger number is probably in milliseconds.

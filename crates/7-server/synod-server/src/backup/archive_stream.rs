@@ -111,7 +111,9 @@ impl Backups {
         }
         let view = |revision: Revision| (revision, clock.now_ms(), self.engine.snapshot());
         let (capture, (revision, time, view)) = match request {
-            BackupRequest::Consistent => self.router.capture(fastrand::u64(..), view).await?,
+            BackupRequest::Consistent => {
+                self.router.capture_available(fastrand::u64(..), view).await?
+            }
             BackupRequest::Stale | BackupRequest::StaleTable(_) => {
                 let (revision, time, view) = view(header.revision);
                 let view = view.map_err(unavailable)?;
@@ -119,7 +121,8 @@ impl Backups {
                 (capture, (revision, time, Ok(view)))
             }
         };
-        let partition_bytes: u64 = capture.partitions.iter().map(|own| own.bytes).sum();
+        let intact = capture.partitions.iter().filter(|own| !own.is_damaged());
+        let partition_bytes: u64 = intact.map(|own| own.bytes).sum();
         let manifest = Manifest {
             time_ms: time,
             cluster: header.cluster.0,

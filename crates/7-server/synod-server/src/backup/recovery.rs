@@ -128,22 +128,23 @@ fn write_copy(
     engine: Arc<dyn Engine>,
 ) -> Result<(), RecoverError> {
     let mut offline = OfflineNode::with_whole_log(data, identity, engine.clone())?;
+    // This marks the damaged segment files, of which the copy then gets what is readable.
+    match offline.node.storage().files.verify(&mut |_| ControlFlow::Continue(())) {
+        Ok(()) | Err(EngineError::Damaged(_)) => {}
+        Err(error) => return Err(error.into()),
+    }
     let mut capture =
         Capture::of_catalog(fastrand::u64(..), catalog_records(&*engine)?).map_err(unreadable)?;
     let mut groups = Vec::from_iter(capture.catalog.claims().into_iter().map(|claim| claim.group));
     groups.sort_unstable();
     for group in groups {
-        let position = match offline.call(BackupCall::Capture(group))? {
-            Ok(Outcome::Captured(position)) => position,
+        let (position, bytes) = match offline.call(BackupCall::Capture(group))? {
+            Ok(Outcome::Captured(position)) => (position, 0),
+            Ok(Outcome::CapturedDamaged(position)) => (position, CapturedPartition::DAMAGED),
             Err(CallError::NoReplica) => continue,
             other => return Err(unexpected(group, other)),
         };
-        capture.partitions.push(CapturedPartition {
-            group,
-            node: identity.node,
-            position,
-            bytes: 0,
-        });
+        capture.partitions.push(CapturedPartition { group, node: identity.node, position, bytes });
     }
     let manifest = Manifest {
         time_ms: now_ms(),

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::{
     alerts, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json, memory,
-    topic_metrics,
+    quarantine, topic_metrics,
 };
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
@@ -35,6 +35,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     backups::start,
     file_scrub::start,
     file_sync::start,
+    quarantine::start,
     alerts::start,
     topic_metrics::start,
     jobs::pages,

@@ -1,5 +1,6 @@
-//! Verifies the checksums of this node's files in the background. If one is corrupt, it stops the node for
-//! its repair (`repair.rs`), but only when the cluster can do without the node.
+//! Verifies the checksums of this node's files in the background. A damaged segment file quarantines its
+//! replica. If a file of the engine is corrupt, this stops the node for its repair (`repair.rs`), but only
+//! when the cluster can do without the node.
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -84,13 +85,17 @@ impl FileScrub {
         }
     }
 
-    /// A corrupt segment fails only the fetches that need it.
+    /// Damage that a read has found may not be the only one, so each finding is followed by a pass.
     async fn damage_found_by_reads(&self) -> EngineError {
+        let mut known = 0;
         loop {
-            match self.files.damage() {
-                Some(damage) => return damage,
-                None => sleep(POLL_INTERVAL).await,
+            let count = self.files.damage_count();
+            if std::mem::replace(&mut known, count) != count
+                && let Err(error @ EngineError::Damaged(_)) = self.verify().await
+            {
+                return error;
             }
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -104,13 +109,19 @@ impl FileScrub {
             Err(RecvTimeoutError::Timeout) if !*stop.borrow() => ControlFlow::Continue(()),
             _ => ControlFlow::Break(()),
         };
-        let verified =
-            spawn_blocking(move || engine.verify(&mut pace).and_then(|()| files.verify(&mut pace)))
-                .await;
+        let verified = spawn_blocking(move || {
+            engine.verify(&mut pace)?;
+            match files.verify(&mut pace) {
+                // The files are marked, and their replicas are repaired on their own.
+                Err(EngineError::Damaged(_)) => Ok(()),
+                verified => verified,
+            }
+        })
+        .await;
         verified.unwrap_or_else(|error| Err(EngineError::Io(error.to_string())))
     }
 
-    /// The node serves meanwhile. A read of a corrupt block of the engine stops it.
+    /// The node serves meanwhile. A replica that reads a corrupt block is quarantined.
     async fn wait_until_replaceable(&self, damage: &EngineError) {
         while let Err(why) = self.replacer.check_replaceable(self.id).await {
             if self.is_damaged.set(1) == 0 {

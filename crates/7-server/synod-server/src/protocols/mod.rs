@@ -19,6 +19,7 @@ mod jobs;
 mod json;
 mod memory;
 mod peer_exchange;
+mod quarantine;
 mod quotas;
 mod reflection;
 pub(crate) mod released;

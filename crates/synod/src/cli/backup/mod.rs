@@ -9,11 +9,11 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use synod::backup::{
-    BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Manifest, Reader,
-    Trigger,
+    BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Manifest,
+    PARTIAL_BACKUP_KEY, Reader, Trigger,
 };
 use synod::client::{Kv, Remote};
-use synod::kv::PutRequest;
+use synod::kv::Change;
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};
@@ -124,14 +124,18 @@ async fn create(remote: &Remote, location: &str, stale: bool) -> Outcome {
     let manifest = manifest.map_err(|error| failure(&path, error))?;
     warn_if_stale(&manifest);
     if !stale {
-        let (key, value) = (LAST_BACKUP_KEY.into(), (manifest.time_ms / 1000).to_string().into());
-        if let Err(error) = remote.put(PutRequest { key, value, ..PutRequest::default() }).await {
-            eprintln!(
-                "synod: the backup is complete, but the cluster has not recorded it: {error}"
-            );
+        let time = (manifest.time_ms / 1000).to_string();
+        let change = match manifest.is_partial() {
+            true => Change::new().put(PARTIAL_BACKUP_KEY, time),
+            false => Change::new().put(LAST_BACKUP_KEY, time).delete(PARTIAL_BACKUP_KEY),
+        };
+        if let Err(error) = remote.txn(change.into_txn()).await {
+            eprintln!("synod: the backup is saved, but the cluster has not recorded it: {error}");
         }
     }
-    Ok(writeln!(std::io::stdout(), "saved {} to {path}: {}", size(bytes), contents(&manifest))?)
+    writeln!(std::io::stdout(), "saved {} to {path}: {}", size(bytes), contents(&manifest))?;
+    // A script must not take a partial backup for a complete one.
+    if manifest.is_partial() { Err(Failure::Code(1)) } else { Ok(()) }
 }
 
 fn list(location: &str, json: bool) -> Outcome {
@@ -144,6 +148,7 @@ fn list(location: &str, json: bool) -> Outcome {
             let object = json!({
                 "path": path, "bytes": bytes, "time": known.map(time_of),
                 "revision": known.map(|own| own.revision), "stale": known.map(|own| own.is_stale),
+                "partial": known.map(Manifest::is_partial), "gaps": known.map(Manifest::gaps),
                 "tables": tables.map(|all| Vec::from_iter(all.iter().map(|table| &table.name))),
                 "error": manifest.as_ref().err().map(ToString::to_string),
             });
@@ -172,8 +177,15 @@ fn open(backup: &str) -> Result<(Reader, String, u64), Failure> {
     Location::open_backup(backup).map_err(|error| failure(backup, error))
 }
 
-/// Says what a stale backup may lack.
+/// Says what a stale or partial backup lacks.
 pub fn warn_if_stale(manifest: &Manifest) {
+    if manifest.is_partial() || manifest.capture.partitions.iter().any(|own| own.is_damaged()) {
+        eprintln!(
+            "synod: warning: this is a partial copy; missing partitions are restored empty, and \
+             damaged ones stay quarantined until `synod give-up`"
+        );
+        manifest.gaps().iter().for_each(|gap| eprintln!("synod: warning: {gap}"));
+    }
     if !manifest.is_stale {
         return;
     }
@@ -197,7 +209,8 @@ pub fn warn_if_stale(manifest: &Manifest) {
 fn contents(manifest: &Manifest) -> String {
     let tables = counted(manifest.capture.catalog.tables.len(), "table");
     let stale = if manifest.is_stale { ", stale" } else { "" };
-    format!("revision {}, {tables}{stale}", manifest.revision)
+    let partial = if manifest.is_partial() { ", partial" } else { "" };
+    format!("revision {}, {tables}{stale}{partial}", manifest.revision)
 }
 
 fn time_of(manifest: &Manifest) -> String {

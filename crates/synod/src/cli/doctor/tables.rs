@@ -1,9 +1,10 @@
-//! Finds partitions without a leader, with a replica on a node that is down, or missing from the catalog.
+//! Finds partitions without a leader, with a replica that is down or quarantined, or missing from the
+//! catalog.
 
 use std::collections::BTreeSet;
 
 use synod::alerts::doctor::{Diagnostics, Finding};
-use synod::tables::{GroupId, Overview, Tables};
+use synod::tables::{GroupId, Overview, QuarantinedReplica, Tables};
 
 use super::within;
 use crate::cli::connect::Cluster;
@@ -28,6 +29,10 @@ pub(super) async fn examine(
     let overview = if has_tables { all.record_error("tables", overview) } else { overview.ok() };
     let Some(overview) = overview else { return Ok(Vec::new()) };
     let mut findings = findings(&overview);
+    // An older version does not know this request, and quarantines nothing.
+    let quarantined = within(cluster.timeout, remote.quarantined()).await.unwrap_or_default();
+    findings.extend(quarantined.iter().map(quarantine));
+    findings.extend(unreplicated(&overview));
     let unlisted = unlisted_groups(&overview);
     // The nodes are asked after the catalog is read, so a partition may just have been created.
     if !unlisted.is_empty()
@@ -46,6 +51,29 @@ pub(super) async fn examine(
         });
     }
     Ok(findings)
+}
+
+fn quarantine(replica: &QuarantinedReplica) -> Finding {
+    let QuarantinedReplica { table, partition, member, reason, .. } = replica;
+    Finding {
+        is_problem: true,
+        what: format!("The replica of {table}/{partition} on {member} is quarantined: {reason}."),
+        advice: format!(
+            "It is repaired automatically if an intact copy is reachable. If none is left, `synod \
+             give-up {table}/{partition}` shows what is lost."
+        ),
+    }
+}
+
+fn unreplicated(overview: &Overview) -> Option<Finding> {
+    let single = matching_partitions(overview, |partition, _| partition.nodes.len() == 1);
+    (overview.members.len() > 1 && !single.is_empty()).then(|| Finding {
+        is_problem: false,
+        what: format!("There is only one replica of {}.", listed(&single)),
+        advice: "While its node is down, backups are partial. `synod table alter TABLE --replicas \
+                 3` adds replicas."
+            .into(),
+    })
 }
 
 fn unlisted_groups(overview: &Overview) -> BTreeSet<GroupId> {
@@ -67,7 +95,7 @@ fn findings(overview: &Overview) -> Vec<Finding> {
     let unled =
         matching_partitions(overview, |_, status| !status.is_some_and(|s| overview.can_serve(s)));
     let advice = "Their rows are unavailable. Start the nodes that host them; `synod table show \
-                  TABLE` lists those nodes.";
+                  TABLE` lists those nodes. If they are gone for good, see `synod give-up`.";
     report(unled, "There is no leader for", advice.into());
     for member in overview.members.iter().filter(|member| overview.survey(member.id).is_none()) {
         let name = overview.name(member.id);

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use synod_archive::{
-    BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Trigger,
+    BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, PARTIAL_BACKUP_KEY,
+    Trigger,
 };
 use synod_client::{ClientError, Embedded, Kv, OwnershipError, Session};
 use synod_state::kv::Change;
@@ -102,8 +103,11 @@ impl Scheduler {
         let manifest = saved.await??;
         let time = (manifest.time_ms / 1000).to_string();
         let mut change = Change::new().put(SCHEDULED_KEY, time.clone());
-        if !manifest.is_partial() {
-            change = change.put(LAST_BACKUP_KEY, time);
+        if manifest.is_partial() {
+            tracing::warn!("the backup is partial: {}", manifest.gaps().join("; "));
+            change = change.put(PARTIAL_BACKUP_KEY, time);
+        } else {
+            change = change.put(LAST_BACKUP_KEY, time).delete(PARTIAL_BACKUP_KEY);
         }
         self.kv.txn(change.into_txn()).await?;
         Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_archive::LAST_BACKUP_KEY;
+use synod_archive::{LAST_BACKUP_KEY, PARTIAL_BACKUP_KEY};
 use synod_base::Revision;
 use synod_client::mirror::{Mirror, Records};
 use synod_client::{ClusterClock, Embedded};
@@ -18,12 +18,16 @@ pub(super) struct BackupStatus {
     pub failures: Counter,
     last: Mirror<LastBackup>,
     age_seconds: Gauge,
+    is_partial: Gauge,
     clock: ClusterClock,
 }
 
-/// In seconds since 1970: 0 if there was none, and `None` until the key has been read.
-#[derive(Debug, Default)]
-struct LastBackup(Option<u64>);
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+struct LastBackup {
+    /// Of the last complete one, in seconds since 1970: 0 if there was none, and `None` until it is read.
+    time: Option<u64>,
+    is_newest_partial: bool,
+}
 
 impl BackupStatus {
     pub fn new(kv: &Embedded, schedule: Option<&BackupSchedule>, registry: &mut Registry) -> Self {
@@ -35,16 +39,20 @@ impl BackupStatus {
         registry.register("synod_backup_interval_seconds", help, interval);
         let help = "Scheduled backups that failed on this node";
         registry.register("synod_backup_failures", help, failures.clone());
-        let last = Mirror::start(kv, KeyRange::one(LAST_BACKUP_KEY));
-        BackupStatus { failures, last, age_seconds, clock: kv.node().clock().clone() }
+        let is_partial: Gauge = Gauge::default();
+        let help = "1 if the newest backup lacks partitions, or parts of them";
+        registry.register("synod_backup_partial", help, is_partial.clone());
+        let last = Mirror::start(kv, KeyRange::prefix(KEY_PREFIX));
+        BackupStatus { failures, last, age_seconds, is_partial, clock: kv.node().clock().clone() }
     }
 
     pub async fn update_metrics(&self) {
         loop {
-            let last = self.last.wait_for(|last| last.0).await;
+            let (last, known) = self.last.wait_for(|known| Some((known.time?, *known))).await;
+            self.is_partial.set(known.is_newest_partial.into());
             let now = Duration::from_millis(self.clock.now_ms());
             self.age_seconds.set(seconds(now.saturating_sub(Duration::from_secs(last))));
-            let changed = self.last.wait_for(|new| (new.0 != Some(last)).then_some(()));
+            let changed = self.last.wait_for(|new| (*new != known).then_some(()));
             drop(tokio::time::timeout(UPDATE_INTERVAL, changed).await);
         }
     }
@@ -52,11 +60,20 @@ impl BackupStatus {
 
 impl Records for LastBackup {
     fn load(_: Revision, keys: Vec<KeyValue>) -> Self {
-        LastBackup(Some(time_in(keys.first())))
+        let time_of = |key: &str| time_in(keys.iter().find(|record| record.key == key));
+        LastBackup {
+            time: Some(time_of(LAST_BACKUP_KEY)),
+            is_newest_partial: time_of(PARTIAL_BACKUP_KEY) > 0,
+        }
     }
 
     fn apply(&mut self, event: Event) {
-        self.0 = Some(time_in(Some(&event.kv)));
+        let time = time_in(Some(&event.kv));
+        if event.kv.key == LAST_BACKUP_KEY {
+            self.time = Some(time);
+        } else if event.kv.key == PARTIAL_BACKUP_KEY {
+            self.is_newest_partial = time > 0;
+        }
     }
 }
 
@@ -69,4 +86,5 @@ fn seconds(time: Duration) -> i64 {
     i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
+const KEY_PREFIX: &str = "synod/backup/";
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);

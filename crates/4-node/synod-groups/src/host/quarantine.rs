@@ -1,0 +1,136 @@
+//! Replicas with damaged data are *quarantined*, and the node keeps running.
+//!
+//! A replica with a damaged segment file still votes and applies entries, because its log and state are
+//! intact. `repairs.rs` rewrites the file. A replica whose state is unreadable is closed. It keeps its vote,
+//! its log and its files, and asks the other members for a snapshot from which that log continues.
+
+use synod_base::{GroupId, LogIndex, LogStart, NodeId};
+use synod_request::repair::Quarantine;
+use synod_storage::engine::EngineError;
+use synod_storage::files::FileId;
+use synod_storage::wal::{LogRecord, RecoveredGroup};
+
+use super::{PartitionHost, term_at};
+use crate::marks::Marks;
+use crate::message::Message;
+use crate::record::StatePrefix;
+
+/// A replica whose state cannot be read.
+pub(super) struct Unreadable {
+    pub prefix: StatePrefix,
+    /// The engine had the entries up to here.
+    pub stored: LogIndex,
+    pub marks: Marks,
+    pub reason: String,
+}
+
+impl PartitionHost {
+    /// Closes a replica whose task has ended.
+    pub(super) fn close_unreadable(&mut self, group: GroupId, reason: String) {
+        let Some(replica) = self.replicas.remove(&group) else { return };
+        self.readers.set(group, None);
+        let (prefix, stored, marks) = (replica.prefix, replica.stored, replica.marks);
+        replica.abandon(&mut self.out);
+        self.keep_unreadable(group, Unreadable { prefix, stored, marks, reason });
+    }
+
+    pub(super) fn keep_unreadable(&mut self, group: GroupId, replica: Unreadable) {
+        // The node's scrub then checks whether the engine's own files are corrupt.
+        let error = EngineError::Damaged(replica.reason.clone());
+        self.storage.files.note_state_error(replica.prefix.0, error);
+        self.unreadable.insert(group, replica);
+    }
+
+    /// Closes the replicas whose state a reader found damaged, and repeats the requests for snapshots.
+    pub(super) fn tick_quarantine(&mut self) {
+        let group_of = |host: &Self, owner: u64| {
+            host.replicas.iter().find(|(_, one)| one.prefix.0 == owner).map(|(group, _)| *group)
+        };
+        let is_idle = |owner| group_of(self, owner).is_none_or(|own| !self.is_task_running(own));
+        for (owner, reason) in self.storage.files.take_state_errors(is_idle) {
+            if let Some(group) = group_of(self, owner) {
+                self.close_unreadable(group, reason);
+            }
+        }
+        if !self.ticks.is_multiple_of(self.config.timing.election_ticks) {
+            return;
+        }
+        for &group in self.unreadable.keys() {
+            for peer in self.peers.alive_nodes() {
+                let knows = self.peers.knows_repairs(peer);
+                self.out.send(
+                    peer,
+                    if knows { Message::NeedsState(group) } else { Message::NoReplica(group) },
+                );
+            }
+        }
+    }
+
+    /// Without the sender's vote there may be no leader, so any replica that knows of none responds.
+    pub(super) fn on_needs_state(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+    ) -> Result<(), EngineError> {
+        self.wake(group);
+        match self.replicas.get(&group).map(|replica| replica.core.status().leader) {
+            Some(NodeId::NONE) => self.offer_snapshot(group, from)?,
+            Some(_) => drop(self.out.snapshot_requests.insert((group, from))),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Whether a received state lacks a segment file that may be intact in the unreadable one.
+    pub(super) fn would_lose_files(&self, group: GroupId, received: StatePrefix) -> bool {
+        let Some(old) = self.unreadable.get(&group) else { return false };
+        let files = &self.storage.files;
+        let (all, damaged) = (files.files_of(old.prefix.0), files.damaged_files(old.prefix.0));
+        let is_intact = |number: &u64| all.contains_key(number) && !damaged.contains_key(number);
+        files.damaged_files(received.0).keys().any(is_intact)
+    }
+
+    pub(super) fn truncate_unreadable_logs(&mut self) {
+        for (&group, replica) in &mut self.unreadable {
+            let index = replica.marks.truncation_index(std::iter::empty());
+            let log = self.logged.of(group, &self.out.records);
+            if let Some(term) = term_at(&log, index).filter(|_| index > log.start.index) {
+                self.out.records.push(LogRecord::Start { group, start: LogStart { index, term } });
+            }
+        }
+    }
+
+    pub(super) fn log_of(&self, group: GroupId) -> RecoveredGroup {
+        self.logged.of(group, &self.out.records)
+    }
+
+    /// Consensus may only start from entries that are durable.
+    pub(super) fn is_log_durable(&self, group: GroupId) -> bool {
+        let waiters = self.log_waiters.iter().flat_map(|(_, all)| all);
+        waiters.chain(&self.out.log_waiters).all(|(waiting, ..)| *waiting != group)
+    }
+
+    pub(super) fn prefix_of(&self, group: GroupId) -> Option<StatePrefix> {
+        let open = self.replicas.get(&group).map(|replica| replica.prefix);
+        open.or_else(|| self.unreadable.get(&group).map(|replica| replica.prefix))
+    }
+
+    pub(super) fn quarantines(&self) -> Vec<Quarantine> {
+        let unreadable = self.unreadable.iter().map(|(&group, replica)| {
+            let reason = format!("its state cannot be read: {}", replica.reason);
+            Quarantine { group, reason, files: Vec::new() }
+        });
+        let with_files = self.replicas.iter().filter_map(|(&group, replica)| {
+            let owner = replica.prefix.0;
+            let damaged = self.storage.files.damaged_files(owner);
+            let path = FileId { owner, number: *damaged.keys().next()? }.path();
+            let reason = match damaged.len() - 1 {
+                0 => format!("{path} is missing or corrupt"),
+                more => format!("{path} and {more} more are missing or corrupt"),
+            };
+            let files = damaged.into_iter().map(|(file, own)| (file, (own.length, own.checksum)));
+            Some(Quarantine { group, reason, files: files.collect() })
+        });
+        unreadable.chain(with_files).collect()
+    }
+}

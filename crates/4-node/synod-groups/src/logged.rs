@@ -1,0 +1,108 @@
+//! [`Logged`]: the entries that the WAL holds for each group. Their payloads are shared with consensus.
+//!
+//! A group without a quorum, or without a readable state, cannot apply and truncate its entries. They would
+//! keep their WAL segment and all later ones. So they are written again, which frees the old segments.
+
+use std::collections::BTreeMap;
+
+use synod_base::GroupId;
+use synod_storage::wal::{LogRecord, RecoveredGroup};
+
+use crate::host::term_at;
+
+/// It must see every record that goes to the WAL, in order.
+#[derive(Default)]
+pub struct Logged {
+    logs: BTreeMap<GroupId, RecoveredGroup>,
+    /// How many truncations each group's first entry has stayed through.
+    ages: BTreeMap<GroupId, usize>,
+    /// After a truncation: how much the WAL grows between two of them.
+    interval_bytes: Option<usize>,
+}
+
+impl Logged {
+    pub(crate) fn new(logs: BTreeMap<GroupId, RecoveredGroup>) -> Self {
+        Logged { logs, ..Logged::default() }
+    }
+
+    /// Takes note of a WAL write, and adds the entries that are due to be written again.
+    pub fn on_write(&mut self, records: &mut Vec<LogRecord>) {
+        for record in records.iter() {
+            let Some(group) = group_of(record) else { continue };
+            if matches!(record, LogRecord::Start { .. } | LogRecord::Forget { .. }) {
+                self.ages.remove(&group);
+            }
+            match record {
+                LogRecord::Forget { .. } => drop(self.logs.remove(&group)),
+                _ => apply(self.logs.entry(group).or_default(), record),
+            }
+        }
+        if let Some(interval_bytes) = self.interval_bytes.take() {
+            self.rewrite_old_entries(interval_bytes, records);
+        }
+    }
+
+    pub(crate) fn on_truncation(&mut self, interval_bytes: usize) {
+        self.interval_bytes = Some(interval_bytes);
+    }
+
+    /// A group's log as it will be after the `pending` records.
+    pub(crate) fn of(&self, group: GroupId, pending: &[LogRecord]) -> RecoveredGroup {
+        let mut log = self.logs.get(&group).cloned().unwrap_or_default();
+        let own = pending.iter().filter(|record| group_of(record) == Some(group));
+        own.for_each(|record| apply(&mut log, record));
+        log
+    }
+
+    fn rewrite_old_entries(&mut self, interval_bytes: usize, records: &mut Vec<LogRecord>) {
+        for (&group, log) in self.logs.iter().filter(|(_, log)| !log.entries.is_empty()) {
+            let age = self.ages.entry(group).or_default();
+            *age += 1;
+            let size_bytes = || log.entries.iter().map(|entry| entry.payload.len()).sum::<usize>();
+            if *age >= MIN_AGE && size_bytes() * MIN_GAIN <= age.saturating_mul(interval_bytes) {
+                *age = 0;
+                records.push(LogRecord::Entries { group, entries: log.entries.clone() });
+                records.extend(log.committed.map(|index| LogRecord::Committed { group, index }));
+            }
+        }
+    }
+}
+
+fn group_of(record: &LogRecord) -> Option<GroupId> {
+    match record {
+        LogRecord::Entries { group, .. }
+        | LogRecord::HardState { group, .. }
+        | LogRecord::Start { group, .. }
+        | LogRecord::Committed { group, .. }
+        | LogRecord::Forget { group } => Some(*group),
+        LogRecord::NodeStart { .. } => None,
+    }
+}
+
+/// Follows the rules of the WAL's recovery.
+fn apply(log: &mut RecoveredGroup, record: &LogRecord) {
+    match record {
+        LogRecord::Entries { entries, .. } => {
+            while log.entries.pop_if(|old| old.index >= entries[0].index).is_some() {}
+            log.entries.extend_from_slice(entries);
+        }
+        LogRecord::Start { start, .. } => {
+            let keeps = term_at(log, start.index) == Some(start.term);
+            log.entries.retain(|entry| keeps && entry.index > start.index);
+            log.entries.shrink_to(2 * log.entries.len());
+            log.committed = log.committed.filter(|index| keeps && *index > start.index);
+            log.start = *start;
+        }
+        LogRecord::HardState { state, .. } => log.hard_state = *state,
+        LogRecord::Committed { index, .. } => {
+            log.committed = log.committed.max(Some(*index)).filter(|own| *own > log.start.index);
+        }
+        LogRecord::Forget { .. } => *log = RecoveredGroup::default(),
+        LogRecord::NodeStart { .. } => {}
+    }
+}
+
+/// A group that makes progress truncates an entry within two.
+const MIN_AGE: usize = 3;
+/// A rewrite must free this many times the bytes that it writes.
+const MIN_GAIN: usize = 4;

@@ -1,0 +1,278 @@
+//! Gives up the data of one partition of which no copy is left. Only an operator starts this.
+//!
+//! A partition that serves loses the unreadable parts of its segment files. One that can never have a
+//! majority again restarts from its best remaining replica, or empty. A member that is only down may return
+//! with the data, so nothing is given up until it has been started or removed.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use synod_base::{ConsensusProtocol, GroupId, LogIndex, LogStart, NodeId, Term, Wire};
+use synod_request::groups::{BackupCall, Call, CallError, LeaderCall};
+use synod_request::repair::{LogBounds, Loss, RepairCall, Reset, SalvageCursor, SalvageStep};
+use synod_request::rows::{Command, Step};
+
+use super::Router;
+use crate::error::{TableError, ensure};
+use crate::overview::{GroupStatus, Overview};
+use crate::restore::RestoredCatalog;
+use crate::table::Table;
+
+struct GiveUp<'a> {
+    router: &'a Router,
+    overview: &'a Overview,
+    table: &'a Table,
+    index: usize,
+    group: GroupId,
+    dry_run: bool,
+}
+
+impl Router {
+    pub(super) async fn give_up_partition(
+        &self,
+        name: &str,
+        index: usize,
+        dry_run: bool,
+    ) -> Result<Vec<Loss>, TableError> {
+        let (overview, protocols) = self.collect_overview().await?;
+        let table = overview.catalog.table(name)?;
+        let unknown = || TableError::Invalid(format!("table {name} has no partition {index}"));
+        let group = table.all_partitions().nth(index).ok_or_else(unknown)?.group;
+        let work = GiveUp { router: self, overview: &overview, table, index, group, dry_run };
+        let status = overview.group_statuses().remove(&group);
+        let losses = match status.filter(|status| overview.can_serve(status)) {
+            Some(leader) => work.give_up_segments(leader).await?,
+            None => vec![work.restart_group(protocols.of(table)).await?],
+        };
+        if let Some(handover) = table.handover.as_ref().filter(|_| !dry_run) {
+            // This fails while the other partition is lost too, and is repeated when that is given up.
+            drop(self.retry_context(name).end_transfer_without_source(handover).await);
+        }
+        Ok(losses)
+    }
+}
+
+impl GiveUp<'_> {
+    async fn give_up_segments(&self, leader: GroupStatus<'_>) -> Result<Vec<Loss>, TableError> {
+        let mut quarantines = self.router.quarantines(self.overview).await;
+        quarantines.retain(|(_, one)| one.group == self.group);
+        let files = BTreeMap::from_iter(quarantines.into_iter().flat_map(|(_, one)| one.files));
+        let (nodes, mut lost) = (self.overview.responding(), Vec::new());
+        if !files.is_empty() {
+            self.require_up(|node| leader.members().any(|member| member == node))?;
+            self.wait_for_replicas(leader).await?;
+        }
+        for file in files {
+            if self.router.find_source(&nodes, self.group, file).await.map_err(failed)?.is_none() {
+                lost.push(file.0);
+            }
+        }
+        let mut losses = Vec::new();
+        for file in lost {
+            self.salvage(leader.node, file, &mut losses).await?;
+        }
+        Ok(merged(losses))
+    }
+
+    /// A replica that lags may be about to write an intact copy from its log.
+    async fn wait_for_replicas(&self, leader: GroupStatus<'_>) -> Result<(), TableError> {
+        let context = self.router.retry_context(&self.table.name);
+        let lags = |(node, log): &(NodeId, LogBounds)| {
+            leader.members().any(|member| member == *node)
+                && log.stored.is_some_and(|stored| stored < leader.report.applied.index)
+        };
+        while self.inspect().await?.iter().any(lags) {
+            context.backoff("one of its replicas is still catching up").await?;
+        }
+        Ok(())
+    }
+
+    async fn salvage(
+        &self,
+        leader: NodeId,
+        file: u64,
+        losses: &mut Vec<Loss>,
+    ) -> Result<(), TableError> {
+        let first = SalvageCursor { file, ..SalvageCursor::default() };
+        let mut next = Some(first);
+        while let Some(at) = next
+            && let Some(step) = self.best_step(leader, at).await?
+        {
+            let commands = if self.dry_run { Vec::new() } else { step.commands };
+            for command in commands {
+                let call = LeaderCall::Write(command);
+                self.router.call_partition(&self.table.name, self.group, call).await?;
+            }
+            losses.extend(step.loss);
+            next = step.next;
+        }
+        let is_done = self.dry_run || self.step(leader, first).await?.is_none();
+        ensure(is_done, || "a compaction or an election interfered; run the command again".into())
+    }
+
+    /// The replicas may be damaged in different parts of the same file.
+    async fn best_step(
+        &self,
+        leader: NodeId,
+        at: SalvageCursor,
+    ) -> Result<Option<SalvageStep>, TableError> {
+        let Some(mut best) = self.step(leader, at).await? else { return Ok(None) };
+        for node in self.overview.responding() {
+            if best.loss.is_some()
+                && node != leader
+                && let Some(other) = self.step(node, at).await?
+                && other.next.is_some()
+                && other.loss < best.loss
+            {
+                best = other;
+            }
+        }
+        Ok(Some(best))
+    }
+
+    async fn step(
+        &self,
+        node: NodeId,
+        at: SalvageCursor,
+    ) -> Result<Option<SalvageStep>, TableError> {
+        match self.router.ask_replica(node, self.group, RepairCall::Salvage(at)).await {
+            Err(CallError::NoReplica) => Ok(None),
+            step => step.map_err(failed),
+        }
+    }
+
+    async fn restart_group(&self, protocol: ConsensusProtocol) -> Result<Loss, TableError> {
+        // Without a leader, nobody knows which members have a replica.
+        self.require_up(|_| true)?;
+        let (router, group, logs) = (self.router, self.group, self.inspect().await?);
+        let survivor = logs
+            .iter()
+            .filter(|(_, log)| log.stored.is_some())
+            .max_by_key(|(_, log)| (log.last.term, log.last.index))
+            .copied();
+        let may_recover = match survivor {
+            Some(best) => self.can_elect(best, &logs),
+            None => logs.is_empty() && self.is_being_created(),
+        };
+        ensure(!may_recover, || {
+            "the partition has enough replicas to recover by itself; nothing was given up".into()
+        })?;
+        let loss = if survivor.is_some() { Loss::RecentWrites } else { Loss::Everything };
+        if self.dry_run {
+            return Ok(loss);
+        }
+        let after = position_after(&logs);
+        // After a restart of their nodes they might be readable again, and form a second majority.
+        for (node, log) in &logs {
+            if log.stored.is_none() {
+                router
+                    .call(*node, Call::Remove(vec![(group, Some(after))]))
+                    .await
+                    .map_err(failed)?;
+            }
+        }
+        let (node, first_commands) = match survivor {
+            Some((node, _)) => {
+                (self.store_whole_log(node).await.map(|()| node).map_err(failed)?, None)
+            }
+            // Two commands that run at the same time choose the same node.
+            None => (self.overview.responding()[0], Some(self.first_commands())),
+        };
+        let reset = Reset { kind: self.table.kind(), protocol, after, first_commands };
+        router.complete_on_replica(node, group, RepairCall::Reset(reset)).await.map_err(failed)?;
+        Ok(loss)
+    }
+
+    async fn store_whole_log(&self, node: NodeId) -> Result<(), CallError> {
+        self.router.complete_on_replica(node, self.group, RepairCall::CommitLog).await?;
+        // A capture writes all applied entries to the engine.
+        for call in [BackupCall::Capture(self.group), BackupCall::Release] {
+            self.router.call(node, Call::Backup { backup: self.group.0.into(), call }).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether a majority of the voters has a replica that is readable, or can continue from the best one.
+    fn can_elect(&self, (node, best): (NodeId, LogBounds), logs: &[(NodeId, LogBounds)]) -> bool {
+        let mut reports = self.overview.survey(node).into_iter().flat_map(|own| &own.replicas);
+        let Some(report) = reports.find(|one| one.group == self.group) else { return true };
+        let usable = logs.iter().filter(|(node, log)| {
+            report.voters.contains(node) && (log.stored.is_some() || best.stored >= Some(log.start))
+        });
+        2 * usable.count() > report.voters.len()
+    }
+
+    /// Whether the reconciler may still create the group on one of its assigned nodes.
+    fn is_being_created(&self) -> bool {
+        let partition = self.table.all_partitions().nth(self.index);
+        let mut nodes = partition.into_iter().flat_map(|own| &own.nodes);
+        self.index >= self.table.started_count()
+            && nodes.any(|node| self.overview.survey(*node).is_some())
+    }
+
+    /// The target of a split starts without keys. A source starts as if it had handed its span over.
+    fn first_commands(&self) -> Bytes {
+        if self.index == self.table.partitions.len() {
+            return Bytes::new();
+        }
+        let mut commands = vec![RestoredCatalog::first_command(self.table, self.index)];
+        if let Some(handover) = self.table.handover.as_ref().filter(|own| own.giver == self.group) {
+            let steps = [Step::Offer(handover.span.clone()), Step::Seal, Step::Clear];
+            commands.extend(
+                steps.map(|step| Command::Handover { number: handover.number, step }.to_bytes()),
+            );
+        }
+        commands.concat().into()
+    }
+
+    async fn inspect(&self) -> Result<Vec<(NodeId, LogBounds)>, TableError> {
+        let mut logs = Vec::new();
+        for node in self.overview.responding() {
+            match self.router.ask_replica(node, self.group, RepairCall::Inspect).await {
+                Err(CallError::NoReplica) => {}
+                log => logs.push((node, log.map_err(failed)?)),
+            }
+        }
+        Ok(logs)
+    }
+
+    fn require_up(&self, may_have_copy: impl Fn(NodeId) -> bool) -> Result<(), TableError> {
+        let started = self.overview.members.iter().filter(|member| !member.name.is_empty());
+        started.filter(|member| may_have_copy(member.id)).try_for_each(|member| {
+            ensure(self.overview.survey(member.id).is_some(), || {
+                format!(
+                    "member {} is down and may have a copy; start it, or if it is gone for good, \
+                     run `synod member remove {} --force` first",
+                    member.name, member.id
+                )
+            })
+        })
+    }
+}
+
+fn position_after(logs: &[(NodeId, LogBounds)]) -> LogStart {
+    let index = logs.iter().map(|(_, log)| log.last.index.0.min(u64::MAX / 2)).max().unwrap_or(0);
+    let term = logs.iter().map(|(_, log)| log.term.0).max().unwrap_or(0);
+    LogStart { index: LogIndex(index + SKIPPED_ENTRIES), term: Term(term + SKIPPED_TERMS) }
+}
+
+/// Sorts them, and joins adjacent ranges of records.
+fn merged(mut losses: Vec<Loss>) -> Vec<Loss> {
+    losses.sort_unstable();
+    losses.dedup_by(|next, kept| match (*next, kept) {
+        (Loss::Records { first, last: end }, Loss::Records { last, .. }) if first == *last + 1 => {
+            *last = end;
+            true
+        }
+        (next, kept) => next == *kept,
+    });
+    losses
+}
+
+fn failed(error: CallError) -> TableError {
+    TableError::Invalid(format!("a replica failed: {error}; run the command again"))
+}
+
+/// Versions and transaction IDs derive from log positions, so those of the lost replicas must not recur.
+const SKIPPED_ENTRIES: u64 = 1 << 36;
+const SKIPPED_TERMS: u64 = 1 << 16;

@@ -1,0 +1,123 @@
+//! `synod give-up`: says which data of a partition has no copy left, and makes the partition work without it.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use synod::client::Remote;
+use synod::files::{FileInfo, Files, List};
+use synod::tables::{COORDINATOR_TABLE, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, Loss, Table, Tables};
+
+use super::Outcome;
+use super::connect::{Cluster, block_on};
+use super::failure::Failure;
+use super::output::plain;
+use super::partitions::keys_of;
+
+/// Give up the data of a partition of which no copy is left, so that the rest of it works again
+#[derive(Args, Debug)]
+#[command(mut_arg("timeout", |flag| flag.default_value("10m")))]
+#[command(
+    after_help = "Without --yes, this only prints what is lost. It refuses while a member that may have a copy is
+down: start that member, or remove it.
+
+Examples:
+  synod give-up topic:orders/0
+  synod give-up users/3 --yes"
+)]
+pub struct GiveUp {
+    /// Partition, as `synod doctor` names it
+    #[arg(value_name = "TABLE/NUMBER", value_parser = partition)]
+    partition: (String, u32),
+    /// Give the data up; this cannot be undone
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl GiveUp {
+    pub fn run(self) -> Outcome {
+        block_on(async {
+            let (remote, (name, index)) = (self.cluster.connect()?, &self.partition);
+            // The losses are printed first, in case the command is interrupted.
+            let expected = remote.give_up(name, *index, true).await?;
+            let table = remote.overview().await?.catalog.table(name)?.clone();
+            let mut lost_files = self.report(&remote, &table, &expected).await?;
+            let mut has_losses = !expected.is_empty();
+            if self.yes {
+                let mut further = remote.give_up(name, *index, false).await?;
+                further.retain(|loss| !expected.contains(loss));
+                has_losses |= !further.is_empty();
+                lost_files.extend(self.report(&remote, &table, &further).await?);
+                let files = Files::new(remote);
+                for page in lost_files {
+                    files.remove_versions(&page).await?;
+                }
+            }
+            let result = match (has_losses, self.yes) {
+                (false, _) => format!("no data of {name}/{index} is known to be lost"),
+                (true, false) => "nothing was changed; add --yes to give this up".to_owned(),
+                (true, true) => format!("gave up the lost data of {name}/{index}"),
+            };
+            Ok(writeln!(io::stdout(), "{result}")?)
+        })
+    }
+
+    /// Prints the losses. Returns the files that they affect, in pages.
+    async fn report(
+        &self,
+        remote: &Remote,
+        table: &Table,
+        losses: &[Loss],
+    ) -> Result<Vec<Vec<FileInfo>>, Failure> {
+        let index = self.partition.1 as usize;
+        for loss in losses {
+            writeln!(io::stdout(), "lost: {}", describe(*loss, table, index))?;
+        }
+        let (files, mut pages) = (Files::new(remote.clone()), Vec::new());
+        let mut next = (table.name == FILE_CHUNKS_TABLE && !losses.is_empty()).then(String::new);
+        while let Some(after) = next {
+            let mut page = files.list(List { after, ..List::below("") }).await?;
+            page.files.retain(|file| {
+                losses.contains(&Loss::File(file.id.0))
+                    || (losses == [Loss::Everything] && has_block_in(file, index, table))
+            });
+            for file in &page.files {
+                writeln!(io::stdout(), "lost: the file {}", plain(&file.path))?;
+            }
+            next = page.next;
+            pages.push(page.files);
+        }
+        Ok(pages)
+    }
+}
+
+fn describe(loss: Loss, table: &Table, index: usize) -> String {
+    match loss {
+        Loss::Records { first, last } => format!("the records at offsets {first} to {last}"),
+        Loss::File(id) => format!("a block of the file with content ID {id}"),
+        Loss::RecentWrites => "any writes that did not reach the remaining replica".into(),
+        _ if table.topic_name().is_some() => "all records; offsets start again at 0".into(),
+        _ => match table.name.as_str() {
+            COORDINATOR_TABLE => "all consumer groups, their offsets, and open transactions".into(),
+            FILE_INDEX_TABLE => "all files".into(),
+            FILE_CHUNKS_TABLE => "all blocks of files in this partition".into(),
+            _ if index >= table.partitions.len() => "the rows that a split has moved here".into(),
+            _ => format!("all keys of this partition ({})", keys_of(table, index)),
+        },
+    }
+}
+
+/// Consecutive blocks are in consecutive partitions, starting at the file's content ID.
+fn has_block_in(file: &FileInfo, index: usize, table: &Table) -> bool {
+    let (layout, count) = (file.layout, table.partitions.len() as u64);
+    let blocks = file.size_bytes.div_ceil(layout.chunk_bytes * layout.chunks_per_block);
+    !layout.is_inline(file.size_bytes)
+        && (0..blocks.min(count)).any(|block| file.id.0.wrapping_add(block) % count == index as u64)
+}
+
+fn partition(text: &str) -> Result<(String, u32), String> {
+    let parts = text.rsplit_once('/');
+    let parsed = parts.and_then(|(table, index)| Some((table.to_owned(), index.parse().ok()?)));
+    parsed.ok_or_else(|| "expected a partition such as users/3 or topic:orders/0".to_owned())
+}
