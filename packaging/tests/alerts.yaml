@@ -43,6 +43,10 @@ tests:
       - {series: 'synod_clock_disagrees{job="synod-broken"}', values: '1x70'}
       - {series: 'synod_storage_damaged{job="synod-healthy"}', values: '0x70'}
       - {series: 'synod_storage_damaged{job="synod-broken"}', values: '1x70'}
+      - {series: 'synod_replicas_quarantined{job="synod-healthy"}', values: '0x70'}
+      - {series: 'synod_replicas_quarantined{job="synod-broken"}', values: '1x70'}
+      - {series: 'synod_backup_partial{job="synod-healthy"}', values: '0x70'}
+      - {series: 'synod_backup_partial{job="synod-broken"}', values: '1x70'}
       - {series: 'synod_backup_age_seconds{job="synod-healthy"}', values: '900x70'}
       - {series: 'synod_backup_age_seconds{job="synod-broken"}', values: '900x70'}
       - {series: 'synod_backup_interval_seconds{job="synod-healthy"}', values: '0x70'}
@@ -51,5 +55,5 @@ tests:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 15}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 17}
           - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

@@ -5,6 +5,7 @@ use synod_base::disk::{Crash, VirtualDisk};
 use synod_base::{LogIndex, LogStart};
 use synod_kafka_wire::batch::{AbortedFilter, Batch, BatchEncoder, Producer};
 use synod_kafka_wire::{Compression, ErrorCode, Record};
+use synod_request::repair::{Loss, SalvageCursor};
 use synod_storage::engine::{Engine, MemoryEngine, WriteBatch};
 use synod_storage::files::{FileId, FileSet, FileStore};
 
@@ -175,4 +176,30 @@ fn no_flipped_bit_of_a_segment_is_served() {
         assert_eq!(replica.read(0, 1000), Err(ErrorCode::KAFKA_STORAGE_ERROR), "{position}");
         assert!(replica.store.damage().is_some());
     }
+}
+
+#[test]
+fn giving_up_an_abort_marker_keeps_the_next_transaction_readable() {
+    let (mut replica, producer) = (Replica::new(), Producer { id: 1, epoch: 0 });
+    let path = FileId { owner: 1, number: 1 }.path();
+    for (txn, commit) in [(1, false), (2, true)] {
+        replica.apply(Command::BeginTxn { producer, txn, now_ms: 1 }).unwrap();
+        let encoder = BatchEncoder { is_transactional: true, ..by(1, 0, i32::from(commit)) };
+        replica.append(encoder, &[Record::default()]).unwrap();
+        replica.apply(Command::EndTxn { producer, txn, commit, now_ms: 1 }).unwrap();
+        replica.sync();
+        replica.disk.flip_bit(&path, replica.log.size_bytes() - 1).unwrap();
+    }
+    let (mut next, mut losses) =
+        (Some(SalvageCursor { file: 1, ..Default::default() }), Vec::new());
+    while let Some(at) = next {
+        let step = replica.log.salvage(at).unwrap().unwrap();
+        for command in step.commands {
+            replica.apply(synod_base::Wire::from_bytes(command).unwrap()).unwrap();
+        }
+        losses.extend(step.loss);
+        next = step.next;
+    }
+    assert_eq!(losses, [1, 3].map(|first| Loss::Records { first, last: first }));
+    assert_eq!(replica.read(0, 1000), Ok(vec![Record { offset: 2, ..Record::default() }]));
 }

@@ -14,8 +14,10 @@ use crate::host::term_at;
 #[derive(Default)]
 pub struct Logged {
     logs: BTreeMap<GroupId, RecoveredGroup>,
-    /// How many truncations each group's first entry has stayed through.
-    ages: BTreeMap<GroupId, usize>,
+    /// Approximately, and without the rewritten entries.
+    written_bytes: usize,
+    /// That counter at the first truncation that left a group's first entry in place.
+    kept_since: BTreeMap<GroupId, usize>,
     /// After a truncation: how much the WAL grows between two of them.
     interval_bytes: Option<usize>,
 }
@@ -28,9 +30,10 @@ impl Logged {
     /// Takes note of a WAL write, and adds the entries that are due to be written again.
     pub fn on_write(&mut self, records: &mut Vec<LogRecord>) {
         for record in records.iter() {
+            self.written_bytes += size_of_record(record);
             let Some(group) = group_of(record) else { continue };
             if matches!(record, LogRecord::Start { .. } | LogRecord::Forget { .. }) {
-                self.ages.remove(&group);
+                self.kept_since.remove(&group);
             }
             match record {
                 LogRecord::Forget { .. } => drop(self.logs.remove(&group)),
@@ -56,16 +59,22 @@ impl Logged {
 
     fn rewrite_old_entries(&mut self, interval_bytes: usize, records: &mut Vec<LogRecord>) {
         for (&group, log) in self.logs.iter().filter(|(_, log)| !log.entries.is_empty()) {
-            let age = self.ages.entry(group).or_default();
-            *age += 1;
+            let since = self.kept_since.entry(group).or_insert(self.written_bytes);
+            let held_bytes = self.written_bytes - *since;
             let size_bytes = || log.entries.iter().map(|entry| entry.payload.len()).sum::<usize>();
-            if *age >= MIN_AGE && size_bytes() * MIN_GAIN <= age.saturating_mul(interval_bytes) {
-                *age = 0;
+            if held_bytes / MIN_INTERVALS >= interval_bytes && held_bytes / MIN_GAIN >= size_bytes()
+            {
+                *since = self.written_bytes;
                 records.push(LogRecord::Entries { group, entries: log.entries.clone() });
                 records.extend(log.committed.map(|index| LogRecord::Committed { group, index }));
             }
         }
     }
+}
+
+pub(crate) fn size_of_record(record: &LogRecord) -> usize {
+    let LogRecord::Entries { entries, .. } = record else { return RECORD_OVERHEAD_BYTES };
+    RECORD_OVERHEAD_BYTES + entries.iter().map(|entry| entry.payload.len()).sum::<usize>()
 }
 
 fn group_of(record: &LogRecord) -> Option<GroupId> {
@@ -102,7 +111,8 @@ fn apply(log: &mut RecoveredGroup, record: &LogRecord) {
     }
 }
 
-/// A group that makes progress truncates an entry within two.
-const MIN_AGE: usize = 3;
+const RECORD_OVERHEAD_BYTES: usize = 64;
+/// A group that makes progress truncates an entry within this many.
+const MIN_INTERVALS: usize = 2;
 /// A rewrite must free this many times the bytes that it writes.
 const MIN_GAIN: usize = 4;

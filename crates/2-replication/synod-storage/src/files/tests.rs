@@ -110,3 +110,25 @@ fn a_removed_file_stays_until_its_views_end() {
     replica.store.sync(&replica.engine).unwrap();
     assert_eq!(replica.disk.list(DIRECTORY).unwrap(), [""; 0]);
 }
+
+#[test]
+fn a_mark_survives_a_restart_and_ends_when_the_right_bytes_are_durable() {
+    let replica = Replica::with(&["abc"]);
+    replica.disk.flip_bit(&FIRST.path(), 1).unwrap();
+    assert!(replica.store.verify(&mut |_| ControlFlow::Continue(())).is_err());
+    replica.store.sync(&replica.engine).unwrap();
+    replica.disk.crash(Crash::LoseUnsynced);
+    let mut replica = Replica::open(replica.disk, replica.engine);
+    let store = replica.store.clone();
+    let range = (Contents::default(), store.damaged_files(1)[&1]);
+    replica.files.buffer(1).push(b'd');
+    assert!(replica.checkpoint(true));
+    assert!(store.finish_repair(FIRST).is_err());
+    let matches =
+        ["", "abX", "abc"].map(|text| store.patch(FIRST, range, text.as_bytes()).unwrap());
+    assert_eq!(matches, [false, false, true]);
+    assert!(!store.finish_repair(FIRST).unwrap());
+    store.sync(&replica.engine).unwrap();
+    assert!(store.finish_repair(FIRST).unwrap() && store.damaged_files(1).is_empty());
+    assert_eq!(replica.send_to(&Replica::with(&[])).unwrap(), "abcd");
+}

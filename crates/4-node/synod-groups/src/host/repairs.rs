@@ -42,7 +42,7 @@ impl PartitionHost {
                 read(file, position, length).map(|bytes| answer(&bytes))
             }
             // A repair must not use up the disk's reserve.
-            RepairCall::Patch { ref bytes, .. } if self.is_full && !bytes.is_empty() => {
+            RepairCall::Patch { ref bytes, .. } if self.lacks_room() && !bytes.is_empty() => {
                 Err(CallError::DiskFull)
             }
             RepairCall::Patch { file, from, to, bytes } => locate(file).and_then(|id| {

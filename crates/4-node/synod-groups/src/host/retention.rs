@@ -7,16 +7,12 @@
 use synod_storage::wal::LogRecord;
 
 use super::PartitionHost;
+use crate::logged::size_of_record;
 
 impl PartitionHost {
     /// Counts records that went to the WAL, including the coordination group's.
     pub fn count_logged(&mut self, records: &[LogRecord]) {
-        for record in records {
-            self.logged_bytes += RECORD_OVERHEAD_BYTES;
-            if let LogRecord::Entries { entries, .. } = record {
-                self.logged_bytes += entries.iter().map(|e| e.payload.len()).sum::<usize>();
-            }
-        }
+        self.logged_bytes += records.iter().map(size_of_record).sum::<usize>();
     }
 
     /// Sets a mark if one is due. If it returns true, the engine must be made durable.
@@ -44,5 +40,3 @@ impl PartitionHost {
         }
     }
 }
-
-const RECORD_OVERHEAD_BYTES: usize = 64;

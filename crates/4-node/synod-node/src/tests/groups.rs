@@ -13,7 +13,7 @@ use crate::tests::world::World;
 pub const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub const FIRST: GroupId = GroupId(2);
 
-fn write(group: GroupId, command: &Command) -> Call {
+pub fn write(group: GroupId, command: &Command) -> Call {
     Call::Leader { group, call: LeaderCall::Write(command.to_bytes()) }
 }
 

@@ -5,6 +5,7 @@
 
 mod bulk_space;
 mod churn;
+mod damage;
 mod engine;
 mod full;
 mod groups;

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod_base::{GroupId, LogIndex, NodeId};
+use synod_base::{GroupId, LogIndex, NodeId, Wire};
 use synod_client::NodeHandle;
 use synod_node::{Request, Response};
 use synod_request::groups::{Call, ClusterView, HostReport, Outcome};
+use synod_request::repair::Quarantine;
 use synod_tables::{GroupStatus, Overview};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -119,7 +120,14 @@ async fn report_of(handle: &NodeHandle, node: NodeId) -> Option<NodeReport> {
     let Outcome::HostReport(host) = call(handle, node, Call::HostReport).await? else {
         return None;
     };
-    Some(NodeReport { node, host, quarantined: Vec::new() })
+    let quarantined = match call(handle, node, Call::Quarantines).await {
+        Some(Outcome::Answer(all)) => {
+            Vec::<Quarantine>::from_bytes(all).ok()?.iter().map(|one| one.group).collect()
+        }
+        // The call timed out, or the node runs an older version.
+        _ => host.replicas.iter().filter(|one| !one.remembers).map(|one| one.group).collect(),
+    };
+    Some(NodeReport { node, host, quarantined })
 }
 
 async fn call(handle: &NodeHandle, node: NodeId, call: Call) -> Option<Outcome> {

@@ -35,12 +35,11 @@ fn an_upload_survives_the_loss_of_its_node_and_a_backup_restores_it() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_chunk_is_not_served_and_its_node_is_rebuilt() {
+fn a_flipped_bit_in_a_chunk_is_not_served_and_is_repaired() {
     let (f, contents) = (Fixture::start(3, &[]), random(MIB));
     let node = &f.cluster.nodes[0];
     f.wait(f.files.put("a", &contents));
     f.wait_until_each_disk_has(MIB);
-    wait_for("the peers' URLs", TIMEOUT, || fs::read(node.data().join("peer-urls.txt")).ok());
     let segment = fs::File::options().write(true).open(&segments(node)[0]).unwrap();
     segment.write_all_at(&[contents[500] ^ 1], 500).unwrap();
     let first_node_first = Files::new(f.runtime.block_on(async { remote(&f.cluster.clients()) }));
@@ -71,4 +70,24 @@ fn a_recovered_node_without_the_index_deletes_its_chunks() {
     node.wait_ready();
     wait_for("the deletion", TIMEOUT, || (!has_chunks(node)).then_some(()));
     assert_eq!(f.paths(""), "");
+}
+
+#[test]
+fn giving_up_a_missing_block_names_and_removes_only_its_file() {
+    let (f, kept) = (Fixture::start(1, &[]), random(50_000));
+    f.wait(f.files.put("photos/lost", random(50_000)));
+    let segment = segments(&f.cluster.nodes[0]).remove(0);
+    f.wait(f.files.put("kept", &kept));
+    fs::remove_file(segment).unwrap();
+    f.run("backup create backups --stale");
+    let doctor = || String::from_utf8(f.command("doctor").output().unwrap().stdout).unwrap();
+    let partition = wait_for("the finding", TIMEOUT, || {
+        doctor().split(' ').find(|word| word.starts_with("files:chunks/")).map(String::from)
+    });
+    assert!(f.run(&format!("give-up {partition} --yes")).contains("lost: the file photos/lost\n"));
+    assert_eq!(f.paths(""), "kept");
+    assert!(f.wait(f.files.get("kept")) == kept);
+    wait_for("the quarantine to end", TIMEOUT, || {
+        (!doctor().contains("quarantined")).then_some(())
+    });
 }

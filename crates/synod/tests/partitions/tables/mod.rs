@@ -4,6 +4,7 @@ mod backups;
 mod catalog;
 mod commands;
 mod healing;
+mod lost_nodes;
 mod members;
 mod operator;
 mod ranges;

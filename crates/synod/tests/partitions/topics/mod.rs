@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod cleanup;
+mod damage;
 mod replicas;
 
 use std::io::{Read, Write};

@@ -10,7 +10,7 @@ use synod_testkit::succeed;
 use super::*;
 
 /// Tries the nodes in turn until one succeeds.
-fn on_leader<T>(
+pub(super) fn on_leader<T>(
     brokers: &Brokers,
     call: impl Fn(&mut Connection) -> Result<T, ErrorCode>,
 ) -> (usize, T) {
@@ -22,7 +22,7 @@ fn on_leader<T>(
 }
 
 /// Idempotently, so that a retry is harmless. Returns the leader.
-fn write(brokers: &Brokers, offsets: Range<i64>, length: usize) -> usize {
+pub(super) fn write(brokers: &Brokers, offsets: Range<i64>, length: usize) -> usize {
     let mut leader = 0;
     for offset in offsets {
         let (producer, base_sequence) = (Producer { id: 1, epoch: 0 }, offset as i32);
@@ -35,7 +35,7 @@ fn write(brokers: &Brokers, offsets: Range<i64>, length: usize) -> usize {
     leader
 }
 
-fn assert_has(brokers: &Brokers, count: i64, length: usize) {
+pub(super) fn assert_has(brokers: &Brokers, count: i64, length: usize) {
     let read = |client: &mut Connection| {
         ErrorCode::LEADER_NOT_AVAILABLE.unless(client.read("t", count)?.is_empty())?;
         client.read("t", 0)
@@ -43,7 +43,7 @@ fn assert_has(brokers: &Brokers, count: i64, length: usize) {
     assert!(on_leader(brokers, read).1 == Vec::from_iter((0..count).map(|n| record(n, length))));
 }
 
-fn three_nodes(configs: &str) -> Brokers {
+pub(super) fn three_nodes(configs: &str) -> Brokers {
     let brokers = Brokers::start(3, &[]);
     on_leader(&brokers, |client| match client.create("t", configs) {
         Err(ErrorCode::TOPIC_ALREADY_EXISTS) => Ok(()),
@@ -52,7 +52,7 @@ fn three_nodes(configs: &str) -> Brokers {
     brokers
 }
 
-fn wait_for_equal_files(brokers: &Brokers) {
+pub(super) fn wait_for_equal_files(brokers: &Brokers) {
     let contents = |node| Vec::from_iter(segment_files(node).iter().map(|own| fs::read(own).ok()));
     wait_for("equal segments", TIMEOUT, || {
         let all = Vec::from_iter(brokers.cluster.nodes.iter().map(contents));
@@ -87,11 +87,10 @@ fn a_follower_that_missed_records_of_10_mib_keeps_its_segments_and_receives_the_
 }
 
 #[test]
-fn a_flipped_bit_in_a_segment_is_not_served_and_its_node_is_rebuilt() {
+fn a_flipped_bit_in_a_segment_is_not_served_and_is_repaired() {
     let brokers = three_nodes("");
     let leader = &brokers.cluster.nodes[write(&brokers, 0..20, 10_000)];
     wait_for_equal_files(&brokers);
-    wait_for("the peers' URLs", TIMEOUT, || fs::read(leader.data().join("peer-urls.txt")).ok());
     let file = fs::File::options().write(true).open(&segment_files(leader)[0]).unwrap();
     file.write_all_at(&[0xff], 55_000).unwrap();
     assert_has(&brokers, 20, 10_000);
@@ -99,7 +98,7 @@ fn a_flipped_bit_in_a_segment_is_not_served_and_its_node_is_rebuilt() {
 }
 
 #[test]
-fn a_corrupt_segment_of_the_only_node_fails_a_backup_and_leaves_other_records_readable() {
+fn a_corrupt_segment_of_the_only_node_makes_a_backup_partial_and_leaves_other_records_readable() {
     let (brokers, mut client) = one_node();
     client.create("t", "").unwrap();
     write(&brokers, 0..20, 10_000);
@@ -107,7 +106,9 @@ fn a_corrupt_segment_of_the_only_node_fails_a_backup_and_leaves_other_records_re
     file.unwrap().write_all_at(&[0xff], 55_000).unwrap();
     let folder = brokers.cluster.folder().join("backups").display().to_string();
     let create = ["backup", "create", &folder, "--endpoints", &brokers.cluster.endpoints()];
-    assert!(synod_testkit::refused(&create, 1).contains("corrupt"));
+    let output = synod_testkit::synod(&create).output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(format!("{output:?}").contains("damaged partitions of table topic:t: 0"), "{output:?}");
     assert_eq!(client.read("t", 5), Err(ErrorCode::KAFKA_STORAGE_ERROR));
     assert_eq!(client.read("t", 6).unwrap().len(), 14);
 }

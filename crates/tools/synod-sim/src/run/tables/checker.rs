@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 
+use super::damage::Damage;
 use super::files::FileHistory;
 use super::redis::{Observations, Registers};
 use super::topics::Topics;
@@ -47,6 +48,7 @@ pub(super) struct TableChecker {
     pub changes_protocols: bool,
     /// A replica has been made to differ.
     pub is_corrupted: bool,
+    pub damage: Damage,
     /// Clients are to stop.
     pub is_closed: bool,
     /// What the last convergence check found.
@@ -76,6 +78,11 @@ impl Shared {
 }
 
 impl TableChecker {
+    /// The number of replicas that an operator may ask for in place of this one.
+    pub fn allowed_replicas(&self, wanted: u32) -> u32 {
+        if self.damage == Damage::Never { wanted } else { 3 }
+    }
+
     pub fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers

@@ -8,6 +8,7 @@ use synod_tables::{Overview, Router, TableError, Tables};
 
 use super::checker::Shared;
 use super::corruption::unrepaired;
+use super::damage::allow_once_replicated;
 use super::redis::Endpoint;
 use super::work::{TABLES, audit, scan};
 use super::{files, topics};
@@ -24,6 +25,7 @@ pub(super) enum Workload {
 pub(super) async fn inspect(node: NodeHandle, router: Router, checker: Shared, workload: Workload) {
     loop {
         tokio::time::sleep(Duration::from_secs(2)).await;
+        allow_once_replicated(&router, &checker).await;
         if checker.open().is_closed {
             let looked = look(&node, &router, &checker, &workload).await;
             let problems = looked.unwrap_or_else(|error| vec![error.to_string()]);
@@ -44,6 +46,7 @@ async fn look(
     }
     let overview = router.overview().await?;
     let mut problems = convergence_problems(&overview);
+    problems.extend(router.quarantined().await?.iter().map(|replica| format!("{replica:?}")));
     let mut consensus = router.consensus().await?.tables;
     consensus.retain(|table| table.pending().next().is_some());
     problems.extend(consensus.iter().map(|table| format!("wrong protocol: {table:?}")));

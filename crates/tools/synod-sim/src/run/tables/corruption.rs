@@ -15,8 +15,8 @@ use synod_tables::{Overview, ReconcilerEvent};
 
 use super::checker::TableChecker;
 
-/// Adds the key to one of the engine's replicas. Returns whether there was one.
-pub(super) fn corrupt(engine: &MemoryEngine, rng: &mut Rng) -> bool {
+/// The key prefixes of the engine's replicas.
+pub(super) fn state_prefixes(engine: &MemoryEngine) -> Vec<Vec<u8>> {
     let mut prefixes = Vec::new();
     let scanned = engine.scan(Space::Data, &[STATES], Some(&[STATES + 1]), &mut |key, _| {
         prefixes.push(key[..PREFIX_BYTES].to_vec());
@@ -24,7 +24,12 @@ pub(super) fn corrupt(engine: &MemoryEngine, rng: &mut Rng) -> bool {
     });
     scanned.expect("a memory engine can be read");
     prefixes.dedup();
-    let Some(prefix) = rng.choice(prefixes) else { return false };
+    prefixes
+}
+
+/// Adds the key to one of the engine's replicas. Returns whether there was one.
+pub(super) fn corrupt(engine: &MemoryEngine, rng: &mut Rng) -> bool {
+    let Some(prefix) = rng.choice(state_prefixes(engine)) else { return false };
     let mut batch = WriteBatch::default();
     batch.put(Space::Data, [&prefix[..], &[UNUSED_SPACE], b"corrupt"].concat(), vec![0; 16]);
     engine.write(batch).is_ok()

@@ -9,6 +9,7 @@ mod backups;
 mod checker;
 mod convergence;
 mod corruption;
+mod damage;
 mod files;
 mod redis;
 mod topics;
@@ -82,6 +83,7 @@ impl Run {
             self.stop_at = now;
             return self.tables.sites.clear();
         }
+        self.maybe_damage_a_replica();
         let nodes = self.world.hosts.len() as u64;
         self.tables.checker.open().changes_protocols = self.consensus == Consensus::Changing;
         for host in self.world.hosts.values().filter(|host| host.is_up()) {
@@ -186,7 +188,7 @@ impl Run {
 
     pub(super) fn check_tables(&mut self) -> BTreeMap<&'static str, u64> {
         for id in Vec::from_iter(self.world.hosts.keys().copied()) {
-            self.check_files(id, true);
+            self.check_files_at_end(id);
         }
         let mut checker = self.tables.checker.open();
         let problems = checker.problems.take().unwrap_or_else(|| vec!["nobody could look".into()]);

@@ -12,6 +12,7 @@ use synod_tables::{
 };
 
 use super::checker::{Account, Shared};
+use super::damage::Damage;
 
 pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 
@@ -151,7 +152,8 @@ pub(super) async fn write_own_rows(router: Router, checker: Shared, mut rng: Rng
 pub(super) async fn operate(router: Router, checker: Shared, mut rng: Rng, nodes: u64) {
     let splitting = Splitting { bytes: 400, rate: 150, merge_after_seconds: 1 };
     for (table, scheme) in TABLES.into_iter().zip([Scheme::Range(splitting), Scheme::Hash(3)]) {
-        let settings = Settings { replicas: [3, 3, 3, 2, 1][rng.usize(..5)], ..scheme.into() };
+        let replicas = checker.open().allowed_replicas([3, 3, 3, 2, 1][rng.usize(..5)]);
+        let settings = Settings { replicas, ..scheme.into() };
         while !matches!(router.create_table(table, settings).await, Err(TableError::Exists(_))) {
             pause(&mut rng, 300).await;
         }
@@ -194,7 +196,7 @@ pub(super) async fn alter(
     tables: &[&str],
 ) -> Result<(), TableError> {
     let mut change = TableChange::default();
-    change.replicas = Some([3, 3, 3, 2, 1][rng.usize(..5)]);
+    change.replicas = Some(checker.open().allowed_replicas([3, 3, 3, 2, 1][rng.usize(..5)]));
     let protocol = ConsensusProtocol::ALL[rng.usize(..2)];
     change.consensus = checker.open().changes_protocols.then_some(protocol);
     router.alter_table(tables[rng.usize(..tables.len())], change).await?;
@@ -210,7 +212,9 @@ pub(super) async fn change_site(
     nodes: u64,
 ) -> Result<(), TableError> {
     let zone = Some(["a", "b", "c"][rng.usize(..3)].to_owned());
-    let change = SiteChange { zone, weight: Some(rng.u32(..3)), drained: None };
+    // Nodes of weight 0 could leave too few for three replicas.
+    let least = u32::from(checker.open().damage != Damage::Never);
+    let change = SiteChange { zone, weight: Some(rng.u32(..3).max(least)), drained: None };
     router.change_site(&format!("n{}", rng.u64(1..=nodes)), change).await?;
     router.overview().await?.moves().iter().for_each(|_| checker.open().count("moves"));
     Ok(())

@@ -86,7 +86,8 @@ impl Endpoint {
 
     async fn operate(self, mut rng: Rng, nodes: u64) {
         let scheme = Scheme::Slots([1, 3, 8][rng.usize(..3)]);
-        let settings = Settings { replicas: [3, 3, 3, 3, 2, 1][rng.usize(..6)], ..scheme.into() };
+        let replicas = self.checker.open().allowed_replicas([3, 3, 3, 3, 2, 1][rng.usize(..6)]);
+        let settings = Settings { replicas, ..scheme.into() };
         while self.router.keyspace(false).await.is_err() {
             let _made_or_not = self.router.create_table(REDIS_TABLE, settings).await;
             pause(&mut rng, 300).await;

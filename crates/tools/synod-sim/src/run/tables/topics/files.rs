@@ -1,16 +1,18 @@
 //! The executor's part for segment files: it syncs them at random times, and stops a node whose sync fails.
 //!
-//! - `topic-files`: a file is damaged, or a sync fails without an injected fault.
+//! - `topic-files`: a file is damaged or a sync fails without an injected fault, or a file stays damaged.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use synod_base::NodeId;
 use synod_base::disk::{Crash, Disk, DiskFault, VirtualDisk};
+use synod_storage::engine::EngineError;
 use synod_storage::files::DIRECTORY;
 
-use crate::faults::Recovery;
+use crate::faults::{MILLIS, Recovery};
 use crate::history::Violation;
+use crate::run::tables::damage::Damage;
 use crate::run::{Alarm, Run};
 
 impl Run {
@@ -18,7 +20,12 @@ impl Run {
     pub(in crate::run::tables) fn maybe_sync_files(&mut self) {
         for id in Vec::from_iter(self.world.hosts.keys().copied()) {
             let is_due = self.rng.u32(..SYNC_TICKS[self.seed as usize % SYNC_TICKS.len()]) == 0;
-            self.check_files(id, is_due);
+            if self.tables.checker.open().damage != Damage::Done {
+                self.check_files(id, is_due);
+            } else if self.world.now.is_multiple_of(SCRUB_INTERVAL) {
+                // As the node's scrub does, this marks the damaged files.
+                drop(self.verify_files(id));
+            }
             if is_due && self.world.hosts[&id].paused_until <= self.world.now {
                 self.sync_files(id);
             }
@@ -48,8 +55,21 @@ impl Run {
         self.alarm_in(500, Alarm::Recovery(Recovery::Start(id)));
     }
 
+    pub(in crate::run::tables) fn check_files_at_end(&mut self, id: NodeId) {
+        if self.tables.checker.open().damage != Damage::Done {
+            self.check_files(id, true);
+        } else if let Some(error) = self.verify_files(id) {
+            self.world.violations.push(Violation::new("topic-files", format!("{id}: {error}")));
+        }
+    }
+
+    fn verify_files(&self, id: NodeId) -> Option<EngineError> {
+        let files = self.world.hosts[&id].process.as_ref()?.node.storage().files;
+        files.verify(&mut |_| ControlFlow::Continue(())).err()
+    }
+
     /// Reports the damage that reads have found, and with `verifies` reads all files.
-    pub(in crate::run::tables) fn check_files(&mut self, id: NodeId, verifies: bool) {
+    fn check_files(&mut self, id: NodeId, verifies: bool) {
         let Some(process) = &self.world.hosts[&id].process else { return };
         let files = process.node.storage().files;
         let verified = verifies.then(|| files.verify(&mut |_| ControlFlow::Continue(())));
@@ -71,4 +91,5 @@ fn has_linked_segment(disk: &VirtualDisk) -> bool {
 
 /// The mean time between a node's syncs. Each seed has one of them.
 const SYNC_TICKS: [u32; 3] = [40, 100, 400];
+const SCRUB_INTERVAL: u64 = 2_000 * MILLIS;
 const SYNCS_PER_FAILURE: u32 = 200;

@@ -38,7 +38,7 @@ pub(super) const COUNTED: &str = "batches resent_batches raised_epochs commits a
     txn_timeouts fenced_producers txn_offsets fetches filtered_batches compacted_records \
     expired_tombstones deletions offset_resets added_partitions classic_assignments revocations \
     offset_commits refused_commits file_syncs failed_file_syncs linked_segments moves alterations \
-    backups replacements comparisons";
+    backups replacements comparisons damaged_files unreadable_states";
 
 /// A topic and an index.
 type Partition = (&'static str, i32);

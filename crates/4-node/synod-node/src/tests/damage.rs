@@ -1,0 +1,98 @@
+//! Replicas whose state cannot be read, and the shared WAL of groups that make no progress.
+
+use std::ops::ControlFlow;
+
+use synod_base::disk::Crash;
+use synod_base::{GroupId, NodeId, Wire};
+use synod_request::groups::ConsensusProtocol::Raft;
+use synod_request::groups::{Call, Outcome, PartitionKind};
+use synod_request::repair::Quarantine;
+use synod_request::rows::{Command, Span, Summary, Txn};
+use synod_storage::engine::{Engine, EngineRead, Space, WriteBatch};
+
+use crate::Request;
+use crate::tests::groups::{ALL, FIRST, write};
+use crate::tests::seconds;
+use crate::tests::world::World;
+
+fn put(group: GroupId, key: u64) -> Call {
+    write(group, &Command::Txn(Txn::default().put(key, vec![7; 10_000])))
+}
+
+fn with_one_row() -> World {
+    let mut world = World::with_sizes(3, 64 << 10, 64 << 10).with_groups(1);
+    world.call(ALL[0], write(FIRST, &Command::Own(Span::default()))).unwrap();
+    world.call(ALL[0], put(FIRST, 1)).unwrap();
+    world.advance(seconds(1));
+    world
+}
+
+/// Overwrites every value in the states of the node's replicas.
+fn restart_with_garbage(world: &mut World, node: NodeId) {
+    world.hosts[&node].engine.persist().unwrap();
+    world.crash(node, Crash::KeepEverything);
+    let (engine, mut batch) = (&world.hosts[&node].engine, WriteBatch::default());
+    let scanned = engine.scan(Space::Data, &[1], Some(&[2]), &mut |key, _| {
+        batch.put(Space::Data, key.to_vec(), vec![0xff]);
+        ControlFlow::Continue(())
+    });
+    scanned.unwrap();
+    engine.write(batch).unwrap();
+    engine.persist().unwrap();
+    world.start(node);
+}
+
+fn quarantined(world: &mut World, node: NodeId) -> usize {
+    let Ok(Outcome::Answer(all)) = world.call(node, Call::Quarantines) else { panic!("no list") };
+    Vec::<Quarantine>::from_bytes(all).unwrap().len()
+}
+
+fn rows(world: &mut World, node: NodeId) -> u64 {
+    Summary::from_bytes(world.replicas(node)[0].summary.clone()).unwrap().rows
+}
+
+#[test]
+fn two_unreadable_replicas_are_repaired_from_the_third_although_it_cannot_lead() {
+    let mut world = with_one_row();
+    world.crash(ALL[2], Crash::KeepEverything);
+    for node in [ALL[0], ALL[1]] {
+        restart_with_garbage(&mut world, node);
+        assert_eq!((quarantined(&mut world, node), world.replicas(node)), (1, Vec::new()));
+    }
+    world.start(ALL[2]);
+    world.advance(seconds(15));
+    for node in ALL {
+        assert_eq!((quarantined(&mut world, node), rows(&mut world, node)), (0, 1));
+    }
+}
+
+#[test]
+fn a_group_without_a_quorum_or_a_readable_state_keeps_its_entries_but_not_the_wal() {
+    for is_unreadable in [false, true] {
+        let (mut world, node, busy) = (with_one_row(), ALL[0], GroupId(9));
+        for other in [ALL[1], ALL[2]] {
+            world.hosts[&other].engine.persist().unwrap();
+            world.crash(other, Crash::KeepEverything);
+        }
+        world.request(node, Request::Groups { node, call: put(FIRST, 2) });
+        world.advance(seconds(1));
+        if is_unreadable {
+            restart_with_garbage(&mut world, node);
+        }
+        let groups = vec![(busy, vec![node])];
+        world
+            .call(node, Call::Create { kind: PartitionKind::ROWS, protocol: Raft, groups })
+            .unwrap();
+        world.advance(seconds(2));
+        world.call(node, write(busy, &Command::Own(Span::default()))).unwrap();
+        for _ in 0..300 {
+            world.call(node, put(busy, 1)).unwrap();
+        }
+        assert!(world.log_bytes(node) < 1 << 20, "{} bytes", world.log_bytes(node));
+
+        world.crash(node, Crash::LoseUnsynced);
+        ALL[..2].iter().for_each(|node| world.start(*node));
+        world.advance(seconds(20));
+        assert_eq!(rows(&mut world, ALL[1]), 2);
+    }
+}
