@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use crate::partitions::{backup, threads};
 use crate::{
     apart, consensus, coordination, files, gateway, isolation, kafka, kills, kv, mapreduce,
-    partitions, redis, services, sites, sql, work_dir,
+    partitions, redis, services, sites, sql, storage, work_dir,
 };
 
 /// What to compare, and how.
@@ -37,6 +37,7 @@ use crate::{
     cargo xtask bench sql                            MySQL sharding beside HAProxy\n  \
     cargo xtask bench sql --parts resharding --rows 1000000,10000000\n  \
     cargo xtask bench files                          beside SeaweedFS; needs 12 GB of disk\n  \
+    cargo xtask bench storage                        gigabytes of data; needs 50 GB of disk\n  \
     cargo xtask bench gateway                        beside nginx, HAProxy and Envoy\n  \
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \
@@ -99,6 +100,8 @@ enum Part {
     Backup(backup::BackupOptions),
     /// Large and small files beside SeaweedFS, and a job on files beside one on a shared directory.
     Files(files::FileOptions),
+    /// Gigabytes of keys, rows, records and files: speed, disk writes, memory, and coordination meanwhile.
+    Storage(storage::StorageOptions),
 }
 
 impl Part {
@@ -121,6 +124,11 @@ impl Part {
         match files::missing_prerequisite(&stores) {
             Some(why) => println!("bench: files are not measured: {why}"),
             None => parts.push(Part::Files(stores)),
+        }
+        let sizes = Parser::parse_from(["storage"]);
+        match storage::missing_prerequisite(&sizes) {
+            Some(why) => println!("bench: storage is not measured: {why}"),
+            None => parts.push(Part::Storage(sizes)),
         }
         match sql::missing_prerequisite() {
             Some(why) => println!("bench: MySQL sharding is not measured: {why}"),
@@ -148,6 +156,7 @@ impl Part {
             Part::Sites(options) => ("sites", sites::run(options, synod, work)?),
             Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),
             Part::Files(options) => ("files", files::run(options, synod, work)?),
+            Part::Storage(options) => ("storage", storage::run(options, synod, work)?),
             Part::Sql(options) => ("sql", sql::run(options, synod, work)?),
             Part::Gateway(options) => ("gateway", gateway::run(options, synod, work)?),
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),

@@ -24,6 +24,7 @@ mod services;
 mod sites;
 mod sql;
 mod statistics;
+mod storage;
 mod table;
 mod targets;
 mod work_dir;

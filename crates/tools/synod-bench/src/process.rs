@@ -126,6 +126,14 @@ impl Process {
         drop(fs::write(format!("/proc/{}/clear_refs", self.child.id()), "5"));
     }
 
+    /// Bytes that it and its finished children have written to the disk.
+    pub fn written_bytes(&self) -> Result<u64> {
+        let path = format!("/proc/{}/io", self.child.id());
+        let text = fs::read_to_string(&path).context(path)?;
+        let field = text.lines().find_map(|line| line.strip_prefix("write_bytes: "));
+        Ok(field.context("the kernel does not count written bytes")?.parse()?)
+    }
+
     fn status(&self, field: &str) -> u64 {
         let text = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
         status_bytes(&text.unwrap_or_default(), field)

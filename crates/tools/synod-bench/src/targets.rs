@@ -31,6 +31,27 @@ pub const IDLE_MEGABYTES: Target = Target::Below(60.0);
 /// Requests a second over those of a lone Redis that syncs every write, with one node and with three.
 pub const OVER_REDIS: Target = Target::AtLeast(1.0);
 
+/// Pipelined GETs of 1,000-byte values per second, over those of that Redis.
+pub const LARGE_PIPELINED_GETS: Target = Target::AtLeast(0.8);
+
+/// The same for SETs without pipelining.
+pub const LARGE_SETS: Target = Target::AtLeast(0.9);
+
+/// Bytes written to the disk per byte of values loaded.
+pub const WRITE_AMPLIFICATION: Target = Target::AtMost(4.0);
+
+/// Skewed GETs per second on 10 GB over those on 1 GB, with a memory budget of 1 GB.
+pub const SKEWED_GETS: Target = Target::AtLeast(0.5);
+
+/// The rate of `table import` over that of release 761868b.
+pub const IMPORT_OVER_BASELINE: Target = Target::AtLeast(4.0);
+
+/// The p99 of puts and gets during a flood of a topic, over that of a separate etcd on the same disk.
+pub const P99_DURING_FLOOD: Target = Target::AtMost(1.5);
+
+/// A node's peak resident memory during a bulk load, over its budget.
+pub const NODE_MEMORY_OVER_BUDGET: Target = Target::AtMost(1.25);
+
 /// Records produced per second over those of a Kafka that syncs every write.
 pub const OVER_SYNCING_KAFKA: Target = Target::AtLeast(2.0);
 

@@ -1,6 +1,6 @@
 //! Files beside SeaweedFS. This file has the options, and each part has a file of its own.
 
-mod http;
+pub mod http;
 mod job;
 mod large;
 mod small;

@@ -5,8 +5,8 @@
 //! after the load, so an election counts even if the same node wins it.
 
 mod commands;
-mod probes;
-mod samples;
+pub mod probes;
+pub mod samples;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,5 +1,6 @@
 //! Builds and runs the load generator, the Go program in `crates/synod/tests/clients/kafka-go/bench`.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -76,6 +77,16 @@ impl Generator {
     }
 
     pub fn run(&self, broker: &Broker, topic: &Topic, action: Action) -> Result<Outcome> {
+        let before = broker.process.cpu();
+        let outcome = self.run_at(broker.address, topic, action).with_context(|| {
+            format!("{} (its log: {})", broker.system.name(), broker.process.log_tail())
+        })?;
+        let broker_cpu_seconds = broker.process.cpu().saturating_sub(before).as_secs_f64();
+        Ok(Outcome { broker_cpu_seconds, ..outcome })
+    }
+
+    /// Like [`Generator::run`], without the broker's CPU time.
+    pub fn run_at(&self, address: SocketAddr, topic: &Topic, action: Action) -> Result<Outcome> {
         let action = match action {
             Action::Create => "create".to_owned(),
             Action::Touch => "touch".to_owned(),
@@ -91,14 +102,8 @@ impl Generator {
         };
         let line = format!(
             "{} -broker={} -topic={} -partitions={} -record-bytes={} {action}",
-            self.flags, broker.address, topic.name, topic.partitions, topic.record_bytes
+            self.flags, address, topic.name, topic.partitions, topic.record_bytes
         );
-        let before = broker.process.cpu();
-        let printed =
-            output(Command::new(&self.program).args(line.split(' '))).with_context(|| {
-                format!("{} (its log: {})", broker.system.name(), broker.process.log_tail())
-            })?;
-        let broker_cpu_seconds = broker.process.cpu().saturating_sub(before).as_secs_f64();
-        Ok(Outcome { broker_cpu_seconds, ..serde_json::from_slice(&printed)? })
+        Ok(serde_json::from_slice(&output(Command::new(&self.program).args(line.split(' ')))?)?)
     }
 }

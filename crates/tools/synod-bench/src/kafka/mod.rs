@@ -2,7 +2,7 @@
 //! and each part has a file of its own.
 
 mod broker;
-mod generator;
+pub mod generator;
 mod idle;
 mod large;
 mod speed;

@@ -22,6 +22,8 @@ pub struct Servers {
     pub ports: Vec<u16>,
     /// Empty for Redis.
     pub etcd_addresses: Vec<SocketAddr>,
+    /// Empty unless they were asked for.
+    pub kafka_addresses: Vec<SocketAddr>,
     folder: PathBuf,
     is_synod: bool,
 }
@@ -34,20 +36,34 @@ impl Servers {
 
     /// The same in this empty directory.
     pub fn synod_in(program: &Path, count: usize, folder: PathBuf) -> Result<Servers> {
-        let addresses = free_addresses(3 * count)?;
+        Servers::synod_with(program, count, folder, &[], false)
+    }
+
+    /// The same with more flags, and optionally with Kafka ports.
+    pub fn synod_with(
+        program: &Path,
+        count: usize,
+        folder: PathBuf,
+        flags: &[String],
+        has_kafka: bool,
+    ) -> Result<Servers> {
+        let mut addresses = free_addresses((3 + usize::from(has_kafka)) * count)?;
+        let kafka_addresses = addresses.split_off(3 * count);
         let (redis, others) = addresses.split_at(count);
         let (clients, peers) = others.split_at(count);
         let mut nodes = Vec::new();
         for (number, address) in redis.iter().enumerate() {
             let mut arguments = synod_arguments(number, &folder, clients, peers);
             arguments.extend(["--listen-redis".to_owned(), address.to_string()]);
+            arguments.extend(kafka_addresses.get(number).map(|at| format!("--listen-kafka={at}")));
+            arguments.extend_from_slice(flags);
             let log = folder.join(format!("{number}.log"));
             nodes.push(Process::start(program, &arguments, log, Stdio::piped())?);
         }
         nodes.iter_mut().try_for_each(|node| node.wait_until_ready().map(drop))?;
         let ports: Vec<u16> = redis.iter().map(SocketAddr::port).collect();
         Client::connect(ports[0])?.call(&["DEL", "nothing"]).context("the first command")?;
-        Ok(Servers { nodes, ports, etcd_addresses: clients.to_vec(), folder, is_synod: true })
+        Ok(Servers { nodes, ports, etcd_addresses: clients.to_vec(), kafka_addresses, folder, is_synod: true })
     }
 
     /// A Redis and `count - 1` replicas. Each syncs what it writes; the first waits for no other.
@@ -72,7 +88,7 @@ impl Servers {
             node.wait_for_output(is_ready)?;
             nodes.push(node);
         }
-        Ok(Servers { nodes, ports, etcd_addresses: Vec::new(), folder, is_synod: false })
+        Ok(Servers { nodes, ports, etcd_addresses: Vec::new(), kafka_addresses: Vec::new(), folder, is_synod: false })
     }
 
     /// The port of the node that runs the commands.
@@ -114,6 +130,16 @@ impl Servers {
     /// Memory of all nodes together.
     pub fn resident_bytes(&self) -> u64 {
         self.nodes.iter().map(Process::resident_bytes).sum()
+    }
+
+    /// The highest peak memory of any node.
+    pub fn max_resident_bytes(&self) -> u64 {
+        self.nodes.iter().map(Process::max_resident_bytes).max().unwrap_or(0)
+    }
+
+    /// Bytes that all nodes together have written to the disk.
+    pub fn written_bytes(&self) -> Result<u64> {
+        self.nodes.iter().map(Process::written_bytes).sum()
     }
 
     /// Room that their files take.
