@@ -27,6 +27,7 @@ mod sql_resharding;
 mod sql_sessions;
 mod sql_support;
 mod sql_transactions;
+mod storage;
 mod table_api;
 mod tables;
 mod threads;

@@ -5,6 +5,7 @@
 
 mod kill;
 mod redis_large;
+mod slow_disk;
 
 /// Each test holds it, so that they do not compete with each other either.
 fn exclusive() -> std::sync::MutexGuard<'static, ()> {

@@ -25,6 +25,7 @@ pub mod pty;
 pub mod redis;
 pub mod redis_large;
 pub mod s3;
+pub mod slow_disk;
 pub mod text;
 pub mod unpack;
 pub mod web_client;

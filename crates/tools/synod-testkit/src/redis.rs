@@ -31,6 +31,11 @@ impl Nodes {
 
     /// The same with more arguments.
     pub fn start_with(count: usize, arguments: &[&str]) -> Nodes {
+        Nodes::start_within(count, &[], arguments)
+    }
+
+    /// The same, with each node started by another program, such as `env`.
+    pub fn start_within(count: usize, wrapper: &[String], arguments: &[&str]) -> Nodes {
         let folder = TempDir::new().expect("a folder can be made");
         let ports = Ports::claim(u16::try_from(count).expect("nodes are few"));
         let mut nodes: Vec<Node> =
@@ -41,6 +46,7 @@ impl Nodes {
             let (members, address) = (members.join(","), ports.address(number));
             let own = ["--initial-cluster", &members, "--listen-redis", &address];
             node.arguments = own.iter().chain(arguments).map(|&word| word.to_owned()).collect();
+            node.wrapper = wrapper.to_vec();
             node.start();
         }
         nodes.iter_mut().for_each(Node::wait_ready);

@@ -63,7 +63,14 @@ impl Servers {
         nodes.iter_mut().try_for_each(|node| node.wait_until_ready().map(drop))?;
         let ports: Vec<u16> = redis.iter().map(SocketAddr::port).collect();
         Client::connect(ports[0])?.call(&["DEL", "nothing"]).context("the first command")?;
-        Ok(Servers { nodes, ports, etcd_addresses: clients.to_vec(), kafka_addresses, folder, is_synod: true })
+        Ok(Servers {
+            nodes,
+            ports,
+            etcd_addresses: clients.to_vec(),
+            kafka_addresses,
+            folder,
+            is_synod: true,
+        })
     }
 
     /// A Redis and `count - 1` replicas. Each syncs what it writes; the first waits for no other.
@@ -88,7 +95,14 @@ impl Servers {
             node.wait_for_output(is_ready)?;
             nodes.push(node);
         }
-        Ok(Servers { nodes, ports, etcd_addresses: Vec::new(), kafka_addresses: Vec::new(), folder, is_synod: false })
+        Ok(Servers {
+            nodes,
+            ports,
+            etcd_addresses: Vec::new(),
+            kafka_addresses: Vec::new(),
+            folder,
+            is_synod: false,
+        })
     }
 
     /// The port of the node that runs the commands.

@@ -57,7 +57,8 @@ fn load(bench: &Bench<'_>, servers: &Servers) -> Result<Vec<Row>> {
     }
     let lost = f64::from(!is_kept);
     rows.extend([
-        Row::new(&format!("{LOCK_TTL_SECONDS} s leases lost"), lost, None).target(Target::AtMost(0.0)),
+        Row::new(&format!("{LOCK_TTL_SECONDS} s leases lost"), lost, None)
+            .target(Target::AtMost(0.0)),
         Row::new("peak memory, MB", peak_bytes as f64 / 1e6, Some(BUDGET_BYTES as f64 / 1e6))
             .ratio_target(NODE_MEMORY_OVER_BUDGET),
     ]);

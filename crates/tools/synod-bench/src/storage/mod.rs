@@ -94,7 +94,8 @@ pub fn run(options: &StorageOptions, synod: &Path, work: &WorkDir) -> Result<Val
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runs.push(measure(&Bench { options, synod, work, runtime }).context(name)?);
         }
-        figures.insert(name.to_owned(), report::print(&runs, options.megabytes >= JUDGED_INPUT_MB)?);
+        figures
+            .insert(name.to_owned(), report::print(&runs, options.megabytes >= JUDGED_INPUT_MB)?);
     }
     Ok(figures.into())
 }
@@ -124,7 +125,11 @@ impl Bench<'_> {
     }
 
     /// Runs `measure`, fails if a node has exited, and deletes the servers' data.
-    fn on<T>(&self, mut servers: Servers, measure: impl FnOnce(&Servers) -> Result<T>) -> Result<T> {
+    fn on<T>(
+        &self,
+        mut servers: Servers,
+        measure: impl FnOnce(&Servers) -> Result<T>,
+    ) -> Result<T> {
         let figures = measure(&servers);
         // A node's exit explains more than the errors that follow from it.
         let figures = servers.check().and(figures)?;

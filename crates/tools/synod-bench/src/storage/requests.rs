@@ -39,7 +39,8 @@ impl Workload {
             sockets.push(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?);
         }
         let (mut latencies, started) = (new_histogram()?, Instant::now());
-        let clients = sockets.into_iter().map(|socket| self.repeat(socket, keys, started + duration));
+        let clients =
+            sockets.into_iter().map(|socket| self.repeat(socket, keys, started + duration));
         let all = tokio::time::timeout(duration + TIMEOUT, JoinSet::from_iter(clients).join_all());
         let clients = all.await.context("the server does not reply")?;
         let seconds = started.elapsed().as_secs_f64();
@@ -53,7 +54,12 @@ impl Workload {
     }
 
     /// Returns the nanoseconds of each round trip.
-    async fn repeat(self, mut socket: TcpStream, keys: u64, end: Instant) -> Result<Histogram<u64>> {
+    async fn repeat(
+        self,
+        mut socket: TcpStream,
+        keys: u64,
+        end: Instant,
+    ) -> Result<Histogram<u64>> {
         socket.set_nodelay(true)?;
         let (head, body_bytes) = match self {
             Workload::Set => ("+OK\r\n".to_owned(), 0),
