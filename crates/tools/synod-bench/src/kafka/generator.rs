@@ -76,7 +76,7 @@ impl Generator {
         Ok(Generator { program, flags })
     }
 
-    pub fn run(&self, broker: &Broker, topic: &Topic, action: Action) -> Result<Outcome> {
+    pub(super) fn run(&self, broker: &Broker, topic: &Topic, action: Action) -> Result<Outcome> {
         let before = broker.process.cpu();
         let outcome = self.run_at(broker.address, topic, action).with_context(|| {
             format!("{} (its log: {})", broker.system.name(), broker.process.log_tail())
