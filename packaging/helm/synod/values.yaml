@@ -2,8 +2,12 @@
 replicas: 3
 # Confirms that lowering `replicas` removes members for good.
 allowScaleDown: false
-# The pause between pods in a rolling update, in which the restarted pod's partitions catch up.
+# The pause between pods in a rolling update.
 minReadySeconds: 30
+# With OnDelete, a pod gets new settings only when you delete it. Use it to repair a pod that is down.
+updateStrategy: RollingUpdate
+# A deleted pod keeps running until `synod can-stop` passes. After this time (a week), Kubernetes kills it anyway.
+terminationGracePeriodSeconds: 604800
 
 image:
   # Required: where you have pushed the image that the Dockerfile builds.
@@ -44,6 +48,28 @@ jobs: false
 # Further flags of `synod server`, such as --backup-to=s3://bucket/synod.
 extraArgs: []
 extraEnv: []
+# Further volumes of the nodes' pods, such as one for backups, in Kubernetes's own format.
+extraVolumes: []
+extraVolumeMounts: []
+
+# The nodes' account. Synod does not use the Kubernetes API, so no token is mounted.
+serviceAccount:
+  create: false
+  # By default the release's name if the account is created, and otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+
+user:
+  id: 10001
+  # Also the group of the volumes.
+  groupId: 10001
+  # Omits both, for platforms that choose them, such as OpenShift.
+  assignedByPlatform: false
+
+zones:
+  # Spreads the pods over zones. If a pod has the label too, the replicas of each partition are also spread.
+  enabled: false
+  label: topology.kubernetes.io/zone
 
 resources:
   requests:
@@ -56,6 +82,9 @@ nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
 podAnnotations: {}
+podLabels: {}
+# For all objects, including the pods.
+commonLabels: {}
 
 # Creates a PodMonitor for the Prometheus Operator.
 podMonitor:

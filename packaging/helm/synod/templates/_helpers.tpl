@@ -1,3 +1,5 @@
+{{/* After `helm upgrade --reuse-values`, values that an older chart lacked are unset. So templates repeat their defaults. */}}
+
 {{/* Short enough for the suffixes of pods, revisions and the job. */}}
 {{- define "synod.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-synod" .Release.Name) (contains "synod" .Release.Name) -}}
@@ -33,6 +35,9 @@ app.kubernetes.io/name: synod
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- range $key, $value := .Values.commonLabels }}
+{{ quote $key }}: {{ quote $value }}
+{{- end }}
 {{- end }}
 
 {{/* Takes a list of the root context and "server", "peer" or "client". */}}
@@ -49,9 +54,12 @@ nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 securityContext:
   runAsNonRoot: true
-  runAsUser: 10001
-  runAsGroup: 10001
-  fsGroup: 10001
+  {{- $user := .Values.user | default dict }}
+  {{- if not $user.assignedByPlatform }}
+  runAsUser: {{ dig "id" 10001 $user | int64 }}
+  runAsGroup: {{ dig "groupId" 10001 $user | int64 }}
+  fsGroup: {{ dig "groupId" 10001 $user | int64 }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{- end }}
@@ -65,4 +73,26 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "synod.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (ternary (include "synod.name" $) "" (eq true .create)) }}{{ end -}}
+{{- end }}
+
+{{/* The controller replaces pods from the highest ordinal down, and ignores the state of the lower ones. */}}
+{{- define "synod.refuseUnsafeUpdate" -}}
+{{- $name := include "synod.name" . }}
+{{- $down := "" }}
+{{- range until (int .Values.replicas) }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) }}
+{{- $isReady := false }}
+{{- range dig "status" "conditions" list $pod }}
+{{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $isReady = true }}{{ end }}
+{{- end }}
+{{- if not $isReady }}
+{{- $down = printf "%s-%d" $name . }}
+{{- else if $down }}
+{{- fail (printf "%s is not ready, and a rolling update would stop another pod first; wait for it, or upgrade with updateStrategy=OnDelete and delete %s" $down $down) }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -22,9 +22,13 @@ spec:
   backoffLimit: 3
   template:
     metadata:
-      labels: {{- include "synod.labels" . | nindent 8 }}
+      labels: {{- merge (include "synod.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "synod.pod" . | nindent 6 }}
+      {{- /* An account that the chart creates may not exist yet. */}}
+      {{- if and (.Values.serviceAccount).name (not .Values.serviceAccount.create) }}
+      serviceAccountName: {{ quote .Values.serviceAccount.name }}
+      {{- end }}
       restartPolicy: Never
       containers:
         - name: remove-members
@@ -42,7 +46,7 @@ spec:
             {{- with .Values.rootPasswordSecret }}
             - {name: SYNOD_USER, value: root}
             - name: SYNOD_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password}}
+              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password, optional: true}}
             {{- end }}
       {{- if .Values.tls.enabled }}
             - {name: SYNOD_CACERT, value: /etc/synod/client/ca.crt}
@@ -52,6 +56,7 @@ spec:
             - {name: client, mountPath: /etc/synod/client, readOnly: true}
       volumes:
         - name: client
-          secret: {secretName: {{ include "synod.secret" (list . "client") | quote }}, defaultMode: 0440}
+          # It does not exist before the first start.
+          secret: {optional: true, secretName: {{ include "synod.secret" (list . "client") | quote }}, defaultMode: 0440}
       {{- end }}
 {{- end }}

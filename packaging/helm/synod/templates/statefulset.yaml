@@ -17,15 +17,33 @@ spec:
   # No pod is ready before a majority runs.
   podManagementPolicy: Parallel
   minReadySeconds: {{ .Values.minReadySeconds }}
+  {{- if eq (.Values.updateStrategy | default "") "OnDelete" }}
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else }}
+  {{- if .Release.IsUpgrade }}{{ include "synod.refuseUnsafeUpdate" . }}{{ end }}
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
+  {{- end }}
   selector:
     matchLabels: {{- include "synod.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "synod.selector" . | nindent 8 }}
+      {{- $selector := include "synod.selector" . | fromYaml }}
+      labels: {{- merge dict $selector (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "synod.pod" . | nindent 6 }}
-      topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
+      {{- with include "synod.serviceAccount" . }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- if gt (len $members) 1 }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 604800 | int64 }}
+      {{- end }}
+      {{- $zoneLabel := (.Values.zones).label | default "topology.kubernetes.io/zone" }}
+      {{- $spread := .Values.topologySpreadConstraints | default list }}
+      {{- if (.Values.zones).enabled }}
+      {{- $spread = append $spread (dict "maxSkew" 1 "topologyKey" $zoneLabel "whenUnsatisfiable" "DoNotSchedule" "labelSelector" (dict "matchLabels" $selector)) }}
+      {{- end }}
+      topologySpreadConstraints: {{ toJson $spread }}
       {{- if .Values.affinity }}
       affinity: {{ toJson .Values.affinity }}
       {{- else }}
@@ -86,6 +104,10 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if (.Values.zones).enabled }}
+            - name: SYNOD_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $zoneLabel }}']"}}
+            {{- end }}
             {{- if .Values.tls.enabled }}
             # For commands in `kubectl exec`.
             - {name: SYNOD_ENDPOINTS, value: "https://$(POD_NAME).{{ $domain }}:2379"}
@@ -103,31 +125,52 @@ spec:
             {{- range $protocol, $port := .Values.ports }}
             - {name: {{ $protocol }}, containerPort: {{ $port }}}
             {{- end }}
+          {{- if gt (len $members) 1 }}
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - | {{- .Files.Get "pre-stop.sh" | trim | nindent 20 }}
+                  - pre-stop.sh
+                  - {{ $domain }}
+                  - {{ quote .Values.clusterDomain }}
+          {{- end }}
           # /metrics needs the node's event loop, but no quorum. A restart would not restore a quorum.
           startupProbe:
             httpGet: {path: /metrics, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 360
+            # A node that hangs is in no majority, and cannot answer the preStop hook.
+            terminationGracePeriodSeconds: 30
           livenessProbe:
             httpGet: {path: /metrics, port: metrics}
             periodSeconds: 20
             timeoutSeconds: 10
             failureThreshold: 9
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
-            timeoutSeconds: 3
+            timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/synod}
             - {name: tmp, mountPath: /tmp}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
             {{- if .Values.tls.enabled }}
             - {name: server, mountPath: /etc/synod/server, readOnly: true}
             - {name: peer, mountPath: /etc/synod/peer, readOnly: true}
             {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
         {{- if .Values.tls.enabled }}
         {{- range list "server" "peer" }}
         - name: {{ . }}
