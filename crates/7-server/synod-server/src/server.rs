@@ -236,8 +236,8 @@ const STUCK: &str = "a write to the storage engine has been stuck for more than 
     background threads may have stopped after a disk error)";
 
 /// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, the file
-/// scrub, and snapshots and backups, which must not take the places of the others. Passwords and clients'
-/// requests have more of their own.
+/// scrub, the health check, and snapshots and backups, which must not take the places of the others.
+/// Passwords and clients' requests have more of their own.
 const BLOCKING_THREADS: usize = 6 + MAX_SNAPSHOTS + MAX_BACKUPS;
 
 /// A persist may be under way when the server stops; it is not waited for longer than this.

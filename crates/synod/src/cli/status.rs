@@ -41,7 +41,14 @@ impl Status {
         block_on(async move {
             let cluster = self.cluster.connect()?;
             let nodes = match cluster.member_list().await {
-                Ok((_, members)) => nodes_of(members),
+                Ok((_, mut members)) => {
+                    // Behind a container's published port, a node is not reached at its advertised address.
+                    let given = address::endpoints(&self.cluster.endpoints);
+                    if let ([only], 1) = (&mut members[..], given.len()) {
+                        only.client_urls = given;
+                    }
+                    nodes_of(members)
+                }
                 // Without a majority each node still speaks for itself.
                 Err(error) => {
                     let failure = Failure::from(error);

@@ -84,8 +84,8 @@ impl NodeHealth {
         let replicas = Replicas::observe(&self.node, &nodes, is_done).await;
         match replicas.lagging_on(self.id) {
             0 => self.has_caught_up.store(true, Ordering::Relaxed),
-            // Waiting does not help with a full disk, which `/health` reports.
-            _ if self.is_disk_full().await => {}
+            // Waiting does not help with a full disk.
+            _ if replicas.is_full(self.id) || self.is_disk_full().await => {}
             count => return Err(Unhealthy::Lagging(count)),
         }
         Ok(())

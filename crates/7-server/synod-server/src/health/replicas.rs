@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use synod_base::{GroupId, LogIndex, NodeId, Wire};
 use synod_client::NodeHandle;
 use synod_node::{Request, Response};
-use synod_request::groups::{Call, ClusterView, HostReport, Outcome};
+use synod_request::groups::{Call, CallError, CallResult, ClusterView, HostReport, Outcome};
 use synod_request::repair::Quarantine;
 use synod_tables::{GroupStatus, Overview};
 use tokio::time::{Instant, sleep, timeout};
@@ -80,6 +80,10 @@ impl Replicas {
         nodes.iter().all(|node| self.overview.survey(*node).is_some())
     }
 
+    pub fn is_full(&self, node: NodeId) -> bool {
+        self.overview.survey(node).is_some_and(|host| host.is_full)
+    }
+
     pub fn groups(&self) -> BTreeMap<GroupId, GroupStatus<'_>> {
         self.overview.group_statuses()
     }
@@ -110,30 +114,27 @@ impl Replicas {
 }
 
 pub(super) async fn cluster_view(handle: &NodeHandle) -> Option<ClusterView> {
-    match call(handle, NodeId::NONE, Call::ClusterView).await? {
+    match call(handle, NodeId::NONE, Call::ClusterView).await.ok()? {
         Outcome::ClusterView(view) => Some(view),
         _ => None,
     }
 }
 
 async fn report_of(handle: &NodeHandle, node: NodeId) -> Option<NodeReport> {
-    let Outcome::HostReport(host) = call(handle, node, Call::HostReport).await? else {
-        return None;
+    let (host, quarantines) = tokio::join!(call(handle, node, Call::HostReport), call(handle, node, Call::Quarantines));
+    let Ok(Outcome::HostReport(host)) = host else { return None };
+    let quarantines: Vec<Quarantine> = match quarantines {
+        Ok(Outcome::Answer(list)) => Wire::from_bytes(list).ok()?,
+        Err(CallError::OutdatedNode(_)) => Vec::new(),
+        _ => return None,
     };
-    let quarantined = match call(handle, node, Call::Quarantines).await {
-        Some(Outcome::Answer(all)) => {
-            Vec::<Quarantine>::from_bytes(all).ok()?.iter().map(|one| one.group).collect()
-        }
-        // The call timed out, or the node runs an older version.
-        _ => host.replicas.iter().filter(|one| !one.remembers).map(|one| one.group).collect(),
-    };
-    Some(NodeReport { node, host, quarantined })
+    Some(NodeReport { node, host, quarantined: quarantines.iter().map(|one| one.group).collect() })
 }
 
-async fn call(handle: &NodeHandle, node: NodeId, call: Call) -> Option<Outcome> {
+async fn call(handle: &NodeHandle, node: NodeId, call: Call) -> CallResult {
     match timeout(CALL_TIMEOUT, handle.request(Request::Groups { node, call })).await {
-        Ok(Ok((_, Response::Groups(result)))) => result.ok(),
-        _ => None,
+        Ok(Ok((_, Response::Groups(result)))) => result,
+        _ => Err(CallError::Unknown),
     }
 }
 
