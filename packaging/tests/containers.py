@@ -39,7 +39,7 @@ class Network:
 
     def __init__(self, test: IsolatedTest) -> None:
         self.test = test
-        self.names: dict[str, str] = {}
+        self.names = {"kubernetes.default.svc.cluster.local": GATEWAY}
         run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
         test.addCleanup(run, "ip", "link", "delete", "pods")
         run("ip", "address", "add", f"{GATEWAY}/24", "dev", "pods")
@@ -49,6 +49,7 @@ class Network:
         flags = ["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=/#/"]
         self.dns = Process(test, "dnsmasq", *flags, f"--addn-hosts={self.hosts}")
         wait_for("the DNS server", lambda: str(self.hosts) in self.dns.log.read_text())
+        self.publish()
         self.programs = test.directory / "bin"
         self.programs.mkdir()
         shutil.copy(SYNOD, self.programs / "synod")
@@ -63,9 +64,14 @@ class Network:
         setup = f"address add {address}/24 dev eth0\nlink set eth0 up\nlink set lo up\n"
         run("ip", "-n", namespace, "-batch", "-", stdin=setup)
         self.names[host] = address
-        self.hosts.write_text("".join(f"{ip} {name}\n" for name, ip in self.names.items()))
-        self.dns.child.send_signal(signal.SIGHUP)
+        self.publish()
         return namespace, address
+
+    def publish(self) -> None:
+        """Serves `names`. A pod's address also belongs to the name of its service."""
+        lines = [f"{ip} {name} {name.partition('.')[2]}\n" for name, ip in self.names.items()]
+        self.hosts.write_text("".join(lines))
+        self.dns.child.send_signal(signal.SIGHUP)
 
 
 class Container:
@@ -86,6 +92,7 @@ class Container:
         run("mount", "-o", "remount,ro", root)
         self.enter = [
             *["nsenter", f"--net=/run/netns/{self.namespace}"],
+            *["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', host.partition(".")[0]],
             *["chroot", f"--userspec={instruction('USER')}", str(root)],
             *["env", "-i", "PATH=/usr/local/bin:/usr/bin:/bin", instruction("ENV")],
             *[f"{name}={value}" for name, value in env.items()],

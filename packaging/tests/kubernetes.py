@@ -44,11 +44,25 @@ class Kubernetes:
             *["--kube-token=test", f"--kube-ca-file={self.ca}"],
         ]
 
+    def start_controller(self) -> None:
+        """Runs the StatefulSet controller, and the garbage collector that deletes a StatefulSet's pods."""
+        config = self.ca.with_name("kubeconfig")
+        settings = {
+            "current-context": "test",
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "clusters": [{"name": "test", "cluster": {"server": SERVER, "certificate-authority": str(self.ca)}}],
+            "users": [{"name": "test", "user": {"token": "test"}}],
+        }
+        config.write_text(json.dumps(settings))
+        flags = ["--controllers=statefulset,garbagecollector", "--leader-elect=false", "--secure-port=0"]
+        Process(self.network.test, TOOLS / "kubernetes/bin/kube-controller-manager", f"--kubeconfig={config}", *flags)
+
     def helm(self, *arguments: str | Path) -> str:
         return run(TOOLS / "containers/bin/helm", *arguments, *self.helm_flags)
 
-    def request(self, path: str, body: Object | None = None) -> str:
-        data = ["--json", json.dumps(body)] if body else []
+    def request(self, path: str, body: Object | None = None, method: str = "POST") -> str:
+        kind = "merge-patch+json" if method == "PATCH" else "json"
+        data = ["-X", method, "-H", f"Content-Type: application/{kind}", "-d", json.dumps(body)] if body else []
         access = ["--cacert", str(self.ca), "--oauth2-bearer", "test"]
         return run("curl", "-sS", "--fail-with-body", *access, *data, SERVER + path)
 
@@ -77,28 +91,36 @@ class Kubernetes:
             assert headless["clusterIP"] == "None" and headless["publishNotReadyAddresses"]
             assert headless["selector"].items() <= owner["spec"]["template"]["metadata"]["labels"].items()
             host = f"{name}.{service}.{NAMESPACE}.svc.cluster.local"
-        [container] = spec["containers"]
-        paths = {volume["name"]: self.volume(volume) for volume in volumes}
+        return self.run_pod(host, {"metadata": {"name": name}, "spec": spec | {"volumes": volumes}})
+
+    def run_pod(self, host: str, pod: Object) -> "Pod":
+        [container] = pod["spec"]["containers"]
+        paths = {volume["name"]: self.volume(volume) for volume in pod["spec"]["volumes"]}
         mounts = {mount["mountPath"]: paths[mount["name"]] for mount in container.get("volumeMounts", [])}
-        return Pod(self.network, host, container, mounts, self.environment(name, container))
+        return Pod(self.network, host, container, mounts, self.environment(pod["metadata"], container))
 
     def volume(self, volume: Object) -> Path:
         path = new_volume()
         if claim := volume.get("persistentVolumeClaim"):
             return self.claims.setdefault(claim["claimName"], path)
         if secret := volume.get("secret"):
+            existing = [item["metadata"]["name"] for item in self.read("api/v1", "secrets")["items"]]
+            if secret.get("optional") and secret["secretName"] not in existing:
+                return path
             for key, text in self.secret(secret["secretName"]).items():
                 (path / key).write_text(text)
         return path
 
-    def environment(self, pod: str, container: Object) -> dict[str, str]:
+    def environment(self, metadata: Object, container: Object) -> dict[str, str]:
         env: dict[str, str] = {}
         for variable in container["env"]:
             match variable:
                 case {"value": text}:
                     value = expand(text, env)
                 case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}:
-                    value = pod
+                    value = metadata["name"]
+                case {"valueFrom": {"fieldRef": {"fieldPath": path}}} if path.startswith("metadata.labels["):
+                    value = metadata["labels"].get(path.split("'")[1], "")
                 case {"valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}:
                     value = self.secret(secret)[key]
                 case _:

@@ -3,17 +3,32 @@
 import json
 
 from containers import ENTRYPOINT, HEALTH_CHECK, Container, Network, instruction, new_volume
-from processes import ROOT, TOOLS, CommandFailed, IsolatedTest, get, main, run, wait_for
+from processes import ROOT, TIMEOUT_SECONDS, TOOLS, CommandFailed, IsolatedTest, get, main, run, wait_for
 
 
 class Compose(IsolatedTest):
     def test_the_default_command_of_the_image_serves_over_tls_without_root(self) -> None:
         command = ENTRYPOINT + json.loads(instruction("CMD"))
-        node = Container(Network(self), "node", command, {instruction("VOLUME"): new_volume()}, {})
+        network, volumes = Network(self), {instruction("VOLUME"): new_volume()}
+        node = Container(network, "node", command, volumes, {})
         wait_for("health", node.exec, *HEALTH_CHECK)
         self.assertNotEqual(node.exec("id", "-u"), "0\n")
-        self.assertIn("OK", node.synod("put a 1 --cacert /var/lib/synod/fixtures/client/cert.pem"))
+        trust = "--cacert /var/lib/synod/fixtures/client/cert.pem"
+        self.assertIn("OK", node.synod(f"put a 1 {trust}"))
+        # With --cluster, etcdctl connects to the advertised address.
+        client = Container(network, "client", ["sleep", "infinity"], volumes, {})
+        etcdctl = f"etcdctl --endpoints=https://node:2379 {trust} endpoint status --cluster"
+        self.assertIn("https://node:2379", wait_for("etcdctl", client.exec, *etcdctl.split()))
         self.assertEqual(node.process.stop(), 0)
+
+        renamed = Container(network, "renamed", command, volumes, {})
+        wait_for("a name in the certificate", lambda: "//localhost:2379" in renamed.synod(f"member list {trust}"))
+
+    def test_a_name_that_does_not_resolve_yet_is_a_failure_that_the_unit_restarts(self) -> None:
+        command = [*ENTRYPOINT, "server", "--data=/var/lib/synod", "--insecure", "--listen-client=later:2379"]
+        node = Container(Network(self), "node", command, {instruction("VOLUME"): new_volume()}, {}).process
+        self.assertEqual(node.child.wait(TIMEOUT_SECONDS), 1)
+        self.assertIn("cannot listen on later:2379", node.log.read_text())
 
     def test_three_nodes_find_each_other_after_their_addresses_change(self) -> None:
         compose = TOOLS / "containers/bin/docker-compose"

@@ -99,6 +99,16 @@ class Helm(IsolatedTest):
         self.assertNotEqual(first.child.wait(TIMEOUT_SECONDS), 0)
         self.assertIn("belongs to cluster", first.log.read_text())
 
+    def test_the_hook_passes_before_the_first_start_but_not_beside_an_unreachable_surplus_pod(self) -> None:
+        values = "--set=image.repository=synod,serviceAccount.create=true,user.id=1000650000"
+        chart = [str(ROOT / "packaging/helm/synod"), "--show-only=templates/scale-down.yaml"]
+        job = yaml.safe_load(self.cluster.helm("template", "synod", *chart, values))
+        self.assertNotIn("serviceAccountName", job["spec"]["template"]["spec"])
+        self.assertEqual(job["spec"]["template"]["spec"]["securityContext"]["runAsUser"], 1000650000)
+        self.assertEqual(self.cluster.start_pod("job", job).process.child.wait(TIMEOUT_SECONDS), 0)
+        self.cluster.network.attach(f"synod-3.synod-peers.{NAMESPACE}.svc.cluster.local")
+        self.assertEqual(self.cluster.start_pod("job", job).process.child.wait(TIMEOUT_SECONDS), 1)
+
     def upgrade(self, values: str) -> None:
         # No controller runs here, so Helm would wait for its hook forever.
         flags = ["--install", "--no-hooks", "--reuse-values", f"--set=image.repository=synod,{values}"]

@@ -30,18 +30,17 @@ class Packages(IsolatedTest):
         self.assertIn("systemctl enable --now synod", install(self.with_released_binary(package)))
         self.assertEqual(list(Path("/etc/systemd/system").glob("*/synod.service")), [])
         CONFIG.write_text(edited := CONFIG.read_text().replace('#name = "n1"', 'name = "mine"'))
-        # The last release does not notify systemd.
-        node = Process(self, *service_command(UNIT))
+        node = self.start_service(UNIT)
         wait_for("a write", run, "/usr/bin/synod", "put", "greeting", "hello")
         run("/usr/bin/synod", "table", "create", "users")
         run("/usr/bin/synod", "table", "put", "users", "1", "ann")
-        old_version = get("http://127.0.0.1:2379/version")
+        self.assertRaisesRegex(OSError, "404", get, "http://127.0.0.1:2379/can-stop")
 
         install(package)
         self.assertEqual(node.stop(), 0)
         self.assertEqual(CONFIG.read_text(), edited)
         node = self.start_service(UNIT)
-        self.assertNotEqual(get("http://127.0.0.1:2379/version"), old_version)
+        self.assertIn("ok", wait_for("the new version", get, "http://127.0.0.1:2379/can-stop"))
         self.assertIn("hello", run("/usr/bin/synod", "get", "greeting"))
         self.assertEqual(node.stop(), 0)
 
@@ -92,7 +91,7 @@ class Packages(IsolatedTest):
         return node
 
     def with_released_binary(self, package: Path) -> Path:
-        """The last release had no package, so this makes one."""
+        """CI builds only the binary of the last release, so this makes a package of it."""
         tree, older = self.directory / "older", self.directory / "older.deb"
         run("dpkg-deb", "--raw-extract", package, tree)
         shutil.copy(os.environ["SYNOD_RELEASED_BIN"], tree / "usr/bin/synod")

@@ -9,4 +9,5 @@ mod members;
 mod operator;
 mod ranges;
 mod replication;
+mod restarts;
 mod writers;
