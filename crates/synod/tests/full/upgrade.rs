@@ -6,9 +6,10 @@ mod cluster;
 mod writers;
 
 use std::collections::BTreeMap;
+use std::fs;
 
 use synod_testkit::load::{self, Load, WriteOutcome};
-use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 use cluster::{Cluster, NODES, Stop};
 use writers::{TABLE, Workload, Writer};
@@ -17,7 +18,8 @@ use writers::{TABLE, Workload, Writer};
 fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {
     let mut cluster = Cluster::start_released();
     cluster.released_cli(0, "table create redis --slots 4");
-    cluster.released_cli(0, &format!("table create {TABLE} --partitions 3"));
+    cluster.released_cli(0, &format!("table create {TABLE} --partitions 3 --consensus paxos"));
+    cluster.released_cli(0, "topics create events --partitions 1");
     let mut clients = Clients::start(&cluster);
     clients.require_progress("before the upgrade");
 
@@ -25,10 +27,12 @@ fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {
     let steps = [(0, 1, Stop::Graceful), (1, 1, Stop::Graceful), (2, 2, Stop::Kill)];
     for (node, leader, stop) in steps {
         cluster.move_leader_to(leader);
-        if node > 0 {
-            check_new_features_are_refused(&cluster);
-        }
+        let endpoint = cluster.address(node).client;
+        assert!(refused(&["can-stop", "--endpoints", &endpoint], 1).contains("without this check"));
         cluster.upgrade(node, stop);
+        // It asks the nodes that are not upgraded yet, too.
+        succeed(&["can-stop", "--wait=60s", "--endpoints", &endpoint]);
+        check_topics_and_files(&cluster, node);
         // Each version must be able to lead the other.
         for leader in [0, NODES - 1] {
             cluster.move_leader_to(leader);
@@ -95,20 +99,24 @@ impl Clients {
     }
 }
 
-/// Node 0 is upgraded, and the last node is not.
-fn check_new_features_are_refused(cluster: &Cluster) {
-    let endpoint = cluster.address(0).client;
-    let commands = [
-        "consensus set paxos",
-        "table alter redis --consensus paxos",
-        "table create new --consensus paxos",
-        "site init paris",
-        "files put - new",
-    ];
-    for command in commands {
-        let words: Vec<&str> = command.split(' ').chain(["--endpoints", &endpoint]).collect();
-        let reason = refused(&words, 1);
-        assert!(reason.contains("an older version of Synod"), "{reason}");
+/// Writes a record and a file through each node, and reads everything so far through each.
+fn check_topics_and_files(cluster: &Cluster, round: usize) {
+    let input = tempfile::NamedTempFile::new().unwrap();
+    for node in 0..NODES {
+        let (number, endpoint) = (round * NODES + node, cluster.address(node).client);
+        fs::write(&input, format!("{number}\n")).unwrap();
+        for command in ["topics produce events", &format!("files put - {number}")] {
+            let words: Vec<&str> = command.split(' ').chain(["--endpoints", &endpoint]).collect();
+            let output = synod(&words).stdin(input.reopen().unwrap()).output().unwrap();
+            assert!(output.status.success(), "{command}: {output:?}");
+        }
+    }
+    let lines: Vec<String> = (0..(round + 1) * NODES).map(|number| format!("{number}\n")).collect();
+    for node in 0..NODES {
+        assert_eq!(cluster.released_cli(node, "topics consume events"), lines.concat());
+        for (number, line) in lines.iter().enumerate() {
+            assert_eq!(cluster.released_cli(node, &format!("files get {number} -")), *line);
+        }
     }
 }
 

@@ -17,6 +17,7 @@ mod redis_objects;
 mod redis_rdb;
 mod redis_sentinel;
 mod redis_topology;
+mod released_shards;
 mod sites;
 mod sql_admin;
 mod sql_clients;

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Sourced by `make`: the data beyond plain keys, and the requests that read and change it.
-# `make` defines $synod, $client and $redis_port.
+# `make` defines $synod, $client, $redis_port and $kafka.
 
 # Prints a Redis command and its reply as one line of JSON. Of an error, only the code is recorded.
 redis() {
@@ -19,9 +19,25 @@ http() {
             "{request: {\$method, \$path, \$body}, reply: (${4:-.})}"
 }
 
+# output FILTER COMMAND..: the same for a command that prints lines of JSON.
+output() {
+    local reply
+    reply=$("$synod" "${@:2}" | jq -cs "map($1)")
+    jq -cn --argjson reply "$reply" '{request: {output: $ARGS.positional}, $reply}' --args -- "${@:2}"
+}
+
+# stored_file PATH: the same for a file, of which it records how often each line occurs.
+stored_file() {
+    "$synod" files get "$1" - |
+        jq -cRn --arg file "$1" '{request: {$file}, reply: ([inputs] | group_by(.) | map([.[0], length]))}'
+}
+
 fill_data() {
     fill_tables
     fill_redis
+    fill_topics
+    fill_files
+    fill_routes
     "$synod" counter add visitors 42
     "$synod" id next
     "$synod" tasks submit mails ann@example.org --id first
@@ -41,7 +57,7 @@ fill_data() {
 fill_tables() {
     "$synod" table create users --by range
     "$synod" table create orders --by modulo --partitions 3
-    "$synod" table create carts --partitions 2
+    "$synod" table create carts --partitions 2 --consensus paxos
     for table in users orders carts; do
         seq 100 | jq -c --arg table $table '{key: "\(.)", value: "\($table) \(.)"}' >rows.jsonl
         "$synod" table import $table rows.jsonl
@@ -83,10 +99,44 @@ set other db
 END
     } | redis-cli -2 --json -p "$redis_port" >replies
     if grep '^error:' replies >&2; then exit 1; fi
+    # This value takes several log entries.
+    repeat 12000000 abcdef | redis-cli -p "$redis_port" -x set huge
+    "$synod" site init paris --prefix cart:
+    redis incrby cart:count 7
+    redis hset cart:1 apples 2
+}
+
+fill_topics() {
+    "$synod" topics create orders --partitions 3 --retention forever
+    "$synod" topics create prices --partitions 1 --retention forever --config cleanup.policy=compact
+    for codec in none gzip snappy lz4 zstd; do
+        seq 30 | sed "s/.*/k&:$codec &/" |
+            kcat -b "$kafka" -P -t orders -K: -z $codec -H origin=shop -X enable.idempotence=true
+    done
+    seq 20 | sed 's/.*/k&:&/' | kcat -b "$kafka" -P -t prices -K: -X transactional.id=pricing -m 30
+    kcat -b "$kafka" -G billing -X auto.offset.reset=earliest -e -q orders
+}
+
+fill_files() {
+    echo hello | "$synod" files put - 'notes/名字 1.txt'
+    "$synod" files put - notes/empty </dev/null
+    repeat 2500000 'a line of a file of three chunks' | "$synod" files put - large/lines.txt
+}
+
+fill_routes() {
+    printf '%s\n' '[[route]]' 'name = "site"' 'host = "shop.example.com"' 'service = "web"' \
+        'rate_limit = { requests = 100, per = "1s" }' >routes.toml
+    "$synod" gateway apply routes.toml
+}
+
+# repeat BYTES LINE
+repeat() {
+    head -c "$1" < <(yes "$2")
 }
 
 # Requests that change nothing.
 read_data() {
+    local record='with_entries(select(.key | startswith("timestamp") | not))'
     for table in users orders carts; do
         http GET "/synod/v1/tables/$table" '' '{name, scheme}'
         http GET "/synod/v1/tables/$table/rows?limit=1000"
@@ -94,6 +144,13 @@ read_data() {
         http GET "/synod/v1/tables/$table/locate/77" '' '{partition}'
     done
     read_redis
+    for partition in 0 1 2; do
+        output "$record" topics consume orders --partition $partition --json
+    done
+    output "$record" topics consume prices --json
+    output . topics groups billing --json
+    for path in 'notes/名字 1.txt' notes/empty large/lines.txt; do stored_file "$path"; done
+    http GET '/synod/v1/files/?recursive=true' '' '{files: .files | map({path, bytes})}'
     http GET /synod/v1/counters/visitors
     http GET /synod/v1/tasks/mails '' '{ready, later, waiting, running, dead}'
     http GET /v1/catalog/service/web '' 'map({ServiceID, ServicePort, ServiceTags, ServiceMeta})'
@@ -134,6 +191,10 @@ read_redis() {
     redis fcall one 0
     redis config get stream-node-max-entries
     db=3 redis get other
+    redis strlen huge
+    redis getrange huge 11000000 11000020
+    redis get cart:count
+    redis hmget cart:1 apples pears
 }
 
 # Changes to every kind of stored object.
@@ -162,6 +223,12 @@ write_data() {
     redis xack stream g 1-1
     redis set fenced new fence 10
     db=3 redis append other new
+    redis setrange huge 11000005 new
+    redis incr cart:count
+    redis hset cart:1 pears 3
+    input=new cli topics produce orders --partition 1
+    input=new cli files put - notes/empty
+    input=new cli files put - notes/new
     http POST /synod/v1/counters/visitors '{"add":1}'
     http POST /synod/v1/tasks/mails/take '{"seconds":3600}' '{id, payload, attempt}'
     http POST /synod/v1/tasks/mails '{"id":"new","payload":"dan@example.org"}'
@@ -172,8 +239,8 @@ write_data() {
     http POST /v3/auth/user/grant '{"user":"ann","role":"redis:bob"}' '{}'
 }
 
-# Prints a command that must succeed. Its output is for people, and is not recorded.
+# Prints a command that must succeed on $input. Its output is for people, and is not recorded.
 cli() {
-    "$synod" "$@" >/dev/null
-    jq -cn '{request: {synod: $ARGS.positional}, reply: null}' --args -- "$@"
+    printf %s "${input:-}" | "$synod" "$@" >/dev/null
+    jq -cn --arg input "${input:-}" '{request: {synod: $ARGS.positional, $input}, reply: null}' --args -- "$@"
 }

@@ -121,7 +121,8 @@ pub(super) async fn cluster_view(handle: &NodeHandle) -> Option<ClusterView> {
 }
 
 async fn report_of(handle: &NodeHandle, node: NodeId) -> Option<NodeReport> {
-    let (host, quarantines) = tokio::join!(call(handle, node, Call::HostReport), call(handle, node, Call::Quarantines));
+    let (host, quarantines) =
+        tokio::join!(call(handle, node, Call::HostReport), call(handle, node, Call::Quarantines));
     let Ok(Outcome::HostReport(host)) = host else { return None };
     let quarantines: Vec<Quarantine> = match quarantines {
         Ok(Outcome::Answer(list)) => Wire::from_bytes(list).ok()?,

@@ -17,7 +17,8 @@ fn no_second_node_can_stop_until_the_first_has_returned_and_caught_up() {
 
     assert!(cluster.nodes[2].process().interrupt().success());
     cluster.nodes[2].kill();
-    let reason = "the coordination group and 8 partitions would have no majority, because n3 is down";
+    let reason =
+        "the coordination group and 8 partitions would have no majority, because n3 is down";
     wait_for_answer(&first, "/can-stop", 503, reason);
     for node in [&first, &last] {
         assert!(refused(&["can-stop", "--endpoints", node], 1).contains("do not stop"));
@@ -26,7 +27,8 @@ fn no_second_node_can_stop_until_the_first_has_returned_and_caught_up() {
     wait_for_answer(&first, "/readyz", 200, "ok");
 
     let (file, value) = (cluster.folder().join("rows.jsonl"), "x".repeat(4000));
-    let rows = (0..ROWS).map(|key| serde_json::json!({ "key": key.to_string(), "value": value }).to_string());
+    let rows = (0..ROWS)
+        .map(|key| serde_json::json!({ "key": key.to_string(), "value": value }).to_string());
     fs::write(&file, Vec::from_iter(rows).join("\n")).unwrap();
     run(&first, &format!("table import users {}", file.display()));
     cluster.nodes[2].start();

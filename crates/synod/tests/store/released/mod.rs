@@ -10,10 +10,13 @@ mod replay;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use synod_testkit::{fixture, http, succeed, synod};
+use serde_json::json;
+use synod_testkit::port::Ports;
+use synod_testkit::redis::Client;
+use synod_testkit::{TIMEOUT, fixture, http, succeed, synod, wait_for};
 
 use nodes::Nodes;
-use replay::{Recording, check_cli_answers};
+use replay::{Recording, check_cli_answers, to_json};
 
 #[test]
 fn a_node_that_a_released_version_stopped_cleanly_keeps_its_data_and_metrics() {
@@ -33,6 +36,45 @@ fn a_node_that_a_released_version_stopped_cleanly_keeps_its_data_and_metrics() {
 fn a_cluster_of_a_released_version_that_crashed_keeps_its_data() {
     for version in versions() {
         read_write_and_restart(&version, "three", &THREE);
+    }
+}
+
+#[test]
+fn a_backup_of_a_released_version_restores_all_its_data() {
+    for version in versions_with("backup") {
+        let (recording, ports) = (Recording::load(&version), Ports::claim(2));
+        let nodes = Nodes::restore(&version, ports.number(1));
+        let address = &nodes.addresses()[0];
+        let found = succeed(&["get", "key/010", "--endpoints", &address.client]);
+        assert_eq!(found, "key/010\nborn again\n");
+        recording.check_reads_before_writes(address);
+        recording.write(address);
+        recording.check_reads_after_writes(address);
+    }
+}
+
+#[test]
+fn linked_sites_of_a_released_version_exchange_their_unsent_changes_and_new_ones() {
+    for version in versions_with("sites.tar.zst") {
+        let nodes = Nodes::start(&version, "sites", &SITES);
+        let ports = nodes.addresses().into_iter().map(|address| address.redis_port);
+        let mut sites: Vec<Client> = ports.map(Client::connect).collect();
+        for count in ["111", "2111"] {
+            for site in &mut sites {
+                for (read, merged) in [
+                    ("GET cart:count", json!(count)),
+                    ("SMISMEMBER cart:tags a b c", json!([0, 1, 1])),
+                    ("HMGET cart:1 apples pears", json!(["2", "3"])),
+                    ("ZSCORE cart:top a", json!("1.5")),
+                    ("EXISTS cart:note", json!(0)),
+                ] {
+                    wait_for(read, TIMEOUT, || (to_json(&site.ask(read)) == merged).then_some(()));
+                }
+            }
+            for site in &mut sites {
+                assert!(to_json(&site.ask("INCRBY cart:count 1000")).is_number());
+            }
+        }
     }
 }
 
@@ -87,6 +129,14 @@ fn versions() -> Vec<PathBuf> {
     versions
 }
 
+/// The versions that are new enough to have this fixture.
+fn versions_with(name: &str) -> Vec<PathBuf> {
+    let mut versions = versions();
+    versions.retain(|version| version.join(name).exists());
+    assert!(!versions.is_empty(), "no version has {name}");
+    versions
+}
+
 /// The lines of a file that must not be empty.
 fn lines(path: &Path) -> Vec<String> {
     let text = fs::read_to_string(path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
@@ -98,3 +148,4 @@ fn lines(path: &Path) -> Vec<String> {
 /// the ports of other tests and the ephemeral range.
 const ONE: [u16; 1] = [32402];
 const THREE: [u16; 3] = [32412, 32414, 32416];
+const SITES: [u16; 2] = [32422, 32424];

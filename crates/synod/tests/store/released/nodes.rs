@@ -34,6 +34,21 @@ impl Nodes {
     pub fn start(version: &Path, fixture: &str, peer_ports: &[u16]) -> Nodes {
         let directory = TempDir::new().unwrap();
         unpack(&version.join(format!("{fixture}.tar.zst")), directory.path());
+        Nodes::start_in(directory, fixture, peer_ports)
+    }
+
+    /// Restores the version's backup as a single node, and starts it.
+    pub fn restore(version: &Path, peer_port: u16) -> Nodes {
+        let directory = TempDir::new().unwrap();
+        let cluster = format!("--initial-cluster=n1=127.0.0.1:{peer_port}");
+        let mut restore = synod(&["backup", "restore", "--name=n1", &cluster]);
+        restore.arg(version.join("backup")).arg("--data").arg(directory.path().join("restored/n1"));
+        let output = restore.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        Nodes::start_in(directory, "restored", &[peer_port])
+    }
+
+    fn start_in(directory: TempDir, fixture: &str, peer_ports: &[u16]) -> Nodes {
         let member = |(&peer_port, number): (&u16, u32)| {
             let name = format!("n{number}");
             let data = directory.path().join(fixture).join(&name);

@@ -1,6 +1,8 @@
 //! Repeats the requests that `released/make` recorded, and compares the replies.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::io::{Seek, Write};
 use std::path::Path;
 
 use serde::Deserialize;
@@ -76,7 +78,9 @@ impl Exchange {
 enum Request {
     Http { method: String, path: String, body: String },
     Redis { redis: Vec<String>, db: u8 },
-    Cli { synod: Vec<String> },
+    Cli { synod: Vec<String>, input: Option<String> },
+    Output { output: Vec<String> },
+    File { file: String },
 }
 
 impl Request {
@@ -95,16 +99,31 @@ impl Request {
                 assert_eq!(client.ask(&format!("SELECT {db}")), Reply::OK);
                 Some(to_json(&client.call(redis))).filter(|reply| reply["error"] != "TRYAGAIN")
             }
-            Request::Cli { synod } => {
-                run(synod.iter().map(String::as_str), address);
+            Request::Cli { synod, input } => {
+                let mut stdin = tempfile::tempfile().unwrap();
+                stdin.write_all(input.as_deref().unwrap_or("").as_bytes()).unwrap();
+                stdin.rewind().unwrap();
+                let mut command = synod_testkit::synod(&[]);
+                command.args(synod).args(["--endpoints", &address.client]).stdin(stdin);
+                let output = command.output().unwrap();
+                assert!(output.status.success(), "{self:?} failed: {output:?}");
                 Some(Value::Null)
+            }
+            Request::Output { output } => {
+                Some(parse_lines(&run(output.iter().map(String::as_str), address)))
+            }
+            Request::File { file } => {
+                let text = run(["files", "get", file, "-"].into_iter(), address);
+                let mut counts = BTreeMap::<&str, u64>::new();
+                text.lines().for_each(|line| *counts.entry(line).or_default() += 1);
+                Some(json!(Vec::from_iter(counts)))
             }
         }
     }
 }
 
 /// Converts a RESP2 reply as `released/data.sh` does.
-fn to_json(reply: &Reply) -> Value {
+pub fn to_json(reply: &Reply) -> Value {
     match reply {
         Reply::Nil | Reply::NilArray => Value::Null,
         Reply::Int(number) => json!(number),

@@ -1,0 +1,83 @@
+//! The shard map that a released version stored, in front of real servers with the rows that it placed.
+//! `tests/released/deployments.sh` has recorded both.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+
+use synod_testkit::cluster::Node;
+use synod_testkit::port::Ports;
+use synod_testkit::unpack::unpack;
+use synod_testkit::{TIMEOUT, fixture, wait_for};
+use tempfile::TempDir;
+
+use crate::sql_support::{PASSWORD, Server, USER};
+
+#[test]
+fn the_shard_map_of_a_released_version_finds_every_row_and_continues_its_ids() {
+    let versions = fs::read_dir(fixture("released")).unwrap();
+    let archives = versions.map(|version| version.unwrap().path().join("sql.tar.zst"));
+    let archives: Vec<_> = archives.filter(|archive| archive.exists()).collect();
+    assert!(!archives.is_empty());
+    for archive in archives {
+        let directory = TempDir::new().unwrap();
+        unpack(&archive, directory.path());
+        let directory = directory.path().join("sql");
+        let [Some(_first), Some(_second)] = SHARD_PORTS.map(|port| start_shard(&directory, port))
+        else {
+            return;
+        };
+        let (mut node, port) = (Node::new("n1", &directory), Ports::claim(1));
+        node.arguments = vec![format!("--listen-mysql={}", port.address(0))];
+        node.start();
+        node.wait_ready();
+        wait_for("the router", TIMEOUT, || query(port.number(0), "SELECT * FROM plain").ok());
+        for table in ["by_modulo", "by_hash", "by_range", "copied", "plain"] {
+            check_table(port.number(0), table);
+        }
+        for port in SHARD_PORTS {
+            assert_eq!(query(port, "SELECT COUNT(*) FROM copied").unwrap(), "22\n");
+        }
+    }
+}
+
+fn check_table(port: u16, table: &str) {
+    let (reads, rows): (String, String) = (1..=20)
+        .map(|id| (format!("SELECT name FROM {table} WHERE id = {id};"), format!("row {id}\n")))
+        .unzip();
+    assert_eq!(query(port, &reads).unwrap(), rows, "{table}");
+    query(port, &format!("INSERT INTO {table} (name) VALUES ('new')")).unwrap();
+    let newest = query(port, &format!("SELECT name FROM {table} WHERE id > 20 ORDER BY id"));
+    assert_eq!(newest.unwrap(), "generated\nnew\n", "{table}");
+}
+
+fn start_shard(dumps: &Path, port: u16) -> Option<Server> {
+    let server = Server::start_with(&[&format!("--port={port}")])?;
+    let dump = File::open(dumps.join(format!("{port}.sql"))).unwrap();
+    let output = client(port).stdin(dump).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    Some(server)
+}
+
+fn query(port: u16, statements: &str) -> Result<String, String> {
+    let output = client(port).args(["shop", "-Ne", statements]).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn client(port: u16) -> Command {
+    let mut command = Command::new("mariadb");
+    command.args([
+        "--no-defaults",
+        "--skip-ssl",
+        "-h127.0.0.1",
+        "-u",
+        USER,
+        &format!("-p{PASSWORD}"),
+    ]);
+    command.arg(format!("--port={port}"));
+    command
+}
+
+/// As in the URLs of the shard map.
+const SHARD_PORTS: [u16; 2] = [32433, 32434];
