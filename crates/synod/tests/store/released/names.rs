@@ -81,3 +81,5 @@ macro_rules! generic_methods {
 
 #[path = "names_26bc4fb.rs"]
 mod names_26bc4fb;
+#[path = "names_761868b.rs"]
+mod names_761868b;
