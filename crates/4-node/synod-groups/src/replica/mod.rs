@@ -29,6 +29,7 @@ use crate::config::HostConfig;
 use crate::marks::Marks;
 use crate::outbox::{Durable, Outbox};
 use crate::partition::{HeldReply, Kind, PartitionStatus};
+use crate::peers::Peers;
 use crate::record::StatePrefix;
 use crate::task::{Capture, StateMachine};
 use apply_queue::{ApplyQueue, Item};
