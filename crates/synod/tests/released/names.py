@@ -6,6 +6,7 @@ README.md has the full command and lists what is not covered.
 """
 
 import json
+import re
 import sys
 import textwrap
 from collections.abc import Iterator
@@ -150,7 +151,9 @@ class Scope:
                     binding = constraint["binding"]
                     value = binding.get("equality", {}).get("type")
                     value = value or {"impl_trait": binding["constraint"]}
-                    each.append(f"{constraint['name']} = {self.type(value)}")
+                    # An async function may elide a lifetime here, but a bound may not.
+                    written = re.sub(r"&(?!')", "&'static ", self.type(value))
+                    each.append(f"{constraint['name']} = {written}")
                 return f"<{', '.join(each)}>" if each else ""
         return ""
 

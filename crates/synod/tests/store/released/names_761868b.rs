@@ -1481,7 +1481,7 @@ generic_methods! {
     topics::ErrorCode::of<T> [T]: (_);
     topics::ErrorCode::because [T0: Into<String>]: (_, T0);
     topics::PartitionReader::poll [T0: FnMut(topics::kafka::RecordRef<'_>)]: (_, T0);
-    topics::TopicClient::high_watermarks [T0: IntoIterator<Item = &(String, i32)>]: (_, T0);
+    topics::TopicClient::high_watermarks [T0: IntoIterator<Item = &'static (String, i32)>]: (_, T0);
     topics::TopicClient::new [T0: topics::Transport + 'static]: (T0);
     topics::TopicClient::call<R> [R: topics::kafka::Request]: (_, _);
     topics::TopicClient::call_once<R> [R: topics::kafka::Request]: (_, _);
