@@ -335,18 +335,6 @@ fn a_full_memory_engine_refuses_writes_and_still_reads() {
 }
 
 #[test]
-fn fjall_refuses_writes_while_the_disk_has_less_than_the_reserve() {
-    let dir = tempfile::tempdir().unwrap();
-    put(&FjallEngine::open(dir.path(), FjallOptions::default()).unwrap(), Space::Meta, "k", "1");
-    let options = FjallOptions { reserve_bytes: 1 << 62, ..FjallOptions::default() };
-    let engine = FjallEngine::open(dir.path(), options).unwrap();
-    let mut batch = WriteBatch::default();
-    batch.put(Space::Meta, "k", "2");
-    assert!(matches!(engine.write(batch), Err(EngineError::NoSpace(_))));
-    assert_eq!(get(&engine, Space::Meta, "k").as_deref(), Some("1"));
-}
-
-#[test]
 fn a_second_opener_of_fjall_files_is_told_who_has_them() {
     let dir = tempfile::tempdir().unwrap();
     let first = FjallEngine::open(dir.path(), FjallOptions::default()).unwrap();

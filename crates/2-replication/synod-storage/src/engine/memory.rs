@@ -46,6 +46,11 @@ impl MemoryEngine {
         self.lock().full = full;
     }
 
+    /// From now on it reports that its background work lags, or no longer does.
+    pub fn set_behind(&self, is_behind: bool) {
+        self.lock().is_behind = is_behind;
+    }
+
     fn lock(&self) -> MutexGuard<'_, Store> {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -131,6 +136,10 @@ impl Engine for MemoryEngine {
         Ok(Box::new(MemorySnapshot { engine: self.clone(), at }))
     }
 
+    fn is_behind(&self) -> bool {
+        self.lock().is_behind
+    }
+
     fn disk_bytes(&self) -> u64 {
         let store = self.lock();
         let bytes = |(key, versions): (&Bytes, &Versions)| {
@@ -196,6 +205,7 @@ struct Store {
     /// What each batch since the last persist replaced, oldest batch first.
     undo: Vec<Vec<(Space, Bytes, Option<Bytes>)>>,
     full: bool,
+    is_behind: bool,
 }
 
 impl Store {

@@ -16,6 +16,7 @@ pub use self::scope::Scope;
 
 use std::ops::ControlFlow;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -49,8 +50,8 @@ impl Space {
     #[must_use]
     pub const fn max_key_bytes(self) -> usize {
         match self {
-            Space::History | Space::Data => u16::MAX as usize,
-            Space::Meta | Space::Lease | Space::Local | Space::Staging => u16::MAX as usize - 1,
+            Space::Data => u16::MAX as usize,
+            _ => u16::MAX as usize - 1,
         }
     }
 
@@ -75,7 +76,22 @@ pub enum WriteOp {
     Delete(Space, Bytes),
 }
 
-/// Changes that become visible, and survive a crash, together or not at all.
+impl WriteOp {
+    fn space(&self) -> Space {
+        let (WriteOp::Put(space, ..) | WriteOp::Delete(space, _)) = self;
+        *space
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            WriteOp::Put(_, key, value) => key.len() + value.len(),
+            WriteOp::Delete(_, key) => key.len(),
+        }
+    }
+}
+
+/// Changes that become visible, and survive a crash, together or not at all. That holds within
+/// [`Space::Data`] and among the other spaces, but not between the two.
 #[derive(Clone, Debug, Default)]
 pub struct WriteBatch {
     /// Applied in order; of two changes to one key the later wins.
@@ -117,7 +133,7 @@ impl WriteBatch {
 
 /// What goes wrong below an engine. None of it is the caller's input: the replica must stop, or
 /// (`NoSpace`) stop writing until there is room.
-#[derive(Debug, Error)]
+#[derive(Clone, Debug, Error)]
 pub enum EngineError {
     /// The disk is full. Nothing of the batch is visible.
     #[error("no space left for the storage engine: {0}")]
@@ -133,6 +149,9 @@ pub enum EngineError {
 /// Called with each key and value of a scan; `Break` ends it.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Called with each key of a scan; `Break` ends it.
+pub type VisitKey<'a> = dyn FnMut(&[u8]) -> ControlFlow<()> + 'a;
+
 /// Reading, from the engine itself or from a snapshot of it.
 pub trait EngineRead {
     /// The value of a key.
@@ -146,25 +165,42 @@ pub trait EngineRead {
         to: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError>;
+
+    /// As [`scan`](Self::scan), but need not read large values from the disk.
+    fn scan_keys(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut VisitKey<'_>,
+    ) -> Result<(), EngineError> {
+        self.scan(space, from, to, &mut |key, _| visit(key))
+    }
 }
 
 /// An ordered store. All methods take `&self`: `persist` and snapshot reads may run on other threads
 /// while the owner writes.
 pub trait Engine: EngineRead + Send + Sync {
     /// Makes a batch visible, atomically, after all earlier ones. *Not durable* when it returns: a crash
-    /// may lose it, together with every batch after it, never one before it.
+    /// may lose it, together with every batch after it, never one before it. [`Space::Data`] and the
+    /// other spaces lose their batches independently.
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError>;
 
     /// Makes every batch written before the call durable.
     fn persist(&self) -> Result<(), EngineError>;
 
-    /// A consistent view of all spaces as they are now, unmoved by later writes.
+    /// A consistent view of all spaces as they are now, unmoved by later writes. It may be scanned in
+    /// chunks for a long time.
     fn snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError>;
 
-    /// A snapshot that is scanned in chunks for a long time. Writes made meanwhile cost it neither memory
-    /// nor time, but a `get` may be slower.
-    fn long_snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError> {
-        self.snapshot()
+    /// Whether flushes or compactions of [`Space::Data`] lag so far that large writes should pause.
+    fn is_behind(&self) -> bool {
+        false
+    }
+
+    /// Its memory and background work.
+    fn status(&self) -> EngineStatus {
+        EngineStatus::default()
     }
 
     /// Bytes on disk, roughly.
@@ -195,7 +231,7 @@ pub trait Engine: EngineRead + Send + Sync {
         let mut from = Vec::new();
         loop {
             let mut batch = WriteBatch::default();
-            self.scan(space, &from, None, &mut |key, _| {
+            self.scan_keys(space, &from, None, &mut |key| {
                 batch.delete(space, Bytes::copy_from_slice(key));
                 if batch.ops.len() < CLEAR_BATCH_KEYS {
                     ControlFlow::Continue(())
@@ -215,17 +251,26 @@ pub trait Engine: EngineRead + Send + Sync {
     }
 }
 
+/// What an engine reports about itself.
+#[derive(Clone, Debug, Default)]
+pub struct EngineStatus {
+    pub cache_bytes: u64,
+    pub memtable_bytes: u64,
+    /// How long the current flush has been running.
+    pub flushing_for: Duration,
+    /// Why background work has failed, until it succeeds again.
+    pub error: Option<String>,
+}
+
 /// Controls [`Engine::reclaim`] from another thread.
 #[derive(Debug, Default)]
 pub struct ReclaimControl {
     /// The call is to end as soon as possible.
     pub cancelled: AtomicBool,
-    /// The owner adds no data now, so a compaction may be long enough to hold up others.
-    pub writes_paused: AtomicBool,
 }
 
-/// The limit of [`Engine::working_bytes`]. Compactions do not grow with the data: two run at a
-/// time, and in a large tree each rewrites about 5 to 11 tables of 64 MiB.
+/// The limit of [`Engine::working_bytes`]. Compactions do not grow with the data: each tree runs one at
+/// a time, which rewrites at most about 30 tables of 16 MiB.
 pub const MAX_WORKING_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Keys that one batch of [`Engine::clear`] removes: some 100 KB of memory.

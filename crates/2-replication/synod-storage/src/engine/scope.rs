@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::{Engine, EngineError, EngineRead, Space, Visit, WriteBatch, WriteOp};
+use super::{Engine, EngineError, EngineRead, Space, Visit, VisitKey, WriteBatch, WriteOp};
 
 /// All spaces, behind a prefix in [`Space::Data`] of another engine.
 #[derive(Clone)]
@@ -51,6 +51,12 @@ impl<E> Scope<E> {
     fn key(&self, space: u8, key: &[u8]) -> Vec<u8> {
         [&self.prefix[..], &[space], key].concat()
     }
+
+    fn range(&self, space: Space, from: &[u8], to: Option<&[u8]>) -> (Vec<u8>, Vec<u8>) {
+        let space = space.number();
+        let to = to.map_or_else(|| self.key(space + 1, &[]), |to| self.key(space, to));
+        (self.key(space, from), to)
+    }
 }
 
 impl<E: std::ops::Deref<Target: EngineRead>> EngineRead for Scope<E> {
@@ -65,10 +71,19 @@ impl<E: std::ops::Deref<Target: EngineRead>> EngineRead for Scope<E> {
         to: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
-        let (space, skip) = (space.number(), self.prefix.len() + 1);
-        let from = self.key(space, from);
-        let to = to.map_or_else(|| self.key(space + 1, &[]), |to| self.key(space, to));
+        let ((from, to), skip) = (self.range(space, from, to), self.prefix.len() + 1);
         self.outer.scan(Space::Data, &from, Some(&to), &mut |key, value| visit(&key[skip..], value))
+    }
+
+    fn scan_keys(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut VisitKey<'_>,
+    ) -> Result<(), EngineError> {
+        let ((from, to), skip) = (self.range(space, from, to), self.prefix.len() + 1);
+        self.outer.scan_keys(Space::Data, &from, Some(&to), &mut |key| visit(&key[skip..]))
     }
 }
 

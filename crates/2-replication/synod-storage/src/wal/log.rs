@@ -306,10 +306,14 @@ impl Wal {
     }
 
     fn fill_step(&mut self, max_bytes: usize) -> Result<bool, WalError> {
+        let is_filled = self.current.filled >= self.limits.segment_bytes && self.folder.has_spare();
+        if is_filled || self.limits.max_spares == 0 {
+            return Ok(true);
+        }
         // Zeros that do not fit do no harm, as long as no frame depends on their sync.
         self.sync_current()?;
         let segment = &mut self.current;
-        if segment.filled < self.limits.segment_bytes && self.limits.max_spares > 0 {
+        if segment.filled < self.limits.segment_bytes {
             let step = (max_bytes as u64).min(self.limits.segment_bytes - segment.filled);
             fill(&mut *segment.file, segment.filled, step)
                 .map_err(|e| WalError::from_io("preallocate a segment", e))?;

@@ -21,8 +21,8 @@ pub enum LogRecord {
     },
     /// A group's term or vote changed.
     HardState { group: GroupId, state: HardState },
-    /// A group's entries up to this one are committed: the host needs to know that after a crash, and its
-    /// engine had no room to remember it. Never beyond the last entry.
+    /// A group's entries up to this one are committed, so a restart applies them without a leader.
+    /// Never beyond the last entry.
     Committed {
         group: GroupId,
         /// The commit index, inclusive.

@@ -162,8 +162,8 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-base/src/disk/bulk_file.rs", &["files"], "files of jobs and backups"),
     ("synod-base/src/disk/real.rs", &["files"], "the real disk"),
     ("synod-storage/src/engine/fjall.rs", &["files", "threads"], "fjall owns its files"),
-    ("synod-storage/src/engine/fjall/", &["files", "threads"], "as above"),
     ("synod-client/src/cluster_clock.rs", &["clock"], "continues the time between turns"),
+    ("synod-storage/src/engine/fjall/", &["clock", "files", "threads"], "and its background work"),
     ("synod-client/src/conformance/", &["clock"], "a suite for tests; bounds their waits"),
     ("synod-client/src/ids/", &["clock"], "ids tell the time"),
     ("synod-client/src/ids/address.rs", &["files", "sockets"], "which address is one's own"),
@@ -232,11 +232,6 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-file-service/src/collector.rs", &["clock"], "pauses between rounds"),
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
-    (
-        "synod-storage/src/engine/fjall/reclaim.rs",
-        &["thread::sleep"],
-        "fjall does not signal the end of a compaction, so a background thread polls for it",
-    ),
     ("synod-bench/src/files/", &["thread::sleep"], "times a kill, and waits for other processes"),
     ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep"], "it names them"),
 ];

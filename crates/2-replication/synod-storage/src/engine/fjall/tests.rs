@@ -1,360 +1,168 @@
-//! Real fjall folders, as power losses, full disks and rot leave them.
+//! The trees on real files: flushes and compactions beside readers and writers, crashes, and failures.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::time::{Duration, Instant};
+use std::os::unix::fs::FileExt;
 
-use tempfile::TempDir;
+use lsm_tree::AbstractTree;
 
 use super::*;
 
-const BLOCK: usize = 4096;
-/// fjall's number for the tree that the history has to itself.
-const HISTORY_TREE: u64 = 1;
+type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A folder with some batches in its journal, none of them in a table.
-struct Image {
-    folder: TempDir,
-    /// What the journal holds, without the zeros behind it.
-    journal: Vec<u8>,
-    /// Where each batch ends in it.
-    ends: Vec<usize>,
+fn open(folder: &Path, memtable_bytes: u64) -> FjallEngine {
+    FjallEngine::open(folder, FjallOptions { memtable_bytes, ..FjallOptions::default() }).unwrap()
 }
 
-fn value(batch: usize) -> Vec<u8> {
-    // Noise: a value that can be packed would not fill blocks of its own.
-    let mut rng = fastrand::Rng::with_seed(batch as u64);
-    (0..3 * BLOCK + 100 * batch).map(|_| rng.u8(..)).collect()
+fn put(engine: &FjallEngine, space: Space, key: u8, bytes: u64) -> Result<(), EngineError> {
+    let mut batch = WriteBatch::default();
+    batch.put(space, vec![key], vec![key; bytes as usize]);
+    engine.write(batch)
 }
 
-fn write(engine: &FjallEngine, batch: usize) -> Result<(), EngineError> {
-    let mut writes = WriteBatch::default();
-    writes.put(Space::History, batch.to_be_bytes().to_vec(), value(batch));
-    writes.put(Space::Meta, "newest", batch.to_be_bytes().to_vec());
-    engine.write(writes)
-}
-
-/// How many batches there are: from the first on, each of them whole.
-fn batches(engine: &FjallEngine) -> usize {
-    let mut found: usize = 0;
-    let mut visit = |key: &[u8], stored: &[u8]| {
-        assert_eq!(key, found.to_be_bytes());
-        assert!(stored == value(found));
-        found += 1;
+fn contents(engine: &dyn EngineRead) -> Contents {
+    let mut all = Contents::new();
+    let mut visit = |key: &[u8], value: &[u8]| {
+        assert!(engine.get(Space::Data, key).unwrap().unwrap() == value);
+        all.insert(key.to_vec(), value.to_vec());
         ControlFlow::Continue(())
     };
-    engine.scan(Space::History, &[], None, &mut visit).unwrap();
-    let newest = engine.get(Space::Meta, b"newest").unwrap();
-    assert_eq!(
-        newest.as_deref(),
-        found.checked_sub(1).map(usize::to_be_bytes).as_ref().map(|n| &n[..])
-    );
-    found
+    engine.scan(Space::Data, &[], None, &mut visit).unwrap();
+    all
 }
 
-fn open(folder: &Path) -> Result<FjallEngine, EngineError> {
-    FjallEngine::open(folder, FjallOptions::default())
-}
-
-fn image(count: usize) -> Image {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = open(folder.path()).unwrap();
-    (0..count).for_each(|batch| write(&engine, batch).unwrap());
-    drop(engine);
-    let mut journal = fs::read(folder.path().join("0.jnl")).unwrap();
-    let trailer = b"FJL\x03";
-    let ends: Vec<usize> =
-        (4..journal.len()).filter(|&end| journal[end - 4..end] == trailer[..]).collect();
-    assert_eq!(ends.len(), count);
-    journal.truncate(ends[count - 1]);
-    Image { folder, journal, ends }
-}
-
-impl Image {
-    /// The folder with this journal in its place.
-    fn with(&self, journal: &[u8]) -> TempDir {
-        let folder = self.with_journals(&[journal]);
-        assert!(!folder.path().join("1.jnl").exists());
-        folder
-    }
-
-    fn with_journals(&self, journals: &[&[u8]]) -> TempDir {
-        let folder = tempfile::tempdir().unwrap();
-        copy(self.folder.path(), folder.path());
-        for (number, journal) in journals.iter().enumerate() {
-            fs::write(folder.path().join(format!("{number}.jnl")), journal).unwrap();
-        }
-        folder
-    }
-
-    /// Batches that lie wholly before this byte.
-    fn before(&self, byte: usize) -> usize {
-        self.ends.iter().filter(|end| **end <= byte).count()
-    }
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        let target = to.join(path.file_name().unwrap());
-        if path.is_dir() {
-            copy(&path, &target);
-        } else {
-            fs::copy(&path, &target).unwrap();
-        }
-    }
-}
-
-/// It opens with exactly these batches, takes more, and has them when it is opened again.
-fn goes_on_after(folder: &Path, expected: usize, what: &str) {
-    let engine = open(folder).unwrap_or_else(|e| panic!("{what}: {e}"));
-    assert_eq!(batches(&engine), expected, "{what}");
-    write(&engine, expected).unwrap();
-    drop(engine);
-    assert_eq!(batches(&open(folder).unwrap()), expected + 1, "{what}");
+/// Closes it without a last flush.
+fn crash(engine: FjallEngine) {
+    engine.trees().iter().for_each(|tree| tree.fail(EngineError::Io("killed".to_owned())));
 }
 
 #[test]
-fn a_journal_is_written_byte_by_byte_as_it_is_read_here() {
-    let lock = include_str!("../../../../../../Cargo.lock");
-    assert!(
-        lock.contains("name = \"fjall\"\nversion = \"3.1.13\"\n"),
-        "fjall has moved: compare what its journal writes with `journal.rs`, then name it here"
-    );
-    let folder = tempfile::tempdir().unwrap();
-    let engine = open(folder.path()).unwrap();
-    let mut writes = WriteBatch::default();
-    writes.put(Space::History, "key", "value");
-    engine.write(writes).unwrap();
-    drop(engine);
-    let journal = fs::read(folder.path().join("0.jnl")).unwrap();
-    let end = journal.iter().rposition(|byte| *byte != 0).unwrap() + 1;
-
-    let mut item = vec![2, 0, 0];
-    item.extend(HISTORY_TREE.to_le_bytes());
-    item.extend(3_u16.to_le_bytes());
-    item.extend([5_u32.to_le_bytes(); 2].concat());
-    item.extend(b"keyvalue");
-    let mut batch = vec![1];
-    batch.extend(1_u32.to_le_bytes());
-    let sequence_at = end - (8 + item.len() + 13);
-    batch.extend(&journal[sequence_at..][..8]);
-    batch.extend(&item);
-    batch.push(3);
-    batch.extend(xxhash_rust::xxh3::xxh3_64(&item).to_le_bytes());
-    batch.extend(b"FJL\x03");
-    assert_eq!(journal[end - batch.len()..end], batch);
-}
-
-#[test]
-fn blocks_that_a_power_loss_left_unwritten_cost_the_batches_from_there_on_and_nothing_else() {
-    let image = image(4);
-    for block in 0..image.journal.len() / BLOCK {
-        let mut journal = image.journal.clone();
-        journal[block * BLOCK..][..BLOCK].fill(0);
-        // The file is longer than what was written to it.
-        journal.resize(journal.len() + 3 * BLOCK, 0);
-        let folder = image.with(&journal);
-        goes_on_after(folder.path(), image.before(block * BLOCK), &format!("block {block} lost"));
-    }
-    let mut journal = image.journal.clone();
-    for block in [2, 5, 6, 9] {
-        journal[block * BLOCK..][..BLOCK].fill(0);
-    }
-    goes_on_after(image.with(&journal).path(), image.before(2 * BLOCK), "several blocks lost");
-}
-
-#[test]
-fn a_journal_that_ends_anywhere_costs_the_batch_that_is_not_whole() {
-    let image = image(3);
-    let torn = image.ends.iter().flat_map(|end| [end - 14, end - 1, *end, end + 5, end + 40]);
-    for end in torn.chain([0, 1, 500, 7000]).filter(|end| *end <= image.journal.len()) {
-        let folder = image.with(&image.journal[..end]);
-        goes_on_after(folder.path(), image.before(end), &format!("cut at {end}"));
-    }
-}
-
-#[test]
-fn an_older_journal_that_is_damaged_is_an_error_and_left_as_it_is() {
-    let image = image(6);
-    let (older, newer) = image.journal.split_at(image.ends[3]);
-    goes_on_after(image.with_journals(&[older, newer]).path(), 6, "two journals");
-    let inside_a_value = image.ends[1] + 2 * BLOCK;
-    // Without its first bytes a batch looks like the end; fjall would go on in the next journal.
-    for (at, bytes) in [(inside_a_value, 64), (image.ends[1], 20), (image.ends[2] - 3, 1)] {
-        let mut damaged = older.to_vec();
-        damaged[at..at + bytes].fill(0);
-        let folder = image.with_journals(&[&damaged, newer]);
-        match open(folder.path()).map(|_| ()) {
-            Err(EngineError::Damaged(why)) => assert!(why.contains("0.jnl is corrupt"), "{why}"),
-            other => panic!("{at}: {other:?}"),
-        }
-        assert!(fs::read(folder.path().join("0.jnl")).unwrap() == damaged);
-    }
-}
-
-#[test]
-fn a_batch_that_a_full_disk_tore_is_cut_off_although_a_journal_was_begun_after_it() {
-    let image = image(4);
-    let torn = &image.journal[..image.ends[2] + 2 * BLOCK];
-    goes_on_after(image.with_journals(&[torn, &[0; BLOCK]]).path(), 3, "begun after it");
-}
-
-#[test]
-fn a_journal_that_lost_what_a_table_has_is_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = with_small_memtables(folder.path());
-    (0..4).for_each(|batch| write(&engine, batch).unwrap());
-    let newest = || engine.read().as_ref().unwrap().trees.newest_in_tables();
-    assert!(engine.read().as_ref().unwrap().trees.history.rotate_memtable().unwrap());
-    wait_until(|| newest().is_some());
-    drop(engine);
-    let path = folder.path().join("0.jnl");
-    let journal = fs::read(&path).unwrap();
-    let first_end = journal.windows(4).position(|bytes| bytes == b"FJL\x03").unwrap() + 4;
-    let rotten = |at: usize| {
-        let mut journal = journal.clone();
-        journal[at] ^= 1;
-        journal
-    };
-    // The first batch's tag, a byte of its first item, and that of the last one.
-    let last = journal.windows(4).rposition(|bytes| bytes == b"FJL\x03").unwrap() - 20;
-    for harmed in [journal[..first_end].to_vec(), rotten(0), rotten(40), rotten(last)] {
-        fs::write(&path, &harmed).unwrap();
-        // The tail is cut off when it is looked at first, and lacks the second time, too.
-        for _ in 0..2 {
-            match open(folder.path()).map(|_| ()) {
-                Err(EngineError::Damaged(why)) => {
-                    assert!(why.contains("the tables contain batch"), "{why}")
+fn the_engine_and_its_snapshots_match_a_map_through_compactions_and_restarts() {
+    let (folder, mut rng) = (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(1));
+    let mut model = Contents::new();
+    for _ in 0..3 {
+        let (engine, mut snapshots) = (open(folder.path(), 4 * MIB), Vec::new());
+        assert!(contents(&engine) == model);
+        for _ in 0..60 {
+            let mut batch = WriteBatch::default();
+            for _ in 0..200 {
+                let key = rng.u16(..3000).to_be_bytes().to_vec();
+                if let Some(bytes) = [0, 30, 500, 20_000].get(rng.usize(..5)) {
+                    let value = vec![rng.u8(..); *bytes];
+                    batch.put(Space::Data, key.clone(), value.clone());
+                    model.insert(key, value);
+                } else {
+                    model.remove(&key);
+                    batch.delete(Space::Data, key);
                 }
-                other => panic!("{other:?}"),
+            }
+            engine.write(batch).unwrap();
+            match rng.u8(..25) {
+                0 => snapshots.push((engine.snapshot().unwrap(), model.clone())),
+                1 => engine.reclaim(&ReclaimControl::default()).unwrap(),
+                2 | 3 => engine.persist().unwrap(),
+                _ => {}
             }
         }
+        assert!(snapshots.iter().all(|(snapshot, then)| contents(&**snapshot) == *then));
+        assert!(contents(&engine) == model && engine.partitions.version().blob_bytes > 0);
+        engine.verify(&mut |_| ControlFlow::Continue(())).unwrap();
+        assert_eq!(engine.status().error, None);
     }
 }
 
 #[test]
-fn an_error_in_the_background_that_was_no_full_disk_stops_the_engine_for_good() {
+fn a_crash_beside_constant_flushes_keeps_whole_batches_and_all_that_were_persisted() {
     let folder = tempfile::tempdir().unwrap();
-    let engine = with_small_memtables(folder.path());
-    break_a_worker(&engine);
-    // There was room all the time.
-    for _ in 0..2 {
-        let refused = [write(&engine, 2), engine.persist()];
-        assert!(refused.iter().all(|r| matches!(r, Err(EngineError::Io(_)))), "{refused:?}");
+    for round in 0..10u8 {
+        let engine = open(folder.path(), 8192);
+        for number in 0..200 {
+            let mut batch = WriteBatch::default();
+            (0..50).for_each(|key| batch.put(Space::Data, vec![key], vec![round, number]));
+            engine.write(batch).unwrap();
+            if number == 100 {
+                engine.persist().unwrap();
+            }
+        }
+        crash(engine);
+        let values = Vec::from_iter(contents(&open(folder.path(), MIB)).into_values());
+        assert!(values == vec![values[0].clone(); 50] && values[0][..] >= [round, 100][..]);
     }
-    assert_eq!(batches(&engine), 2);
 }
 
 #[test]
-fn an_engine_that_a_full_disk_stopped_goes_on_in_place_once_there_is_room() {
-    for persist_first in [false, true] {
-        let folder = tempfile::tempdir().unwrap();
-        let mut engine = with_small_memtables(folder.path());
-        break_a_worker(&engine);
-        fill(&mut engine);
-        let snapshot = engine.snapshot().unwrap();
-        let waits = if persist_first { engine.persist() } else { write(&engine, 2) };
-        assert!(matches!(waits, Err(EngineError::NoSpace(_))), "a reader is left: {waits:?}");
-        drop(snapshot);
-        if persist_first {
-            engine.persist().unwrap();
-        }
-        write(&engine, 2).unwrap();
-        assert_eq!(batches(&engine), 3);
+fn reads_and_writes_continue_while_a_flush_hangs_and_the_backlog_is_reported() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 4 * MIB);
+    put(&engine, Space::Data, 0, 3 * MIB).and_then(|()| engine.persist()).unwrap();
+    let syncing = engine.partitions.lsm.get_version_history_lock();
+    for key in 1..4 {
+        assert!(!engine.is_behind());
+        put(&engine, Space::Data, key, 3 * MIB).unwrap();
+    }
+    assert!(engine.is_behind());
+    assert_eq!(contents(&*engine.snapshot().unwrap()).len(), 4);
+    (0..8).for_each(|key| put(&engine, Space::History, key, 3 * MIB).unwrap());
+    drop(syncing);
+    engine.persist().unwrap();
+    assert!(!engine.is_behind());
+}
+
+#[test]
+fn small_flushes_leave_no_blob_files_and_few_tables() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), MIB);
+    for key in 1..30 {
+        put(&engine, Space::Data, 0, 10)
+            .and_then(|()| put(&engine, Space::Data, key, 1000))
+            .unwrap();
         engine.persist().unwrap();
-        drop(engine);
-        assert_eq!(batches(&open(folder.path()).unwrap()), 3);
     }
+    assert!(engine.partitions.version().files().len() < 10);
 }
 
 #[test]
-fn an_engine_that_is_opened_anew_and_lacks_what_was_visible_says_so() {
+fn a_corrupt_large_value_is_an_error_to_read_and_its_key_can_still_be_listed() {
     let folder = tempfile::tempdir().unwrap();
-    let mut engine = with_small_memtables(folder.path());
-    break_a_worker(&engine);
-    fill(&mut engine);
-    let path = folder.path().join("0.jnl");
-    let journal = fs::read(&path).unwrap();
-    let first_end = journal.windows(4).position(|bytes| bytes == b"FJL\x03").unwrap() + 4;
-    // Under its hands; nothing more is written to it.
-    fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(first_end as u64).unwrap();
-    for _ in 0..2 {
-        let refused = write(&engine, 2);
-        assert!(matches!(refused, Err(EngineError::Io(_))), "{refused:?}");
-    }
-}
-
-fn with_small_memtables(folder: &Path) -> FjallEngine {
-    FjallEngine::open(folder, FjallOptions { memtable_bytes: 64 * 1024, ..FjallOptions::default() })
-        .unwrap()
-}
-
-/// Writes two batches, and has fjall's background thread fail on the first table.
-fn break_a_worker(engine: &FjallEngine) {
-    (0..2).for_each(|batch| write(engine, batch).unwrap());
-    let open = engine.read();
-    let open = open.as_ref().unwrap();
-    let tables = engine.path.join("keyspaces/1/tables");
-    let away = engine.path.join("keyspaces/1/away");
-    fs::rename(&tables, &away).unwrap();
-    open.trees.history.rotate_memtable().unwrap();
-    wait_until(|| open.poisoned());
-    drop(fs::remove_dir_all(&tables));
-    fs::rename(&away, &tables).unwrap();
-}
-
-/// A full disk is noticed; then there is room again.
-fn fill(engine: &mut FjallEngine) {
-    let options = engine.options;
-    engine.options.reserve_bytes = u64::MAX / 2;
-    let refused = write(engine, 2);
-    assert!(matches!(refused, Err(EngineError::NoSpace(_))), "{refused:?}");
-    engine.options = options;
-}
-
-fn wait_until(condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(Instant::now() < deadline, "it never came");
-        std::thread::yield_now();
-    }
+    let engine = open(folder.path(), 4 * MIB);
+    put(&engine, Space::Data, 7, 3 * MIB).and_then(|()| engine.persist()).unwrap();
+    let file = File::options().write(true).open(folder.path().join("partitions/blobs/0"));
+    file.unwrap().write_at(&[6], MIB).unwrap();
+    assert!(matches!(engine.get(Space::Data, &[7]), Err(EngineError::Damaged(_))));
+    let verified = engine.verify(&mut |_| ControlFlow::Continue(()));
+    assert!(matches!(verified, Err(EngineError::Damaged(_))));
+    engine.clear(Space::Data).unwrap();
+    assert!(contents(&engine).is_empty());
 }
 
 #[test]
-fn a_long_snapshot_keeps_its_state_across_compactions_and_no_later_memtable() {
-    let dir = tempfile::tempdir().unwrap();
-    let engine = FjallEngine::open(dir.path(), FjallOptions::default()).unwrap();
-    let tree = engine.read().as_ref().unwrap().trees.data.clone();
-    let write = |keys: std::ops::Range<u8>, value: u8| {
-        let mut batch = WriteBatch::default();
-        keys.for_each(|key| batch.put(Space::Data, vec![key], vec![value; 1000]));
-        batch.delete(Space::Data, vec![200 - value]);
-        engine.write(batch).unwrap();
-    };
-    write(0..200, 0);
-    tree.rotate_memtable_and_wait().unwrap();
-    write(0..100, 1);
-    let view = engine.long_snapshot().unwrap();
+#[cfg(target_os = "linux")]
+fn a_flush_that_finds_the_disk_full_is_cleaned_up_and_retried() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), 4 * MIB);
+    let next_version = folder.path().join("partitions/v1");
+    std::os::unix::fs::symlink("/dev/full", &next_version).unwrap();
+    put(&engine, Space::Data, 1, 3 * MIB).unwrap();
+    assert!(matches!(engine.persist(), Err(EngineError::NoSpace(_))));
+    put(&engine, Space::Data, 2, 10).unwrap();
+    assert_eq!(contents(&engine).len(), 2);
+    let no_jobs = engine.partitions.jobs.write().unwrap();
+    fs::remove_file(next_version).unwrap();
+    drop(no_jobs);
+    // An attempt that began before may still fail the first call.
+    engine.persist().or_else(|_| engine.persist()).unwrap();
+    assert_eq!(fs::read_dir(folder.path().join("partitions/blobs")).unwrap().count(), 1);
+    crash(engine);
+    assert_eq!(contents(&open(folder.path(), MIB)).len(), 2);
+}
 
-    let (mut read, mut next) = (Vec::new(), Some(0));
-    while let Some(from) = next.take() {
-        write(0..190, 2);
-        tree.rotate_memtable_and_wait().unwrap();
-        tree.major_compact().unwrap();
-        let mut visit = |key: &[u8], value: &[u8]| {
-            if key[0] >= from + 10 {
-                next = Some(key[0]);
-                return ControlFlow::Break(());
-            }
-            read.push((key[0], value[0]));
-            ControlFlow::Continue(())
-        };
-        view.scan(Space::Data, &[from], None, &mut visit).unwrap();
-    }
-    assert_eq!(read, Vec::from_iter((0..199).map(|key| (key, u8::from(key < 100)))));
-    let get = |key| view.get(Space::Data, &[key]).unwrap().map(|value| value[0]);
-    assert_eq!([5, 198, 199].map(get), [Some(1), Some(0), None]);
-    let versions = fjall::AbstractTree::version_free_list_len(&tree.tree);
-    assert!(versions < 20, "{versions} old versions are kept");
+#[test]
+fn a_flush_that_fails_for_another_reason_stops_all_writes() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(folder.path(), MIB);
+    put(&engine, Space::Data, 1, 10).unwrap();
+    fs::remove_dir(folder.path().join("partitions/tables")).unwrap();
+    let refused = [engine.persist(), put(&engine, Space::Data, 2, 10)];
+    assert!(refused.iter().all(|own| matches!(own, Err(EngineError::Io(_)))), "{refused:?}");
+    assert_eq!(contents(&engine).len(), 1);
 }

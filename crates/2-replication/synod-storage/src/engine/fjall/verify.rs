@@ -1,4 +1,4 @@
-//! Compares fjall's table files with the checksums that it took when it wrote them. Reads verify only the
+//! Compares the trees' files with the checksums from when they were written. Reads verify only the
 //! blocks that they load, and only once while those are cached.
 
 use std::fs::File;
@@ -6,30 +6,13 @@ use std::io::{self, Read};
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
-use fjall::AbstractTree;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::from_io;
-use super::trees::Trees;
+use super::error::from_io;
 use crate::engine::EngineError;
 
-/// A path and the checksum of its contents.
-pub(super) type TableFile = (PathBuf, u128);
-
-/// The list does not keep the files from being deleted.
-pub(super) fn table_files(trees: &Trees) -> Vec<TableFile> {
-    let mut files = Vec::new();
-    for tree in trees.all() {
-        let version = tree.tree.current_version();
-        files.extend(
-            version.iter_tables().map(|t| (t.path.to_path_buf(), t.checksum().into_u128())),
-        );
-    }
-    files
-}
-
 pub(super) fn verify(
-    files: &[TableFile],
+    files: &[(PathBuf, u128)],
     pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
 ) -> Result<(), EngineError> {
     let mut buffer = vec![0; READ_BYTES];
@@ -37,10 +20,10 @@ pub(super) fn verify(
         let mut file = match File::open(path) {
             // A compaction has replaced it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            file => file.map_err(|error| from_io(&error))?,
+            file => file.map_err(from_io)?,
         };
         let mut checksum = Xxh3Default::new();
-        while let count @ 1.. = file.read(&mut buffer).map_err(|error| from_io(&error))? {
+        while let count @ 1.. = file.read(&mut buffer).map_err(from_io)? {
             checksum.update(&buffer[..count]);
             if pace(count).is_break() {
                 return Ok(());
@@ -70,12 +53,11 @@ mod tests {
         let mut batch = WriteBatch::default();
         (0..1000).for_each(|number| batch.put(Space::Data, format!("key {number}"), "value"));
         engine.write(batch).unwrap();
-        let trees = engine.read().as_ref().unwrap().trees.clone();
-        trees.data.rotate_memtable_and_wait().unwrap();
+        engine.persist().unwrap();
         let verify = || engine.verify(&mut |_| ControlFlow::Continue(()));
         verify().unwrap();
 
-        let path = table_files(&trees).remove(0).0;
+        let path = engine.partitions.version().files().remove(0).0;
         let file = File::options().write(true).open(&path).unwrap();
         for (at, byte) in std::fs::read(&path).unwrap().into_iter().enumerate().step_by(97) {
             file.write_at(&[byte ^ 1], at as u64).unwrap();

@@ -5,14 +5,20 @@ use std::ops::ControlFlow;
 use tempfile::TempDir;
 
 use super::*;
-use crate::engine::{Engine, EngineRead, FjallEngine, FjallOptions, Space, WriteBatch};
+use crate::engine::{
+    Engine, EngineRead, FjallEngine, FjallOptions, ReclaimControl, Space, WriteBatch,
+};
 
 const KEYS: u32 = 400;
 const VALUE_BYTES: u64 = 10_000;
 const ALL_BYTES: u64 = KEYS as u64 * VALUE_BYTES;
 
 fn open(folder: &TempDir) -> FjallEngine {
-    let options = FjallOptions { reserve_bytes: 0, ..FjallOptions::default() };
+    open_with_reserve(folder, 0)
+}
+
+fn open_with_reserve(folder: &TempDir, reserve_bytes: u64) -> FjallEngine {
+    let options = FjallOptions { reserve_bytes, ..FjallOptions::default() };
     FjallEngine::open(folder.path(), options).unwrap()
 }
 
@@ -28,16 +34,12 @@ fn fill(engine: &FjallEngine, space: Space) {
         let mut batch = WriteBatch::default();
         (first..first + 100).for_each(|key| batch.put(space, name(key), value(key)));
         engine.write(batch).unwrap();
-        tree(engine, space).rotate_memtable_and_wait().unwrap();
+        engine.persist().unwrap();
     }
 }
 
 fn name(key: u32) -> Vec<u8> {
     key.to_be_bytes().to_vec()
-}
-
-fn tree(engine: &FjallEngine, space: Space) -> Keyspace {
-    engine.read().as_ref().unwrap().trees.of(space).clone()
 }
 
 fn delete(engine: &FjallEngine, space: Space, is_deleted: impl Fn(&u32) -> bool) {
@@ -46,13 +48,14 @@ fn delete(engine: &FjallEngine, space: Space, is_deleted: impl Fn(&u32) -> bool)
     engine.write(batch).unwrap();
 }
 
-/// A pass may be interrupted by fjall's own work, and is then repeated as a server would do it.
+/// A pass may be interrupted by the tree's own work, and is then repeated as a server would do it.
 fn reclaim(engine: &FjallEngine) {
     (0..4).for_each(|_| engine.reclaim(&ReclaimControl::default()).unwrap());
 }
 
 fn file_bytes(engine: &FjallEngine, space: Space) -> u64 {
-    let files = std::fs::read_dir(tree(engine, space).path().join("tables")).unwrap();
+    let list = |name| std::fs::read_dir(engine.tree(space).path.join(name)).unwrap();
+    let files = list("tables").chain(list("blobs"));
     files.filter_map(|file| file.unwrap().metadata().ok()).map(|file| file.len()).sum()
 }
 
@@ -86,10 +89,9 @@ fn scattered_deletes_free_their_space_and_the_other_keys_survive_a_restart() {
 #[test]
 fn a_deleted_range_is_freed_without_any_space_for_a_compaction() {
     let folder = TempDir::new().unwrap();
-    let mut engine = open(&folder);
+    let engine = open_with_reserve(&folder, u64::MAX);
     fill(&engine, Space::Data);
     delete(&engine, Space::Data, |key| (50..350).contains(key));
-    engine.options.reserve_bytes = u64::MAX / 2;
     reclaim(&engine);
     let bytes = file_bytes(&engine, Space::Data);
     assert!((ALL_BYTES / 2..ALL_BYTES * 6 / 10).contains(&bytes), "two whole tables: {bytes}");
@@ -100,11 +102,10 @@ fn a_deleted_range_is_freed_without_any_space_for_a_compaction() {
 #[test]
 fn a_table_of_tombstones_is_not_dropped_before_the_values_that_it_hides() {
     let folder = TempDir::new().unwrap();
-    let mut engine = open(&folder);
+    let engine = open_with_reserve(&folder, u64::MAX);
     fill(&engine, Space::Data);
     delete(&engine, Space::Data, |key| (10..20).contains(key));
-    tree(&engine, Space::Data).rotate_memtable_and_wait().unwrap();
-    engine.options.reserve_bytes = u64::MAX / 2;
+    engine.persist().unwrap();
     reclaim(&engine);
     assert_keys(&engine, Space::Data, |key| !(10..20).contains(key));
 }
@@ -133,4 +134,30 @@ fn the_working_space_covers_a_rewrite_of_all_rows_and_shrinks_with_them() {
     delete(&engine, Space::Data, |_| true);
     reclaim(&engine);
     assert!(engine.working_bytes() < ALL_BYTES / 10);
+}
+
+#[test]
+fn blob_files_with_few_live_values_are_rewritten_without_a_request() {
+    let folder = TempDir::new().unwrap();
+    let engine = open(&folder);
+    let (mut deletes, all) = (WriteBatch::default(), 0..8 * KEYS);
+    for keys in Vec::from_iter(all.clone()).chunks(KEYS as usize) {
+        let mut batch = WriteBatch::default();
+        keys.iter().for_each(|key| batch.put(Space::Data, name(*key), value(*key)));
+        engine.write(batch).and_then(|()| engine.persist()).unwrap();
+    }
+    assert_eq!(engine.partitions.version().blobs.files.len(), 8);
+    all.clone().filter(|key| key % 10 != 0).for_each(|key| deletes.delete(Space::Data, name(key)));
+    engine.write(deletes).unwrap();
+    let began = Instant::now();
+    while file_bytes(&engine, Space::Data) > 2 * ALL_BYTES {
+        assert!(began.elapsed() < Duration::from_secs(60), "{:?}", engine.status());
+        drop(engine.partitions.wait_for_work(|_| false));
+    }
+    drop(engine);
+    let engine = open(&folder);
+    for key in all {
+        let stored = engine.get(Space::Data, &name(key)).unwrap();
+        assert!(stored == (key % 10 == 0).then(|| value(key).into()), "{key}");
+    }
 }

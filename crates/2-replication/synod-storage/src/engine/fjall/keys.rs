@@ -1,62 +1,23 @@
-//! The three trees of an engine, and which keys they hold for which space.
+//! How the keys of each space are stored in its tree.
 
 use std::borrow::Cow;
 use std::ops::Bound;
 
-use fjall::{AbstractTree, Keyspace};
-
 use crate::engine::Space;
 
-/// fjall's keyspaces; cheap handles.
-#[derive(Clone)]
-pub(super) struct Trees {
-    pub(super) history: Keyspace,
-    pub(super) data: Keyspace,
-    pub(super) others: Keyspace,
-}
-
-impl Trees {
-    /// One more than the newest batch's sequence number.
-    pub(super) fn next_seqno(&self) -> u64 {
-        self.all()
-            .filter_map(|tree| tree.tree.get_highest_seqno())
-            .max()
-            .map_or(0, |newest| newest + 1)
+/// The byte before the keys of a space that shares its tree. The history comes first: its keys ascend, so a
+/// new table then overlaps only the last of the older ones.
+pub(super) fn prefix(space: Space) -> Option<u8> {
+    match space {
+        Space::Data => None,
+        Space::History => Some(0),
+        other => Some(other.number()),
     }
-
-    /// The newest batch that has left the journals for a table.
-    pub(super) fn newest_in_tables(&self) -> Option<u64> {
-        self.all().filter_map(|tree| tree.tree.get_highest_persisted_seqno()).max()
-    }
-
-    pub(super) fn all(&self) -> impl Iterator<Item = &Keyspace> {
-        [&self.history, &self.data, &self.others].into_iter()
-    }
-
-    /// The tree of a space.
-    pub(super) fn of(&self, space: Space) -> &Keyspace {
-        match space {
-            Space::History => &self.history,
-            Space::Data => &self.data,
-            _ => &self.others,
-        }
-    }
-}
-
-/// Whether a space has a tree to itself.
-pub(super) fn has_own_tree(space: Space) -> bool {
-    matches!(space, Space::History | Space::Data)
 }
 
 /// A key as it stands in its tree.
 pub(super) fn stored_key(space: Space, key: &[u8]) -> Cow<'_, [u8]> {
-    if has_own_tree(space) {
-        return Cow::Borrowed(key);
-    }
-    let mut stored = Vec::with_capacity(key.len() + 1);
-    stored.push(space.number());
-    stored.extend_from_slice(key);
-    Cow::Owned(stored)
+    prefix(space).map_or(Cow::Borrowed(key), |prefix| Cow::Owned([&[prefix], key].concat()))
 }
 
 /// A range of a space's keys, as they stand in its tree.
@@ -75,8 +36,7 @@ impl<'a> StoredRange<'a> {
         }
         let to = match to {
             Some(to) => Some(stored_key(space, to).into_owned()),
-            None if has_own_tree(space) => None,
-            None => Some(vec![space.number() + 1]),
+            None => prefix(space).map(|prefix| vec![prefix + 1]),
         };
         Some(StoredRange { from: stored_key(space, from), to })
     }

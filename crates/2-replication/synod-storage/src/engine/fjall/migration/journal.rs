@@ -19,13 +19,14 @@
 //! Older journals were synced before the next was begun. One that is not whole, with batches after it in a
 //! newer one, is damage and stays so. (With none after it, it is the tail: a full disk tore it.)
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::engine::EngineError;
+use crate::engine::fjall::lock_directory;
 
 /// The contents of the journals after their torn tail is truncated.
 #[derive(Debug, Clone, Copy, Default)]
@@ -51,7 +52,7 @@ impl JournalSummary {
 pub(super) fn cut_torn_tail(folder: &Path) -> Result<JournalSummary, EngineError> {
     let failed = |e: io::Error| EngineError::Io(format!("cannot read the journals: {e}"));
     // Another process must not be writing them.
-    let _held = acquire_lock(folder)?;
+    let _held = lock_directory(folder)?;
     let mut all = JournalSummary::default();
     let mut torn: Vec<(PathBuf, u64)> = Vec::new();
     for (number, path) in list(folder).map_err(failed)? {
@@ -79,45 +80,7 @@ pub(super) fn cut_torn_tail(folder: &Path) -> Result<JournalSummary, EngineError
     Ok(all)
 }
 
-/// Acquires fjall's lock file, if it exists. It must be released before fjall opens.
-fn acquire_lock(folder: &Path) -> Result<Option<File>, EngineError> {
-    let failed = |e: io::Error| EngineError::Io(format!("cannot acquire the lock file: {e}"));
-    let lock = match OpenOptions::new().read(true).write(true).open(folder.join("lock")) {
-        Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
-        lock => lock.map_err(failed)?,
-    };
-    match lock.try_lock() {
-        Ok(()) => Ok(Some(lock)),
-        Err(TryLockError::WouldBlock) => Err(EngineError::Io(LOCKED.to_owned())),
-        Err(TryLockError::Error(e)) => Err(failed(e)),
-    }
-}
-
-/// Rewrites the journals in place and syncs them. After a failed sync the kernel may mark unwritten pages
-/// as clean, and a later sync would skip them.
-pub(super) fn write_back(folder: &Path) -> io::Result<()> {
-    list(folder)?.iter().try_for_each(|(_, path)| write_over(path))
-}
-
-fn write_over(path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::FileExt;
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let mut chunk = vec![0; CHUNK_BYTES];
-    let mut at = 0;
-    loop {
-        match file.read_at(&mut chunk, at)? {
-            0 => return file.sync_all(),
-            // Keep the file sparse.
-            n if chunk[..n] == ZEROS[..n] => at += n as u64,
-            n => {
-                file.write_all_at(&chunk[..n], at)?;
-                at += n as u64;
-            }
-        }
-    }
-}
-
-/// The journals by number, oldest first. None where there is no engine yet.
+/// The journals, oldest first.
 pub(super) fn list(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut journals = Vec::new();
     let entries = match fs::read_dir(folder) {
@@ -249,9 +212,6 @@ const TAG_ITEM: u8 = 2;
 const TAG_END: u8 = 3;
 const TAG_CLEAR: u8 = 4;
 const TRAILER: &[u8; 4] = b"FJL\x03";
-
-/// The error message for a second process that opens the engine.
-pub(super) const LOCKED: &str = "the files are locked by another process";
 
 const BUFFER_BYTES: usize = 64 * 1024;
 const CHUNK_BYTES: usize = 64 * 1024;

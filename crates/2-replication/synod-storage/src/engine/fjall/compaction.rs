@@ -1,0 +1,163 @@
+//! Runs a tree's leveled compactions, as far as they fit on the disk.
+//!
+//! A compaction writes all of its output before it deletes any input. One that fails changes nothing and is
+//! tried again later. If a corrupt file is the cause, the scrub finds it and has the node repaired.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use lsm_tree::AbstractTree;
+use lsm_tree::compaction::filter::Context;
+use lsm_tree::compaction::{
+    CompactionFilter, CompactionStrategy, Factory, ItemAccessor, Leveled, Verdict,
+};
+
+use super::MIB;
+use super::error::{from_io, from_tree};
+use super::reclaim::ReclaimTimer;
+use super::tree::{NO_SNAPSHOTS, Tree, lock};
+use super::version::Version;
+use crate::engine::{EngineError, MAX_WORKING_BYTES};
+
+#[derive(Default)]
+pub(super) struct Compactions {
+    /// A flush has ended since the last round began.
+    pub is_due: bool,
+    pub is_running: bool,
+    /// Of the last round.
+    pub error: Option<EngineError>,
+    /// The last reclaim pass was cut short, and another is worthwhile with more room than this.
+    pub reclaim_above_bytes: Option<u64>,
+}
+
+impl Tree {
+    pub fn run_compactions(&self) {
+        let (mut timer, mut retry_at) = (ReclaimTimer::new(), None);
+        while let Some(mut state) = self.wait_for_work(|state| state.compactions.is_due) {
+            let has_flushed = std::mem::take(&mut state.compactions.is_due);
+            drop(state);
+            if retry_at.is_some_and(|at| Instant::now() < at) {
+                continue;
+            }
+            let is_due = has_flushed || retry_at.is_some();
+            let result = if is_due { self.compact_levels() } else { Ok(()) };
+            let error = result.and_then(|()| timer.reclaim_if_due(self)).err();
+            retry_at = error.is_some().then(|| Instant::now() + RETRY_INTERVAL);
+            lock(&self.state).compactions.error = error;
+        }
+    }
+
+    fn compact_levels(&self) -> Result<(), EngineError> {
+        let _compacting = lock(&self.compacting);
+        let leveled = Arc::new(Leveled::default().with_table_target_size(TABLE_BYTES));
+        let run = || loop {
+            let before = self.version().id;
+            if !self.has_room_for(self.compaction_bytes())? {
+                return Ok(());
+            }
+            self.compact(leveled.clone())?;
+            if self.version().id == before {
+                return Ok(());
+            }
+        };
+        lock(&self.state).compactions.is_running = true;
+        let result = run();
+        lock(&self.state).compactions.is_running = false;
+        result
+    }
+
+    pub fn compact(&self, strategy: Arc<dyn CompactionStrategy>) -> Result<(), EngineError> {
+        self.run_job(|| self.lsm.compact(strategy, NO_SNAPSHOTS))?;
+        self.drop_unused_versions();
+        Ok(())
+    }
+
+    /// See [`crate::engine::Engine::working_bytes`].
+    pub fn working_bytes(&self) -> u64 {
+        // A memtable is written twice: by its flush, and by the compaction that follows.
+        self.compaction_bytes() + 2 * self.version().memtable_bytes()
+    }
+
+    /// The most that one leveled compaction writes in tables.
+    fn compaction_bytes(&self) -> u64 {
+        self.version().table_bytes().min(MAX_WORKING_BYTES / 2)
+    }
+
+    /// Whether tables of this size fit on the disk, with the blob files that their compaction may rewrite.
+    pub fn has_room_for(&self, table_bytes: u64) -> Result<bool, EngineError> {
+        let Some(room) = self.room_bytes().checked_sub(table_bytes) else { return Ok(false) };
+        let version = self.version();
+        Ok(version.stale_blob_bytes <= room || next_rewrite(&version)?.live_bytes <= room)
+    }
+
+    /// The free space above the reserve. If it is unknown, a failed write still detects a full disk.
+    pub fn room_bytes(&self) -> u64 {
+        let free = rustix::fs::statvfs(&self.path).map(|stat| stat.f_bavail * stat.f_frsize);
+        free.unwrap_or(u64::MAX).saturating_sub(self.options.reserve_bytes)
+    }
+}
+
+/// The blob files that a compaction of the whole tree would rewrite.
+#[derive(Default)]
+pub(super) struct Rewrite {
+    pub live_bytes: u64,
+    pub stale_bytes: u64,
+}
+
+/// Estimates the tree's choice: the older half of the files that are at least half stale.
+pub(super) fn next_rewrite(version: &Version) -> Result<Rewrite, EngineError> {
+    let mut live: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+    for table in version.tables() {
+        for link in table.list_blob_file_references().map_err(from_tree)?.unwrap_or_default() {
+            let (count, bytes) = live.entry(link.blob_file_id).or_default();
+            (*count, *bytes) = (*count + link.len as u64, *bytes + link.on_disk_bytes);
+        }
+    }
+    let mut stale = Vec::new();
+    for (id, file) in &version.blobs.files {
+        let Some(&(count, bytes)) = live.get(id).filter(|own| own.0 < file.len()) else { continue };
+        let size = std::fs::metadata(file.path()).map_err(from_io)?.len();
+        let live_bytes = bytes + count * RECORD_BYTES;
+        if live_bytes <= size / 2 {
+            stale.push((live_bytes, size - live_bytes));
+        }
+    }
+    Ok(stale[..stale.len() / 2].iter().fold(Rewrite::default(), |sum, (live, stale)| Rewrite {
+        live_bytes: sum.live_bytes + live,
+        stale_bytes: sum.stale_bytes + stale,
+    }))
+}
+
+/// A compaction filter that keeps everything. It ends a long compaction when the engine is closed.
+#[derive(Clone)]
+pub(super) struct StopOnClose(pub Arc<AtomicBool>);
+
+impl Factory for StopOnClose {
+    fn name(&self) -> &str {
+        "stop on close"
+    }
+
+    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
+        Box::new(self.clone())
+    }
+}
+
+impl CompactionFilter for StopOnClose {
+    fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
+        match self.0.load(Relaxed) {
+            true => Err(std::io::Error::other("the engine is closing").into()),
+            false => Ok(Verdict::Keep),
+        }
+    }
+}
+
+/// Level 1 holds four such tables, and every compaction of level 0 rewrites it.
+const TABLE_BYTES: u64 = 16 * MIB;
+
+/// A blob's header and a typical key.
+const RECORD_BYTES: u64 = 80;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);

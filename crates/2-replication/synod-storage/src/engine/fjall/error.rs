@@ -1,0 +1,35 @@
+//! Converts the errors of the trees and of the file system.
+
+use std::io::{self, ErrorKind};
+
+use rustix::io::Errno;
+
+use crate::engine::EngineError;
+
+pub(super) fn from_io(error: io::Error) -> EngineError {
+    let what = error.to_string();
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => EngineError::NoSpace(what),
+        ErrorKind::InvalidData | ErrorKind::UnexpectedEof => EngineError::Damaged(what),
+        _ => EngineError::Io(what),
+    }
+}
+
+pub(super) fn from_tree(error: lsm_tree::Error) -> EngineError {
+    match error {
+        lsm_tree::Error::Io(error) => from_io(error),
+        other => EngineError::Damaged(other.to_string()),
+    }
+}
+
+/// For flushes and compactions. They are retried after a lack of file descriptors as after a lack of space.
+pub(super) fn from_job(error: lsm_tree::Error) -> EngineError {
+    match error {
+        lsm_tree::Error::Io(error)
+            if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) =>
+        {
+            EngineError::NoSpace(error.to_string())
+        }
+        other => from_tree(other),
+    }
+}

@@ -1,0 +1,94 @@
+//! [`View`]: one tree as of one batch.
+//!
+//! It holds no later memtable, and continues with the same iterator where its last scan stopped. So it can
+//! be read in chunks for minutes while writes continue.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use lsm_tree::{InternalValue, SeqNo};
+
+use super::error::from_tree;
+use super::keys::{StoredRange, prefix, stored_key};
+use super::version::{Entries, Version};
+use crate::engine::{EngineError, EngineRead, Space, Visit, VisitKey};
+
+pub(super) struct View {
+    stopped: Cell<Option<StoppedScan>>,
+    pub version: Arc<Version>,
+    /// It has the batches before this one.
+    pub seqno: SeqNo,
+}
+
+struct StoppedScan {
+    to: Option<Vec<u8>>,
+    /// The entry at which the visitor stopped.
+    last: InternalValue,
+    rest: Entries,
+}
+
+impl View {
+    pub fn new(version: Arc<Version>, seqno: SeqNo) -> Self {
+        View { stopped: Cell::new(None), version, seqno }
+    }
+
+    fn scan_entries(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        mut visit: impl FnMut(&[u8], &InternalValue) -> Result<ControlFlow<()>, EngineError>,
+    ) -> Result<(), EngineError> {
+        let Some(range) = StoredRange::new(space, from, to) else { return Ok(()) };
+        let continues =
+            |scan: &StoppedScan| scan.to == range.to && *scan.last.key.user_key == *range.from;
+        let (first, mut rest) = match self.stopped.take().filter(continues) {
+            Some(scan) => (Some(Ok(scan.last)), scan.rest),
+            None => (None, self.version.entries(range.bounds(), self.seqno)),
+        };
+        let skip = usize::from(prefix(space).is_some());
+        for entry in first.into_iter().chain(&mut rest) {
+            let last = entry.map_err(from_tree)?;
+            if visit(&last.key.user_key[skip..], &last)?.is_break() {
+                self.stopped.set(Some(StoppedScan { to: range.to, last, rest }));
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl EngineRead for View {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        if key.len() > space.max_key_bytes() {
+            return Ok(None);
+        }
+        let entry = self.version.entry(&stored_key(space, key), self.seqno)?;
+        let Some(entry) = entry.filter(|entry| !entry.is_tombstone()) else { return Ok(None) };
+        Ok(self.version.blob(&entry)?.or_else(|| Some(Bytes::copy_from_slice(&entry.value))))
+    }
+
+    fn scan(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        self.scan_entries(space, from, to, |key, entry| {
+            Ok(visit(key, self.version.blob(entry)?.as_deref().unwrap_or(&entry.value)))
+        })
+    }
+
+    fn scan_keys(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut VisitKey<'_>,
+    ) -> Result<(), EngineError> {
+        self.scan_entries(space, from, to, |key, _| Ok(visit(key)))
+    }
+}
