@@ -25,6 +25,7 @@ pub struct Cells {
     seed: Seed,
     buffered: HashTable<Cell>,
     buffered_bytes: usize,
+    max_buffered_bytes: usize,
     /// Weighted ticks since the first cell was buffered.
     age: u32,
     ticked_patches: u64,
@@ -82,6 +83,7 @@ impl Cells {
             seed: Seed(seed),
             buffered: HashTable::new(),
             buffered_bytes: 0,
+            max_buffered_bytes: MAX_BUFFERED_BYTES,
             age: 0,
             ticked_patches: 0,
             flushing: Vec::new(),
@@ -180,6 +182,11 @@ impl Cells {
         Ok(stored.map(|(value, _)| Cell::new(key, Some(&value))))
     }
 
+    /// Flushes sooner, so that about this much is buffered.
+    pub fn limit_buffer(&mut self, bytes: usize) {
+        self.max_buffered_bytes = bytes.clamp(MIN_BUFFERED_BYTES, MAX_BUFFERED_BYTES);
+    }
+
     /// Advances time by one tick, and returns whether a flush is due.
     pub fn tick(&mut self) -> bool {
         let before = std::mem::replace(&mut self.ticked_patches, self.applied.patches);
@@ -195,8 +202,9 @@ impl Cells {
     pub fn is_due(&self) -> bool {
         !self.flushing.is_empty()
             || self.age >= MAX_BUFFER_TICKS
-            || self.buffered.len() >= MAX_BUFFERED_CELLS
-            || self.buffered_bytes >= MAX_BUFFERED_BYTES
+            || self.buffered.len()
+                >= MAX_BUFFERED_CELLS.min(self.max_buffered_bytes / BYTES_PER_CELL)
+            || self.buffered_bytes >= self.max_buffered_bytes
     }
 
     /// Adds the due cells, or all of them, to a batch that must be written before the next `apply`. Returns
@@ -299,6 +307,10 @@ fn key_prefix(key: &[u8]) -> u128 {
 const MAX_BUFFER_TICKS: u32 = 500;
 const MAX_BUFFERED_CELLS: usize = 110_000;
 const MAX_BUFFERED_BYTES: usize = 32 * 1024 * 1024;
+const MIN_BUFFERED_BYTES: usize = 256 * 1024;
+
+/// What a short cell takes in a map that is partly empty.
+const BYTES_PER_CELL: usize = 96;
 
 /// A tick with fewer patches counts as `IDLE_TICK_WEIGHT` ticks, so that flushes fall between bursts.
 const BUSY_PATCHES: u64 = 5;

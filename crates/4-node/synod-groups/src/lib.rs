@@ -27,8 +27,10 @@ mod restore;
 mod task;
 #[cfg(test)]
 mod tests;
+mod throttle;
 pub mod tuning;
 mod view;
+mod work;
 
 pub use barrier::Barrier;
 pub use config::{COORDINATION, HostConfig, Timing};
@@ -41,10 +43,10 @@ pub use logged::Logged;
 pub use marks::Marks;
 pub use message::HOST_FRAME_TAG;
 pub use partition::{
-    ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition,
-    PartitionStatus,
+    ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, MemoryLimits, OpenContext,
+    Partition, PartitionStatus,
 };
 pub use readers::{Reader, Readers};
 pub use restore::{ReplicaRestore, RestoredGroup, first_id_at};
-pub use task::{Task, run_tasks};
 pub use view::Storage;
+pub use work::{Task, run_tasks};

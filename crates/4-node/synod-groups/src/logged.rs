@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_base::GroupId;
+use synod_base::{GroupId, LogStart};
 use synod_storage::wal::{LogRecord, RecoveredGroup};
 
 use crate::host::term_at;
@@ -45,6 +45,16 @@ impl Logged {
         }
     }
 
+    /// The record that this applied entry is committed, unless the WAL lacks the entry or says so already.
+    pub fn commit_record(&mut self, group: GroupId, applied: LogStart) -> Option<LogRecord> {
+        let (log, index) = (self.logs.get_mut(&group)?, applied.index);
+        let is_new = index > log.committed.unwrap_or(log.start.index);
+        (is_new && term_at(log, index) == Some(applied.term)).then(|| {
+            log.committed = Some(index);
+            LogRecord::Committed { group, index }
+        })
+    }
+
     pub(crate) fn on_truncation(&mut self, interval_bytes: usize) {
         self.interval_bytes = Some(interval_bytes);
     }
@@ -77,7 +87,7 @@ pub(crate) fn size_of_record(record: &LogRecord) -> usize {
     RECORD_OVERHEAD_BYTES + entries.iter().map(|entry| entry.payload.len()).sum::<usize>()
 }
 
-fn group_of(record: &LogRecord) -> Option<GroupId> {
+pub(crate) fn group_of(record: &LogRecord) -> Option<GroupId> {
     match record {
         LogRecord::Entries { group, .. }
         | LogRecord::HardState { group, .. }

@@ -8,6 +8,7 @@ use synod_storage::wal::LogRecord;
 
 use crate::message::Message;
 use crate::record::StatePrefix;
+use crate::throttle::Throttle;
 
 #[derive(Default)]
 pub(crate) struct Outbox {
@@ -19,6 +20,9 @@ pub(crate) struct Outbox {
     pub log_waiters: Vec<LogWaiter>,
     /// Members that need a snapshot of their group.
     pub snapshot_requests: BTreeSet<(GroupId, NodeId)>,
+    pub throttle: Throttle,
+    /// The groups that have applied entries since the last commit records.
+    pub newly_applied: BTreeSet<GroupId>,
 }
 
 /// The prefix distinguishes a replica from one that has replaced it.

@@ -91,6 +91,9 @@ pub trait Partition: Send {
         Vec::new()
     }
 
+    /// Called before each task with this replica's part of the node's memory budget.
+    fn limit_memory(&mut self, _limits: MemoryLimits) {}
+
     /// Called on each tick, except during a task. Returns whether it needs a task.
     fn tick(&mut self, _wall_clock_ms: u64) -> bool {
         false
@@ -199,11 +202,22 @@ pub struct PartitionStatus {
     pub stored_bytes: u64,
     /// Applied but not flushed. Counts against the free disk space.
     pub unwritten_bytes: u64,
+    /// The memory of its cache.
+    pub cache_bytes: u64,
     /// It needs another task to continue flushing.
     pub needs_flush: bool,
     /// If it was opened after an interrupted flush, the entry up to which that flush went. The stored state
     /// is inconsistent until the log has been applied this far.
     pub consistent_from: LogIndex,
+}
+
+/// What one replica of a kind that executes on its leader may keep in memory.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MemoryLimits {
+    /// While it leads.
+    pub cache_bytes: usize,
+    /// For applied changes that are not flushed.
+    pub buffer_bytes: usize,
 }
 
 /// The input of [`Partition::execute`].

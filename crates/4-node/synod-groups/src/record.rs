@@ -119,13 +119,13 @@ impl StatePrefix {
         batch: &mut WriteBatch,
     ) -> Result<Option<Bytes>, EngineError> {
         let (mut next, mut cost) = (None, 0);
-        engine.scan(Space::Data, from, Some(&self.end()), &mut |key, value| {
+        engine.scan_keys(Space::Data, from, Some(&self.end()), &mut |key| {
             let key = Bytes::copy_from_slice(key);
             if cost >= DELETES_PER_TICK {
                 next = Some(key);
                 return ControlFlow::Break(());
             }
-            cost += 1 + value.len() / 1024;
+            cost += 1 + key.len() / 1024;
             batch.delete(Space::Data, key);
             ControlFlow::Continue(())
         })?;
@@ -166,5 +166,5 @@ const RECORDS: u8 = 0;
 const STATES: u8 = 1;
 const GARBAGE: u8 = 2;
 
-/// A large value counts once for each KiB.
+/// A long key counts once for each KiB.
 const DELETES_PER_TICK: usize = 1024;

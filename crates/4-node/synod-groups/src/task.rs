@@ -1,9 +1,8 @@
-//! [`Task`]: a partition together with the work that is due for it, to be run on any thread.
+//! [`ReplicaTask`]: a partition together with the work that is due for it, to be run on any thread.
 //!
 //! Each replica has exactly one task, which moves between the host and the executor. Whoever holds it
 //! has the only right to write the replica's state and its record, so nothing is shared or locked.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,46 +20,25 @@ use crate::partition::{
 use crate::record::ReplicaRecord;
 use crate::view::Storage;
 
-/// Work for one partition. Pass it to [`run_tasks`], and then give it back to the node.
-pub struct Task(pub(crate) Box<StateMachine>);
-
-impl Task {
-    /// The partition's group.
-    #[must_use]
-    pub fn group(&self) -> GroupId {
-        self.0.group
-    }
-
-    /// Whether it may execute clients' commands, which can take seconds. Other tasks should not share
-    /// a call of [`run_tasks`] with it.
-    #[must_use]
-    pub fn may_run_long(&self) -> bool {
-        self.0.input.leader.is_some()
-    }
-}
-
-impl fmt::Debug for Task {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Task").field(&self.group()).finish()
-    }
-}
+/// Work for one partition.
+pub(crate) struct ReplicaTask(pub Box<StateMachine>);
 
 /// Runs tasks of one node. They share one write to its engine. Errors are reported inside the tasks.
-pub fn run_tasks(tasks: &mut [Task]) {
+pub(crate) fn run_replica_tasks(tasks: &mut [&mut ReplicaTask]) {
     let mut batch = WriteBatch::default();
-    for Task(machine) in tasks.iter_mut() {
+    for ReplicaTask(machine) in tasks.iter_mut() {
         machine.output.error = machine.apply().err();
         if machine.output.error.is_none() {
             batch.ops.extend_from_slice(&machine.unwritten.ops);
         }
     }
     let written = match tasks.first() {
-        Some(Task(first)) if !batch.is_empty() => {
+        Some(ReplicaTask(first)) if !batch.is_empty() => {
             first.storage.engine.write(batch).map_err(TaskError::from)
         }
         _ => Ok(()),
     };
-    for Task(machine) in tasks.iter_mut().filter(|task| task.0.output.error.is_none()) {
+    for ReplicaTask(machine) in tasks.iter_mut().filter(|task| task.0.output.error.is_none()) {
         machine.output.error = written.clone().and_then(|()| machine.serve()).err();
     }
 }

@@ -148,6 +148,11 @@ impl Fixture {
         tasks.into_iter().for_each(|task| self.host.on_task_done(self.now, task).unwrap());
         self.wal.append(&log.records).and_then(|()| self.wal.sync()).unwrap();
         self.host.on_log_durable(log.number);
+        if self.host.needs_persist() {
+            self.host.on_persist_started();
+            self.host.storage.engine.persist().unwrap();
+            self.host.on_persisted();
+        }
         self.host.is_busy()
     }
 

@@ -2,7 +2,7 @@
 //! replica changes or is removed. The chunks of its files follow the keys of the engine.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use synod_request::groups::CallError;
@@ -26,6 +26,29 @@ pub(crate) struct View {
     pub files: FileView,
 }
 
+/// A view that tasks read on other threads.
+#[derive(Clone)]
+pub(crate) struct SharedView(Arc<Mutex<View>>);
+
+impl SharedView {
+    pub fn new(view: View) -> Self {
+        SharedView(Arc::new(Mutex::new(view)))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, View> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Passes an error of `read` to [`View::on_error`].
+    pub fn read<T>(
+        &self,
+        read: impl FnOnce(&mut View) -> Result<Result<T, CallError>, EngineError>,
+    ) -> Result<Result<T, CallError>, EngineError> {
+        let mut view = self.lock();
+        read(&mut view).or_else(|error| view.on_error(error))
+    }
+}
+
 impl Storage {
     pub(crate) fn scope(&self, prefix: StatePrefix) -> Scope {
         Scope::new(self.engine.clone(), prefix.start())
@@ -42,7 +65,7 @@ impl Storage {
             Err(EngineError::Damaged(_)) => return Ok(None),
             files => files?,
         };
-        let engine = Arc::new(ReadOnlyEngine::new(self.engine.long_snapshot()?));
+        let engine = Arc::new(ReadOnlyEngine::new(self.engine.snapshot()?));
         Ok(Some(View { engine, prefix, files }))
     }
 

@@ -2,11 +2,9 @@
 //!
 //! Consensus starts with the membership in the engine. An operator who learns that a member was removed
 //! may shut it down. If this node lost the removal in a crash, it could need that member's vote. So a
-//! turn that applies a change syncs the engine before its frames and replies leave (`node/turn.rs`).
-//!
-//! If the engine is out of space, the node writes the commit index to the WAL instead, and holds its
-//! output until that record is durable. After a restart it reapplies the change before it votes. Frames
-//! produced during the short wait are dropped, because lost frames are resent.
+//! turn that applies a change writes the commit index to the WAL, and the node holds its output until that
+//! record is durable. After a restart it reapplies the change before it votes. While the disk is full,
+//! frames are dropped instead, because that wait can be long.
 
 use synod_base::Instant;
 use synod_storage::wal::LogRecord;
@@ -41,8 +39,11 @@ impl Node {
         }
         if self.consensus.logged_change_at < self.consensus.members_changed_at {
             self.log_commit_index(effects);
-        } else if self.consensus.held.is_some() {
+        } else if self.io.disk_full || self.io.is_disk_hung {
             self.io.send.clear();
+        } else if !self.io.send.is_empty() {
+            let (number, send_after) = (self.next_log_number(), std::mem::take(&mut self.io.send));
+            effects.log.push(LogBatch { number, records: Vec::new(), send_after });
         }
         let until = now + self.config.timing.request_timeout;
         let Some(held) = &mut self.consensus.held else { return };
@@ -71,6 +72,7 @@ impl Node {
     /// The log is durable up to this batch.
     pub(crate) fn on_commit_record_durable(&mut self, number: u64) {
         if self.consensus.held.as_ref().is_some_and(|held| held.number <= number) {
+            self.state.persist_now = false;
             self.release_held();
         }
     }

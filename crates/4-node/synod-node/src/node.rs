@@ -123,6 +123,7 @@ pub(crate) struct IoState {
     /// A WAL write has been in flight for an election timeout or longer.
     pub log_stuck: bool,
     pub disk_full: bool,
+    pub is_disk_hung: bool,
     /// When to repeat the report of a full disk. `None` while there is space.
     pub next_disk_report: Option<Instant>,
     pub free_bytes: Option<u64>,
@@ -193,10 +194,10 @@ pub(crate) struct StateMachine {
     pub batch: WriteBatch,
     pub position_moved: bool,
     pub engine_retry: Option<Instant>,
-    /// The engine, or a commit record in the WAL, must be durable before any more output leaves.
+    /// A membership change must be durable before any more output leaves.
     pub persist_now: bool,
-    /// The engine sync in flight: its ticket, and the applied index when it was requested.
-    pub persisting: Option<(u64, LogIndex)>,
+    /// The engine sync in flight: its ticket, and the applied index if it is to truncate this log.
+    pub persisting: Option<(u64, Option<LogIndex>)>,
     pub persist_tickets: u64,
     /// That ticket is for a mark of the log that all groups share.
     pub is_marking: bool,
@@ -240,6 +241,7 @@ impl Node {
             log_bytes: 0,
             log_stuck: false,
             disk_full: false,
+            is_disk_hung: false,
             next_disk_report: None,
             free_bytes: None,
             quota_alarm: false,
@@ -305,7 +307,7 @@ impl Node {
 
     /// A frame from a peer, whose identity the connection has established.
     pub fn on_frame(&mut self, now: Instant, from: NodeId, frame: Bytes) -> Result<(), FrameError> {
-        if self.io.stopped.is_some() {
+        if self.io.stopped.is_some() || self.io.is_disk_hung {
             return Ok(());
         }
         self.io.now = now;
@@ -385,6 +387,12 @@ impl Node {
         self.groups.is_full = full;
     }
 
+    /// A write to the disk does not end, or has ended after all. Meanwhile the node exchanges no frames, so
+    /// its leaders step down, other members take over, and no entries pile up.
+    pub fn on_disk_hung(&mut self, is_hung: bool) {
+        self.io.is_disk_hung = is_hung;
+    }
+
     /// Reports the size of the WAL's files, which the executor owns, for [`Node::status`].
     pub fn on_log_bytes(&mut self, bytes: u64) {
         self.io.log_bytes = bytes;
@@ -437,6 +445,9 @@ impl Node {
             effects.stopped = Some(reason);
         }
         effects.send.append(&mut self.io.send);
+        if self.io.is_disk_hung {
+            effects.send.clear();
+        }
         effects.replies.append(&mut self.io.replies);
         for read in &self.io.deferred_reads {
             self.identities.remove(read.token);

@@ -24,9 +24,10 @@ impl Node {
             return;
         }
         self.state.persisting = None;
+        self.groups.on_persisted();
         let upto = match std::mem::take(&mut self.state.is_marking) {
             true => Some(self.truncate_to_mark()),
-            false => self.truncation_index(applied),
+            false => applied.and_then(|applied| self.truncation_index(applied)),
         };
         if let Some(upto) = upto
             && let Some(start) = self.consensus.core.compact(upto)
@@ -43,8 +44,26 @@ impl Node {
         if is_written && self.state.persisting.is_none() && self.groups.mark() {
             self.state.is_marking = true;
             self.consensus.marks.set(self.state.applied.position.index);
-            self.persist_engine(effects);
+            self.persist_engine(None, effects);
+        } else if self.state.persisting.is_none() && self.groups.needs_persist() {
+            self.persist_engine(None, effects);
         }
+    }
+
+    /// Records that say how far each group has applied its log. The engine loses its newest state with the
+    /// process, and they let a restart restore it without a leader. Append them after all earlier batches.
+    /// They need no sync, and may be dropped.
+    pub fn take_commit_records(&mut self) -> Vec<LogRecord> {
+        let own = self.groups.logged.commit_record(COORDINATION, self.state.applied.position);
+        let mut records = Vec::from_iter(own);
+        self.groups.take_commit_records(&mut records);
+        records
+    }
+
+    /// The size of the entries that all groups keep in memory.
+    #[must_use]
+    pub fn retained_log_bytes(&self) -> u64 {
+        (self.consensus.core.log_bytes() + self.groups.log_bytes()) as u64
     }
 
     fn truncate_to_mark(&mut self) -> LogIndex {
@@ -55,10 +74,11 @@ impl Node {
         self.consensus.marks.truncation_index(needed.into_iter())
     }
 
-    fn persist_engine(&mut self, effects: &mut Effects) {
+    fn persist_engine(&mut self, truncate_at: Option<LogIndex>, effects: &mut Effects) {
+        self.groups.on_persist_started();
         let state = &mut self.state;
         state.persist_tickets += 1;
-        state.persisting = Some((state.persist_tickets, state.applied.position.index));
+        state.persisting = Some((state.persist_tickets, truncate_at));
         effects.persist_engine = Some(state.persist_tickets);
     }
 
@@ -74,7 +94,7 @@ impl Node {
         }
         let applied = self.state.applied.position.index;
         if self.truncation_index(applied).is_some() {
-            self.persist_engine(effects);
+            self.persist_engine(Some(applied), effects);
         }
     }
 

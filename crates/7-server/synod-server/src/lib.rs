@@ -9,7 +9,6 @@ mod cluster_naming;
 mod cluster_time;
 mod data_folder;
 mod deprecated;
-mod engine_watch;
 mod error;
 mod extra_options;
 mod health;
@@ -24,6 +23,7 @@ mod repair_log;
 mod running;
 mod server;
 mod threads;
+mod timed_engine;
 mod worker;
 
 pub use backup::{

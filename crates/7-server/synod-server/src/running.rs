@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_base::MemoryBudget;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
+use synod_base::{MemoryBudget, MemoryUse};
 use synod_client::{Embedded, NodeHandle};
 use synod_kafka::Broker;
 use synod_kafka_server::broker_options;
@@ -31,7 +31,6 @@ use tokio::task::JoinSet;
 use crate::backup::Snapshots;
 use crate::bootstrap::{Origin, find_origin};
 use crate::data_folder::{DataFolder, Identity, Rebuild, Stage};
-use crate::engine_watch::WatchedEngine;
 use crate::error::{OptionsError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::health::NodeHealth;
@@ -47,6 +46,7 @@ use crate::protocols::alerts::AlertState;
 use crate::protocols::{self, PeerPort, ServerContext};
 use crate::repair;
 use crate::server::{ReadyInfo, make_runtime};
+use crate::timed_engine::TimedEngine;
 
 /// A node with its ports open, about to run.
 pub(crate) struct Running {
@@ -68,15 +68,13 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Boots the node. `None` if it was told to stop while it waited to join. `on_stuck` is called, in
-    /// another thread, if the store takes a write and does not come back.
+    /// Boots the node. `None` if it was told to stop while it waited to join.
     pub(crate) async fn boot(
         options: ServerOptions,
         extra: ExtraOptions,
         folder: DataFolder,
         listeners: Listeners,
         mut stop: watch::Receiver<bool>,
-        on_stuck: fn(),
     ) -> Result<Option<Self>, ServerError> {
         let client_tls = client_tls(&options, &extra, &folder)?;
         let peer_tls = peer_tls(&options, &folder)?;
@@ -116,7 +114,7 @@ impl Running {
             is_ready: watch::Sender::new(false),
             stop_protocols: forward_stop(stop.clone()),
         };
-        let node = startup.boot_node(origin, dialer, stop, on_stuck);
+        let node = startup.boot_node(origin, dialer, stop);
         let node = node.inspect_err(|error| repair::on_boot_error(&options, error))?;
         Rebuild::Repair.end(folder.path())?;
         for (socket, acceptor) in peer_sockets(&listeners, peer_tls.as_ref())? {
@@ -220,7 +218,6 @@ impl Startup<'_> {
         origin: Origin,
         dialer: Dialer,
         stop: watch::Receiver<bool>,
-        on_stuck: fn(),
     ) -> Result<BootedNode, ServerError> {
         let Startup { options, extra, folder, .. } = *self;
         let identity = origin.identity;
@@ -228,7 +225,8 @@ impl Startup<'_> {
         let directories = Arc::new(directories);
         let clock = Clock::start();
         let metrics = Arc::new(Metrics::new());
-        let engine = open_engine(folder, options, &metrics, on_stuck)?;
+        let engine = open_engine(folder, options, &self.memory, &metrics)?;
+        folder.upgrade_format()?;
         let config = NodeConfig {
             node: identity.node,
             cluster: identity.cluster,
@@ -237,14 +235,14 @@ impl Startup<'_> {
             seed: fastrand::u64(..),
             timing: options.timing,
             rules: options.rules,
-            log_retention: LogRetention::default(),
+            log_retention: log_retention(&self.memory),
             wal_limits: WalLimits::default(),
             piece: PieceSize::default(),
         };
         let disk = Arc::new(RealDisk::new(folder.path()));
         let is_restart = origin.start == Start::Restart;
         let (mut node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
-        node.set_watch_memory(self.memory.clone());
+        node.set_memory(self.memory.clone());
         node.set_tuning(protocols::tuning::rules(&extra.settings));
         if let Some(wanted) = extra.consensus.filter(|own| is_restart && *own != node.protocol()) {
             tracing::warn!(
@@ -285,6 +283,7 @@ impl Startup<'_> {
             users,
             clock,
             partition_threads: extra.partition_thread_count(),
+            memory: self.memory.clone(),
         });
         let handle = handle.with_clock(node_loop.cluster_time.clock.clone());
         let (time, kv) = (node_loop.cluster_time.clone(), Embedded::new(handle.clone()));
@@ -420,17 +419,26 @@ fn peer_sockets(
 fn open_engine(
     folder: &DataFolder,
     options: &ServerOptions,
+    memory: &MemoryBudget,
     metrics: &Metrics,
-    on_stuck: fn(),
 ) -> Result<Arc<dyn Engine>, ServerError> {
     let path: PathBuf = folder.engine_path();
     let defaults = FjallOptions::default();
-    // The node stops taking writes before the store has to.
-    let reserve_bytes = defaults.reserve_bytes.min(options.disk_reserve_bytes / 4);
-    let engine = FjallEngine::open(&path, FjallOptions { reserve_bytes, ..defaults })?;
-    let commits = metrics.etcd.commit_seconds.clone();
-    let watched = WatchedEngine::new(Arc::new(engine), STUCK_AFTER, commits, on_stuck);
-    Ok(Arc::new(watched.map_err(ServerError::Runtime)?))
+    let sizes = FjallOptions {
+        cache_bytes: memory.limit_bytes(MemoryUse::BlockCache),
+        // Two of the partitions, two small ones of the coordination group, and Redis's buffers.
+        memtable_bytes: (memory.limit_bytes(MemoryUse::WriteBuffers) / 6).min(MAX_MEMTABLE_BYTES),
+        // The node stops taking writes before the engine stops compacting.
+        reserve_bytes: defaults.reserve_bytes.min(options.disk_reserve_bytes / 4),
+    };
+    let seconds = metrics.etcd.commit_seconds.clone();
+    Ok(Arc::new(TimedEngine { engine: FjallEngine::open(&path, sizes)?, seconds }))
+}
+
+/// The log holds up to four intervals under load, and more only while a follower catches up.
+fn log_retention(memory: &MemoryBudget) -> LogRetention {
+    let fitting = (memory.limit_bytes(MemoryUse::RetainedLog) / 5) as usize;
+    LogRetention { compact_above_bytes: LogRetention::default().compact_above_bytes.min(fitting) }
 }
 
 fn client_urls(options: &ServerOptions, listeners: &Listeners) -> Vec<String> {
@@ -477,8 +485,8 @@ async fn first_read(node: &NodeHandle) {
     }
 }
 
-/// The store makes a write wait while it merges what came before; on a slow disk that may take a while.
-const STUCK_AFTER: Duration = Duration::from_mins(1);
+/// A larger one would rarely fill, because each truncation of the log flushes it.
+const MAX_MEMTABLE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Between attempts at the first read.
 const FIRST_READ_PAUSE: Duration = Duration::from_millis(20);

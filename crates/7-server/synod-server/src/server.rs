@@ -57,7 +57,7 @@ pub fn run_with(
     let runtime = make_runtime().map_err(ServerError::Runtime)?;
     let booted = runtime.block_on(async {
         stop_on_signals(stop).map_err(ServerError::Runtime)?;
-        Running::boot(options, extra, folder, listeners, stopped, exit_stuck).await
+        Running::boot(options, extra, folder, listeners, stopped).await
     });
     let ended = booted.and_then(|running| match running {
         Some(running) => running.serve(&runtime, |info| ready(info, discovery)),
@@ -114,7 +114,7 @@ impl Server {
         let discovery = listeners.discovery_addresses();
         let body = move || {
             let runtime = make_runtime().map_err(ServerError::Runtime)?;
-            let boot = Running::boot(options, extra, folder, listeners, stopped, log_stuck);
+            let boot = Running::boot(options, extra, folder, listeners, stopped);
             let ended = runtime.block_on(boot).and_then(|running| {
                 let Some(running) = running else { return Ok(()) };
                 // Whoever started this may have gone; the server runs all the same.
@@ -188,17 +188,6 @@ impl Drop for Server {
     }
 }
 
-/// The process is a node and nothing else: who supervises it starts it again, and the log has everything.
-fn exit_stuck() {
-    tracing::error!("{STUCK}; exiting so that the process can be restarted");
-    std::process::exit(1);
-}
-
-/// The process is somebody else's.
-fn log_stuck() {
-    tracing::error!("{STUCK}; restart the process");
-}
-
 fn join(thread: JoinHandle<Result<(), ServerError>>) -> Result<(), ServerError> {
     thread.join().unwrap_or(Err(ServerError::Panicked))
 }
@@ -231,9 +220,6 @@ fn stop_on_signals(stop: watch::Sender<bool>) -> std::io::Result<()> {
     });
     Ok(())
 }
-
-const STUCK: &str = "a write to the storage engine has been stuck for more than a minute (its \
-    background threads may have stopped after a disk error)";
 
 /// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, the file
 /// scrub, the health check, and snapshots and backups, which must not take the places of the others.

@@ -224,6 +224,11 @@ impl FaultPlan {
             Fault::SlowDisk => {
                 if let Some(host) = world.hosts.get_mut(&victim) {
                     host.sync_nanos = self.rng.u64(1..200) * MILLIS;
+                    match self.rng.u8(..4) {
+                        0 => host.engine.set_behind(true),
+                        1 => host.hangs_until = end,
+                        _ => {}
+                    }
                 }
                 return (Vec::new(), vec![(end, Recovery::RestoreDiskSpeed(victim))]);
             }
@@ -279,6 +284,7 @@ impl Recovery {
             Recovery::RestoreDiskSpeed(id) => {
                 if let Some(host) = world.hosts.get_mut(&id) {
                     host.sync_nanos = 200_000;
+                    host.engine.set_behind(false);
                 }
             }
         }

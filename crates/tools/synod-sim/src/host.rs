@@ -102,6 +102,8 @@ pub struct Host {
     pub sync_nanos: u64,
     /// When the sync under way ends.
     pub sync_ends: TrueTime,
+    /// No new sync ends before this.
+    pub hangs_until: TrueTime,
     /// How many more times it loses power right after a vote was handed to the log.
     pub vote_crashes: u32,
     /// Last revision of this host that the oracle has seen.
@@ -134,6 +136,7 @@ impl Host {
             wake_at: None,
             sync_nanos: 200_000,
             sync_ends: 0,
+            hangs_until: 0,
             vote_crashes: 0,
             seen: Revision(0),
             first_start,

@@ -103,6 +103,7 @@ impl Leader {
         wall_clock_ms: u64,
     ) -> Result<Self, EngineError> {
         let mut store = Store::open(engine, seed)?;
+        store.cache.budget_bytes = CACHE_BYTES;
         store.header.time = advance_time(store.header.time, wall_clock_ms);
         let pubsub = PubSub::new(term, store.header.time, store.header.next_id - 1);
         let mut leader = Leader {
@@ -263,6 +264,17 @@ impl Leader {
         self.db.on_stored(patches);
     }
 
+    /// Sets how much memory the cached cells may take.
+    pub fn limit_cache(&mut self, bytes: usize) {
+        self.db.cache.budget_bytes = bytes.max(MIN_CACHE_BYTES);
+    }
+
+    /// The memory that the cached cells take.
+    #[must_use]
+    pub fn cache_bytes(&self) -> usize {
+        self.db.cache.bytes()
+    }
+
     /// Reports the number of voters in the group.
     pub fn on_voters(&mut self, voters: usize) {
         self.db.synced_replicas = voters as u64 / 2;
@@ -290,7 +302,6 @@ impl Leader {
         let call = Call::from_bytes(call).ok().filter(|call| call.partition < call.partitions);
         let Call { partition, partitions, request } = call.ok_or(MALFORMED)?;
         (self.db.partition, self.db.partitions) = (partition, partitions);
-        self.db.cache.budget_bytes = (CACHE_BYTES / partitions as usize).max(MIN_CACHE_BYTES);
         let poll_ms = self.poll_clock.now_ms;
         // A batch that has run gets its receipt, even if a limit was lowered since.
         if is_large
@@ -384,6 +395,6 @@ const SWEEP_EVERY_MS: u64 = 10;
 const TURN_BYTES: usize = 4 * 1024 * 1024;
 const MAX_INBOX_BYTES: usize = 64 * 1024 * 1024;
 
-/// Shared by all partitions.
+/// Until the host sets a limit.
 const CACHE_BYTES: usize = 64 * 1024 * 1024;
 const MIN_CACHE_BYTES: usize = 1024 * 1024;

@@ -74,7 +74,7 @@ impl Filter {
             let max_words = max_bytes / size_of::<u64>();
             if 2 * keys <= max_words * KEYS_PER_WORD {
                 *self = Filter {
-                    words: vec![0; keys.clamp(max_words / 8, max_words)],
+                    words: vec![0; keys.clamp(MIN_WORDS.min(max_words / 8), max_words)],
                     ..Filter::new(self.seed)
                 };
             }
@@ -105,12 +105,12 @@ impl Filter {
         let (prefix, end) = key_range_of(database);
         let mut next = from.first().unwrap_or(&0).checked_add(1).map(|byte| vec![byte]);
         let to = next.as_ref().map_or(end, |next| [&prefix[..], next].concat());
-        engine.scan(Space::Data, &[&prefix, from].concat(), Some(&to), &mut |key, value| {
+        engine.scan_keys(Space::Data, &[&prefix, from].concat(), Some(&to), &mut |key| {
             if credit == 0 {
                 next = Some(key[prefix.len()..].to_vec());
                 return ControlFlow::Break(());
             }
-            credit = credit.saturating_sub(CELL_BYTES + key.len() + value.len());
+            credit = credit.saturating_sub(CELL_BYTES + key.len());
             self.add(key);
             ControlFlow::Continue(())
         })?;
@@ -130,6 +130,9 @@ fn split(key: &[u8]) -> Option<(u64, &[u8])> {
     let mut rest = key.strip_prefix(&[KEY])?;
     Some((take_varint(&mut rest)?, rest))
 }
+
+/// So that a growing database is not scanned again and again.
+const MIN_WORDS: usize = 256 * 1024;
 
 /// At this load the false positive rate is about 5%.
 const KEYS_PER_WORD: usize = 8;

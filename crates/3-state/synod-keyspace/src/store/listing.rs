@@ -44,7 +44,7 @@ impl Store {
             .sorted
             .extend(recent.map(|(cell, patch)| (Bytes::copy_from_slice(cell.key()), patch)));
         let mut keys = BTreeSet::new();
-        self.cache.engine.scan(Space::Data, from, Some(to), &mut |key, _| {
+        self.cache.engine.scan_keys(Space::Data, from, Some(to), &mut |key| {
             keys.insert(Bytes::copy_from_slice(key));
             if keys.len() > max_count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;

@@ -15,20 +15,21 @@ use crate::partition::Kind;
 use crate::record::ReplicaRecord;
 use crate::replica::Replica;
 use crate::task::Capture;
-use crate::view::View;
+use crate::view::{SharedView, View};
+use crate::work::Task;
 
 /// By the ID of the backup.
 pub(super) type Backups = BTreeMap<u64, Backup>;
 
 #[derive(Default)]
 pub(super) struct Backup {
-    views: BTreeMap<GroupId, (View, Kind)>,
+    views: BTreeMap<GroupId, (SharedView, Kind)>,
     /// A view keeps the engine from freeing disk space, so an abandoned one must end.
     expires_at: Instant,
 }
 
 impl PartitionHost {
-    /// `None`: the answer follows the replica's next task.
+    /// `None`: the answer follows a task.
     pub(super) fn serve_backup(
         &mut self,
         now: Instant,
@@ -50,12 +51,15 @@ impl PartitionHost {
             BackupCall::Hold(group) => {
                 self.with_replica(group, |one| one.hold(now, backup)).map(|()| Outcome::Done)
             }
-            BackupCall::Read { group, from, to } => self.with_view(backup, group, |view, _| {
-                let chunk = read_chunk(view, (&from, to.as_deref()), target_bytes, |value| value)?;
-                Ok(chunk.map(Outcome::StateChunk))
-            })?,
+            BackupCall::Read { group, from, to } => {
+                return self.with_view(capture, group, move |view, _| {
+                    let chunk =
+                        read_chunk(view, (&from, to.as_deref()), target_bytes, |value| value)?;
+                    Ok(chunk.map(Outcome::StateChunk))
+                });
+            }
             BackupCall::Checksum { group, from } => {
-                self.with_view(backup, group, |view, kind| {
+                return self.with_view(capture, group, move |view, kind| {
                     // The keys include the checksums of the files, which each node verifies itself.
                     let keys = (&from[..], Some(&[u8::MAX][..]));
                     let chunk = match read_chunk(view, keys, target_bytes, kind.replicated_part) {
@@ -67,13 +71,13 @@ impl PartitionHost {
                         let pairs = crc32c_append(0, &chunk.pairs).to_le_bytes().to_vec().into();
                         Outcome::StateChunk(StateChunk { pairs, ..chunk })
                     }))
-                })?
+                });
             }
             BackupCall::Export { group, request } => {
-                self.with_view(backup, group, |view, kind| {
+                return self.with_view(capture, group, move |view, kind| {
                     let answer = (kind.export)(view.state(), request)?;
                     Ok(answer.map(Outcome::Answer).ok_or(CallError::Malformed))
-                })?
+                });
             }
             BackupCall::Renew => Ok(Outcome::Done),
             BackupCall::Release => {
@@ -98,16 +102,22 @@ impl PartitionHost {
         Ok(())
     }
 
+    /// Has a task read from a view, and answers the call with its result.
     fn with_view(
         &mut self,
-        backup: u64,
+        Capture { id, backup }: Capture,
         group: GroupId,
-        read: impl FnOnce(&mut View, Kind) -> Result<CallResult, EngineError>,
-    ) -> Result<CallResult, EngineError> {
-        let view = self.backups.get_mut(&backup).and_then(|own| own.views.get_mut(&group));
-        view.map_or(Ok(Err(CallError::NoReplica)), |(view, kind)| {
-            read(view, *kind).or_else(|error| view.on_error(error))
-        })
+        read: impl FnOnce(&mut View, Kind) -> Result<CallResult, EngineError> + Send + 'static,
+    ) -> Result<Option<CallResult>, EngineError> {
+        let view = self.backups.get(&backup).and_then(|own| own.views.get(&group));
+        let Some((view, kind)) = view.cloned() else { return Ok(Some(Err(CallError::NoReplica))) };
+        let run = move || view.read(|view| read(view, kind));
+        self.tasks.chunks.push(Task::of_chunk(group, run, move |host, _, result| {
+            host.out.answers.push((id, result?));
+            host.ready.insert(group);
+            Ok(())
+        }));
+        Ok(None)
     }
 
     /// Called between two tasks of the replica, after one that has written all changes.
@@ -132,7 +142,7 @@ impl PartitionHost {
             true => Outcome::CapturedDamaged(record.applied),
             false => Outcome::Captured(record.applied),
         };
-        let view = (view, kind.unwrap_or(inference::WHILE_UNKNOWN));
+        let view = (SharedView::new(view), kind.unwrap_or(inference::WHILE_UNKNOWN));
         let own = self.backups.entry(backup).or_default();
         own.views.insert(group, view);
         own.expires_at = now + VIEW_TIMEOUT;
@@ -164,5 +174,5 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(60);
 /// Includes the attempts that failed and could not be released.
 const MAX_BACKUPS: usize = 64;
 
-/// The event loop reads a chunk, so it must be quick.
+/// A chunk shares its peer connection with heartbeats.
 const CHUNK_BYTES: usize = 128 * 1024;

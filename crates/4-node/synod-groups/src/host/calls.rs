@@ -186,6 +186,7 @@ impl PartitionHost {
         call: Call,
     ) -> Result<(), StopReason> {
         self.count_call(id.node, &call);
+        let reveals_records = !matches!(call, Call::Leader { .. } | Call::Backup { .. });
         let result = match call {
             Call::Leader { group, call } => self.serve_as_leader(now, id, group, call).transpose(),
             Call::Create { kind, protocol, groups } => {
@@ -208,7 +209,10 @@ impl PartitionHost {
             // The node answers that before it comes here.
             Call::ClusterView => Some(Err(CallError::Malformed)),
         };
-        self.out.answers.extend(result.map(|result| (id, result)));
+        match result {
+            Some(result) if reveals_records => self.answer_when_durable(id, result),
+            _ => self.out.answers.extend(result.map(|result| (id, result))),
+        }
         Ok(())
     }
 

@@ -23,7 +23,7 @@ impl PartitionHost {
             assert!(!self.unreadable.contains_key(group), "group {group} is also unreadable");
             let is_runnable = self.tasks.runnable.contains(group);
             assert!(!is_runnable || !replica.is_task_running(), "group {group} would run twice");
-            if !self.ready.contains(group) {
+            if !self.ready.contains(group) && !self.pending_records.contains(*group) {
                 // Every tick makes a held replica ready.
                 let is_scheduled = is_runnable || replica.is_task_running() || replica.is_held();
                 assert!(is_scheduled || !replica.has_partition_work(), "group {group} is stuck");

@@ -179,7 +179,7 @@ impl PartitionHost {
             }
         }
         match running.is_empty() {
-            true => self.out.answers.push((id, Ok(Outcome::Done))),
+            true => self.answer_when_durable(id, Ok(Outcome::Done)),
             false => self.removals.push((id, running)),
         }
         Ok(())
@@ -221,7 +221,7 @@ impl PartitionHost {
         if !had_space(self.storage.engine.write(batch))? {
             return Ok(false);
         }
-        self.must_persist = true;
+        self.pending_records.insert(group);
         if let Some(old) = self.unreadable.remove(&group) {
             self.discard(old.prefix);
         }

@@ -10,6 +10,8 @@ mod backups;
 mod calls;
 mod invariants;
 mod lifecycle;
+mod memory;
+mod pending_records;
 mod quarantine;
 mod quiescence;
 mod repairs;
@@ -26,16 +28,17 @@ pub use space::BulkRoom;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use synod_base::{DecodeError, GroupId, Instant, NodeId};
+use synod_base::{DecodeError, GroupId, Instant, MemoryBudget, NodeId};
 use synod_storage::engine::{EngineError, WriteBatch};
 
 use crate::config::HostConfig;
 use crate::duplicates::Duplicates;
 use crate::effects::{LogBatch, StopReason};
 use crate::full_peers::FullPeers;
-use crate::logged::Logged;
+use crate::logged::{Logged, group_of};
 use crate::message::{self, Frame, FrameHeader, Message};
 use crate::outbox::{LogWaiter, Outbox};
+use crate::partition::MemoryLimits;
 use crate::peers::Peers;
 use crate::readers::Readers;
 use crate::record::{StatePrefix, Tombstone};
@@ -45,6 +48,7 @@ use crate::view::Storage;
 use backups::Backups;
 use calls::Calls;
 use lifecycle::Removal;
+use pending_records::PendingRecords;
 use quarantine::Unreadable;
 use snapshots::Transfers;
 use space::Space;
@@ -98,10 +102,10 @@ pub struct PartitionHost {
     /// States to delete, each starting at this key.
     garbage: VecDeque<(StatePrefix, Bytes)>,
     out: Outbox,
-    /// A record has changed, and must be durable before any output leaves.
-    must_persist: bool,
-    /// The engine had no space for that, and is tried again then.
-    persist_retry_at: Option<Instant>,
+    pending_records: PendingRecords,
+    memory: MemoryBudget,
+    /// Of each replica, as of the last tick.
+    memory_limits: MemoryLimits,
     /// By the number of the WAL write, ascending.
     log_waiters: VecDeque<(u64, Vec<LogWaiter>)>,
     /// Since the last mark.
@@ -147,8 +151,9 @@ impl PartitionHost {
             backups: Backups::new(),
             garbage: VecDeque::new(),
             out: Outbox::default(),
-            must_persist: false,
-            persist_retry_at: None,
+            pending_records: PendingRecords::default(),
+            memory: MemoryBudget::default(),
+            memory_limits: MemoryLimits::default(),
             log_waiters: VecDeque::new(),
             logged_bytes: 0,
             ticks: 0,
@@ -206,6 +211,7 @@ impl PartitionHost {
 
     /// The WAL write with this number, and all before it, are durable.
     pub fn on_log_durable(&mut self, number: u64) {
+        self.out.throttle.on_log_durable(number);
         let durable = self.log_waiters.partition_point(|(write, _)| *write <= number);
         for (group, prefix, what) in self.log_waiters.drain(..durable).flat_map(|(_, all)| all) {
             if let Some(replica) = self.replicas.get_mut(&group).filter(|r| r.prefix == prefix) {
@@ -237,19 +243,16 @@ impl PartitionHost {
     ) -> Result<(), StopReason> {
         // Also while it is stalled, because the engine cannot be reopened under a view.
         self.expire_views(now);
-        if self.tasks.lack_space() || self.persist_retry_at.is_some_and(|at| now < at) {
+        if self.is_stalled() {
             return Ok(());
         }
         self.resume_removals()?;
-        self.must_persist = self.must_persist && !had_space(self.storage.engine.persist())?;
-        self.persist_retry_at = self.must_persist.then(|| self.retry_time(now));
-        if !self.must_persist {
-            self.turn_replicas(now)?;
-            self.turn_transfers(now)?;
-            self.announce_delays(now);
-            self.turn_space(now);
-            self.flush_outbox(now, members, send, log);
-        }
+        self.out.throttle.is_storage_behind = self.is_storage_behind();
+        self.turn_replicas(now)?;
+        self.turn_transfers(now)?;
+        self.announce_delays(now);
+        self.turn_space(now);
+        self.flush_outbox(now, members, send, log);
         Ok(())
     }
 
@@ -259,12 +262,19 @@ impl PartitionHost {
             self.next_tick = (self.next_tick + self.config.timing.tick).max(now);
             self.tick();
             self.tick_quarantine();
+            self.divide_memory();
+            self.out.throttle.tick();
+            self.out.throttle.max_rate = self.rate_for_followers(now);
             self.collect_garbage()?;
         }
         while self.timers.first().is_some_and(|(until, _)| *until <= now) {
             self.ready.extend(self.timers.pop_first().map(|(_, group)| group));
         }
-        for group in std::mem::take(&mut self.ready) {
+        let throttled = self.out.throttle.start_turn(now);
+        for group in throttled.into_iter().chain(std::mem::take(&mut self.ready)) {
+            if self.pending_records.contains(group) {
+                continue;
+            }
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             // A partition's timer can produce entries or replies while its group is quiesced.
             if replica.has_callers() && replica.is_leader() {
@@ -272,7 +282,7 @@ impl PartitionHost {
             }
             replica.turn(now, &mut self.out)?;
             self.timers.extend(replica.thrifty.deadline().map(|until| (until, group)));
-            if replica.wants_turn() {
+            if replica.wants_turn(&self.out) {
                 self.ready.insert(group);
             }
             if replica.wants_task() {
@@ -305,7 +315,10 @@ impl PartitionHost {
             send.extend(others.map(|to| (to, message::start_frame(header).into_bytes())));
         }
         send.extend(frames);
-        log.records.append(&mut out.records);
+        let is_pending = |group| self.pending_records.contains(group);
+        log.records
+            .extend(out.records.extract_if(.., |one| !group_of(one).is_some_and(is_pending)));
+        out.throttle.end_turn(now, (!log.records.is_empty()).then_some(log.number));
         log.send_after.extend(message::encode(header, &mut out.after_log));
         if !out.log_waiters.is_empty() {
             self.log_waiters.push_back((log.number, std::mem::take(&mut out.log_waiters)));
@@ -315,7 +328,8 @@ impl PartitionHost {
     /// Whether it needs another turn immediately. Its ticks coincide with the coordination group's.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        (!self.ready.is_empty() || self.tasks.are_waiting()) && !self.is_stalled()
+        (!self.ready.is_empty() || self.tasks.are_waiting() || self.out.throttle.has_ready_groups())
+            && !self.is_stalled()
     }
 
     /// When it needs a turn between two ticks.
@@ -353,7 +367,7 @@ impl PartitionHost {
     }
 
     fn is_stalled(&self) -> bool {
-        self.persist_retry_at.is_some() || self.tasks.lack_space()
+        self.tasks.lack_space()
     }
 
     fn retry_time(&self, now: Instant) -> Instant {
@@ -372,7 +386,8 @@ impl PartitionHost {
     }
 
     fn collect_garbage(&mut self) -> Result<(), EngineError> {
-        let Some((prefix, from)) = self.garbage.front_mut() else { return Ok(()) };
+        let first = self.garbage.front_mut().filter(|_| !self.out.throttle.is_storage_behind);
+        let Some((prefix, from)) = first else { return Ok(()) };
         let mut batch = WriteBatch::default();
         let next = match prefix.delete_some(from, &*self.storage.engine, &mut batch) {
             // The keys behind a corrupt block stay until the node is rebuilt.

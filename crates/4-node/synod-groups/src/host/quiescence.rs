@@ -47,6 +47,9 @@ impl PartitionHost {
         }
         self.awake.retain(|group| {
             let Some(replica) = self.replicas.get_mut(group) else { return false };
+            if self.pending_records.contains(*group) {
+                return true;
+            }
             replica.idle_ticks = replica.idle_ticks.saturating_add(1);
             let is_idle = replica.idle_ticks > IDLE_HEARTBEATS * timing.heartbeat_ticks;
             if is_idle && replica.can_quiesce(&self.peers) {
@@ -98,7 +101,8 @@ impl PartitionHost {
         };
         replica.thrifty.on_message(from);
         let heartbeat = synod_consensus::heartbeat(&body);
-        let must_wait = replica.is_backlogged();
+        let must_wait = replica.is_backlogged()
+            || (self.out.throttle.is_storage_behind && body.len() > crate::throttle::SMALL_BYTES);
         if must_wait && heartbeat.is_none() && from == replica.core.status().leader {
             // Backpressure: the leader sends these entries again.
             return Ok(());

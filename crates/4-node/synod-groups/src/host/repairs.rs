@@ -134,7 +134,7 @@ impl PartitionHost {
         if !had_space(self.storage.engine.write(batch))? {
             return Ok(Err(CallError::DiskFull));
         }
-        self.must_persist = true;
+        self.pending_records.insert(group);
         self.tasks.closing.extend(self.replicas.remove(&group).map(|old| old.close(&mut self.out)));
         self.open(group, record, None).map_err(|error| StopReason::Storage(error.to_string()))?;
         Ok(Ok(Outcome::Done))

@@ -4,6 +4,7 @@
 //! Each time the WAL has grown by its limit, every replica marks its stored position and the engine is
 //! made durable. Then each truncates up to its previous mark. `logged.rs` moves the entries that remain.
 
+use synod_base::Instant;
 use synod_storage::wal::LogRecord;
 
 use super::PartitionHost;
@@ -13,6 +14,32 @@ impl PartitionHost {
     /// Counts records that went to the WAL, including the coordination group's.
     pub fn count_logged(&mut self, records: &[LogRecord]) {
         self.logged_bytes += records.iter().map(size_of_record).sum::<usize>();
+    }
+
+    /// Whether the engine lags, or the WAL has grown far past a mark while the last one is made durable.
+    pub(super) fn is_storage_behind(&self) -> bool {
+        self.logged_bytes > self.config.mark_every_bytes.max(MIN_LAG_BYTES).saturating_mul(2)
+            || self.storage.engine.is_behind()
+    }
+
+    /// The lowest rate of writes that a follower needs to catch up from the log.
+    pub(super) fn rate_for_followers(&mut self, now: Instant) -> Option<u64> {
+        let overdue = self.replicas.iter_mut().filter(|(_, replica)| replica.marks.are_overdue());
+        let rates = overdue.filter_map(|(group, replica)| {
+            let followers = replica.core.progress().into_iter();
+            let alive = followers.filter(|p| self.peers.is_alive(p.node)).map(|p| p.matched);
+            replica.marks.max_rate(now, alive.min()?, self.transfers.is_sending(*group))
+        });
+        rates.min()
+    }
+
+    /// Adds the records that let a restart apply again what the replicas have applied.
+    pub fn take_commit_records(&mut self, records: &mut Vec<LogRecord>) {
+        for group in std::mem::take(&mut self.out.newly_applied) {
+            if let Some(replica) = self.replicas.get(&group) {
+                records.extend(self.logged.commit_record(group, replica.applied));
+            }
+        }
     }
 
     /// Sets a mark if one is due. If it returns true, the engine must be made durable.
@@ -40,3 +67,5 @@ impl PartitionHost {
         }
     }
 }
+
+const MIN_LAG_BYTES: usize = 4 * 1024 * 1024;

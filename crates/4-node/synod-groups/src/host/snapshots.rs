@@ -19,7 +19,8 @@ use crate::effects::StopReason;
 use crate::kinds::inference;
 use crate::message::{Message, SnapshotChunk};
 use crate::record::{ReplicaRecord, StatePrefix};
-use crate::view::View;
+use crate::view::{SharedView, View};
+use crate::work::Task;
 
 #[derive(Default)]
 pub(super) struct Transfers {
@@ -30,12 +31,13 @@ pub(super) struct Transfers {
 
 struct Outgoing {
     to: NodeId,
-    view: View,
+    view: SharedView,
     /// As of `view`.
     record: ReplicaRecord,
     /// Not acknowledged yet.
     chunk: SnapshotChunk,
-    next_key: Bytes,
+    /// `None` while a task reads the next chunk.
+    next_key: Option<Bytes>,
     attempts: u32,
     send_at: Instant,
 }
@@ -44,14 +46,35 @@ struct Incoming {
     prefix: StatePrefix,
     next: u64,
     last_chunk_at: Instant,
+    /// Of the chunk `next`.
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Awaited,
+    /// By a task.
+    Storing,
+    Stored,
+    /// It did not fit, or the state is incomplete after it.
+    Failed,
 }
 
 impl Transfers {
     /// Only the response to the first chunk counts, so the skipped parts do not change while files are sent.
     pub fn skip(&mut self, transfer: u64, files: FileTable) {
-        if let Some(outgoing) = self.outgoing.get_mut(&transfer).filter(|o| o.chunk.sequence == 0) {
-            outgoing.view.files.skipped = files;
+        if let Some(outgoing) = self
+            .outgoing
+            .get_mut(&transfer)
+            .filter(|o| o.chunk.sequence == 0 && o.next_key.is_some())
+        {
+            outgoing.view.lock().files.skipped = files;
         }
+    }
+
+    /// Whether a member is accepting a snapshot of this group.
+    pub fn is_sending(&self, group: GroupId) -> bool {
+        self.outgoing.values().any(|one| one.chunk.group == group && one.chunk.sequence > 0)
     }
 
     pub fn incoming_prefixes(&self) -> impl Iterator<Item = StatePrefix> {
@@ -76,7 +99,7 @@ impl PartitionHost {
         for (transfer, outgoing) in &mut self.transfers.outgoing {
             if outgoing.attempts > MAX_ATTEMPTS || !self.peers.is_alive(outgoing.to) {
                 failed.push(*transfer);
-            } else if outgoing.send_at <= now {
+            } else if outgoing.send_at <= now && outgoing.next_key.is_some() {
                 (outgoing.attempts, outgoing.send_at) = (outgoing.attempts + 1, now + RESEND_AFTER);
                 let kind = outgoing.record.kind;
                 let chunk = outgoing.chunk.clone();
@@ -89,8 +112,9 @@ impl PartitionHost {
         }
         failed.into_iter().for_each(|transfer| self.end_transfer(transfer, false));
         let timeout = RESEND_AFTER * MAX_ATTEMPTS;
-        let silent =
-            self.transfers.incoming.extract_if(.., |_, one| one.last_chunk_at + timeout < now);
+        let silent = self.transfers.incoming.extract_if(.., |_, one| {
+            one.last_chunk_at + timeout < now && one.stage != Stage::Storing
+        });
         Vec::from_iter(silent).into_iter().for_each(|(_, one)| self.discard(one.prefix));
         Ok(())
     }
@@ -127,7 +151,7 @@ impl PartitionHost {
             is_last: false,
         };
         let Some(view) = self.storage.view(record.prefix)? else { return Ok(true) };
-        let next_key = Bytes::new();
+        let (view, next_key) = (SharedView::new(view), Some(Bytes::new()));
         let outgoing =
             Outgoing { to, view, record, chunk, next_key, attempts: 0, send_at: Instant::ZERO };
         self.transfers.outgoing.insert(transfer, outgoing);
@@ -141,7 +165,9 @@ impl PartitionHost {
     ) -> Result<(), EngineError> {
         match (self.transfers.outgoing.get_mut(&transfer), next) {
             (Some(outgoing), Some(next)) if next == outgoing.chunk.sequence + 1 => {
-                outgoing.read_next_chunk(self.config.snapshot_chunk_bytes)?;
+                self.tasks
+                    .chunks
+                    .extend(outgoing.read_next_chunk(self.config.snapshot_chunk_bytes));
             }
             (_, None) => self.end_transfer(transfer, true),
             _ => {}
@@ -170,7 +196,9 @@ impl PartitionHost {
             // The sender repeats it. A replica that needs a snapshot soon runs out of work.
             return Ok(());
         }
-        if self.storage.files.is_sync_behind() && !chunk.pairs.is_empty() {
+        if (self.storage.files.is_sync_behind() || self.out.throttle.is_storage_behind)
+            && !chunk.pairs.is_empty()
+        {
             // The same, so that little is left to sync after the last chunk.
             return Ok(());
         }
@@ -178,7 +206,16 @@ impl PartitionHost {
             return Ok(());
         }
         let (transfer, key) = (chunk.transfer, (from, chunk.transfer));
+        let is_storing = |host: &Self| {
+            host.transfers.incoming.get(&key).is_some_and(|one| one.stage == Stage::Storing)
+        };
+        if is_storing(self) {
+            return Ok(());
+        }
         let next = self.store_chunk(now, key, kind, chunk)?;
+        if is_storing(self) {
+            return Ok(());
+        }
         if next.is_none()
             && let Some(incoming) = self.transfers.incoming.remove(&key)
         {
@@ -194,7 +231,7 @@ impl PartitionHost {
             if let Some(old) = self.replicas.get(&group) {
                 self.storage.files.link_files(old.prefix.0, prefix.0);
             }
-            Incoming { prefix, next: 0, last_chunk_at: now }
+            Incoming { prefix, next: 0, last_chunk_at: now, stage: Stage::Awaited }
         });
         let files = self.storage.files.files_of(incoming.prefix.0);
         if !files.is_empty() {
@@ -210,7 +247,8 @@ impl PartitionHost {
         kind: Option<PartitionKind>,
         chunk: SnapshotChunk,
     ) -> Result<Option<u64>, StopReason> {
-        let SnapshotChunk { group, term, applied, membership, .. } = chunk;
+        let SnapshotChunk { group, term, applied, .. } = chunk;
+        let membership = chunk.membership.clone();
         if !self.admit_chunk(now, group, &chunk.pairs)
             || !self.can_host(group, kind, &membership)
             || !self.needs_snapshot(group, applied)
@@ -224,10 +262,15 @@ impl PartitionHost {
         if chunk.sequence != incoming.next {
             return Ok(Some(incoming.next));
         }
-        let (prefix, mut batch) = (incoming.prefix, WriteBatch::default());
-        prefix.mark_garbage(&mut batch);
-        if !had_space(self.storage.receive(prefix, chunk.pairs, batch))? {
-            return Ok(None);
+        let prefix = incoming.prefix;
+        match incoming.stage {
+            Stage::Awaited => {
+                incoming.stage = Stage::Storing;
+                self.start_storing(key.0, prefix, kind, chunk);
+                return Ok(None);
+            }
+            Stage::Stored => incoming.stage = Stage::Awaited,
+            Stage::Storing | Stage::Failed => return Ok(None),
         }
         (incoming.next, incoming.last_chunk_at) = (chunk.sequence + 1, now);
         if !chunk.is_last {
@@ -235,32 +278,70 @@ impl PartitionHost {
         }
         let vote = HardState { term, voted_for: NodeId::NONE };
         let record = ReplicaRecord { kind, prefix, installed: applied, vote, applied, membership };
-        if !self.would_lose_files(group, prefix)
-            && self.storage.finish_receiving(prefix)?
-            && self.install(group, record)?
-        {
+        if !self.would_lose_files(group, prefix) && self.install(group, record)? {
             self.transfers.incoming.remove(&key);
         }
         Ok(None)
     }
+
+    /// Has a task store the chunk's pairs. The chunk is then processed again without them.
+    fn start_storing(
+        &mut self,
+        from: NodeId,
+        prefix: StatePrefix,
+        kind: Option<PartitionKind>,
+        mut chunk: SnapshotChunk,
+    ) {
+        let (storage, pairs) = (self.storage.clone(), std::mem::take(&mut chunk.pairs));
+        let SnapshotChunk { group, transfer, is_last, .. } = chunk;
+        let store = move || -> Result<bool, EngineError> {
+            let mut batch = WriteBatch::default();
+            prefix.mark_garbage(&mut batch);
+            Ok(had_space(storage.receive(prefix, pairs, batch))?
+                && (!is_last || storage.finish_receiving(prefix)?))
+        };
+        self.tasks.chunks.push(Task::of_chunk(group, store, move |host, now, is_stored| {
+            let incoming = host.transfers.incoming.get_mut(&(from, transfer));
+            incoming.expect("a transfer outlives its task").stage =
+                if is_stored? { Stage::Stored } else { Stage::Failed };
+            host.ready.insert(group);
+            host.on_chunk(now, from, kind, chunk)
+        }));
+    }
 }
 
 impl Outgoing {
-    fn read_next_chunk(&mut self, target_bytes: usize) -> Result<(), EngineError> {
-        let chunk = &mut self.chunk;
-        chunk.pairs.clear();
-        let next = self.view.read((&self.next_key, None), target_bytes, &mut |key, value| {
-            chunk.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-            key.len() + value.len()
-        });
-        let Ok(next) = next.or_else(|error| self.view.on_error(error))? else {
-            // The next turn ends the transfer.
-            self.attempts = u32::MAX;
-            return Ok(());
+    /// `None` if a task is reading it already.
+    fn read_next_chunk(&mut self, target_bytes: usize) -> Option<Task> {
+        let (from, view) = (self.next_key.take()?, self.view.clone());
+        let SnapshotChunk { group, transfer, .. } = self.chunk;
+        let read = move |view: &mut View| {
+            let mut pairs = Vec::new();
+            let next = view.read((&from, None), target_bytes, &mut |key, value| {
+                pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+                key.len() + value.len()
+            });
+            next.map(|next| next.map(|next| (pairs, next)))
         };
-        (chunk.sequence, chunk.is_last) = (chunk.sequence + 1, next.is_none());
-        (self.next_key, self.attempts, self.send_at) = (next.unwrap_or_default(), 0, Instant::ZERO);
-        Ok(())
+        Some(Task::of_chunk(
+            group,
+            move || view.read(read),
+            move |host, _, result| {
+                host.ready.insert(group);
+                match (result?, host.transfers.outgoing.get_mut(&transfer)) {
+                    (Ok((pairs, next)), Some(outgoing)) => outgoing.on_read(pairs, next),
+                    _ => host.end_transfer(transfer, false),
+                }
+                Ok(())
+            },
+        ))
+    }
+
+    fn on_read(&mut self, pairs: Vec<(Bytes, Bytes)>, next: Option<Bytes>) {
+        let chunk = &mut self.chunk;
+        (chunk.pairs, chunk.sequence, chunk.is_last) = (pairs, chunk.sequence + 1, next.is_none());
+        (self.next_key, self.attempts) = (Some(next.unwrap_or_default()), 0);
+        self.send_at = Instant::ZERO;
     }
 }
 

@@ -13,22 +13,24 @@ use super::PartitionHost;
 use super::space::Admission;
 use crate::effects::StopReason;
 use crate::record::StatePrefix;
-use crate::task::{Task, TaskError};
+use crate::task::{ReplicaTask, TaskError};
+use crate::work::{Task, Work};
 
 #[derive(Default)]
 pub(super) struct Tasks {
     pub runnable: BTreeSet<GroupId>,
     /// The last tasks of closed replicas.
-    pub closing: Vec<Task>,
+    pub closing: Vec<ReplicaTask>,
+    pub chunks: Vec<Task>,
     /// Tasks whose write found no space, and when they run again.
-    retries: Vec<(Instant, Task)>,
+    retries: Vec<(Instant, ReplicaTask)>,
     /// Identifies those tasks until they succeed, also while they are running.
     without_space: BTreeSet<StatePrefix>,
 }
 
 impl Tasks {
     pub fn are_waiting(&self) -> bool {
-        !self.runnable.is_empty() || !self.closing.is_empty()
+        !self.runnable.is_empty() || !self.closing.is_empty() || !self.chunks.is_empty()
     }
 
     pub fn lack_space(&self) -> bool {
@@ -49,28 +51,31 @@ impl PartitionHost {
 
     /// Appends the tasks that are ready to run, at most one for each replica.
     pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
+        tasks.append(&mut self.tasks.chunks);
         if self.is_stalled() {
             let due = self.tasks.retries.extract_if(.., |(at, _)| *at <= now);
-            return tasks.extend(due.map(|(_, task)| task));
+            return tasks.extend(due.map(|(_, task)| Task::of_replica(task)));
         }
-        tasks.append(&mut self.tasks.closing);
+        tasks.extend(self.tasks.closing.drain(..).map(Task::of_replica));
         let mut runnable = std::mem::take(&mut self.tasks.runnable);
         runnable.retain(|group| {
             let is_full = self.admission(*group) == Admission::Full;
             let Some(replica) = self.replicas.get_mut(group) else { return false };
-            tasks.extend(replica.start_task(
-                now,
-                (!self.awaits_time).then_some(self.wall_clock_ms),
-                is_full,
-            ));
+            replica.limit_memory(self.memory_limits);
+            let time_ms = (!self.awaits_time).then_some(self.wall_clock_ms);
+            tasks.extend(replica.start_task(now, time_ms, is_full).map(Task::of_replica));
             replica.wants_task() && !self.awaits_time
         });
         self.tasks.runnable = runnable;
     }
 
     /// Takes back a task that has run. Tasks may return in any order, after any time.
-    pub fn on_task_done(&mut self, now: Instant, mut task: Task) -> Result<(), StopReason> {
-        let (group, prefix) = (task.group(), task.0.record.prefix);
+    pub fn on_task_done(&mut self, now: Instant, task: Task) -> Result<(), StopReason> {
+        let mut task = match task.0 {
+            Work::Replica(task) => task,
+            Work::Chunk { finish, .. } => return finish.expect("it has run")(self, now),
+        };
+        let (group, prefix) = (task.0.group, task.0.record.prefix);
         match task.0.output.error.take() {
             Some(TaskError::Fatal(reason)) => return Err(reason),
             Some(TaskError::Unreadable(reason)) => {

@@ -10,8 +10,8 @@ use synod_request::rows::{Answer, Command, Summary};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
 use crate::partition::{
-    ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition,
-    PartitionStatus,
+    ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, MemoryLimits, OpenContext,
+    Partition, PartitionStatus,
 };
 
 pub(super) const KIND: Kind =
@@ -114,6 +114,11 @@ impl Partition for RedisPartition {
         self.leader.take().map(Leader::end).unwrap_or_default()
     }
 
+    fn limit_memory(&mut self, limits: MemoryLimits) {
+        self.cells.limit_buffer(limits.buffer_bytes);
+        self.leader.iter_mut().for_each(|leader| leader.limit_cache(limits.cache_bytes));
+    }
+
     fn tick(&mut self, wall_clock_ms: u64) -> bool {
         self.cells.tick() || self.leader.as_ref().is_some_and(|leader| leader.is_due(wall_clock_ms))
     }
@@ -137,6 +142,7 @@ impl Partition for RedisPartition {
             summary: Summary { rows, bytes, open: Vec::new() }.to_bytes(),
             stored_bytes: bytes,
             unwritten_bytes: self.cells.unwritten_bytes() as u64,
+            cache_bytes: self.leader.as_ref().map_or(0, Leader::cache_bytes) as u64,
             needs_flush: self.cells.is_due(),
             consistent_from: self.cells.newest_loaded(),
         }

@@ -195,6 +195,10 @@ impl LeaderState {
         !self.unproposed.is_empty()
     }
 
+    pub fn next_entry_bytes(&self) -> usize {
+        self.unproposed.front().map_or(0, Bytes::len)
+    }
+
     pub fn can_propose(&self, core: &dyn Core) -> bool {
         self.is_proposing() && core.proposal_room() >= MAX_ENTRY_BYTES
     }

@@ -1,13 +1,13 @@
-//! A replica lends its partition to the executor as a [`Task`], and takes it back with the results.
+//! A replica lends its partition to the executor as a [`ReplicaTask`], and takes it back with the results.
 
 use synod_base::{Instant, NodeId};
 use synod_request::groups::CallError;
 
 use super::{Replica, Unconfirmed};
 use crate::outbox::Outbox;
-use crate::partition::{Execution, LeaderInput};
+use crate::partition::{Execution, LeaderInput, MemoryLimits};
 use crate::record::ReplicaRecord;
-use crate::task::Task;
+use crate::task::ReplicaTask;
 
 impl Replica {
     pub fn is_task_running(&self) -> bool {
@@ -34,6 +34,16 @@ impl Replica {
         self.is_due || self.is_held()
     }
 
+    /// Whether it needs a part of the memory for caches and buffers.
+    pub fn has_cache(&self) -> bool {
+        self.kind.executes_on_leader
+    }
+
+    pub fn limit_memory(&mut self, limits: MemoryLimits) {
+        let partition = self.machine.as_mut().and_then(|machine| machine.partition.as_mut());
+        partition.into_iter().for_each(|partition| partition.limit_memory(limits));
+    }
+
     pub fn is_delayed(&self, now: Instant) -> bool {
         self.leader.as_ref().is_some_and(|leader| leader.is_delayed(now))
     }
@@ -53,7 +63,7 @@ impl Replica {
         now: Instant,
         wall_clock_ms: Option<u64>,
         is_full: bool,
-    ) -> Option<Task> {
+    ) -> Option<ReplicaTask> {
         let needs_apply = self.needs_apply();
         let limit = self.apply_limit();
         self.apply_queue.fill(&mut self.machine.as_mut()?.input, limit);
@@ -72,10 +82,15 @@ impl Replica {
             machine.input.reopen_as = Some(self.kind);
         }
         self.is_due = false;
-        Some(Task(machine))
+        Some(ReplicaTask(machine))
     }
 
-    pub fn finish_task(&mut self, now: Instant, Task(mut machine): Task, out: &mut Outbox) {
+    pub fn finish_task(
+        &mut self,
+        now: Instant,
+        ReplicaTask(mut machine): ReplicaTask,
+        out: &mut Outbox,
+    ) {
         assert!(self.is_task_running(), "a replica has one task");
         assert_eq!(machine.record.prefix, self.prefix, "the replica was replaced during its task");
         self.stored = machine.record.applied.index;
@@ -88,11 +103,11 @@ impl Replica {
     }
 
     /// Ends a replica that was removed, or replaced by a snapshot. Returns its last task.
-    pub fn close(mut self, out: &mut Outbox) -> Task {
+    pub fn close(mut self, out: &mut Outbox) -> ReplicaTask {
         let mut machine = self.machine.take().expect("a replica is closed between tasks");
         self.abandon(out);
         (machine.input.step_down, machine.input.close) = (Some(NodeId::NONE), true);
-        Task(machine)
+        ReplicaTask(machine)
     }
 
     /// Rejects the calls that wait for this replica.

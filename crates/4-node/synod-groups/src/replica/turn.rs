@@ -32,6 +32,7 @@ impl Replica {
         // An entry can remove this leader, or reveal the kind.
         if self.applied != applied_before {
             self.idle_ticks = 0;
+            out.newly_applied.insert(self.group);
             self.update_leadership(out);
         }
         for confirmed in self.reads.take_ready(self.applied.index) {
@@ -52,10 +53,12 @@ impl Replica {
     }
 
     /// Whether another turn would make progress without new input.
-    pub fn wants_turn(&self) -> bool {
+    pub fn wants_turn(&self, out: &Outbox) -> bool {
         self.was_resumed
             || (self.reads.wants_round() && self.core.status().committed_in_term)
-            || self.leader.as_ref().is_some_and(|leader| leader.can_propose(&*self.core))
+            || self.leader.as_ref().is_some_and(|leader| {
+                leader.can_propose(&*self.core) && !out.throttle.is_waiting(self.group)
+            })
     }
 
     /// Follows the core's role and term. Returns whether it is the leader.
@@ -95,10 +98,14 @@ impl Replica {
     fn propose(&mut self, now: Instant, out: &mut Outbox) {
         if let Some(leader) = &mut self.leader {
             leader.reject_overdue(now, out);
-            leader.propose(now, &mut *self.core);
+            if leader.can_propose(&*self.core)
+                && out.throttle.admit(self.group, leader.next_entry_bytes())
+            {
+                leader.propose(now, &mut *self.core);
+            }
         }
         if !self.is_proposing_batch() && !self.is_backlogged() && self.pause.is_none() {
-            self.writes.propose(&mut *self.core, out);
+            self.writes.propose(self.group, &mut *self.core, out);
         }
         self.reads.start_round(now, |context| self.core.read_index(context).is_ok());
     }

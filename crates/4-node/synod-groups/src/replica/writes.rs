@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
-use synod_base::{LogStart, NodeId, ProposalId};
+use synod_base::{GroupId, LogStart, NodeId, ProposalId};
 use synod_consensus::Core;
 use synod_request::groups::CallError;
 
@@ -33,16 +33,19 @@ impl Writes {
     }
 
     /// An entry's payload is the concatenation of its commands.
-    pub fn propose(&mut self, core: &mut dyn Core, out: &mut Outbox) {
+    pub fn propose(&mut self, group: GroupId, core: &mut dyn Core, out: &mut Outbox) {
         while let Some((_, first)) = self.queued.front()
             && core.proposal_room() >= MAX_ENTRY_BYTES.max(first.len())
         {
             let mut size_bytes = 0;
             let fitting = self.queued.iter().take_while(|(_, command)| {
                 size_bytes += command.len();
-                size_bytes <= MAX_ENTRY_BYTES
+                size_bytes <= ENTRY_TARGET_BYTES
             });
             let count = fitting.count().max(1);
+            if !out.throttle.admit(group, self.queued.iter().take(count).map(|c| c.1.len()).sum()) {
+                return;
+            }
             let (ids, commands): (Vec<_>, Vec<_>) = self.queued.drain(..count).unzip();
             let payload = match &commands[..] {
                 // A forwarded command would keep its whole frame in memory.
@@ -100,6 +103,9 @@ impl Writes {
         assert!(positions.is_sorted_by(|a, b| a < b), "proposals are out of order");
     }
 }
+
+/// Commands share an entry up to this size.
+const ENTRY_TARGET_BYTES: usize = 1024 * 1024;
 
 /// Commands that wait for room in one group's log.
 const MAX_QUEUED_BYTES: usize = 16 * 1024 * 1024;

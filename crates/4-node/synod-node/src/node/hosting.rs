@@ -23,8 +23,9 @@ impl Node {
         self.groups.storage.clone()
     }
 
-    /// Limits the events on their way to watchers by this budget. Call it before the first turn.
-    pub fn set_watch_memory(&mut self, memory: synod_base::MemoryBudget) {
+    /// Limits the events on their way to watchers, and the partitions' caches and buffers.
+    pub fn set_memory(&mut self, memory: synod_base::MemoryBudget) {
+        self.groups.set_memory(memory.clone());
         self.state.hub.set_memory(memory);
     }
 

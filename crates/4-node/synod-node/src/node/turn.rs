@@ -222,8 +222,9 @@ impl Node {
         }
     }
 
+    /// A removed member must find its removal in the engine if it is started again.
     fn persist_if_needed(&mut self, now: Instant) {
-        if !self.state.persist_now {
+        if !self.state.persist_now || self.io.stopped != Some(StopReason::Removed) {
             return;
         }
         match self.state.engine.persist() {

@@ -67,7 +67,8 @@ impl OfflineNode {
             }
             let mut tasks = Vec::new();
             node.take_tasks(NOW, &mut tasks);
-            let has_work = !tasks.is_empty() || !effects.log.is_empty();
+            let has_work =
+                !tasks.is_empty() || !effects.log.is_empty() || effects.persist_engine.is_some();
             run_tasks(&mut tasks);
             tasks.into_iter().for_each(|task| node.on_task_done(NOW, task));
             for batch in effects.log.drain(..) {

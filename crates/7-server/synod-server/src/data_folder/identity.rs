@@ -104,6 +104,16 @@ impl Identity {
             .map_err(|source| FolderError::Unusable { path: folder.join(FILE_NAME), source })
     }
 
+    /// Writes the file of an older version again, after which that version refuses the folder.
+    pub(super) fn upgrade(folder: &Path) -> Result<(), FolderError> {
+        let text = fs::read_to_string(folder.join(FILE_NAME)).unwrap_or_default();
+        if toml::from_str(&text).is_ok_and(|own: VersionOnly| own.format_version == FORMAT_VERSION)
+        {
+            return Ok(());
+        }
+        Self::load(folder)?.map_or(Ok(()), |identity| identity.store(folder))
+    }
+
     /// Refuses a folder of another member or cluster.
     pub(crate) fn check(&self, folder: &Path, name: &str, token: &str) -> Result<(), FolderError> {
         if self.name != name {
@@ -129,4 +139,5 @@ pub(super) const FILE_NAME: &str = "identity.toml";
 /// Its name until it is complete.
 pub(super) const TEMPORARY_NAME: &str = "identity.toml.new";
 /// Raised when older programs must not touch the folder.
-const FORMAT_VERSION: u32 = 1;
+/// Format versions 2 and 3 kept the number 1.
+const FORMAT_VERSION: u32 = 4;

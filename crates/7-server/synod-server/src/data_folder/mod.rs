@@ -103,6 +103,11 @@ impl DataFolder {
         self.path.join("engine")
     }
 
+    /// Call it once the engine has been migrated.
+    pub(crate) fn upgrade_format(&self) -> Result<(), FolderError> {
+        Identity::upgrade(&self.path)
+    }
+
     /// The files and directories that hold copies of keys and values.
     pub(crate) fn state_paths(&self) -> Vec<PathBuf> {
         let files = ["alerts.0", "alerts.1", "dump.rdb", "dump.rdb.part", "recovery.backup"]

@@ -59,9 +59,9 @@ fn a_folder_in_use_is_refused_and_the_user_is_named() {
 fn a_newer_format_is_refused_even_if_its_other_fields_are_unknown() {
     let dir = tempfile::tempdir().unwrap();
     let folder = DataFolder::open(dir.path()).unwrap();
-    fs::write(dir.path().join("identity.toml"), "format_version = 2\nshape = \"new\"\n").unwrap();
+    fs::write(dir.path().join("identity.toml"), "format_version = 5\nshape = \"new\"\n").unwrap();
     match folder.identity() {
-        Err(FolderError::NewerFormat { found: 2, known: 1, .. }) => {}
+        Err(FolderError::NewerFormat { found: 5, known: 4, .. }) => {}
         other => panic!("{other:?}"),
     }
 }

@@ -226,8 +226,8 @@ const LITTLE_ROOM_BYTES: u64 = 1024 * 1024 * 1024;
 /// Between periodic checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The engine may hold a value this many times: in its journal, a table and a compaction's output.
-const ENGINE_COPIES: u64 = 3;
+/// The engine may hold a value this many times: in a table and in a compaction's output.
+const ENGINE_COPIES: u64 = 2;
 
 /// The disk is checked again when the log has grown by this fraction of the room. That is well
 /// before the room is used up, although each byte is stored several times.
@@ -272,6 +272,6 @@ mod tests {
         assert!(!room.check(Instant::ZERO, &engine, 0));
         let free = room.available_bytes().unwrap();
         assert!(!room.on_logged(1000) && room.on_logged(free / 8));
-        assert!(room.check(Instant::ZERO, &engine, free / 2) && room.is_full());
+        assert!(room.check(Instant::ZERO, &engine, free) && room.is_full());
     }
 }

@@ -1,21 +1,63 @@
-//! Writes log batches: all that a turn asks for go out as one sync. A full disk keeps them waiting, in
-//! order; any other failure ends the node, because what a failed sync left behind is undefined.
+//! Writes log batches without blocking the loop. All that arrive during one sync share the next.
+//!
+//! The WAL moves into a job, and one job runs at a time. While syncs are fast and cores are few, it runs on
+//! the loop's own thread, guarded by [`Takeover`]. A full disk keeps the batches waiting, in order. Any
+//! other failure ends the node, because what a failed sync left behind is undefined.
 
 use std::collections::VecDeque;
+use std::io;
+use std::num::NonZeroUsize;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::{Duration, Instant};
 
 use synod_node::LogBatch;
 use synod_storage::wal::{LogRecord, Wal, WalError};
+use tokio::sync::mpsc;
 
-/// The log, and what it has not taken yet.
-#[derive(Debug)]
+use crate::threads::{Pool, Takeover, has_spare_cores};
+
 pub(super) struct LogWriter {
-    wal: Wal,
-    /// Batches that found no room; later ones queue up behind them.
-    waiting: VecDeque<LogBatch>,
+    /// `None` while a job has it.
+    wal: Option<Box<Wal>>,
+    started_at: Instant,
+    queue: VecDeque<LogBatch>,
+    /// The first batch found no room.
+    is_full: bool,
+    is_retry_due: bool,
+    /// The next log file is ready, as far as is known.
+    is_prepared: bool,
+    /// Writes and bytes since a step of its preparation. Under steady load there is no idle time for that.
+    since_prepare: (u32, usize),
+    /// A moving average of the time that a job takes.
+    job_time: Duration,
+    max_inline_time: Duration,
+    thread: Pool,
+    sender: mpsc::Sender<Finished>,
+    finished: mpsc::Receiver<Finished>,
 }
 
-/// What one write did.
-#[derive(Debug)]
+/// What a job does besides writing the batches.
+#[derive(Default)]
+pub(super) struct Extras {
+    /// From `Node::take_commit_records`.
+    pub(super) commits: Vec<LogRecord>,
+    /// There is time to prepare the next file, and to make corruption of the last frame detectable.
+    pub(super) is_idle: bool,
+}
+
+pub(super) struct Job {
+    wal: Box<Wal>,
+    batches: VecDeque<LogBatch>,
+    extras: Extras,
+    must_prepare: bool,
+    is_prepared: bool,
+    written: Written,
+}
+
+pub(super) type Finished = std::thread::Result<Result<Box<Job>, WalError>>;
+
+/// What one job did.
+#[derive(Debug, Default)]
 pub(super) struct Written {
     /// Now durable, in order.
     pub(super) durable: Vec<LogBatch>,
@@ -23,70 +65,173 @@ pub(super) struct Written {
     pub(super) records: usize,
     /// An estimate of their encoded size.
     pub(super) bytes: usize,
+    pub(super) took: Duration,
+    /// Of the WAL's files, including those prepared for later.
+    pub(super) disk_bytes: u64,
 }
 
 impl LogWriter {
     pub(super) fn new(wal: Wal) -> Self {
-        LogWriter { wal, waiting: VecDeque::new() }
+        let (sender, finished) = mpsc::channel(1);
+        LogWriter {
+            wal: Some(Box::new(wal)),
+            started_at: Instant::now(),
+            queue: VecDeque::new(),
+            is_full: false,
+            is_retry_due: false,
+            is_prepared: false,
+            since_prepare: (0, PREPARE_EVERY_BYTES),
+            job_time: Duration::ZERO,
+            max_inline_time: if has_spare_cores() { INLINE_TIME } else { INLINE_TIME_ON_FEW_CORES },
+            thread: Pool::new("wal", NonZeroUsize::MIN),
+            sender,
+            finished,
+        }
+    }
+
+    pub(super) fn push(&mut self, batches: impl Iterator<Item = LogBatch>) {
+        self.queue.extend(batches);
     }
 
     /// Whether batches wait for room.
     pub(super) fn is_full(&self) -> bool {
-        !self.waiting.is_empty()
+        self.is_full
     }
 
-    /// Bytes of its files, the ones prepared for later included.
-    pub(super) fn disk_bytes(&self) -> u64 {
-        self.wal.disk_bytes()
+    /// Lets the next job try those batches again.
+    pub(super) fn retry(&mut self) {
+        self.is_retry_due = true;
     }
 
-    /// Appends the batches that wait and then these, as far as there is room, and syncs.
-    pub(super) fn write(
-        &mut self,
-        batches: impl Iterator<Item = LogBatch>,
-    ) -> Result<Written, WalError> {
-        self.waiting.extend(batches);
-        let mut written = Written { durable: Vec::new(), records: 0, bytes: 0 };
-        while let Some(batch) = self.waiting.front() {
-            if !batch.records.is_empty() {
-                match self.wal.append(&batch.records) {
-                    Ok(_) => written.records += batch.records.len(),
-                    Err(WalError::NoSpace) => break,
-                    Err(error) => return Err(error),
-                }
-            }
-            written.bytes += batch.records.iter().map(bytes_of).sum::<usize>();
-            written.durable.extend(self.waiting.pop_front());
+    /// Whether a job should be started for the batches.
+    pub(super) fn has_work(&self) -> bool {
+        self.wal.is_some() && !self.queue.is_empty() && (!self.is_full || self.is_retry_due)
+    }
+
+    /// Whether every batch is durable, and no job runs.
+    pub(super) fn is_idle(&self) -> bool {
+        self.wal.is_some() && self.queue.is_empty()
+    }
+
+    pub(super) fn is_prepared(&self) -> bool {
+        self.is_prepared
+    }
+
+    /// How long the current job has been running.
+    pub(super) fn running_for(&self) -> Option<Duration> {
+        self.wal.is_none().then(|| self.started_at.elapsed())
+    }
+
+    /// Starts a job. A short one has finished when this returns.
+    pub(super) async fn start(&mut self, extras: Extras, takeover: &Takeover) -> io::Result<()> {
+        let wal = self.wal.take().expect("one job runs at a time");
+        let batches = std::mem::take(&mut self.queue);
+        let is_small = batches.iter().map(bytes_of).sum::<usize>() <= MAX_INLINE_BYTES;
+        let (writes, bytes) = self.since_prepare;
+        let must_prepare =
+            extras.is_idle || (writes >= PREPARE_EVERY_WRITES && bytes >= PREPARE_EVERY_BYTES);
+        let (sender, written) = (self.sender.clone(), Written::default());
+        let job = Box::new(Job { wal, batches, extras, must_prepare, is_prepared: false, written });
+        (self.started_at, self.is_retry_due) = (Instant::now(), false);
+        // Sending fails only after the loop has ended.
+        self.thread
+            .push(move || drop(sender.try_send(catch_unwind(AssertUnwindSafe(|| job.run())))));
+        if is_small && self.job_time <= self.max_inline_time && takeover.is_available() {
+            takeover.run(self.thread.drainer()).await;
+            return Ok(());
         }
+        self.thread.wake()
+    }
+
+    /// Waits for the job. Pass the result to [`LogWriter::finish`].
+    pub(super) async fn next(&mut self) -> Finished {
+        self.finished.recv().await.expect("this holds a sender")
+    }
+
+    pub(super) fn try_next(&mut self) -> Option<Finished> {
+        self.wal.is_none().then(|| self.finished.try_recv().ok())?
+    }
+
+    /// A panic in the job continues here, and ends the node.
+    pub(super) fn finish(&mut self, finished: Finished) -> Result<Written, WalError> {
+        let job = finished.unwrap_or_else(|panic| resume_unwind(panic))?;
+        let Job { wal, batches, must_prepare, is_prepared, written, .. } = *job;
+        (self.wal, self.is_full, self.is_prepared) = (Some(wal), !batches.is_empty(), is_prepared);
+        batches.into_iter().rev().for_each(|batch| self.queue.push_front(batch));
+        let (writes, bytes) = if must_prepare { (0, 0) } else { self.since_prepare };
+        self.since_prepare = (writes.saturating_add(1), bytes + written.bytes);
         if written.records > 0 {
-            self.wal.sync()?;
+            self.job_time = (self.job_time * 7 + written.took) / 8;
         }
         Ok(written)
     }
 
-    /// Prepares the next log file by a small step; true when it is ready, or when there is no room.
-    pub(super) fn prepare(&mut self) -> Result<bool, WalError> {
-        match self.wal.prepare_spare(PREPARE_STEP_BYTES) {
-            Err(WalError::NoSpace) => Ok(true),
-            other => other,
-        }
-    }
-
-    /// Marks the newest record as one that was finished, before the node rests or stops.
-    pub(super) fn witness(&mut self) -> Result<(), WalError> {
-        match self.wal.witness() {
-            Err(WalError::NoSpace) => Ok(()),
-            other => other,
-        }
+    /// Writes the last commit records, or else a witness. Only for the end of the loop, because it blocks.
+    pub(super) fn close(&mut self, commits: &[LogRecord]) -> Result<(), WalError> {
+        let Some(wal) = self.wal.as_mut().filter(|_| self.queue.is_empty()) else { return Ok(()) };
+        unless_full(wal.append(commits).and_then(|()| wal.witness())).map(drop)
     }
 }
 
-fn bytes_of(record: &LogRecord) -> usize {
-    let LogRecord::Entries { entries, .. } = record else { return FRAMING_BYTES };
-    entries.iter().map(|entry| FRAMING_BYTES + entry.payload.len()).sum()
+impl Job {
+    fn run(mut self: Box<Self>) -> Result<Box<Self>, WalError> {
+        let (began, Job { wal, batches, extras, written, .. }) = (Instant::now(), &mut *self);
+        while let Some(batch) = batches.front()
+            && unless_full(wal.append(&batch.records))?.is_some()
+        {
+            written.records += batch.records.len();
+            written.bytes += bytes_of(batch);
+            written.durable.extend(batches.pop_front());
+        }
+        if written.records > 0 {
+            wal.sync()?;
+        }
+        written.took = began.elapsed();
+        if batches.is_empty() {
+            unless_full(wal.append(&extras.commits))?;
+        }
+        if self.must_prepare
+            && unless_full(self.wal.prepare_spare(PREPARE_STEP_BYTES))? != Some(false)
+        {
+            self.is_prepared = self.extras.is_idle;
+        }
+        if self.is_prepared {
+            unless_full(self.wal.witness())?;
+        }
+        self.written.disk_bytes = self.wal.disk_bytes();
+        Ok(self)
+    }
+}
+
+fn unless_full<T>(result: Result<T, WalError>) -> Result<Option<T>, WalError> {
+    match result {
+        Err(WalError::NoSpace) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+fn bytes_of(batch: &LogBatch) -> usize {
+    let of_record = |record: &LogRecord| {
+        let LogRecord::Entries { entries, .. } = record else { return FRAMING_BYTES };
+        entries.iter().map(|entry| FRAMING_BYTES + entry.payload.len()).sum()
+    };
+    batch.records.iter().map(of_record).sum()
 }
 
 const FRAMING_BYTES: usize = 64;
 
+/// Faster jobs are not worth waking a thread for.
+const INLINE_TIME: Duration = Duration::from_micros(100);
+
+/// There the woken thread mostly has to wait for a core, and smaller batches cost more than the overlap gains.
+const INLINE_TIME_ON_FEW_CORES: Duration = Duration::from_millis(1);
+
+const MAX_INLINE_BYTES: usize = 128 * 1024;
+
 /// Filled and synced at a time: short enough that a request hardly notices.
 const PREPARE_STEP_BYTES: usize = 256 * 1024;
+
+/// A loop that is never idle prepares the next log file by a step after this many writes and bytes: twice as
+/// fast as it fills, at most.
+const PREPARE_EVERY_WRITES: u32 = 16;
+const PREPARE_EVERY_BYTES: usize = 128 * 1024;

@@ -1,13 +1,13 @@
 //! The node's loop: the one place that drives a `Node` on real sockets, disk and clock.
 //!
 //! ```text
-//! wait      for a request, a peer's frame, a timer, a finished task or persist
+//! wait      for a request, a peer's frame, a timer, a finished task, log write or persist
 //! take      everything else that is waiting, up to a bound
 //! turn      turn the node; start partition tasks; send; answer;
-//!           append and sync, right here; tell it; send; until quiet
+//!           start a write of the log; until quiet
 //! ```
 //!
-//! Requests that arrive while the disk syncs gather in the inbox and become the next batch: that is all
+//! Requests that arrive while the disk syncs share the next sync: that is all
 //! there is to group commit. The loop shares its thread with the sockets, so before it turns the node
 //! it lets the connections' tasks run once.
 
@@ -21,6 +21,7 @@ mod peer_traffic;
 mod reclaimer;
 mod request_kind;
 mod shutdown;
+mod storage;
 mod streams;
 mod waiting;
 
@@ -33,12 +34,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_base::{Instant, NodeId};
+use synod_base::{Instant, MemoryBudget, NodeId};
 use synod_client::Inbound;
 use synod_net::auth::AuthSnapshot;
 use synod_net::log_limit::LogLimit;
 use synod_node::request::Reply;
-use synod_node::{Effects, Identity, LogBatch, Node, Request, TuningStatus};
+use synod_node::{Effects, Identity, Node, Request, TuningStatus};
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::wal::Wal;
 use synod_worker::check_job_records;
@@ -76,6 +77,7 @@ pub(crate) struct LoopParts {
     pub(crate) users: watch::Sender<AuthSnapshot>,
     pub(crate) clock: Clock,
     pub(crate) partition_threads: NonZeroUsize,
+    pub(crate) memory: MemoryBudget,
 }
 
 /// Drives one node.
@@ -107,11 +109,12 @@ pub(crate) struct NodeLoop {
     pub(crate) cluster_time: ClusterTime,
     /// Read by the listeners to authenticate clients.
     users: watch::Sender<AuthSnapshot>,
-    /// The next log file is ready, as far as is known.
-    spare_ready: bool,
-    /// Under steady load there is no idle time to prepare it in.
-    writes_since_prepare: u32,
-    bytes_since_prepare: usize,
+    /// When a write of the log next includes the commit records.
+    commits_due: Instant,
+    is_disk_hung: bool,
+    /// As last logged.
+    engine_error: Option<String>,
+    memory: MemoryBudget,
     bad_frames: LogLimit,
 }
 
@@ -129,13 +132,18 @@ enum Wake {
     /// Values could not be read: the store is damaged, or cannot be reached.
     Unreadable(EngineError),
     TasksFinished(Finished),
+    Logged(log_writer::Finished),
     Timer,
     Stop,
 }
 
 impl NodeLoop {
     /// Ready to run.
-    pub(crate) fn new(parts: LoopParts) -> Self {
+    pub(crate) fn new(mut parts: LoopParts) -> Self {
+        // The first turn applies the committed log. No port may serve clients with the users from before.
+        let mut effects = Effects::default();
+        parts.node.turn(parts.clock.now(), &mut effects);
+        parts.users.send_replace(AuthSnapshot::of(parts.node.auth()));
         let (persist_done, persisted) = mpsc::unbounded_channel();
         let mut transport = parts.transport;
         transport.add_members(&parts.node.members());
@@ -162,13 +170,14 @@ impl NodeLoop {
             traffic: PeerTraffic::new(parts.metrics.clone()),
             metrics: parts.metrics,
             clock: parts.clock,
-            effects: Effects::default(),
+            effects,
             leader: NodeId::NONE,
             has_leader: watch::Sender::new(false),
             users: parts.users,
-            spare_ready: false,
-            writes_since_prepare: 0,
-            bytes_since_prepare: PREPARE_EVERY_BYTES,
+            commits_due: now,
+            is_disk_hung: false,
+            engine_error: None,
+            memory: parts.memory,
             bad_frames: LogLimit::new(),
         }
     }
@@ -192,13 +201,13 @@ impl NodeLoop {
         let mut stop = self.stop.clone();
         let mut stop = pin!(async { drop(stop.wait_for(|stop| *stop).await) });
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
-        let (mut was_busy, mut idle_at) = (true, self.clock.now());
+        let (mut was_busy, mut idle_at) = (true, None);
         loop {
-            self.run_periodic_checks()?;
+            self.run_periodic_checks();
             let deadline = self.run_turns().await?.min(self.disk.next_check());
             let now = self.clock.now();
-            if was_busy {
-                idle_at = now + IDLE;
+            if was_busy || (idle_at.is_none() && !self.log.is_prepared() && !self.disk.is_full()) {
+                idle_at = Some(now + IDLE);
             }
             if deadline <= now {
                 // More to do at once; but everybody else gets a turn first.
@@ -210,9 +219,8 @@ impl NodeLoop {
                 was_busy = true;
                 continue;
             }
-            let has_idle_work = !self.spare_ready && !self.disk.is_full();
-            let deadline =
-                self.clock.at(if has_idle_work { deadline.min(idle_at) } else { deadline });
+            let idle_work_at = idle_at.filter(|_| self.log.is_idle());
+            let deadline = self.clock.at(idle_work_at.map_or(deadline, |at| at.min(deadline)));
             // Setting a timer costs more than one that comes too early.
             if deadline < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(deadline);
@@ -221,11 +229,12 @@ impl NodeLoop {
             was_busy = !matches!(wake, Wake::Timer);
             match wake {
                 Wake::Stop => break,
-                Wake::Timer if has_idle_work && idle_at <= self.clock.now() => {
-                    self.do_idle_work()?;
-                    was_busy = true;
+                Wake::Timer if idle_work_at.is_some_and(|at| at <= self.clock.now()) => {
+                    idle_at = None;
+                    self.do_idle_work().await?;
                 }
                 Wake::Timer => {}
+                Wake::Logged(finished) => self.on_logged(finished)?,
                 Wake::Persisted(persisted) => self.on_persisted(persisted)?,
                 Wake::Unreadable(error) => return Err(error.into()),
                 Wake::TasksFinished(job) => {
@@ -242,10 +251,13 @@ impl NodeLoop {
         }
         self.transfer_leadership().await?;
         self.reclaimer.stop().await;
-        self.log.witness()?;
+        self.finish_log().await?;
+        self.log.close(&self.node.take_commit_records())?;
         // A restart is quicker from here; what was acknowledged is in the log anyway.
-        self.engine.persist()?;
-        Ok(())
+        match self.engine.persist() {
+            Err(EngineError::NoSpace(_)) => Ok(()),
+            other => Ok(other?),
+        }
     }
 
     /// The next thing to do.
@@ -253,6 +265,7 @@ impl NodeLoop {
         tokio::select! {
             biased;
             _ = stop => Wake::Stop,
+            finished = self.log.next() => Wake::Logged(finished),
             Some(event) = self.peer_events.recv() => Wake::Peer(event),
             job = self.tasks.next() => Wake::TasksFinished(job),
             Some(inbound) = self.inbox.recv() => Wake::Inbound(inbound),
@@ -262,17 +275,6 @@ impl NodeLoop {
         }
     }
 
-    /// Preallocates the next WAL segment, then writes the frame that makes corruption of the last one
-    /// detectable.
-    fn do_idle_work(&mut self) -> Result<(), ServerError> {
-        self.spare_ready = self.log.prepare()?;
-        if self.spare_ready {
-            self.log.witness()?;
-        }
-        self.node.on_log_bytes(self.log.disk_bytes());
-        Ok(())
-    }
-
     /// Takes a bounded amount of pending input without waiting.
     fn drain_inputs(&mut self) -> Result<(), ServerError> {
         // Needed under constant load too: the node truncates its log only after a persist completes.
@@ -280,6 +282,7 @@ impl NodeLoop {
             self.on_persisted(persisted)?;
         }
         self.tasks.collect(&mut self.node, self.clock.now());
+        self.collect_log()?;
         self.take_frames();
         for _ in 0..MAX_INPUTS_PER_TURN {
             let Ok(inbound) = self.inbox.try_recv() else { break };
@@ -392,7 +395,10 @@ impl NodeLoop {
                 self.node.turn(self.clock.now(), &mut self.effects);
             }
             if self.effects.is_empty() {
-                break true;
+                match self.write_log().await? {
+                    true => continue,
+                    false => break true,
+                }
             }
             self.metrics.turns.inc();
             let mut effects = std::mem::take(&mut self.effects);
@@ -422,12 +428,16 @@ impl NodeLoop {
         }
         self.send(effects.send.drain(..));
         if !effects.log.is_empty() {
-            if !effects.replies.is_empty() && !members_changed {
+            if !effects.replies.is_empty() && self.log.is_idle() {
                 // These replies are for earlier writes, so they need not wait for this sync.
                 self.answer(effects);
                 tokio::task::yield_now().await;
             }
-            self.write_log(effects.log.drain(..))?;
+            self.log.push(effects.log.drain(..));
+        }
+        self.write_log().await?;
+        if effects.stopped.is_some() {
+            self.finish_log().await?;
         }
         if members_changed {
             // Only now: the last frames to a removed member are on their way.
@@ -479,48 +489,14 @@ impl NodeLoop {
         }
     }
 
-    fn write_log(&mut self, batches: impl Iterator<Item = LogBatch>) -> Result<(), ServerError> {
-        let start = std::time::Instant::now();
-        let written = self.log.write(batches)?;
-        if written.records > 0 {
-            let took = start.elapsed().as_secs_f64();
-            self.metrics.log_write_seconds.observe(took);
-            self.metrics.etcd.log_write_seconds.observe(took);
-            self.metrics.log_records.inc_by(written.records as u64);
-            self.spare_ready = false;
-            self.writes_since_prepare += 1;
-            self.bytes_since_prepare += written.bytes;
-            if self.writes_since_prepare >= PREPARE_EVERY_WRITES
-                && self.bytes_since_prepare >= PREPARE_EVERY_BYTES
-            {
-                (self.writes_since_prepare, self.bytes_since_prepare) = (0, 0);
-                self.log.prepare()?;
-            }
-        }
-        self.node.on_log_bytes(self.log.disk_bytes());
-        let now = self.clock.now();
-        for batch in written.durable {
-            self.node.on_log_durable(batch.number);
-            self.send(batch.send_after.into_iter());
-        }
-        if self.disk.on_log(self.log.is_full(), now) {
-            self.report_disk_state();
-        }
-        if self.disk.on_logged(written.bytes as u64) {
-            self.check_disk_space(now);
-        }
-        Ok(())
-    }
-
     /// Once a second, more often while the log waits for room.
-    fn run_periodic_checks(&mut self) -> Result<(), ServerError> {
+    fn run_periodic_checks(&mut self) {
         let now = self.clock.now();
         if !self.disk.is_due(now) {
-            return Ok(());
+            return;
         }
-        if self.log.is_full() {
-            self.write_log(std::iter::empty())?;
-        }
+        self.log.retry();
+        self.check_storage();
         self.check_disk_space(now);
         self.reclaimer.on_check(self.disk.is_full_for_bulk());
         if let Some(ticket) = self.disk.take_persist_retry() {
@@ -533,7 +509,6 @@ impl NodeLoop {
             self.metrics.leader_changes.inc();
             tracing::info!(%leader, "leader");
         }
-        Ok(())
     }
 
     fn check_disk_space(&mut self, now: Instant) {
@@ -574,11 +549,6 @@ const TURN_TIME_BUDGET: Duration = Duration::from_millis(10);
 
 /// Idle work starts after this long without input, so that it does not delay a sequential client.
 const IDLE: Duration = Duration::from_millis(2);
-
-/// A loop that is never idle prepares the next log file by a step after this many writes and bytes: twice as
-/// fast as it fills, at most.
-const PREPARE_EVERY_WRITES: u32 = 16;
-const PREPARE_EVERY_BYTES: usize = 128 * 1024;
 
 #[cfg(test)]
 mod tests;

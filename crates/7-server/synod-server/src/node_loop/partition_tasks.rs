@@ -34,7 +34,7 @@ pub(super) struct Finished {
 impl PartitionTasks {
     pub fn new(threads: NonZeroUsize) -> Self {
         let (sender, finished) = mpsc::unbounded_channel();
-        let pool = Pool::new(threads);
+        let pool = Pool::new("partition", threads);
         PartitionTasks {
             pool,
             takeover: Arc::default(),

@@ -29,7 +29,6 @@ impl Reclaimer {
 
     /// The disk has been checked.
     pub(super) fn on_check(&mut self, is_full: bool) {
-        self.control.writes_paused.store(is_full, Ordering::Relaxed);
         if is_full {
             self.full_at = Some(Instant::now());
         }

@@ -29,6 +29,7 @@ impl NodeLoop {
                 () = sleep_until(timeout_at) => return Ok(()),
                 Some(event) = self.peer_events.recv() => self.on_peer(event),
                 Some(inbound) = self.inbox.recv() => self.on_inbound(inbound),
+                finished = self.log.next() => self.on_logged(finished)?,
                 () = sleep_until(deadline) => {}
             }
         }
@@ -48,6 +49,7 @@ impl NodeLoop {
                     job = self.tasks.next() => {
                         self.tasks.finish(&mut self.node, self.clock.now(), job);
                     }
+                    finished = self.log.next() => self.on_logged(finished)?,
                     () = sleep_until(next_poll.min(deadline)) => {}
                 }
             }

@@ -19,6 +19,7 @@ pub(crate) struct Pool {
 }
 
 struct Shared {
+    name: &'static str,
     size: usize,
     state: Mutex<State>,
     has_jobs: Condvar,
@@ -34,8 +35,9 @@ struct State {
 }
 
 impl Pool {
-    pub fn new(size: NonZeroUsize) -> Self {
-        let shared = Shared { size: size.get(), state: Mutex::default(), has_jobs: Condvar::new() };
+    pub fn new(name: &'static str, size: NonZeroUsize) -> Self {
+        let shared =
+            Shared { name, size: size.get(), state: Mutex::default(), has_jobs: Condvar::new() };
         Pool { shared: Arc::new(shared), handles: Vec::new() }
     }
 
@@ -66,7 +68,7 @@ impl Pool {
             let free = (0..MAX_THREADS).find(|number| !state.threads.contains_key(number));
             let Some(number) = free.filter(|_| state.available() < self.shared.size) else { break };
             let shared = self.shared.clone();
-            let thread = std::thread::Builder::new().name(format!("partition-{number}"));
+            let thread = std::thread::Builder::new().name(format!("{}-{number}", shared.name));
             self.handles.retain(|handle| !handle.is_finished());
             match thread.stack_size(STACK_BYTES).spawn(move || shared.work(number)) {
                 Ok(handle) => self.handles.push(handle),
@@ -131,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_long_job_does_not_hold_up_the_others_even_with_one_thread() {
-        let mut pool = Pool::new(NonZeroUsize::MIN);
+        let mut pool = Pool::new("partition", NonZeroUsize::MIN);
         let ((release, released), (done, finished)) = (channel(), channel());
         pool.push(move || done.send(released.recv_timeout(Duration::from_secs(30))).unwrap());
         pool.push(move || release.send("second job").unwrap());

@@ -14,7 +14,7 @@ use synod_testkit::{TIMEOUT, http, refused, succeed, synod, wait_for};
 
 use super::operator::{Operator, has};
 
-/// Enough rows that the engine writes a table file.
+/// Enough rows that the engine writes a blob file.
 fn fill(op: &Operator, table: &str) -> String {
     op.create(table);
     let mut rng = fastrand::Rng::with_seed(1);
@@ -23,14 +23,15 @@ fn fill(op: &Operator, table: &str) -> String {
         format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n")
     }));
     assert_eq!(op.feed("table import t -", &rows).code, 0);
+    // A new replica makes the engine flush.
+    op.create("flush --partitions 1");
     rows
 }
 
 fn large_table_file(node: &Node) -> PathBuf {
     wait_for("a complete table file", TIMEOUT, || {
-        let trees = fs::read_dir(node.data().join("engine/keyspaces")).unwrap();
-        let tables = trees.filter_map(|tree| fs::read_dir(tree.ok()?.path().join("tables")).ok());
-        let mut files = tables.flatten().filter_map(|file| Some(file.ok()?.path()));
+        let blobs = fs::read_dir(node.data().join("engine/partitions/blobs")).unwrap();
+        let mut files = blobs.filter_map(|file| Some(file.ok()?.path()));
         files.find(|file| fs::metadata(file).is_ok_and(|file| file.len() > 15_000_000))
     })
 }

@@ -19,8 +19,12 @@ const MAX_TURNS: u32 = 10_000;
 /// Events between checks of a node's invariants. A check scans the whole log.
 const CHECK_EVERY: u64 = 64;
 
-/// How long making the engine durable takes.
-const PERSIST_NANOS: u64 = 5_000_000;
+/// Making the engine durable takes this long, and this many syncs.
+const PERSIST_NANOS: u64 = 4_000_000;
+const PERSIST_SYNCS: u64 = 5;
+
+/// A disk counts as hung while its next sync ends later than this.
+const HUNG_NANOS: u64 = 1_000_000_000;
 
 /// How long reading the values of a part of a range takes, at most.
 const READ_NANOS: u64 = 2_000_000;
@@ -45,7 +49,10 @@ impl World {
                 process.votes.on_synced(&batch.records);
                 frames.extend(batch.send_after);
             }
-            if let Err(error) = process.wal.prepare_spare(16 * 1024)
+            let is_due = process.refused.is_empty() && self.counts.events.is_multiple_of(4);
+            let commits = if is_due { process.node.take_commit_records() } else { Vec::new() };
+            if let Err(error) =
+                process.wal.append(&commits).and_then(|()| process.wal.prepare_spare(16 * 1024))
                 && !matches!(error, synod_storage::wal::WalError::NoSpace)
             {
                 let reason = StopReason::Storage(error.to_string());
@@ -89,6 +96,9 @@ impl World {
             let wall_time = host.read_wall_clock(now);
             let Some(process) = &mut host.process else { return };
             process.node.on_wall_clock(wall_time);
+            process.node.on_disk_hung(host.hangs_until > now + HUNG_NANOS);
+            let persisted_at =
+                host.hangs_until.max(now) + PERSIST_NANOS + PERSIST_SYNCS * host.sync_nanos;
             let mut effects = process.turn(local);
             if let Some(status) = process.node.cluster_time(local) {
                 process.cluster_time = Some((now, status.time));
@@ -120,7 +130,7 @@ impl World {
             }
             if let Some(ticket) = effects.persist_engine {
                 let done = SimEvent::Persisted { host: id, generation, ticket };
-                self.schedule(now + PERSIST_NANOS, done);
+                self.schedule(persisted_at, done);
             }
             self.append(id, effects.log);
             if let Some(reason) = effects.stopped {
@@ -191,7 +201,7 @@ impl World {
                 Ok(true) => {
                     process.node.on_disk_full(false);
                     let nanos = self.rng.u64(host.sync_nanos / 4..=host.sync_nanos);
-                    host.sync_ends = host.sync_ends.max(now) + nanos;
+                    host.sync_ends = host.sync_ends.max(now).max(host.hangs_until) + nanos;
                     let at = host.sync_ends;
                     self.schedule(at, SimEvent::Synced { host: id, generation });
                 }
