@@ -150,10 +150,9 @@ impl GiveUp<'_> {
             .filter(|(_, log)| log.stored.is_some())
             .max_by_key(|(_, log)| (log.last.term, log.last.index))
             .copied();
-        let may_recover = match survivor {
-            Some(best) => self.can_elect(best, &logs),
-            None => logs.is_empty() && self.is_being_created(),
-        };
+        let is_starting =
+            self.is_being_created() && logs.iter().all(|(_, log)| log.stored.is_some());
+        let may_recover = is_starting || survivor.is_some_and(|best| self.can_elect(best, &logs));
         ensure(!may_recover, || {
             "the partition has enough replicas to recover by itself; nothing was given up".into()
         })?;
@@ -202,12 +201,12 @@ impl GiveUp<'_> {
         2 * usable.count() > report.voters.len()
     }
 
-    /// Whether the reconciler may still create the group on one of its assigned nodes.
+    /// Whether the reconciler may still create the group on a majority of its assigned nodes.
     fn is_being_created(&self) -> bool {
         let partition = self.table.all_partitions().nth(self.index);
-        let mut nodes = partition.into_iter().flat_map(|own| &own.nodes);
-        self.index >= self.table.started_count()
-            && nodes.any(|node| self.overview.survey(*node).is_some())
+        let nodes = partition.map_or(&[][..], |own| &own.nodes);
+        let up = nodes.iter().filter(|node| self.overview.survey(**node).is_some()).count();
+        self.index >= self.table.started_count() && 2 * up > nodes.len()
     }
 
     /// The target of a split starts without keys. A source starts as if it had handed its span over.
