@@ -204,6 +204,8 @@ pub struct PartitionStatus {
     pub unwritten_bytes: u64,
     /// The memory of its cache.
     pub cache_bytes: u64,
+    /// The memory of the calls and replies that it holds in parts.
+    pub transfer_bytes: u64,
     /// It needs another task to continue flushing.
     pub needs_flush: bool,
     /// If it was opened after an interrupted flush, the entry up to which that flush went. The stored state
@@ -218,6 +220,8 @@ pub struct MemoryLimits {
     pub cache_bytes: usize,
     /// For applied changes that are not flushed.
     pub buffer_bytes: usize,
+    /// For the calls and replies that it holds in parts.
+    pub transfer_bytes: usize,
 }
 
 /// The input of [`Partition::execute`].

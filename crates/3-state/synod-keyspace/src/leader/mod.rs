@@ -34,7 +34,6 @@ use crate::merging::Site;
 use crate::pubsub::PubSub;
 use crate::store::Store;
 use blocking::Waiters;
-use buffers::Buffers;
 use invalidations::Invalidations;
 use listings::Listings;
 use long_replies::LongReplies;
@@ -60,7 +59,7 @@ pub struct Leader {
     announced_expirations: u64,
     replication: Replication,
     long_replies: LongReplies,
-    buffers: Buffers,
+    transfer_limit_bytes: usize,
     /// A reusable buffer for encoding receipts.
     scratch: Vec<u8>,
     swept_at_ms: u64,
@@ -122,7 +121,7 @@ impl Leader {
             announced_expirations: 0,
             replication: Replication::default(),
             long_replies: LongReplies::default(),
-            buffers: Buffers::default(),
+            transfer_limit_bytes: buffers::DEFAULT_TRANSFER_BYTES,
             scratch: Vec::new(),
             swept_at_ms: 0,
             sweep_due_ms: 0,
@@ -254,7 +253,6 @@ impl Leader {
             clients: clients_of(&answer),
         };
         let answers = self.answers.drain(..).map(answered).collect();
-        self.buffers.report(self.long_replies.bytes() + self.transfers.bytes());
         self.cost_limit = self.db.cost + TURN_BYTES;
         Ok(Output { patch: self.db.take_patch(fragment_bytes), answers })
     }
@@ -327,7 +325,7 @@ impl Leader {
                 number,
                 (from as usize, total as usize),
                 &part,
-                self.buffer_limit_bytes(),
+                self.transfer_limit_bytes,
             ))),
             Request::Uploaded(number) => match self.transfers.take_upload(id, number) {
                 Some(call) => self.serve(id, call),

@@ -80,7 +80,7 @@ impl Leader {
     ) -> Answer {
         let (has_more, mut replies) = (replies.len() > PART_BYTES, Bytes::from(replies));
         if has_more {
-            let limit_bytes = self.buffer_limit_bytes();
+            let limit_bytes = self.transfer_limit_bytes;
             self.long_replies.insert(
                 self.poll_clock.now_ms,
                 batch_id,

@@ -106,6 +106,8 @@ pub struct PartitionHost {
     memory: MemoryBudget,
     /// Of each replica, as of the last tick.
     memory_limits: MemoryLimits,
+    /// What the replicas have added to the connections' gauge.
+    transfer_bytes: u64,
     /// By the number of the WAL write, ascending.
     log_waiters: VecDeque<(u64, Vec<LogWaiter>)>,
     /// Since the last mark.
@@ -154,6 +156,7 @@ impl PartitionHost {
             pending_records: PendingRecords::default(),
             memory: MemoryBudget::default(),
             memory_limits: MemoryLimits::default(),
+            transfer_bytes: 0,
             log_waiters: VecDeque::new(),
             logged_bytes: 0,
             ticks: 0,

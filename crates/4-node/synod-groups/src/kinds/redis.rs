@@ -116,7 +116,10 @@ impl Partition for RedisPartition {
 
     fn limit_memory(&mut self, limits: MemoryLimits) {
         self.cells.limit_buffer(limits.buffer_bytes);
-        self.leader.iter_mut().for_each(|leader| leader.limit_cache(limits.cache_bytes));
+        if let Some(leader) = &mut self.leader {
+            leader.limit_cache(limits.cache_bytes);
+            leader.limit_transfers(limits.transfer_bytes);
+        }
     }
 
     fn tick(&mut self, wall_clock_ms: u64) -> bool {
@@ -143,6 +146,7 @@ impl Partition for RedisPartition {
             stored_bytes: bytes,
             unwritten_bytes: self.cells.unwritten_bytes() as u64,
             cache_bytes: self.leader.as_ref().map_or(0, Leader::cache_bytes) as u64,
+            transfer_bytes: self.leader.as_ref().map_or(0, Leader::transfer_bytes) as u64,
             needs_flush: self.cells.is_due(),
             consistent_from: self.cells.newest_loaded(),
         }
