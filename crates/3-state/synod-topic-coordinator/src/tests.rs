@@ -246,3 +246,18 @@ fn offsets_from_an_old_backup_expire_a_week_after_the_restore() {
         leader.clock_ms += 7 * 24 * 3_600_000;
     }
 }
+
+#[test]
+fn an_offset_stays_for_the_longer_retention_that_its_commit_asked_for() {
+    let mut leader = Leader::default();
+    let committer = Committer { generation: -1, member_id: String::new(), instance_id: None };
+    let offset = Offset { offset: 7, committed_ms: RETENTION_MS, ..Offset::default() };
+    leader
+        .group::<bool>(GroupCall::Commit { committer, offsets: [(PARTITION, offset)].into() })
+        .unwrap();
+    for expected in [Some(7), None] {
+        leader.clock_ms += RETENTION_MS;
+        leader.pass(11 * 60 * 1000);
+        assert_eq!(leader.offset().0, expected);
+    }
+}

@@ -13,6 +13,7 @@ mod mrjob;
 mod on_cluster;
 mod on_engines;
 mod own_jobs;
+mod rights;
 mod run_flags;
 mod run_shows;
 mod s3_jobs;

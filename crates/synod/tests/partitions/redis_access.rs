@@ -93,6 +93,43 @@ fn without_users_it_is_a_redis_without_a_password() {
 }
 
 #[test]
+fn rules_apply_from_the_login_on_although_authentication_is_disabled() {
+    let nodes = Nodes::start(1);
+    let (open, user) = (&mut nodes.client(0), &mut nodes.client(0));
+    talk(
+        open,
+        "MSET cart:1 x secret 42 -> OK
+         ACL SETUSER report on >r ~* +@read -> OK
+         ACL SETUSER shop on >s ~cart:* &cart:* +@all -@admin -del -client|setname -> OK
+         ACL SETUSER news on >n ~* &news +@all -> ERR Error in ACL SETUSER
+         ACL SETUSER report &news -> ERR Error in ACL SETUSER",
+    );
+    talk(
+        user,
+        "AUTH report r -> OK
+         GET secret -> 42
+         FLUSHALL -> NOPERM
+         SYNOD.ADD seats 1 -> NOPERM
+         ACL SETUSER report +@all -> NOPERM
+         AUTH shop s -> OK
+         GET secret -> NOPERM
+         PUBLISH cart:news x -> 0
+         SUBSCRIBE secret -> NOPERM
+         CLIENT GETNAME -> Nil
+         CLIENT SETNAME a -> NOPERM
+         EVAL return(redis.call('del','cart:1')) 0 -> NOPERM
+         EVAL return(redis.acl_check_cmd('get','cart:1')) 0 -> 1
+         EVAL return(redis.acl_check_cmd('get','secret')) 0 -> Nil
+         MULTI -> OK
+         SET cart:1 y -> QUEUED
+         SET secret 0 -> NOPERM
+         EXEC -> EXECABORT",
+    );
+    talk(open, "ACL DELUSER shop -> 1\nCONFIG SET requirepass x -> ERR");
+    talk(user, "GET cart:1 -> NOAUTH\nRESET -> RESET\nMGET cart:1 secret -> x 42");
+}
+
+#[test]
 fn a_user_has_its_keys_and_no_others_and_changes_reach_open_connections() {
     let nodes = Nodes::start(1);
     let (root, ann) = (&mut ask_for_users(&nodes), &mut nodes.client(0));

@@ -173,6 +173,8 @@ async fn a_worker_with_fewer_permissions_can_end_a_job_but_not_change_or_restart
     it.joe.put(in_state(JobState::Preparing)).await.unwrap();
     let redirected = record(it.spec(&["kv://secret/"], "kv://out/"), JobState::Preparing);
     assert_eq!(it.joe.put(put_record(&id, &redirected)).await.err(), denied());
+    let taken_over = record(it.spec(&["kv://in/"], "kv://out/"), JobState::Running);
+    assert_eq!(it.joe.put(put_record(&id, &taken_over)).await.err(), denied());
     it.joe.put(in_state(JobState::Failed("permission denied".into()))).await.unwrap();
     assert_eq!(it.joe.put(in_state(JobState::Submitted)).await.err(), denied());
 }

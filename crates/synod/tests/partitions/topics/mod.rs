@@ -4,6 +4,7 @@ mod bad_input;
 mod cleanup;
 mod damage;
 mod replicas;
+mod restrictions;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

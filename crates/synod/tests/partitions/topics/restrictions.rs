@@ -1,0 +1,58 @@
+//! Limits and conditions that a topic's config or a request states.
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::*;
+
+/// Returns the leader.
+fn wait_for_result(brokers: &Brokers, topic: &str, expected: Result<(), ErrorCode>) -> usize {
+    wait_for("the result of a produce request", TIMEOUT, || {
+        brokers.addresses.iter().position(|address| {
+            TcpStream::connect(address).is_ok_and(|stream| {
+                Connection(stream).produce(topic, batch(record(0, 1))).map(drop) == expected
+            })
+        })
+    })
+}
+
+#[test]
+fn acks_all_waits_for_min_insync_replicas() {
+    let mut brokers = Brokers::start(3, &[]);
+    for (topic, config) in [("three", "min.insync.replicas=3"), ("two", "min.insync.replicas=2")] {
+        let mut client = Connection::open(&brokers.addresses[0]);
+        let exists = |result| matches!(result, Ok(()) | Err(ErrorCode::TOPIC_ALREADY_EXISTS));
+        wait_for("the topic", TIMEOUT, || exists(client.create(topic, config)).then_some(()));
+    }
+    let leader = wait_for_result(&brokers, "three", Ok(()));
+    let (mut client, follower) = (Connection::open(&brokers.addresses[leader]), (leader + 1) % 3);
+
+    // The leader does not notice at once that a paused follower is gone.
+    let pid = Pid::from_raw(brokers.cluster.nodes[follower].process().id() as i32).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+    let status = format!("/proc/{}/status", pid.as_raw_nonzero());
+    wait_for("the pause", TIMEOUT, || std::fs::read_to_string(&status).ok()?.find("(stopped)"));
+    assert!(client.produce("three", batch(record(0, 1))).unwrap_err().is_retriable());
+
+    brokers.cluster.nodes[follower].kill();
+    wait_for_result(&brokers, "three", Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    wait_for_result(&brokers, "two", Ok(()));
+    brokers.cluster.nodes[follower].start();
+    brokers.cluster.nodes[follower].wait_ready();
+    wait_for_result(&brokers, "three", Ok(()));
+}
+
+#[test]
+fn a_request_that_breaks_a_restriction_stores_nothing() {
+    let (_brokers, mut client) = one_node();
+    assert_eq!(client.create("t", "min.insync.replicas=all"), Err(ErrorCode::INVALID_CONFIG));
+    client.create("t", "min.insync.replicas=2 message.timestamp.difference.max.ms=1000").unwrap();
+    assert_eq!(client.produce("t", batch(record(0, 1))), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    let old = batch(Record { timestamp: 1, ..record(0, 1) });
+    assert_eq!(client.produce("t", old), Err(ErrorCode::INVALID_TIMESTAMP));
+    let one_ack = ProduceRequest { acks: 1, ..produce_request("t", batch(record(0, 1))) };
+    assert_eq!(client.call(&one_ack).topics[0].partitions[0].base_offset, 0);
+
+    let mut fetch = fetch_request("t", 0);
+    fetch.topics[0].partitions[0].current_leader_epoch = 7;
+    assert_eq!(client.call(&fetch).topics[0].partitions[0].error, ErrorCode::UNKNOWN_LEADER_EPOCH);
+}
