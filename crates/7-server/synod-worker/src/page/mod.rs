@@ -232,7 +232,7 @@ mod tests {
     async fn only_well_formed_names_reach_the_records() {
         // There is no node behind it: who asks for records hears that they cannot be read.
         let (node, _) = NodeHandle::new(1);
-        let pages = routes(Embedded::new(node), "n1".into(), Html::default());
+        let pages = routes(Embedded::new(node), JobAccess::Open, "n1".into(), Html::default());
         for (path, status) in [
             ("/jobs", StatusCode::SERVICE_UNAVAILABLE),
             ("/jobs/", StatusCode::SERVICE_UNAVAILABLE),
