@@ -122,11 +122,16 @@ impl Session<'_> {
 
     async fn offsets_of(
         &self,
-        OffsetFetchGroup { group_id, topics: asked, .. }: &OffsetFetchGroup,
+        OffsetFetchGroup { group_id, topics: asked, member_id, member_epoch }: &OffsetFetchGroup,
         latest: Option<&Topics>,
         require_stable: bool,
     ) -> Result<Vec<ByTopic<FetchedOffset>>, ErrorCode> {
         self.check_group(group_id, Access::Describe)?;
+        if let Some(member_id) =
+            member_id.as_ref().filter(|id| !id.is_empty() && *member_epoch >= 0)
+        {
+            self.check_member(group_id, member_id.clone(), *member_epoch).await?;
+        }
         let topics = latest.ok_or(NO_COORDINATOR)?;
         let count = asked.as_deref().map_or(0, |asked| ByTopic::flatten(asked).len());
         ErrorCode::INVALID_REQUEST.unless(count <= MAX_PARTITIONS)?;
@@ -152,6 +157,23 @@ impl Session<'_> {
                 None => FetchedOffset { index, error, ..Default::default() },
             }
         }))
+    }
+
+    /// As in Kafka, only a group of KIP-848 checks the member that fetches offsets.
+    async fn check_member(
+        &self,
+        group_id: &str,
+        member_id: String,
+        epoch: i32,
+    ) -> Result<(), ErrorCode> {
+        let described =
+            self.call_group::<DescribedConsumerGroup>(group_id, GroupCall::DescribeConsumer).await;
+        if let Err(code) = described {
+            return code.unless(code == ErrorCode::GROUP_ID_NOT_FOUND);
+        }
+        let committer = Committer { generation: epoch, member_id, instance_id: None };
+        let empty_commit = GroupCall::Commit { committer, offsets: Offsets::new() };
+        self.call_group::<bool>(group_id, empty_commit).await.map(drop)
     }
 
     /// Leaves out the topics that were deleted, or that the client may not see.

@@ -56,3 +56,33 @@ fn a_request_that_breaks_a_restriction_stores_nothing() {
     fetch.topics[0].partitions[0].current_leader_epoch = 7;
     assert_eq!(client.call(&fetch).topics[0].partitions[0].error, ErrorCode::UNKNOWN_LEADER_EPOCH);
 }
+
+#[test]
+fn a_member_fetches_offsets_only_with_its_epoch() {
+    let (_brokers, mut client) = one_node();
+    let join = ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        rebalance_timeout_ms: 60_000,
+        topic_names: Some(vec!["t".into()]),
+        owned: Some(Vec::new()),
+        ..Default::default()
+    };
+    let epoch = wait_for("the group", TIMEOUT, || {
+        Some(client.call(&join).member_epoch).filter(|own| *own > 0)
+    });
+    for (member, member_epoch, expected) in [
+        ("m", epoch, ErrorCode::NONE),
+        ("m", epoch + 1, ErrorCode::STALE_MEMBER_EPOCH),
+        ("other", epoch, ErrorCode::UNKNOWN_MEMBER_ID),
+    ] {
+        let group = OffsetFetchGroup {
+            group_id: "g".into(),
+            member_id: Some(member.into()),
+            member_epoch,
+            topics: None,
+        };
+        let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
+        assert_eq!(client.call(&request).groups[0].error, expected);
+    }
+}
