@@ -69,6 +69,10 @@ impl Engine for TimedEngine {
         self.engine.disk_bytes()
     }
 
+    fn coordination_working_bytes(&self) -> u64 {
+        self.engine.coordination_working_bytes()
+    }
+
     fn working_bytes(&self) -> u64 {
         self.engine.working_bytes()
     }

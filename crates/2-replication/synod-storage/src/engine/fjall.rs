@@ -141,6 +141,10 @@ impl Engine for FjallEngine {
         self.trees().iter().map(|tree| tree.version().disk_bytes()).sum()
     }
 
+    fn coordination_working_bytes(&self) -> u64 {
+        self.coordination.working_bytes()
+    }
+
     fn working_bytes(&self) -> u64 {
         self.trees().iter().map(|tree| tree.working_bytes()).sum::<u64>().min(MAX_WORKING_BYTES)
     }

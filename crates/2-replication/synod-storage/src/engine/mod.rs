@@ -212,6 +212,11 @@ pub trait Engine: EngineRead + Send + Sync {
         0
     }
 
+    /// The part of [`Engine::working_bytes`] that is not for partitions.
+    fn coordination_working_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the space of deleted keys to the file system, as far as the free space allows. This
     /// may take long and may run beside all other calls. It is quick if nothing was deleted since
     /// the last call.

@@ -242,7 +242,7 @@ impl PartitionHost {
     }
 }
 
-/// A byte may be on disk this many times: in the WAL, a journal, a table and a compaction's output.
+/// A byte may be on disk this many times: in the WAL, a table and a compaction's output, with overhead.
 const DISK_COPIES: u64 = 4;
 
 /// More room than this outlasts what leaders have in flight.

@@ -16,7 +16,7 @@ pub(super) struct Ballast {
 }
 
 impl Ballast {
-    /// Twice the free space below which the engine refuses all writes.
+    /// Twice the free space that the engine's compactions leave.
     pub(super) fn new(reserve_bytes: u64) -> Self {
         Ballast { size_bytes: (reserve_bytes / 2).min(MAX_BYTES), file: None }
     }

@@ -16,7 +16,7 @@ use synod_base::Instant;
 use synod_base::disk::MinFreeSpace;
 use synod_node::{BulkRoom, Node};
 use synod_protocol::MetricRegistry;
-use synod_storage::engine::{Engine, MAX_WORKING_BYTES};
+use synod_storage::engine::Engine;
 
 use super::ballast::Ballast;
 use crate::data_folder::wal_path;
@@ -139,26 +139,25 @@ impl DiskMonitor {
         if let Some(data) = Volume::measure(&self.data, self.reserve_bytes) {
             // The WAL may be on a disk of its own.
             let wal = Volume::measure(&wal_path(&self.data), self.reserve_bytes).unwrap_or(data);
-            let data = data.keeping(unwritten_bytes * ENGINE_COPIES);
-            // The engine lists its files to answer, which is not needed far from the limit.
-            let is_ample = data.room(data.headroom_bytes) > 2 * MAX_WORKING_BYTES;
-            let working = if is_ample { MAX_WORKING_BYTES } else { engine.working_bytes() };
+            // Keys must not stop while a compaction of partitions uses the space that was kept for it.
+            let keys = data.keeping(engine.coordination_working_bytes());
+            let bulk = data.keeping(engine.working_bytes() + unwritten_bytes * ENGINE_COPIES);
             self.available_bytes = Some(data.free_bytes.saturating_sub(self.reserve_bytes));
             match self.reserve_bytes {
                 0 => self.below_reserve = false,
-                _ => self.set_levels(data.keeping(working), wal),
+                _ => self.set_levels(keys, bulk, wal),
             }
         }
         self.changed()
     }
 
-    fn set_levels(&mut self, data: Volume, wal: Volume) {
+    fn set_levels(&mut self, keys: Volume, bulk: Volume, wal: Volume) {
         let hysteresis = if self.below_reserve { self.reserve_bytes / 4 } else { 0 };
-        let key_room = data.room(hysteresis).min(wal.room(hysteresis));
+        let key_room = keys.room(hysteresis).min(wal.room(hysteresis));
         self.below_reserve = key_room == 0;
         let room_above = |eighths: u64| {
             let room = |disk: Volume| disk.room((disk.headroom_bytes / 8).saturating_mul(eighths));
-            room(data).min(room(wal))
+            room(bulk).min(room(wal))
         };
         let stays_full = self.bulk_room.write_bytes == 0 && room_above(9) == 0;
         let write_bytes = if stays_full { 0 } else { room_above(8) };
@@ -166,12 +165,12 @@ impl DiskMonitor {
         if let Some(room) = [write_bytes, room_above(4), key_room].iter().find(|room| **room > 0) {
             self.log_bytes_to_check = (room / CHECKS_PER_ROOM).max(MIN_CHECK_BYTES);
         }
-        for (limit, disk) in self.min_free.iter().zip([data, wal]) {
+        for (limit, disk) in self.min_free.iter().zip([bulk, wal]) {
             if let Some(limit) = limit {
                 limit.set(disk.kept_bytes.saturating_add(disk.headroom_bytes));
             }
         }
-        self.ballast.adjust(&self.data, data.free_bytes, key_room);
+        self.ballast.adjust(&self.data, keys.free_bytes, key_room);
     }
 
     /// A persist of the store found no room and must be done again.
