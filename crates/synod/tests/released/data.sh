@@ -37,13 +37,13 @@ fill_data() {
     fill_redis
     fill_topics
     fill_files
-    fill_routes
     "$synod" counter add visitors 42
     "$synod" id next
     "$synod" tasks submit mails ann@example.org --id first
     "$synod" tasks submit mails bob@example.org --id later --delay 876000h
     "$synod" tasks submit mails cleo@example.org --id dependent --after first
     "$synod" services register web 127.0.0.1:9 --id web-1 --tag v2 --zone a --meta team=shop
+    fill_routes
     http PUT '/v1/kv/config/color?flags=7' blue
     "$synod" alerts rules add no leader
     http POST /v3/auth/user/add '{"name":"ann","password":"secret"}'
