@@ -271,6 +271,7 @@ mod tests {
         assert!(!room.check(Instant::ZERO, &engine, 0));
         let free = room.available_bytes().unwrap();
         assert!(!room.on_logged(1000) && room.on_logged(free / 8));
-        assert!(room.check(Instant::ZERO, &engine, free) && room.is_full());
+        room.check(Instant::ZERO, &engine, free);
+        assert!(room.is_full_for_bulk() && !room.is_full());
     }
 }
