@@ -35,6 +35,7 @@ mod snapshot;
 mod tests;
 mod transfer;
 mod tuning;
+mod txn_reads;
 pub mod watch;
 
 pub use boot::{BootError, LogRetention, NodeConfig, Start, Timing, boot};

@@ -53,6 +53,7 @@ use crate::requests::Read;
 use crate::reserved;
 use crate::snapshot::{Incoming, Outgoing};
 use crate::tuning::{Probe, Tuner};
+use crate::txn_reads::TxnReads;
 use crate::watch::{WatchDelivery, WatchHub, WatchRequest};
 
 /// Why a peer's frame was rejected. The node is unaffected, but the connection should be closed.
@@ -206,6 +207,7 @@ pub(crate) struct StateMachine {
     /// The term in which this node expires leases: it leads and has applied an entry of that term.
     pub leading: Option<Term>,
     pub hub: WatchHub,
+    pub txn_reads: TxnReads,
     pub hashes: VecDeque<PendingHash>,
     pub ranges: Ranges,
 }
@@ -282,6 +284,7 @@ impl Node {
             catching_up: BTreeMap::new(),
         };
         let state = StateMachine {
+            txn_reads: TxnReads::default(),
             hub: WatchHub::new(kv.revision(), config.rules.progress_interval),
             engine,
             kv,

@@ -308,7 +308,7 @@ impl Node {
                 return self.read_range(now, token, request, true);
             }
             Read::Txn(token, request) => match self.state.kv.read_txn(&request) {
-                Ok(Ok(txn)) => (token, Ok(Response::Txn(txn))),
+                Ok(Ok(txn)) => (token, self.state.txn_reads.admit(txn).map(Response::Txn)),
                 Ok(Err(refusal)) => (token, Err(refusal.into())),
                 Err(error) => {
                     self.stop_on(error);

@@ -8,6 +8,7 @@ use synod_base::NodeId;
 use synod_base::request_stats::RequestCounters;
 use synod_tables::Router;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Semaphore;
 
 use crate::client::Client;
 use crate::latency::{SlowLog, Spikes};
@@ -26,6 +27,8 @@ pub struct RedisService {
     pub(crate) max_clients: usize,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) batcher: Batcher,
+    /// Reads whose long replies a leader has dropped take turns, or it would drop them again.
+    pub(crate) repeated_reads: Semaphore,
     pub(crate) stats: Mutex<NodeStats>,
     pub(crate) slow_log: Mutex<SlowLog>,
     pub(crate) spikes: Mutex<Spikes>,
@@ -63,6 +66,7 @@ impl RedisService {
             tracking: Tracking::default(),
             sentinel: Mutex::default(),
             batcher: Batcher::default(),
+            repeated_reads: Semaphore::new(MAX_REPEATED_READS),
             stats: Mutex::default(),
             slow_log: Mutex::default(),
             spikes: Mutex::default(),
@@ -154,3 +158,6 @@ impl RedisService {
         registry.free_lanes.insert(lane);
     }
 }
+
+/// A leader keeps two long replies of any size.
+const MAX_REPEATED_READS: usize = 2;

@@ -57,10 +57,12 @@ impl Leader {
             Mode::CancelWait => Ok(Answer::Nothing),
             Mode::Watch => self.watch(&batch.commands[0][1..]),
             Mode::Exec(watched) if !self.are_unmodified(watched)? => Ok(Answer::Nothing),
-            Mode::Exec(_) | Mode::Wait => self
-                .db
-                .atomically(|db| run_atomically(db, batch))
-                .map(|reply| self.executed_answer(batch_id, 1, reply)),
+            Mode::Exec(_) | Mode::Wait => {
+                self.db.atomically(|db| run_atomically(db, batch)).map(|reply| {
+                    let repeatable = (batch.mode != Mode::Wait).then_some(&batch.commands[..]);
+                    self.executed_answer(batch_id, 1, reply, repeatable)
+                })
+            }
         };
         self.origin = Some(batch_id.lane).filter(|_| !self.db.written.is_empty());
         if let Err(CommandError::Halt(halt)) = &done
@@ -112,7 +114,7 @@ impl Leader {
                 break;
             }
         }
-        Ok(self.executed_answer(batch_id, count, replies))
+        Ok(self.executed_answer(batch_id, count, replies, Some(&batch.commands[..count as usize])))
     }
 
     fn watch(&mut self, names: &[Bytes]) -> Result<Answer> {

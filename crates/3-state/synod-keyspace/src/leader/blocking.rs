@@ -118,8 +118,9 @@ impl Leader {
         self.db.caller.woken_by = Some(key.1.clone());
         let done = self.db.atomically(|db| run_atomically(db, &batch));
         self.publish_effects();
-        let answer =
-            done.map(|reply| self.executed_answer(batch_id, 1, reply)).or_else(failure_answer)?;
+        let answer = done
+            .map(|reply| self.executed_answer(batch_id, 1, reply, None))
+            .or_else(failure_answer)?;
         if matches!(answer, Answer::Executed(_) | Answer::Refused(_)) {
             self.write_receipt(batch_id, &answer)?;
             self.answers.extend(self.waiters.remove(lane).held.map(|id| (id, answer)));

@@ -33,7 +33,7 @@ impl Leader {
 
     pub(super) fn has_memory_for(&self, call: &Bytes) -> bool {
         self.long_replies.is_empty()
-            || self.long_replies.backlog_bytes(self.poll_clock.now_ms) <= self.transfer_limit_bytes
+            || !self.long_replies.must_pause(self.poll_clock.now_ms, self.transfer_limit_bytes)
             || self.is_fetch(call)
     }
 }

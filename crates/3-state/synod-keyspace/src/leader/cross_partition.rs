@@ -158,7 +158,7 @@ impl Leader {
             keys.into_iter().try_for_each(|key| unpack(db, (key, None)))?;
             Ok(reply)
         })?;
-        Ok(self.executed_answer(batch_id, 1, reply))
+        Ok(self.executed_answer(batch_id, 1, reply, None))
     }
 }
 

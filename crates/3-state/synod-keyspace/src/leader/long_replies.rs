@@ -1,7 +1,7 @@
 //! [`LongReplies`]: replies that are too long for a frame, kept until their callers have fetched them.
 //!
-//! The reply of a write cannot be made again. So at the limit the leader drops no unfetched reply, but runs
-//! no further command until the callers have caught up. They are nodes, which fetch without a pause.
+//! At the limit, the reply of a read is dropped, and its caller runs the read again. That of a write cannot
+//! be made again, so the leader runs no further command until the callers have caught up.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,31 @@ struct LongReply {
     last_seen_ms: u64,
     /// It is then kept only for a retry of the last part.
     is_fetched: bool,
+    is_read: bool,
+}
+
+impl LongReply {
+    fn is_abandoned(&self, now_ms: u64) -> bool {
+        now_ms.abs_diff(self.last_seen_ms) > ACTIVE_MS
+    }
 }
 
 impl LongReplies {
-    /// Fetched replies are dropped above `limit_bytes`.
-    pub fn insert(&mut self, now_ms: u64, batch_id: BatchId, bytes: Bytes, limit_bytes: usize) {
+    /// Returns whether the reply is kept.
+    pub fn insert(
+        &mut self,
+        now_ms: u64,
+        batch_id: BatchId,
+        bytes: Bytes,
+        is_read: bool,
+        limit_bytes: usize,
+    ) -> bool {
+        if backlog_bytes(self.unfetched()) > limit_bytes {
+            self.0.retain(|_, long| !(long.is_read && long.is_abandoned(now_ms)));
+        }
+        if is_read && backlog_bytes(self.unfetched()) > limit_bytes {
+            return false;
+        }
         while let Some(oldest) =
             self.0.values().min_by_key(|one| (!one.is_fetched, one.last_seen_ms))
             && self.bytes()
@@ -34,8 +54,9 @@ impl LongReplies {
         }
         self.0.insert(
             batch_id.lane,
-            LongReply { batch_id, bytes, last_seen_ms: now_ms, is_fetched: false },
+            LongReply { batch_id, bytes, last_seen_ms: now_ms, is_fetched: false, is_read },
         );
+        true
     }
 
     /// The part that starts at `from`, and whether more follows.
@@ -53,12 +74,14 @@ impl LongReplies {
         self.0.retain(|_, long| now_ms.abs_diff(long.last_seen_ms) <= CALLER_TIMEOUT_MS);
     }
 
-    /// The size of those that are being fetched. The longest is left out, so that one never stops the leader.
-    pub fn backlog_bytes(&self, now_ms: u64) -> usize {
-        let is_active =
-            |long: &&LongReply| !long.is_fetched && now_ms.abs_diff(long.last_seen_ms) <= ACTIVE_MS;
-        let lengths = self.0.values().filter(is_active).map(|long| long.bytes.len());
-        lengths.clone().sum::<usize>() - lengths.max().unwrap_or(0)
+    /// Not once a caller has given up: the queued calls are then overdue too, and each would cause a pause.
+    pub fn must_pause(&self, now_ms: u64, limit_bytes: usize) -> bool {
+        let mut writes = self.unfetched().filter(|long| !long.is_read);
+        backlog_bytes(writes.clone()) > limit_bytes && !writes.any(|long| long.is_abandoned(now_ms))
+    }
+
+    fn unfetched(&self) -> impl Iterator<Item = &LongReply> + Clone {
+        self.0.values().filter(|long| !long.is_fetched)
     }
 
     pub fn bytes(&self) -> usize {
@@ -68,6 +91,12 @@ impl LongReplies {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// The longest is left out, so that one reply of any size holds up no other.
+fn backlog_bytes<'a>(replies: impl Iterator<Item = &'a LongReply> + Clone) -> usize {
+    let lengths = replies.map(|long| long.bytes.len());
+    lengths.clone().sum::<usize>() - lengths.max().unwrap_or(0)
 }
 
 pub(super) const PART_BYTES: usize = 2 * 1024 * 1024;

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use synod_base::{Encoder, NodeId, ProposalId, Wire};
+use synod_resp::commands::{self, Spec};
 use synod_resp::partition::{Answer, Executed, Ticket};
 
 use super::Leader;
@@ -72,22 +73,29 @@ impl Leader {
         Ok(())
     }
 
+    /// `repeatable` are the executed commands if the caller can run them again, provided that they only read.
     pub(super) fn executed_answer(
         &mut self,
         batch_id: BatchId,
         count: u32,
         replies: Vec<u8>,
+        repeatable: Option<&[Vec<Bytes>]>,
     ) -> Answer {
         let (has_more, mut replies) = (replies.len() > PART_BYTES, Bytes::from(replies));
         if has_more {
-            let limit_bytes = self.transfer_limit_bytes;
-            self.long_replies.insert(
-                self.poll_clock.now_ms,
+            let reads = |words: &Vec<Bytes>| commands::find(words).is_ok_and(Spec::only_reads);
+            let is_read = repeatable.is_some_and(|all| all.iter().all(reads));
+            let (now_ms, limit_bytes) = (self.poll_clock.now_ms, self.transfer_limit_bytes);
+            replies = match self.long_replies.insert(
+                now_ms,
                 batch_id,
                 replies.clone(),
+                is_read,
                 limit_bytes,
-            );
-            replies.truncate(PART_BYTES);
+            ) {
+                true => replies.slice(..PART_BYTES),
+                false => Bytes::new(),
+            };
         }
         Answer::Executed(Executed { count, replies, has_more })
     }

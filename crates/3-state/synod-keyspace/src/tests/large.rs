@@ -74,13 +74,16 @@ fn a_subscriber_outlasts_a_busy_leader_but_not_its_own_silence() {
 }
 
 #[test]
-fn commands_wait_while_too_many_long_replies_are_unfetched_but_not_for_silent_callers() {
+fn commands_wait_while_too_many_long_replies_of_writes_are_unfetched_but_not_for_silent_callers() {
     let mut partition = Partition::new(Protocol::Resp2, 1000);
     partition.run(&["set".into(), "k".into(), large()]);
     let ticket = |lane| Ticket { lane, number: 1 };
     let calls = [1, 2, 3, 4, 5].map(|lane| {
-        let batch =
-            Batch { ticket: ticket(lane), commands: vec![words("get k")], ..Batch::default() };
+        let batch = Batch {
+            ticket: ticket(lane),
+            commands: vec![words("getex k persist")],
+            ..Batch::default()
+        };
         partition.send(Request::Run(batch))
     });
     let is_answered =
@@ -98,4 +101,21 @@ fn commands_wait_while_too_many_long_replies_are_unfetched_but_not_for_silent_ca
         partition.wall_clock_ms += 100;
         is_answered(&mut partition, calls[4])
     }));
+}
+
+#[test]
+fn long_replies_of_reads_are_dropped_at_the_limit_and_hold_up_nobody() {
+    let mut partition = Partition::new(Protocol::Resp2, 1000);
+    partition.run(&["set".into(), "k".into(), large()]);
+    let tickets = [1, 2, 3, 4].map(|lane| Ticket { lane, number: 1 });
+    for ticket in tickets {
+        partition.request(Request::Run(Batch {
+            ticket,
+            commands: vec![words("get k")],
+            ..Batch::default()
+        }));
+    }
+    let is_kept =
+        |ticket| partition.request(Request::More { ticket, from: 0 }) != Answer::Forgotten;
+    assert_eq!(tickets.map(is_kept), [true, true, true, false]);
 }

@@ -53,6 +53,7 @@ impl Node {
         self.answer_overdue(now);
         self.resend_snapshots(now);
         self.compact_log(effects);
+        self.state.txn_reads.end_turn();
         let header = self.header();
         if let Err(error) =
             self.state.hub.turn(now, header, &self.state.kv, &mut self.io.deliveries)

@@ -221,9 +221,9 @@ impl PartitionClient {
         partition: u32,
         batch: &mut Batch,
         mut answer: Answer,
-        started_at: Instant,
+        mut started_at: Instant,
     ) -> Result<Answer, CommandError> {
-        let mut lock_wait = None;
+        let (mut lock_wait, mut turn) = (None, None);
         loop {
             let is_long_read = matches!(&answer, Answer::Executed(executed)
                 if executed.has_more && was_read_only(batch, executed));
@@ -240,6 +240,10 @@ impl PartitionClient {
                 }
                 Ok(Answer::NeedsKey(key)) => {
                     return Box::pin(self.run_cross_partition(batch, vec![key])).await;
+                }
+                Err(_) if is_long_read && turn.is_none() => {
+                    turn = Some(Box::pin(self.service.repeated_reads.acquire()).await);
+                    started_at = Instant::now();
                 }
                 Err(_) if is_long_read && started_at.elapsed() < RETRY_TIMEOUT => {}
                 other => return other,

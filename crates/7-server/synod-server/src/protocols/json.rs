@@ -19,6 +19,7 @@ use serde_json::json;
 use synod_api::etcd::Rejection;
 use synod_api::etcd::json::{Call, calls, error, http_status};
 use synod_api::etcd::service::{MESSAGE_OVERHEAD_BYTES, Sender};
+use synod_base::MemoryBudget;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_net::auth::logins::{Logins, basic};
 use synod_net::response::{JSON, respond};
@@ -43,15 +44,26 @@ const MAX_BYTES_IN_PLACE: usize = 64 * 1024;
 /// A large range is built as a whole, and counts against the memory budget only once it is complete.
 const MAX_LARGE_RANGES: usize = 2;
 
+/// The copies of a message during its conversion: encoded, decoded, and as JSON.
+const CONVERSION_COPIES: usize = 3;
+
+/// What bounds the responses that are being built.
+#[derive(Clone)]
+struct Limits {
+    ranges: Arc<Semaphore>,
+    memory: MemoryBudget,
+}
+
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let services = routes(context);
     let logins = Logins::new(context.passwords.clone());
-    let ranges = Arc::new(Semaphore::new(MAX_LARGE_RANGES));
+    let (ranges, memory) = (Semaphore::new(MAX_LARGE_RANGES).into(), context.node.memory().clone());
+    let limits = Limits { ranges, memory };
     let routes = calls().into_iter().fold(Router::new(), |routes, call| {
         let (services, path, call) = (services.clone(), call.path, Arc::new(call));
-        let (logins, ranges) = (logins.clone(), ranges.clone());
+        let (logins, limits) = (logins.clone(), limits.clone());
         let handler = move |request| {
-            answer(services.clone(), logins.clone(), ranges.clone(), call.clone(), request)
+            answer(services.clone(), logins.clone(), limits.clone(), call.clone(), request)
         };
         routes.route(path, post(handler))
     });
@@ -61,7 +73,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 async fn answer(
     services: Router,
     logins: Logins,
-    ranges: Arc<Semaphore>,
+    limits: Limits,
     call: Arc<Call>,
     request: Request,
 ) -> Response {
@@ -92,7 +104,7 @@ async fn answer(
     {
         return error_response(&status);
     }
-    let mut answers = Answers { call, ranges, body: answer.into_body(), held: BytesMut::new() };
+    let mut answers = Answers { call, limits, body: answer.into_body(), held: BytesMut::new() };
     if answers.call.is_server_streaming {
         return respond(StatusCode::OK, JSON, Body::from_stream(lines(answers)));
     }
@@ -149,7 +161,7 @@ fn as_grpc(call: &Call, messages: &[Bytes]) -> axum::http::Request<Body> {
 struct Answers {
     call: Arc<Call>,
     body: Body,
-    ranges: Arc<Semaphore>,
+    limits: Limits,
     held: BytesMut,
 }
 
@@ -159,13 +171,14 @@ impl Answers {
         let mut turn = None;
         loop {
             if let Some(message) = self.take_held() {
+                let _counted = self.limits.memory.charge(CONVERSION_COPIES * message.len());
                 let call = self.call.clone();
                 let text = convert(message.len(), move || call.write(message)).await?;
                 return text.map(Some).map_err(|error| Status::internal(error.to_string()));
             }
             let is_large = self.next_length().is_some_and(|length| length > MAX_BYTES_IN_PLACE);
             if is_large && turn.is_none() && self.call.method.ends_with("/Range") {
-                turn = self.ranges.clone().acquire_owned().await.ok();
+                turn = self.limits.ranges.clone().acquire_owned().await.ok();
             }
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             let frame = frame.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -194,7 +207,12 @@ impl Answers {
             return None;
         }
         self.held.advance(FRAME_HEAD_BYTES);
-        Some(self.held.split_to(length).freeze())
+        let message = self.held.split_to(length).freeze();
+        if self.held.is_empty() {
+            // Otherwise an idle watch would keep the allocation.
+            self.held = BytesMut::new();
+        }
+        Some(message)
     }
 }
 

@@ -42,6 +42,8 @@ fn stalled_ranges_and_watches_stay_within_the_budget() {
         &address,
         &grpc_call("/etcdserverpb.Watch/Watch", &from_revision_1),
     );
+    let txn_from_a_to_aad = b"\x12\x0a\x0a\x08\x0a\x01a\x12\x03aad";
+    check_stalled_clients(node, &address, &grpc_call("/etcdserverpb.KV/Txn", txn_from_a_to_aad));
     let (status, all) =
         http::send(&address, "POST", "/v3/kv/range", r#"{"key":"YQ==","range_end":"Yg=="}"#)
             .unwrap();

@@ -11,6 +11,9 @@ fn stalled_readers_and_writers_stay_within_the_budget() {
     let (address, value) = (nodes.address(0), large_value(5));
     assert_eq!(nodes.client(0).call_until_executed(&[&b"set"[..], b"k", &value]), Reply::OK);
     check_stalled_clients(&mut nodes.nodes[0], &address, b"get k\r\nget k\r\n");
+    assert!(
+        nodes.client(0).call_until_executed(&["get", "k"]) == Reply::Bulk(value.clone().into())
+    );
     let half_sent = [&b"*3\r\n$3\r\nset\r\n$1\r\nk\r\n$9000000\r\n"[..], &value].concat();
     check_stalled_clients(&mut nodes.nodes[0], &address, &half_sent);
 }
