@@ -36,6 +36,7 @@ fn fill_and_stop(brokers: &mut Brokers) -> Vec<Vec<PathBuf>> {
     }
     for node in &mut brokers.cluster.nodes {
         assert!(node.process().interrupt().success());
+        node.kill();
     }
     brokers.cluster.nodes.iter().map(segment_files).collect()
 }
