@@ -8,7 +8,7 @@ use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::mount::way_to_mount;
 use synod_testkit::process::Process;
 use synod_testkit::web_client::WebClient;
-use synod_testkit::{refused, succeed, synod};
+use synod_testkit::{TIMEOUT, refused, succeed, synod};
 
 /// Both ann and joe may submit jobs. Only ann may read `pay/`.
 fn start(arguments: &[&str]) -> Option<Cluster> {
@@ -49,6 +49,12 @@ fn start_worker(cluster: &Cluster, wrapper: &[String]) -> Process {
     worker
 }
 
+fn succeeds_as_ann(cluster: &Cluster, job: &[&str]) -> bool {
+    let mut command = synod(job);
+    command.args(["--endpoints", &cluster.endpoints()]).env("SYNOD_USER", "ann:a");
+    Process::start("job", &mut command, cluster.folder()).wait(TIMEOUT).success()
+}
+
 fn path(cluster: &Cluster, name: &str) -> String {
     cluster.folder().join(name).to_str().unwrap().to_owned()
 }
@@ -73,7 +79,7 @@ fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
             "-mapper",
             "sh -c \"cat >&2; exit 1\"",
         ];
-        assert!(!synod(&job).args(ann).output().unwrap().status.success());
+        assert!(!succeeds_as_ann(&cluster, &job));
 
         let (node, list) = (WebClient::at(&at), "/jobs/api/v1/jobs");
         node.logged_in("ann:a").wait_for(list, "salary");
@@ -132,7 +138,7 @@ fn a_node_and_a_worker_fetch_each_others_map_outputs() {
     let (at, files) =
         (cluster.endpoints(), ["-input", &first, "-input", &second, "-output", &output]);
     let job = ["streaming", "-mapper", &mapper, "-reducer", &reducer, "-numReduceTasks", "2"];
-    succeed(&[&job[..], &files, &["--endpoints", &at, "--user", "ann:a"]].concat());
+    assert!(succeeds_as_ann(&cluster, &[&job[..], &files].concat()));
 
     let node = WebClient::at(&at);
     let id = json(&node, "/jobs/api/v1/jobs")["jobs"][0]["id"].as_str().unwrap().to_owned();
