@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use synod::client::{Consistency, Kv};
+use synod::client::{Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
 use synod_resp::Reply;
 use synod_testkit::load::{Load, remote, runtime};
@@ -54,35 +54,38 @@ fn check_reads(count: usize) {
     });
 }
 
-/// Reads from every node on a fixed schedule while `work` runs. A latency counts from the scheduled time, so
-/// one blocking sync makes 18 reads late, which the 98th percentile shows in any run of under 9 s.
+/// Reads from every node while `work` runs. A read does not wait for the one before it, so
+/// one blocking sync makes about 16 reads late, which the 98th percentile shows in any run of under 8 s.
 fn assert_fast_reads(endpoints: &[String], what: &str, work: impl FnOnce() + Send) {
     let runtime = runtime();
     let _context = runtime.enter();
     let clients = Vec::from_iter(endpoints.chunks(1).map(remote));
-    let read_all = || {
-        for client in &clients {
-            let request = RangeRequest { range: KeyRange::one("key"), ..RangeRequest::default() };
-            let read = client.range(request, Consistency::Serializable);
-            assert_eq!(runtime.block_on(read).unwrap().1.kvs.len(), 1);
-        }
-    };
-    read_all();
-    let mut latencies = Vec::new();
+    for client in &clients {
+        runtime.block_on(read(client.clone()));
+    }
+    let mut reads = Vec::new();
     thread::scope(|scope| {
-        let (work, mut schedule) = (scope.spawn(work), tokio::time::interval(READ_INTERVAL));
-        let mut end = None;
-        loop {
-            let due = runtime.block_on(schedule.tick()).into_std();
-            if work.is_finished() && due > *end.get_or_insert_with(Instant::now) {
-                break;
-            }
-            read_all();
-            latencies.push(due.elapsed());
+        let work = scope.spawn(work);
+        while !work.is_finished() {
+            reads.extend(clients.iter().map(|client| runtime.spawn(read(client.clone()))));
+            runtime.block_on(tokio::time::sleep(READ_INTERVAL));
         }
     });
-    latencies.sort_unstable();
-    let [median, p98, max] = [50, 98, 100].map(|at| latencies[(latencies.len() - 1) * at / 100]);
-    println!("{what}: {} reads, median {median:?}, p98 {p98:?}, maximum {max:?}", latencies.len());
-    assert!(p98 < MAX_READ, "reads waited during {what}");
+    let all = Vec::from_iter(reads.into_iter().map(|read| runtime.block_on(read).unwrap()));
+    for (node, endpoint) in endpoints.iter().enumerate() {
+        let mut own = Vec::from_iter(all.iter().copied().skip(node).step_by(endpoints.len()));
+        own.sort_unstable();
+        let [median, p98, max] = [50, 98, 100].map(|rank| own[(own.len() - 1) * rank / 100]);
+        println!("{what}: {} reads, median {median:?}, p98 {p98:?}, maximum {max:?}", own.len());
+        assert!(p98 < MAX_READ, "reads from {endpoint} waited during {what}");
+    }
+}
+
+/// Returns the latency of a serializable read.
+async fn read(client: Remote) -> Duration {
+    let request = RangeRequest { range: KeyRange::one("key"), ..RangeRequest::default() };
+    let sent = Instant::now();
+    let (_, found) = client.range(request, Consistency::Serializable).await.unwrap();
+    assert_eq!(found.kvs.len(), 1);
+    sent.elapsed()
 }
