@@ -42,8 +42,6 @@ fn stalled_ranges_and_watches_stay_within_the_budget() {
         &address,
         &grpc_call("/etcdserverpb.Watch/Watch", &from_revision_1),
     );
-    let txn_from_a_to_aad = b"\x12\x0a\x0a\x08\x0a\x01a\x12\x03aad";
-    check_stalled_clients(node, &address, &grpc_call("/etcdserverpb.KV/Txn", txn_from_a_to_aad));
     let (status, all) =
         http::send(&address, "POST", "/v3/kv/range", r#"{"key":"YQ==","range_end":"Yg=="}"#)
             .unwrap();
@@ -70,5 +68,19 @@ fn incomplete_bodies_get_large_requests_refused_until_they_are_evicted() {
     let large = " ".repeat(8 << 20) + r#"{"key":"YQ=="}"#;
     wait_for("room", TIMEOUT, || {
         http::send(&address, "POST", "/v3/kv/put", &large).filter(|own| own.0 == 200)
+    });
+}
+
+#[test]
+fn large_read_transactions_are_refused_at_the_limit() {
+    let mut cluster = Cluster::start_with(1, BUDGET);
+    let (address, node) = (cluster.endpoints(), &mut cluster.nodes[0]);
+    ('h'..='j').for_each(|last| assert_eq!(put(&address, last), Some(200)));
+    let from_a_to_b = grpc_call("/etcdserverpb.KV/Txn", b"\x12\x08\x0a\x06\x0a\x01a\x12\x01b");
+    let before = node.process().resident_bytes();
+    let _clients = [(); CLIENTS].map(|()| stalled_client(&address, &from_a_to_b));
+    wait_for("refusals", TIMEOUT, || {
+        assert!(node.process().resident_bytes() < before + (160 << 20));
+        (metric(node, "synod_memory_refusals_total") > 50).then_some(())
     });
 }
