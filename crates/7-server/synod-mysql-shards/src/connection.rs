@@ -30,6 +30,8 @@ pub struct Connection {
     pub(crate) has_insert_id: bool,
     /// Only a reset makes it fit for another session.
     pub(crate) has_private_state: bool,
+    /// The server may have recorded statements for `SHOW PROFILES`. MariaDB keeps them over a reset.
+    pub(crate) has_profiles: bool,
     pub(crate) statements: StatementCache,
 }
 
@@ -92,6 +94,7 @@ impl Connection {
             variables: Arc::default(),
             has_insert_id: false,
             has_private_state: false,
+            has_profiles: false,
             statements: StatementCache::default(),
         })
     }

@@ -134,6 +134,9 @@ impl Pool {
     ) -> Option<Box<Entry>> {
         let mut entry = self.take_idle(capabilities, borrower, max_reserved)?;
         if !entry.belongs_to(borrower) {
+            if entry.connection.has_profiles {
+                return None;
+            }
             entry.has_foreign_diagnostics = true;
             if entry.connection.has_private_state {
                 // The caller then opens a connection, which reports the cause if it persists.

@@ -52,6 +52,7 @@ impl Connection {
         if READ_AT_PREPARE.iter().any(|name| self.variables.get(*name) != variables.get(*name)) {
             self.close_statements(|_, _| true);
         }
+        self.has_profiles |= variables.contains_key("profiling");
         self.variables = variables;
         self.has_private_state |= self.has_lasting_variables();
     }

@@ -52,14 +52,14 @@ fn restrictions_apply_as_on_one_server() {
 
 const PROGRAMS: [&str; 3] = [
     "CREATE FUNCTION leave_state() RETURNS INT DETERMINISTIC BEGIN
-        SET @secret = 7, foreign_key_checks = 0;
+        SET @secret = 7, default_week_format = 3;
         CREATE TEMPORARY TABLE scratch (n INT);
         RETURN GET_LOCK(CONCAT('own', CONNECTION_ID()), 0);
     END",
     "CREATE VIEW hidden AS SELECT leave_state()",
     "CREATE TRIGGER noted BEFORE INSERT ON notes FOR EACH ROW SET NEW.body = leave_state()",
 ];
-const STATE: &str = "SELECT @secret, @@foreign_key_checks, \
+const STATE: &str = "SELECT @secret, @@default_week_format, \
     IS_USED_LOCK(CONCAT('own', CONNECTION_ID())) IS NOT NULL";
 
 #[test]
@@ -71,21 +71,26 @@ fn what_a_stored_program_leaves_reaches_only_its_own_session() {
         primary.execute(sql);
     }
     let assert_clean = |client: &mut Client| {
-        assert_eq!(client.text(STATE), "NULL,1,0");
+        assert_eq!(client.text(STATE), "NULL,0,0");
         assert_eq!(client.error("SELECT * FROM scratch").code, 1146);
     };
     for sql in ["SELECT leave_state()", "SELECT * FROM hidden", "INSERT INTO notes () VALUES ()"] {
         let (mut owner, mut other) = (deployment.connect(), deployment.connect());
         owner.execute(sql);
         assert_clean(&mut other);
-        assert_eq!(owner.text(STATE), "7,0,1", "{sql}");
+        assert_eq!(owner.text(STATE), "7,3,1", "{sql}");
     }
 
     // Sessions now take over each other's connections. The function fails if it finds its table.
     primary.execute("SET GLOBAL max_connections = 10");
+    let mut profiled = deployment.connect();
+    profiled.execute("SET profiling = 1");
+    profiled.execute("SELECT 'secret'");
+    drop(profiled);
     let mut clients = Vec::from_iter((0..20).map(|_| deployment.connect()));
     for client in &mut clients {
         assert_eq!(client.number("SELECT leave_state()"), 1);
+        assert_eq!(client.text("SHOW PROFILES"), "");
     }
     assert_clean(&mut deployment.connect());
     drop(clients);

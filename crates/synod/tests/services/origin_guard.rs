@@ -41,14 +41,21 @@ fn every_port_refuses_foreign_pages_on_every_path() {
     let help = succeed(&["server", "--help"]);
     let names =
         help.lines().filter_map(|line| line.trim().strip_prefix("--listen-")?.split(' ').next());
-    let names = names.filter(|name| !["client", "peer"].contains(name) && !PROXIES.contains(name));
+    let names =
+        names.filter(|name| !["client", "peer", "dns"].contains(name) && !PROXIES.contains(name));
     let names = BTreeSet::from_iter(names);
     assert!(names.contains("consul") && names.contains("metrics"), "{names:?}");
     let ports = Ports::claim(names.len() as u16 + 3);
     let mut addresses =
         BTreeMap::from_iter(names.into_iter().zip((3..).map(|at| ports.address(at))));
-    let flags = Vec::from_iter(addresses.iter().map(|(name, at)| format!("--listen-{name}={at}")));
-    let cluster = Cluster::start_with(1, &Vec::from_iter(flags.iter().map(String::as_str)));
+    let mut flags =
+        Vec::from_iter(addresses.iter().map(|(name, at)| format!("--listen-{name}={at}")));
+    // DNS cannot use a claimed port, because the claim is a UDP socket.
+    flags.push("--listen-dns=127.0.0.1:0".into());
+    let mut cluster = Cluster::start_with(1, &Vec::from_iter(flags.iter().map(String::as_str)));
+    let output = cluster.nodes[0].process().wait_for_output(|output| output.contains("DNS at "));
+    let dns = output.split("DNS at ").nth(1).and_then(|rest| rest.lines().next());
+    addresses.insert("dns", dns.unwrap().to_owned());
     let [worker, admin, proxy] = [0, 1, 2].map(|at| ports.address(at));
     let _worker = start(&cluster, &["worker", "--data", "worker", "--listen", &worker]);
     let _gateway = start(&cluster, &["gateway", "--listen", &proxy, "--listen-admin", &admin]);

@@ -73,5 +73,5 @@ fn no_page_is_wider_than_a_phone_or_takes_text_for_markup() {
     // Without TLS the browser gets nothing by a name that the node does not know.
     browser
         .open(&format!("http://{}", bench.web_client.address.replace("127.0.0.1", "synod.test")));
-    browser.assert_contains("rejects this host name");
+    browser.assert_contains("requests to this host name are not allowed");
 }
