@@ -75,7 +75,8 @@ impl SmallDisk {
     pub fn fill(&self, leave_bytes: u64) {
         let ballast = File::options().append(true).create(true).open(self.path("ballast"));
         let mut ballast = ballast.expect("there is room for a name");
-        loop {
+        // Space that the node releases meanwhile stays free.
+        for _ in 0..=self.free_bytes() / PIECE_BYTES as u64 {
             if self.free_bytes() <= leave_bytes {
                 return;
             }

@@ -27,10 +27,9 @@ fn a_topic_that_fills_the_disk_stops_no_lock_and_can_be_deleted_without_free_spa
         let flood = async { while producer.send(record.clone()).await.is_ok() {} };
         // The producer retries for a long time, so the refusal is seen in the metrics.
         let full = async {
-            let mut checks = tokio::time::interval(Duration::from_millis(100));
             let mut full_checks = 0;
-            while full_checks < 30 {
-                checks.tick().await;
+            while full_checks < 10 {
+                tokio::time::sleep(Duration::from_millis(300)).await;
                 full_checks =
                     if has_metric(disk, "synod_disk_bulk_full 1") { full_checks + 1 } else { 0 };
                 assert!(has_metric(disk, "synod_disk_full 0"));
@@ -47,7 +46,7 @@ fn a_topic_that_fills_the_disk_stops_no_lock_and_can_be_deleted_without_free_spa
     run(disk, "services register web 127.0.0.1:1");
     assert!(disk.free_bytes() > RESERVE_BYTES && http::is_healthy(&disk.node.client()));
 
-    disk.fill(RESERVE_BYTES / 8);
+    disk.fill(0);
     wait_for("the node to release space", TIMEOUT, || {
         (disk.free_bytes() > RESERVE_BYTES / 4).then_some(())
     });
@@ -87,13 +86,17 @@ fn a_full_follower_keeps_its_reserve_and_recovers_when_files_are_removed() {
 
 #[test]
 fn a_node_that_cannot_write_does_not_serve_its_outdated_state() {
-    let ports = Ports::claim(2);
-    let (dns, kafka) = (ports.address(0), ports.address(1));
-    let own = ["--disk-reserve-bytes", "0", "--listen-dns", &dns, "--listen-kafka", &kafka];
+    let ports = Ports::claim(1);
+    let kafka = ports.address(0);
+    let own =
+        ["--disk-reserve-bytes", "0", "--listen-dns", "127.0.0.1:0", "--listen-kafka", &kafka];
     let nodes = [("n1", 900, &own[..0]), ("n2", 900, &own[..0]), ("n3", 160, &own[..])];
     let mounted = nodes.map(|(name, size, flags)| SmallDisk::mount_for(name, size, flags));
     let Some(mut disks) = Option::<Vec<_>>::from_iter(mounted) else { return };
     start_cluster(&mut disks);
+    let has_address = |output: &str| output.contains("DNS at ") && output.ends_with('\n');
+    let output = disks[2].node.process().wait_for_output(has_address);
+    let dns = output.split_once("DNS at ").unwrap().1.lines().next().unwrap().to_owned();
     let (stuck, runtime) = (&disks[2], runtime());
     run(stuck, "services register web 127.0.0.1:1");
     run(stuck, "topics create logs");
