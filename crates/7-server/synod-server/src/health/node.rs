@@ -11,7 +11,7 @@ use synod_node::{Request, RequestError, Response};
 use synod_protocol::Context;
 use synod_state::kv::{KeyRange, RangeRequest};
 use tokio::sync::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::replicas::{Replicas, cluster_view};
 use crate::data_folder::{DataFolder, Presence};
@@ -21,6 +21,7 @@ use crate::data_folder::{DataFolder, Presence};
 pub(crate) struct NodeHealth {
     node: NodeHandle,
     id: NodeId,
+    started_at: Instant,
     /// Locked during a check, so that a hung disk blocks only one thread.
     directory: Arc<Mutex<Presence>>,
     /// The partitions have caught up since the node started or last failed a check. Later lag is ignored,
@@ -45,6 +46,8 @@ pub(crate) enum Unhealthy {
     DirectoryTimedOut,
     #[error("partitions that are still catching up: {0}")]
     Lagging(usize),
+    #[error("waiting for the leaders of its partitions")]
+    LagUnknown,
 }
 
 impl NodeHealth {
@@ -52,6 +55,7 @@ impl NodeHealth {
         Ok(NodeHealth {
             node: context.node.clone(),
             id: context.node_id,
+            started_at: Instant::now(),
             directory: Arc::new(Mutex::new(Presence::of(folder)?)),
             has_caught_up: Arc::default(),
         })
@@ -80,10 +84,14 @@ impl NodeHealth {
             return Ok(());
         }
         let nodes: Vec<NodeId> = view.members.iter().map(|member| member.id).collect();
-        let is_done = |all: &Replicas| all.is_complete(&nodes) && all.lagging_on(self.id) == 0;
+        let is_done = |all: &Replicas| all.lagging_on(self.id) == 0;
         let replicas = Replicas::observe(&self.node, &nodes, is_done).await;
         match replicas.lagging_on(self.id) {
-            0 => self.has_caught_up.store(true, Ordering::Relaxed),
+            0 if replicas.is_lag_known(self.id, &nodes) => {
+                self.has_caught_up.store(true, Ordering::Relaxed)
+            }
+            0 if self.started_at.elapsed() < LEADER_WAIT => return Err(Unhealthy::LagUnknown),
+            0 => {}
             // Waiting does not help with a full disk.
             _ if replicas.is_full(self.id) || self.is_disk_full().await => {}
             count => return Err(Unhealthy::Lagging(count)),
@@ -137,3 +145,6 @@ impl NodeHealth {
 }
 
 pub(super) const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// For this long after the start, a partition without a known leader is assumed to be electing one.
+const LEADER_WAIT: Duration = Duration::from_secs(15);

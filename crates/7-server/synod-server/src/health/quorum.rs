@@ -181,6 +181,15 @@ mod tests {
     }
 
     #[test]
+    fn the_lag_is_unknown_without_the_report_of_the_leader() {
+        for (silent, is_known) in [(0, false), (1, true), (2, false)] {
+            let mut reports = reports([50; 3]);
+            reports.remove(silent);
+            assert_eq!(observed(reports).is_lag_known(NODES[2], &NODES), is_known);
+        }
+    }
+
+    #[test]
     fn five_voters_can_spare_a_second_node_and_four_cannot() {
         let voters = [1, 2, 3, 4, 5].map(NodeId);
         let fault = |node| (node == voters[1]).then_some(Fault::Down);

@@ -101,12 +101,21 @@ impl Replicas {
         }
     }
 
+    /// Whether the reports show how far this node is behind: they come from it, from most of `nodes`, and from
+    /// the leaders of all its groups.
+    pub fn is_lag_known(&self, node: NodeId, nodes: &[NodeId]) -> bool {
+        let mut own = self.groups().into_values().filter(|one| one.report.voters.contains(&node));
+        self.is_complete(&[node])
+            && 2 * self.overview.surveys.len() > nodes.len()
+            && own.all(|status| self.overview.can_serve(&status))
+    }
+
     /// The number of groups in which this voter is behind, and has an intact leader to catch up from.
     pub fn lagging_on(&self, node: NodeId) -> usize {
         let lagging = self.groups().into_iter().filter(|(group, status)| {
             status.report.voters.contains(&node)
                 && self.overview.can_serve(status)
-                && self.fault(status.node, *group).is_none()
+                && !self.quarantined.contains(&(status.node, *group))
                 && matches!(self.fault(node, *group), Some(Fault::Lagging | Fault::Down))
         });
         lagging.count()
