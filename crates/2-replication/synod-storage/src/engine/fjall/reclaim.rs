@@ -22,7 +22,7 @@ use super::compaction::next_rewrite;
 use super::error::from_tree;
 use super::tree::{NO_SNAPSHOTS, Tree, lock};
 use super::view::View;
-use crate::engine::EngineError;
+use crate::engine::{EngineError, MAX_WORKING_BYTES};
 
 /// Decides when a pass is worth its cost, which is a rewrite of all tables.
 pub(super) struct ReclaimTimer {
@@ -93,10 +93,12 @@ impl Tree {
     /// Returns whether all steps were done.
     fn run_pass(&self, cancelled: &AtomicBool) -> Result<bool, EngineError> {
         self.wait_for_flush(self.request_flush())?;
-        let mut output_bytes = self.version().table_bytes();
+        // Only the working space is kept free for compactions. A larger one leaves half of the rest.
+        let with_margin = |bytes: u64| bytes + bytes.saturating_sub(MAX_WORKING_BYTES / 2);
+        let mut output_bytes = with_margin(self.version().table_bytes());
         if output_bytes > self.room_bytes() {
             self.drop_dead_tables(cancelled)?;
-            output_bytes = self.live_table_bytes()?;
+            output_bytes = with_margin(self.live_table_bytes()?);
         }
         let may_continue =
             || self.has_room_for(output_bytes).map(|fits| fits && !cancelled.load(Relaxed));
