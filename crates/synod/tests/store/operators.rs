@@ -17,13 +17,14 @@ fn status_shows_the_disk_and_the_memory_that_a_node_really_takes() {
     succeed(&["put", "large", &large, "--endpoints", &client]);
     let data = cluster.nodes[0].data();
     // The node prepares its next log file in the background, so both sides grow for a moment.
-    let row = wait_for("a DISK that is the folder's", TIMEOUT, || {
+    let (row, log) = wait_for("a DISK that is the folder's", TIMEOUT, || {
         let row = status_row(&client);
-        let in_files = bytes_below(&data.join("wal")) + bytes_below(&data.join("engine"));
-        about(size(&row[DISK]), in_files, 5).then_some(row)
+        let log = bytes_below(&data.join("wal"));
+        let is_prepared = data.join("wal/spare-0").exists();
+        let in_files = log + bytes_below(&data.join("engine"));
+        (is_prepared && about(size(&row[DISK]), in_files, 1)).then_some((row, log))
     });
     assert_eq!((&*row[0], &*row[ROLE]), ("n1", "leader"));
-    let log = bytes_below(&data.join("wal"));
     assert!(log > 100_000, "the value is in the log");
     assert!(size(&row[DISK]) >= log / 100 * 99, "{row:?}: the log is in it");
     let resident = cluster.nodes[0].process().resident_bytes();
