@@ -22,6 +22,19 @@ pub(super) struct OfflineNode {
 }
 
 impl OfflineNode {
+    /// As of the entries that it knows to be committed, which the engine may lack. The member stays usable.
+    pub fn is_only_member(
+        folder: &Path,
+        identity: &Identity,
+        engine: Arc<dyn Engine>,
+    ) -> Result<bool, ServerError> {
+        let (disk, config) = (Arc::new(RealDisk::new(folder)), offline_config(identity));
+        let (mut node, _wal) = boot(disk, engine, config, Start::Restart, NOW)?;
+        // Its output is dropped, as by a crash.
+        node.turn(NOW, &mut Effects::default());
+        Ok(node.members().iter().map(|member| member.id).eq([identity.node]))
+    }
+
     /// Applies all entries of all logs. A follower does not know which of them are committed, and any may
     /// have been acknowledged. Afterwards the member must never take part in its cluster again.
     pub fn with_whole_log(

@@ -13,8 +13,6 @@ use std::time::UNIX_EPOCH;
 
 use synod_archive::{BackupError, Manifest, Reader, Record};
 use synod_base::{GroupId, address};
-use synod_node::BootError;
-use synod_node::meta::Applied;
 use synod_request::groups::{BackupCall, CallError, CallResult, Outcome};
 use synod_storage::engine::{Engine, EngineError, FjallEngine, FjallOptions};
 use synod_tables::{Capture, CapturedPartition, Section};
@@ -79,9 +77,8 @@ pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, Re
             let identity = folder.identity()?.ok_or(RecoverError::NoData)?;
             let engine =
                 Arc::new(FjallEngine::open(&folder.engine_path(), FjallOptions::default())?);
-            let applied =
-                Applied::load(&*engine).map_err(|e| ServerError::from(BootError::from(e)))?;
-            if resumed.is_none() && applied.members.keys().eq([&identity.node]) {
+            folder.upgrade_format()?;
+            if resumed.is_none() && OfflineNode::is_only_member(data, &identity, engine.clone())? {
                 return Ok(None);
             }
             // An earlier recovery may have left its copy.

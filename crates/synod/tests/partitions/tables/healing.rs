@@ -215,3 +215,12 @@ fn rows_and_redis_keys_count_toward_the_quota() {
         (run("put k v") && redis.ask("set k v") == Reply::OK).then_some(())
     });
 }
+
+#[test]
+fn recover_sees_a_member_that_was_added_just_before_a_crash() {
+    let mut op = Operator::of(1);
+    op.add("n2");
+    op.cluster.nodes.iter_mut().for_each(|node| node.kill());
+    let data = op.cluster.nodes[0].data();
+    has(&succeed(&["recover", "--data", data.to_str().unwrap()]), "is now a new cluster");
+}

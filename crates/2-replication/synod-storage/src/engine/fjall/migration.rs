@@ -1,7 +1,8 @@
 //! Migrates the engine of format versions 1 to 3, a fjall database with a journal, by copying it.
 //!
-//! The old database is the valid one until its `version` file is removed, which follows a complete and
+//! The old database is the valid one until its `version` file is replaced, which follows a complete and
 //! durable copy. So an interrupted migration starts again, and a failed one leaves the data as it was.
+//! fjall refuses the new `version` file, so an older release cannot start an empty database beside the copy.
 
 mod journal;
 
@@ -19,13 +20,13 @@ use crate::engine::{Engine, EngineError, Scope, Space, WriteBatch};
 pub(super) fn run(path: &Path, options: FjallOptions) -> Result<(), EngineError> {
     let (marker, old_trees) = (path.join("version"), path.join("keyspaces"));
     let exists = |path: &Path| path.try_exists().map_err(from_io);
-    if exists(&marker)? {
-        copy(path, options)?;
-        fs::remove_file(marker).map_err(from_io)?;
-    } else if !exists(&old_trees)? {
+    if !exists(&old_trees)? {
         return Ok(());
-    } else if !exists(&path.join(PARTITIONS))? {
+    } else if !exists(&marker)? {
         return Err(EngineError::Damaged(format!("{} is missing", marker.display())));
+    } else if fs::read(&marker).map_err(from_io)? != MIGRATED {
+        copy(path, options)?;
+        replace_marker(&marker).map_err(from_io)?;
     }
     sync_directory(path)?;
     let journals = journal::list(path).map_err(from_io)?;
@@ -86,6 +87,13 @@ fn copy_tree(old: &Keyspace, space: Option<Space>, new: &FjallEngine) -> Result<
     new.write(batch)
 }
 
+fn replace_marker(marker: &Path) -> io::Result<()> {
+    let temporary = marker.with_extension("new");
+    fs::write(&temporary, MIGRATED)?;
+    fs::File::open(&temporary)?.sync_all()?;
+    fs::rename(temporary, marker)
+}
+
 fn remove_directory(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
@@ -105,6 +113,8 @@ fn from_fjall(error: fjall::Error) -> EngineError {
 /// Without a space, each key starts with the number of its own.
 const OLD_TREES: [(&str, Option<Space>); 3] =
     [("history", Some(Space::History)), ("others", None), ("data", Some(Space::Data))];
+
+const MIGRATED: &[u8] = b"synod format 4\n";
 
 const BATCH_BYTES: usize = 256 * 1024;
 

@@ -249,9 +249,11 @@ fn a_migration_that_was_interrupted_before_or_after_the_switch_is_completed() {
     for has_switched in [false, true] {
         let folder = image.with(&image.journal);
         super::copy(folder.path(), FjallOptions::default()).unwrap();
-        let lost = if has_switched { "version" } else { "coordination/current" };
-        fs::remove_file(folder.path().join(lost)).unwrap();
-        goes_on_after(folder.path(), 3, lost);
+        match has_switched {
+            true => replace_marker(&folder.path().join("version")).unwrap(),
+            false => fs::remove_file(folder.path().join("coordination/current")).unwrap(),
+        }
+        goes_on_after(folder.path(), 3, "interrupted");
         assert!(!folder.path().join("keyspaces").exists() && !folder.path().join("0.jnl").exists());
     }
 }
@@ -262,4 +264,15 @@ fn an_old_database_without_its_version_file_is_not_deleted() {
     fs::remove_file(folder.path().join("version")).unwrap();
     assert!(matches!(open(folder.path()), Err(EngineError::Damaged(_))));
     assert!(folder.path().join("0.jnl").exists());
+}
+
+#[test]
+fn an_older_release_cannot_open_or_harm_a_migrated_directory() {
+    let Image { folder, .. } = image(2);
+    drop(open(folder.path()).unwrap());
+    assert!(matches!(
+        Database::builder(folder.path()).open(),
+        Err(fjall::Error::InvalidVersion(_))
+    ));
+    goes_on_after(folder.path(), 2, "after the older release");
 }
