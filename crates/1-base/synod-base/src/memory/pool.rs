@@ -116,7 +116,11 @@ impl Pool {
 
     /// Half of the limit is enough for any size. So every request can run, and only one exceeds the limit.
     fn take_if_free(&self, bytes: u64) -> bool {
-        let most_used = self.limit_bytes - bytes.min(self.limit_bytes / 2);
+        let most_used = match bytes < self.limit_bytes / 2 {
+            // One large holder leaves the other half to smaller requests.
+            true => self.limit_bytes - bytes + self.excess_bytes.load(SeqCst),
+            false => self.limit_bytes - self.limit_bytes / 2,
+        };
         let mut used = self.used_bytes();
         while used <= most_used {
             match self.used_bytes.compare_exchange_weak(used, used + bytes, SeqCst, SeqCst) {

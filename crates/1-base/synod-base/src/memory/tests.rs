@@ -30,7 +30,7 @@ fn the_shares_leave_headroom() {
 #[test]
 fn waiters_are_served_in_order_and_only_small_reservations_overtake_them() {
     let budget = budget();
-    let held = budget.try_reserve(15 * MB).unwrap();
+    let held = [7, 8].map(|size| budget.try_reserve(size * MB).unwrap());
     let (mut first, mut second) = (budget.reserve(8 * MB), budget.reserve(MB));
     assert!(poll(&mut first).is_none() && poll(&mut second).is_none());
     assert!(budget.try_reserve(SMALL_BYTES + 1).is_err());
@@ -44,7 +44,7 @@ fn waiters_are_served_in_order_and_only_small_reservations_overtake_them() {
 #[test]
 fn a_cancelled_waiter_lets_the_next_one_in() {
     let budget = budget();
-    let _held = budget.charge(15 * MB);
+    let _held = [7, 8].map(|size| budget.charge(size * MB));
     let (mut first, mut second) = (budget.reserve(8 * MB), budget.reserve(MB));
     assert!(poll(&mut first).is_none() && poll(&mut second).is_none());
     drop(first);
@@ -56,6 +56,7 @@ fn one_reservation_at_a_time_may_exceed_the_limit() {
     let budget = budget();
     let _other = budget.charge(MB);
     let first = budget.try_reserve(500 * MB).unwrap();
+    assert!(budget.try_reserve(MB).is_ok(), "smaller ones still pass");
     let mut second = budget.reserve(500 * MB);
     assert!(poll(&mut second).is_none());
     drop(first);

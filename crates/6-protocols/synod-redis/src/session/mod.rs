@@ -280,7 +280,9 @@ impl<'a> Session<'a> {
         let (mut reply, started_at) = (Vec::new(), Instant::now());
         let done = match &mut self.transaction {
             Some(transaction) if !controls_transaction => {
-                transaction.queue(spec, words).encode(self.protocol, &mut reply);
+                transaction
+                    .queue(spec, words, self.connection.memory.account())
+                    .encode(self.protocol, &mut reply);
                 Ok(())
             }
             _ if spec.name == "exec" => self.exec(&mut reply).await,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use synod_base::MemoryBudget;
 use synod_resp::commands::{LOCAL, Spec};
 use synod_resp::limits::{MAX_CALL_BYTES, MAX_COMMAND_BYTES};
 use synod_resp::partition::{Answer, Mode, TermSeq, Watched};
@@ -22,7 +23,7 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    pub fn queue(&mut self, spec: &'static Spec, words: Words) -> Reply {
+    pub fn queue(&mut self, spec: &'static Spec, words: Words, memory: &MemoryBudget) -> Reply {
         self.bytes += size_of_words(&words) + size_of_val(&words[..]);
         // The objects of the SDK are not in the partition, and would not be atomic with it.
         let is_forbidden = spec.name.starts_with("synod.")
@@ -31,6 +32,10 @@ impl Transaction {
             ProtocolError::TooLarge.into()
         } else if spec.is(LOCAL) && is_forbidden {
             Reply::error("ERR Command not allowed inside a transaction")
+        } else if memory.admit(|| self.bytes).is_err() {
+            // EXEC will fail, so the others can have this memory now.
+            (self.commands, self.bytes) = (Vec::new(), 0);
+            Reply::error("OOM transactions exceed the node's --memory-budget; try again")
         } else {
             self.commands.push((spec, words));
             return Reply::status("QUEUED");

@@ -51,3 +51,15 @@ fn subscribers_that_do_not_read_are_disconnected_and_one_that_reads_gets_everyth
     let node = &nodes.nodes[0];
     assert!(metric(node, "synod_memory_evictions_total") > 0 && metric(node, USED) < 64 << 20);
 }
+
+#[test]
+fn a_transaction_that_does_not_fit_is_aborted_and_its_connection_stays() {
+    let nodes = Nodes::start_with(1, &["--memory-budget", "64MiB"]);
+    let (mut clients, value) = ([(); 5].map(|()| nodes.client(0)), "x".repeat(30_000));
+    clients.iter_mut().for_each(|client| talk(client, "multi -> OK"));
+    let mut turns = (0..5).cycle().take(1000);
+    let refused =
+        turns.find(|at| clients[*at].call(&["set", "k", &value]) != Reply::status("QUEUED"));
+    let reply = clients[refused.expect("30 MB do not fit")].call(&["exec"]);
+    assert!(synod_testkit::redis::text(&reply).contains("EXECABORT"), "{reply:?}");
+}
