@@ -26,6 +26,11 @@ impl Marks {
         self.postponed >= THROTTLE_AT_POSTPONED
     }
 
+    /// The entries that are kept take only as much as this many marks.
+    pub(crate) fn limit_postponed(&mut self, marks: u32) {
+        self.postponed = self.postponed.min(marks.max(THROTTLE_AT_POSTPONED));
+    }
+
     /// The rate of writes that lets the slowest follower catch up before its entries are dropped. It halves
     /// with every mark. A follower that makes no progress slows nobody.
     pub(crate) fn max_rate(

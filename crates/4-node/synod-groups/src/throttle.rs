@@ -2,11 +2,12 @@
 //!
 //! - Little bulk data is on its way to the WAL at a time, because the coordination group's entries share
 //!   its syncs.
-//! - While the engine is behind, or a follower is catching up, only a trickle of small entries passes.
+//! - While the engine is behind, only a trickle of small entries passes.
+//! - Groups whose followers are catching up share a limited rate, and that trickle.
 //!
 //! Groups that had to wait go first, in order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use synod_base::{GroupId, Instant};
@@ -22,10 +23,12 @@ pub(crate) struct Throttle {
     /// The storage engine lags, so followers accept no large entries either.
     pub is_storage_behind: bool,
     /// The bytes per second at which a follower can still catch up.
-    pub max_rate: Option<u64>,
-    /// When everything so far would have passed at that rate.
+    pub max_rates: BTreeMap<GroupId, u64>,
+    /// When everything so far would have passed at those rates.
     paced_until: Instant,
-    is_paused: bool,
+    now: Instant,
+    /// Paused until the next tick, which gives them a turn.
+    paused: BTreeSet<GroupId>,
     /// Admitted since the last tick, although it was paused.
     trickle_bytes: usize,
     waiting: Vec<GroupId>,
@@ -34,29 +37,36 @@ pub(crate) struct Throttle {
 impl Throttle {
     pub fn tick(&mut self) {
         self.trickle_bytes = 0;
+        self.paused.clear();
     }
 
     /// Returns the groups that should propose before all others.
     pub fn start_turn(&mut self, now: Instant) -> Vec<GroupId> {
-        let is_too_fast = self.max_rate.is_some() && self.paced_until > now + BURST;
-        self.is_paused = self.is_storage_behind || is_too_fast;
+        self.now = now;
         if self.is_open() { std::mem::take(&mut self.waiting) } else { Vec::new() }
     }
 
     fn is_open(&self) -> bool {
-        !self.is_paused && self.unsynced_bytes < MAX_UNSYNCED_BYTES
+        !self.is_storage_behind && self.unsynced_bytes < MAX_UNSYNCED_BYTES
     }
 
     /// Whether a group may propose an entry of this size now.
     pub fn admit(&mut self, group: GroupId, bytes: usize) -> bool {
-        if !self.is_open() {
-            if self.trickle_bytes + bytes > SMALL_BYTES {
-                if !self.is_waiting(group) {
-                    self.waiting.push(group);
-                }
-                return false;
+        let rate = self.max_rates.get(&group).copied();
+        let is_too_fast = rate.is_some() && self.paced_until > self.now + BURST;
+        if (is_too_fast || !self.is_open()) && self.trickle_bytes + bytes > SMALL_BYTES {
+            if is_too_fast {
+                self.paused.insert(group);
+            } else if !self.waiting.contains(&group) {
+                self.waiting.push(group);
             }
-            self.trickle_bytes += if self.is_paused { bytes } else { 0 };
+            return false;
+        }
+        if is_too_fast || self.is_storage_behind {
+            self.trickle_bytes += bytes;
+        } else if let Some(rate) = rate {
+            let time = Duration::from_micros(bytes as u64 * 1_000_000 / rate);
+            self.paced_until = self.paced_until.max(self.now) + time.min(MAX_PAUSE);
         }
         self.unsynced_bytes += bytes;
         self.unlogged_bytes += bytes;
@@ -64,7 +74,7 @@ impl Throttle {
     }
 
     pub fn is_waiting(&self, group: GroupId) -> bool {
-        self.waiting.contains(&group)
+        self.waiting.contains(&group) || self.paused.contains(&group)
     }
 
     /// Whether a group that waits could propose now.
@@ -73,15 +83,11 @@ impl Throttle {
     }
 
     /// The entries of this turn are in the WAL write with this number, if there is one.
-    pub fn end_turn(&mut self, now: Instant, write: Option<u64>) {
+    pub fn end_turn(&mut self, write: Option<u64>) {
         let bytes @ 1.. = std::mem::take(&mut self.unlogged_bytes) else { return };
         match write {
             Some(number) => self.unsynced.push_back((number, bytes)),
             None => self.unsynced_bytes -= bytes,
-        }
-        if let Some(rate) = self.max_rate {
-            let time = Duration::from_micros(bytes as u64 * 1_000_000 / rate);
-            self.paced_until = (self.paced_until.max(now) + time).min(now + MAX_PAUSE);
         }
     }
 
@@ -113,7 +119,7 @@ mod tests {
         assert!(throttle.admit(GroupId(2), MAX_UNSYNCED_BYTES));
         assert!([9, 3, 9].iter().all(|id| !throttle.admit(GroupId(*id), SMALL_BYTES + 1)));
         assert!((0..10).all(|_| throttle.admit(GroupId(4), SMALL_BYTES)));
-        throttle.end_turn(NOW, Some(1));
+        throttle.end_turn(Some(1));
         assert_eq!(throttle.start_turn(NOW), []);
         throttle.on_log_durable(1);
         assert_eq!(throttle.start_turn(NOW), [GroupId(9), GroupId(3)]);
@@ -130,13 +136,15 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_for_a_follower_is_kept() {
-        let mut throttle = Throttle { max_rate: Some(1_000_000), ..Throttle::default() };
+    fn the_rate_for_a_follower_applies_only_to_its_group() {
+        let mut throttle =
+            Throttle { max_rates: [(GroupId(2), 1_000_000)].into(), ..Throttle::default() };
         let admitted = (0..1000).filter(|step| {
             let now = NOW + Duration::from_millis(10 * step);
             throttle.start_turn(now);
             let is_admitted = throttle.admit(GroupId(2), 100_000);
-            throttle.end_turn(now, None);
+            assert!(throttle.admit(GroupId(3), 100_000));
+            throttle.end_turn(None);
             is_admitted
         });
         assert!((100..=101).contains(&admitted.count()));

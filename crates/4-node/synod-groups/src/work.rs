@@ -22,7 +22,8 @@ pub(crate) enum Work {
 }
 
 type Run = Box<dyn FnOnce() -> Finish + Send>;
-type Finish = Box<dyn FnOnce(&mut PartitionHost, Instant) -> Result<(), StopReason> + Send>;
+type Finish = Box<dyn FnOnce(&mut PartitionHost, Instant) -> Finished + Send>;
+type Finished = Result<(), StopReason>;
 
 impl Task {
     pub(crate) fn of_replica(task: ReplicaTask) -> Self {
@@ -33,7 +34,7 @@ impl Task {
     pub(crate) fn of_chunk<T: Send + 'static>(
         group: GroupId,
         run: impl FnOnce() -> T + Send + 'static,
-        finish: impl FnOnce(&mut PartitionHost, Instant, T) -> Result<(), StopReason> + Send + 'static,
+        finish: impl FnOnce(&mut PartitionHost, Instant, T) -> Finished + Send + 'static,
     ) -> Self {
         let run = move || -> Finish {
             let result = run();

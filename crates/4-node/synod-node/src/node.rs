@@ -45,7 +45,7 @@ use crate::member::Member;
 use crate::membership::LeaderTransfer;
 use crate::membership_gate::HeldOutput;
 use crate::meta::Applied;
-use crate::proposals::Proposals;
+use crate::proposals::{BYTES_WHILE_BEHIND, Proposals};
 use crate::protocol_change::VersionPoll;
 use crate::ranges::Ranges;
 use crate::request::{Header, NodeStatus, Reply, RequestError, RequestToken, Response};
@@ -336,6 +336,11 @@ impl Node {
             return Ok(());
         }
         match frame {
+            // The leader sends these again.
+            Frame::Consensus(body) | Frame::SnapshotChunk { body, .. }
+                if body.len() > BYTES_WHILE_BEHIND
+                    && from == self.consensus.view.leader
+                    && self.is_engine_behind() => {}
             Frame::Consensus(body) => self.step(from, body)?,
             Frame::Propose { term, items } => self.on_forwarded(from, term, items),
             Frame::Refuse { items } => {

@@ -190,6 +190,9 @@ impl Proposals {
     }
 }
 
+/// What a turn proposes, and a follower accepts in one frame, while the engine is behind.
+pub(crate) const BYTES_WHILE_BEHIND: usize = 64 * 1024;
+
 impl Node {
     /// Proposes or forwards what is queued.
     pub(crate) fn propose(&mut self, _now: Instant) {
@@ -264,9 +267,16 @@ impl Node {
         }
     }
 
+    /// Large entries wait meanwhile, because the event loop does not wait for the engine.
+    pub(crate) fn is_engine_behind(&self) -> bool {
+        self.state.engine.is_behind(synod_storage::engine::Space::History)
+    }
+
     fn propose_here(&mut self) {
         // Take only as much as the core accepts, so that nothing is packed in vain.
-        let taken = self.consensus.proposals.queue.take_front(self.consensus.core.proposal_room());
+        let limit = if self.is_engine_behind() { BYTES_WHILE_BEHIND } else { usize::MAX };
+        let room = self.consensus.core.proposal_room().min(limit);
+        let taken = self.consensus.proposals.queue.take_front(room);
         if taken.is_empty() {
             return;
         }

@@ -15,6 +15,15 @@ pub(crate) struct TimedEngine {
     pub(crate) seconds: Histogram,
 }
 
+impl TimedEngine {
+    fn timed<T>(&self, write: impl FnOnce() -> T) -> T {
+        let since = Instant::now();
+        let result = write();
+        self.seconds.observe(since.elapsed().as_secs_f64());
+        result
+    }
+}
+
 impl EngineRead for TimedEngine {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.engine.get(space, key)
@@ -43,10 +52,11 @@ impl EngineRead for TimedEngine {
 
 impl Engine for TimedEngine {
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
-        let since = Instant::now();
-        let written = self.engine.write(batch);
-        self.seconds.observe(since.elapsed().as_secs_f64());
-        written
+        self.timed(|| self.engine.write(batch))
+    }
+
+    fn write_without_waiting(&self, batch: WriteBatch) -> Result<(), EngineError> {
+        self.timed(|| self.engine.write_without_waiting(batch))
     }
 
     fn persist(&self) -> Result<(), EngineError> {
@@ -57,8 +67,8 @@ impl Engine for TimedEngine {
         self.engine.snapshot()
     }
 
-    fn is_behind(&self) -> bool {
-        self.engine.is_behind()
+    fn is_behind(&self, space: Space) -> bool {
+        self.engine.is_behind(space)
     }
 
     fn status(&self) -> EngineStatus {

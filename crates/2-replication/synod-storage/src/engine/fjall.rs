@@ -84,6 +84,14 @@ impl FjallEngine {
         Ok(FjallEngine { coordination, partitions, cache, _lock: None })
     }
 
+    fn write_trees(&self, batch: &WriteBatch, may_wait: bool) -> Result<(), EngineError> {
+        batch.check_keys()?;
+        for (index, tree) in self.trees().into_iter().enumerate() {
+            tree.write(batch.ops.iter().filter(|op| tree_index(op.space()) == index), may_wait)?;
+        }
+        Ok(())
+    }
+
     fn trees(&self) -> [&Tree; 2] {
         [&self.coordination, &self.partitions]
     }
@@ -121,11 +129,11 @@ impl EngineRead for FjallEngine {
 
 impl Engine for FjallEngine {
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
-        batch.check_keys()?;
-        for (index, tree) in self.trees().into_iter().enumerate() {
-            tree.write(batch.ops.iter().filter(|op| tree_index(op.space()) == index))?;
-        }
-        Ok(())
+        self.write_trees(&batch, true)
+    }
+
+    fn write_without_waiting(&self, batch: WriteBatch) -> Result<(), EngineError> {
+        self.write_trees(&batch, false)
     }
 
     fn persist(&self) -> Result<(), EngineError> {
@@ -149,8 +157,8 @@ impl Engine for FjallEngine {
         self.trees().iter().map(|tree| tree.working_bytes()).sum::<u64>().min(MAX_WORKING_BYTES)
     }
 
-    fn is_behind(&self) -> bool {
-        self.partitions.is_behind()
+    fn is_behind(&self, space: Space) -> bool {
+        self.tree(space).is_behind()
     }
 
     fn status(&self) -> EngineStatus {

@@ -136,7 +136,7 @@ impl Engine for MemoryEngine {
         Ok(Box::new(MemorySnapshot { engine: self.clone(), at }))
     }
 
-    fn is_behind(&self) -> bool {
+    fn is_behind(&self, _space: Space) -> bool {
         self.lock().is_behind
     }
 

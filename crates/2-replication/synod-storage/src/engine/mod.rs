@@ -193,8 +193,14 @@ pub trait Engine: EngineRead + Send + Sync {
     /// chunks for a long time.
     fn snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError>;
 
-    /// Whether flushes or compactions of [`Space::Data`] lag so far that large writes should pause.
-    fn is_behind(&self) -> bool {
+    /// As [`write`](Self::write), but it never waits for a flush. The caller must heed
+    /// [`is_behind`](Self::is_behind) instead.
+    fn write_without_waiting(&self, batch: WriteBatch) -> Result<(), EngineError> {
+        self.write(batch)
+    }
+
+    /// Whether the flushes or compactions of a space lag so far that large writes to it should pause.
+    fn is_behind(&self, _space: Space) -> bool {
         false
     }
 

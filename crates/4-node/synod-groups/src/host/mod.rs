@@ -267,7 +267,7 @@ impl PartitionHost {
             self.tick_quarantine();
             self.divide_memory();
             self.out.throttle.tick();
-            self.out.throttle.max_rate = self.rate_for_followers(now);
+            self.pace_for_followers(now);
             self.collect_garbage()?;
         }
         while self.timers.first().is_some_and(|(until, _)| *until <= now) {
@@ -321,7 +321,7 @@ impl PartitionHost {
         let is_pending = |group| self.pending_records.contains(group);
         log.records
             .extend(out.records.extract_if(.., |one| !group_of(one).is_some_and(is_pending)));
-        out.throttle.end_turn(now, (!log.records.is_empty()).then_some(log.number));
+        out.throttle.end_turn((!log.records.is_empty()).then_some(log.number));
         log.send_after.extend(message::encode(header, &mut out.after_log));
         if !out.log_waiters.is_empty() {
             self.log_waiters.push_back((log.number, std::mem::take(&mut out.log_waiters)));

@@ -5,6 +5,7 @@
 //! made durable. Then each truncates up to its previous mark. `logged.rs` moves the entries that remain.
 
 use synod_base::Instant;
+use synod_storage::engine::Space;
 use synod_storage::wal::LogRecord;
 
 use super::PartitionHost;
@@ -19,18 +20,26 @@ impl PartitionHost {
     /// Whether the engine lags, or the WAL has grown far past a mark while the last one is made durable.
     pub(super) fn is_storage_behind(&self) -> bool {
         self.logged_bytes > self.config.mark_every_bytes.max(MIN_LAG_BYTES).saturating_mul(2)
-            || self.storage.engine.is_behind()
+            || self.storage.engine.is_behind(Space::Data)
     }
 
-    /// The lowest rate of writes that a follower needs to catch up from the log.
-    pub(super) fn rate_for_followers(&mut self, now: Instant) -> Option<u64> {
+    /// Slows the groups whose followers are catching up from a snapshot or from the log.
+    pub(super) fn pace_for_followers(&mut self, now: Instant) {
         let overdue = self.replicas.iter_mut().filter(|(_, replica)| replica.marks.are_overdue());
         let rates = overdue.filter_map(|(group, replica)| {
             let followers = replica.core.progress().into_iter();
             let alive = followers.filter(|p| self.peers.is_alive(p.node)).map(|p| p.matched);
-            replica.marks.max_rate(now, alive.min()?, self.transfers.is_sending(*group))
+            let rate = replica.marks.max_rate(now, alive.min()?, self.transfers.is_sending(*group));
+            Some((*group, rate?))
         });
-        rates.min()
+        self.out.throttle.max_rates = rates.collect();
+        // Only their own entries take memory. Those of other groups must not use up a follower's time.
+        let paced = || self.out.throttle.max_rates.keys();
+        let bytes: usize = paced().map(|group| self.replicas[group].core.log_bytes()).sum();
+        for group in paced() {
+            let intervals = (bytes / self.config.mark_every_bytes.max(1)) as u32;
+            self.replicas.entry(*group).and_modify(|own| own.marks.limit_postponed(intervals));
+        }
     }
 
     /// Adds the records that let a restart apply again what the replicas have applied.

@@ -209,7 +209,7 @@ impl Node {
             return self.persist_if_needed(now);
         }
         // A full engine leaves nothing of the batch behind, so it can be offered again.
-        match self.state.engine.write(self.state.batch.clone()) {
+        match self.state.engine.write_without_waiting(self.state.batch.clone()) {
             Ok(()) => {
                 self.state.batch.ops.clear();
                 self.state.engine_retry = None;

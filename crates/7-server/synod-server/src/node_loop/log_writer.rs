@@ -223,7 +223,7 @@ const FRAMING_BYTES: usize = 64;
 /// Faster jobs are not worth waking a thread for.
 const INLINE_TIME: Duration = Duration::from_micros(100);
 
-/// There the woken thread mostly has to wait for a core, and smaller batches cost more than the overlap gains.
+/// There the woken thread mostly has to wait for a core, and smaller batches cost more than overlap gains.
 const INLINE_TIME_ON_FEW_CORES: Duration = Duration::from_millis(1);
 
 const MAX_INLINE_BYTES: usize = 128 * 1024;

@@ -64,13 +64,12 @@ impl Tree {
         })
     }
 
-    /// The last defense of the memory: a node throttles its writes earlier. The small writes of the event
-    /// loop never wait.
-    pub fn wait_for_room(&self, bytes: usize) -> Result<(), EngineError> {
+    /// The last defense of the memory: a node throttles its writes earlier.
+    pub fn wait_for_room(&self, may_wait: bool) -> Result<(), EngineError> {
         self.wait_until(|flushes| match &flushes.no_space {
             _ if self.version().memtable_bytes() <= 3 * self.options.memtable_bytes => Ok(true),
             Some(error) => Err(error.clone()),
-            None => Ok(bytes <= SMALL_WRITE_BYTES),
+            None => Ok(!may_wait),
         })
     }
 
@@ -179,7 +178,6 @@ fn is_worth_a_blob_file(memtable: &Memtable) -> bool {
 }
 
 const MIN_BLOB_FILE_BYTES: u64 = 2 * MIB;
-const SMALL_WRITE_BYTES: usize = 16 * 1024;
 const SMALL_LEVEL_BYTES: u64 = MIB;
 
 /// Limits of the runs in level 0. Each costs a read one filter lookup, and their count is stored in a byte.

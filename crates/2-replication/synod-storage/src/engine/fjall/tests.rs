@@ -97,15 +97,18 @@ fn reads_and_writes_continue_while_a_flush_hangs_and_the_backlog_is_reported() {
     put(&engine, Space::Data, 0, 3 * MIB).and_then(|()| engine.persist()).unwrap();
     let syncing = engine.partitions.lsm.get_version_history_lock();
     for key in 1..4 {
-        assert!(!engine.is_behind());
+        assert!(!engine.is_behind(Space::Data));
         put(&engine, Space::Data, key, 3 * MIB).unwrap();
     }
-    assert!(engine.is_behind());
+    assert!(engine.is_behind(Space::Data));
     assert_eq!(contents(&*engine.snapshot().unwrap()).len(), 4);
     (0..8).for_each(|key| put(&engine, Space::History, key, 3 * MIB).unwrap());
+    let mut batch = WriteBatch::default();
+    batch.put(Space::Data, "large", vec![0; 4 * MIB as usize]);
+    (0..3).for_each(|_| engine.write_without_waiting(batch.clone()).unwrap());
     drop(syncing);
     engine.persist().unwrap();
-    assert!(!engine.is_behind());
+    assert!(!engine.is_behind(Space::Data));
 }
 
 #[test]

@@ -146,11 +146,12 @@ impl Tree {
     pub fn write<'a>(
         &self,
         ops: impl Iterator<Item = &'a WriteOp> + Clone,
+        may_wait: bool,
     ) -> Result<(), EngineError> {
         let Some(bytes) = ops.clone().map(WriteOp::bytes).reduce(|a, b| a + b) else {
             return Ok(());
         };
-        self.wait_for_room(bytes)?;
+        self.wait_for_room(may_wait && bytes > SMALL_WRITE_BYTES)?;
         let _writing = lock(&self.writing);
         let View { version, seqno, .. } = self.view();
         let (size_before, mut deletes) = (version.active.size(), 0);
@@ -286,5 +287,8 @@ pub(super) const MIN_BLOB_BYTES: usize = 400;
 
 /// Passed to flushes and compactions. They may drop every replaced value, because a view keeps its own files.
 pub(super) const NO_SNAPSHOTS: SeqNo = SeqNo::MAX;
+
+/// Smaller writes never wait, such as those of replicas' records on the event loop.
+const SMALL_WRITE_BYTES: usize = 16 * 1024;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
