@@ -11,9 +11,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
+use md5::{Digest as _, Md5};
 use ring::digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA512};
-
-use super::md5::Md5;
 
 /// A body that fails instead of ending if a checksum differs. It buffers nothing.
 pub(super) struct VerifiedBody {
@@ -126,7 +125,7 @@ impl Hasher {
 
     fn finish(self) -> Vec<u8> {
         match self {
-            Hasher::Md5(md5) => md5.finish(),
+            Hasher::Md5(md5) => md5.finalize().to_vec(),
             Hasher::Sha(sha) => sha.finish().as_ref().to_vec(),
         }
     }

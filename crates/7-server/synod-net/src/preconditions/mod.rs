@@ -2,6 +2,5 @@
 
 mod digest;
 mod layer;
-mod md5;
 
 pub use layer::enforce;
