@@ -21,12 +21,15 @@ pub(super) struct Route {
     pub leader: NodeId,
     /// The number of voters, or fewer while that changes.
     replica_count: usize,
+    /// The number of replicas that the catalog assigns, whether or not they are up.
+    assigned_count: usize,
 }
 
 impl Route {
-    /// What `acks=all` must wait for, if that is more than a majority.
+    /// What `acks=all` must wait for, if that is more than a majority. As in Kafka, it is never more than
+    /// all replicas.
     pub fn required_replicas(&self) -> Option<Required> {
-        let count = self.topic.policy.min_in_sync_replicas;
+        let count = self.topic.policy.min_in_sync_replicas.min(self.assigned_count);
         (count > self.replica_count / 2 + 1).then_some(Required {
             leader: self.leader,
             group: self.group,
@@ -62,8 +65,9 @@ impl Session<'_> {
                 let has_listener = addresses.as_ref().is_some_and(|all| all.contains_key(&leader));
                 NOT_LEADER.unless(leader == me || !has_listener)?;
                 let voter_count = placement.groups.get(&group).map_or(0, |own| own.voters.len());
-                let replica_count = voter_count.min(topic.partitions[index as usize].nodes.len());
-                Ok(Route { topic: topic.clone(), group, leader, replica_count })
+                let assigned_count = topic.partitions[index as usize].nodes.len();
+                let replica_count = voter_count.min(assigned_count);
+                Ok(Route { topic: topic.clone(), group, leader, replica_count, assigned_count })
             }))
         };
         // A write finds out if this node no longer leads. A read of the local files does not.

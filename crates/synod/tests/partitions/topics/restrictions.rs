@@ -34,7 +34,12 @@ fn acks_all_waits_for_min_insync_replicas() {
     assert!(client.produce("three", batch(record(0, 1))).unwrap_err().is_retriable());
 
     brokers.cluster.nodes[follower].kill();
-    wait_for_result(&brokers, "three", Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    let leader = wait_for_result(&brokers, "three", Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    let mut client = Connection::open(&brokers.addresses[leader]);
+    let end = client.offset("three", -1);
+    assert_eq!(client.produce("three", batch(record(0, 1))), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    let one_ack = ProduceRequest { acks: 1, ..produce_request("three", batch(record(0, 1))) };
+    assert_eq!(client.call(&one_ack).topics[0].partitions[0].base_offset, end);
     wait_for_result(&brokers, "two", Ok(()));
     brokers.cluster.nodes[follower].start();
     brokers.cluster.nodes[follower].wait_ready();
@@ -42,15 +47,20 @@ fn acks_all_waits_for_min_insync_replicas() {
 }
 
 #[test]
+fn min_insync_replicas_asks_for_no_more_than_all_replicas() {
+    let (_brokers, mut client) = one_node();
+    client.create("t", "min.insync.replicas=2").unwrap();
+    assert_eq!(client.produce("t", batch(record(0, 1))), Ok(0));
+}
+
+#[test]
 fn a_request_that_breaks_a_restriction_stores_nothing() {
     let (_brokers, mut client) = one_node();
     assert_eq!(client.create("t", "min.insync.replicas=all"), Err(ErrorCode::INVALID_CONFIG));
-    client.create("t", "min.insync.replicas=2 message.timestamp.difference.max.ms=1000").unwrap();
-    assert_eq!(client.produce("t", batch(record(0, 1))), Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    client.create("t", "message.timestamp.difference.max.ms=1000").unwrap();
     let old = batch(Record { timestamp: 1, ..record(0, 1) });
     assert_eq!(client.produce("t", old), Err(ErrorCode::INVALID_TIMESTAMP));
-    let one_ack = ProduceRequest { acks: 1, ..produce_request("t", batch(record(0, 1))) };
-    assert_eq!(client.call(&one_ack).topics[0].partitions[0].base_offset, 0);
+    assert_eq!(client.produce("t", batch(record(0, 1))), Ok(0));
 
     let mut fetch = fetch_request("t", 0);
     fetch.topics[0].partitions[0].current_leader_epoch = 7;
