@@ -22,11 +22,13 @@ use synod_jobs::commit::Manifest;
 use synod_jobs::{JobError, JobPlan, JobSpec, Jobs, PlannedJob, Progress, Stores, TaskLog};
 use tokio::sync::mpsc;
 
+use super::access::JobAccess;
 use super::ahead::Ahead;
 use super::failpoints::Failpoints;
 use super::fetch::HttpFetch;
 use super::file_cache::FileCache;
 use super::pool::Pool;
+use super::redaction::program_texts;
 use super::task_log::FileLog;
 
 /// Sends a result from a thread to the service.
@@ -173,6 +175,7 @@ pub(super) struct AttemptTask {
     pub file_cache: Option<Arc<FileCache>>,
     /// What the worker has fetched of map outputs already.
     pub ahead: Ahead,
+    pub access: JobAccess,
     pub failpoints: Failpoints,
 }
 
@@ -203,10 +206,13 @@ impl AttemptTask {
         if let Some(memory_warning) = &self.memory_warning {
             log.line(memory_warning.as_bytes());
         }
-        let result = self.attempt(&log);
-        match &result {
+        let mut result = self.attempt(&log);
+        match &mut result {
             Ok(_) | Err(AttemptError::Failed(JobError::Cancelled)) => {}
-            Err(AttemptError::Failed(error)) => log.line(error.to_string().as_bytes()),
+            Err(AttemptError::Failed(error)) => {
+                log.line(error.to_string().as_bytes());
+                self.redact(error);
+            }
             Err(AttemptError::Unreadable(map, report)) => {
                 let why = format!("the output of task {map} is unreadable: {}", report.message);
                 log.line(why.as_bytes());
@@ -217,6 +223,18 @@ impl AttemptTask {
             }
         }
         result
+    }
+
+    /// The error goes into the job's records, which users can read without the job's permissions. So with
+    /// authentication, or if that is unknown, only the log has what the job's code has said.
+    fn redact(&self, error: &mut JobError) {
+        let (job, texts) = (&self.held.job, program_texts(error));
+        if texts.is_empty() || self.access.blocking_token(job).is_ok_and(|token| token.is_empty()) {
+            return;
+        }
+        for text in texts {
+            *text = format!("see `synod jobs logs {job}`");
+        }
     }
 
     fn attempt(&self, log: &FileLog) -> Result<TaskOutput, AttemptError> {

@@ -82,7 +82,7 @@ fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
         assert!(!succeeds_as_ann(&cluster, &job));
 
         let (node, list) = (WebClient::at(&at), "/jobs/api/v1/jobs");
-        node.logged_in("ann:a").wait_for(list, "salary");
+        node.logged_in("ann:a").wait_for(list, "see `synod jobs logs");
         let id = json(&node, list)["jobs"][0]["id"].as_str().unwrap().to_owned();
         let detail = format!("{list}/{id}");
         let worker =
@@ -92,9 +92,12 @@ fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
             [(&worker, list), (&worker, &detail), (&worker, &page), (&node, "/console/jobs")]
         {
             web.get(page).is(401);
-            web.logged_in("ann:a").wait_for(page, "salary");
-            web.logged_in("joe:j").get(page).is(200).assert_lacks("salary");
+            web.logged_in("ann:a").wait_for(page, "see `synod jobs logs");
+            web.logged_in("joe:j").get(page).is(200).assert_lacks("see `synod jobs logs");
         }
+        let get = ["--user", "joe:j", "get", "--prefix", "synod/jobs/"];
+        let records = Etcdctl::find(&at).unwrap().run(&get);
+        assert!(records.contains("see `synod jobs logs") && !records.contains("salary"), "{records}");
         for (file, status) in [("log/m000000/0", 200), ("map/m000000/0?partitions=0-0", 404)] {
             let file = format!("/jobs/v1/{id}/{file}");
             worker.get(&file).is(401);

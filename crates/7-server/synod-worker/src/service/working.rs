@@ -287,6 +287,7 @@ impl<K: Kv> JobService<K> {
             work: work.clone(),
             file_cache,
             ahead: self.tasks.ahead.clone(),
+            access: self.facts.access.clone(),
             failpoints: self.facts.failpoints.clone(),
         };
         task.start(&self.tasks.pool, self.tasks.sender.clone())?;
