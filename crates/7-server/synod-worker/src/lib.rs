@@ -37,7 +37,9 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
-pub use access::{JOB_TOKEN_HEADER, TokenIssuer, has_job_permissions, request_job_token};
+pub use access::{
+    JOB_TOKEN_HEADER, TokenIssuer, has_job_permissions, request_job_token, token_for_worker,
+};
 pub use memory::half_of_this_machine;
 pub use metrics::JobMetrics;
 pub use options::{JobsOptions, TooLittleMemory};

@@ -73,6 +73,8 @@ pub(super) fn path_ahead_of(
 pub(super) struct JobFiles {
     folder: Arc<PathBuf>,
     access: JobAccess,
+    /// The one that this worker registers.
+    address: Arc<str>,
     readers: Arc<Semaphore>,
     ahead_readers: Arc<Semaphore>,
 }
@@ -95,10 +97,16 @@ struct Partitions {
 
 impl JobFiles {
     /// Serves from `folder`, which has a subfolder for each job.
-    pub(super) fn new(folder: PathBuf, access: JobAccess) -> Self {
+    pub(super) fn new(folder: PathBuf, access: JobAccess, address: &str) -> Self {
         let [readers, ahead_readers] =
             [MAX_READERS, MAX_AHEAD_READERS].map(|most| Arc::new(Semaphore::new(most)));
-        JobFiles { folder: Arc::new(folder), access, readers, ahead_readers }
+        JobFiles {
+            folder: Arc::new(folder),
+            access,
+            address: address.into(),
+            readers,
+            ahead_readers,
+        }
     }
 
     /// The routes for map outputs and logs.
@@ -252,7 +260,11 @@ impl FromRequestParts<JobFiles> for Attempt {
             Some(Attempt { job: job.parse().ok()?, task: task.parse().ok()?, attempt })
         });
         let named = named.ok_or_else(|| refuse(StatusCode::BAD_REQUEST))?;
-        files.access.check(parts, &named.job).await.map_err(AccessError::into_response)?;
+        files
+            .access
+            .check(parts, &named.job, &files.address)
+            .await
+            .map_err(AccessError::into_response)?;
         Ok(named)
     }
 }
@@ -293,7 +305,7 @@ mod tests {
     #[tokio::test]
     async fn only_well_formed_names_are_looked_up() {
         let folder = tempfile::tempdir().unwrap();
-        let files = JobFiles::new(folder.path().to_owned(), JobAccess::Open);
+        let files = JobFiles::new(folder.path().to_owned(), JobAccess::Open, "");
         let job: JobId = "ab-1".parse().unwrap();
         let map = TaskId::map(3);
         for path in [
@@ -350,7 +362,7 @@ mod tests {
     #[tokio::test]
     async fn who_fetches_ahead_keeps_no_reduce_waiting_not_even_with_a_share_of_one_partition() {
         let folder = tempfile::tempdir().unwrap();
-        let files = JobFiles::new(folder.path().to_owned(), JobAccess::Open);
+        let files = JobFiles::new(folder.path().to_owned(), JobAccess::Open, "");
         let (job, map): (JobId, _) = ("ab-1".parse().unwrap(), TaskId::map(3));
         let answered = async |path: String| ask(&files, Method::GET, &path).await;
         let free = || (files.readers.available_permits(), files.ahead_readers.available_permits());

@@ -61,7 +61,10 @@ impl Worker {
         let (kv, access) = (Embedded::new(issuer.node.clone()), JobAccess::in_node(issuer));
         let service = JobService::new(kv, self.facts(access.clone()), self.options, self.stop);
         let task = service.with_data(data).protecting(protected).counting_in(metrics).run();
-        (JobFiles::new(self.folder, access).routes(), Box::pin(task))
+        (
+            JobFiles::new(self.folder, access, &advertised_address(&self.url)).routes(),
+            Box::pin(task),
+        )
     }
 
     /// The port and the task of a worker without a node. The port serves as long as the task runs.
@@ -118,7 +121,7 @@ pub(super) fn port_of_worker<K: Kv>(
 ) -> ClientPort {
     // It has no console that a menu could lead to.
     let routes = page::routes(kv, facts.access.clone(), facts.name.clone(), Html::default())
-        .merge(JobFiles::new(facts.folder.clone(), facts.access.clone()).routes())
+        .merge(JobFiles::new(facts.folder.clone(), facts.access.clone(), &facts.address).routes())
         .route("/health", any(health))
         .fallback(async || nothing_here());
     let options = PortOptions {

@@ -1,6 +1,8 @@
 //! With authentication, a job's map outputs, logs and error messages need the job's permissions.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
 
 use serde_json::Value;
 use synod_testkit::cluster::{Cluster, wrapped};
@@ -8,7 +10,7 @@ use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::mount::way_to_mount;
 use synod_testkit::process::Process;
 use synod_testkit::web_client::WebClient;
-use synod_testkit::{TIMEOUT, refused, succeed, synod};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 /// Both ann and joe may submit jobs. Only ann may read `pay/`.
 fn start(arguments: &[&str]) -> Option<Cluster> {
@@ -63,6 +65,29 @@ fn json(web: &WebClient, path: &str) -> Value {
     serde_json::from_str(&web.logged_in("ann:a").get(path).is(200).html).unwrap()
 }
 
+/// Joe changes a job's report to name his own address. Returns the token that ann's command sends there.
+fn token_at_other_address(cluster: &Cluster, id: &str) -> String {
+    let (at, key) = (cluster.endpoints(), format!("synod/jobs/job/{id}/report"));
+    let (etcdctl, listener) =
+        (Etcdctl::find(&at).unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let report = etcdctl.run(&["--user", "joe:j", "get", "--print-value-only", &key]);
+    let mut report: Value = serde_json::from_str(&report).unwrap();
+    report["nodes"][0] = "other".into();
+    report["failures"][0]["node"] = "other".into();
+    report["addresses"][0] = listener.local_addr().unwrap().to_string().into();
+    etcdctl.run(&["--user", "joe:j", "put", &key, &report.to_string()]);
+
+    let mut command = synod(&["jobs", "logs", id, "--endpoints", &at, "--user", "ann:a"]);
+    let _logs = Process::start("logs", &mut command, cluster.folder());
+    listener.set_nonblocking(true).unwrap();
+    let (stream, _) = wait_for("the request", TIMEOUT, || listener.accept().ok());
+    stream.set_nonblocking(false).unwrap();
+    let mut lines = BufReader::new(stream).lines();
+    lines
+        .find_map(|line| Some(line.unwrap().strip_prefix("synod-job-token: ")?.to_owned()))
+        .unwrap()
+}
+
 #[test]
 fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
     for node_runs_jobs in [true, false] {
@@ -97,7 +122,10 @@ fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
         }
         let get = ["--user", "joe:j", "get", "--prefix", "synod/jobs/"];
         let records = Etcdctl::find(&at).unwrap().run(&get);
-        assert!(records.contains("see `synod jobs logs") && !records.contains("salary"), "{records}");
+        assert!(
+            records.contains("see `synod jobs logs") && !records.contains("salary"),
+            "{records}"
+        );
         for (file, status) in [("log/m000000/0", 200), ("map/m000000/0?partitions=0-0", 404)] {
             let file = format!("/jobs/v1/{id}/{file}");
             worker.get(&file).is(401);
@@ -109,6 +137,8 @@ fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
         let logs = ["jobs", "logs", &id];
         assert!(succeed(&[&logs[..], &ann].concat()).contains("salary"));
         assert!(refused(&[&logs[..], &joe].concat(), 1).contains("permission denied"));
+        let token = token_at_other_address(&cluster, &id);
+        worker.with("Synod-Job-Token", &token).get(&format!("/jobs/v1/{id}/log/m000000/0")).is(401);
 
         let data =
             if node_runs_jobs { cluster.nodes[0].data() } else { cluster.folder().join("w") };

@@ -2,12 +2,13 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use ring::hmac;
 use synod_base::wire;
 use synod_client::{ClientError, RequestError};
 use synod_net::auth::pages::refusal;
 use synod_state::auth::AuthRefusal;
 
-/// Carries a job's token in a request to a worker.
+/// Carries the result of [`token_for_worker`] in a request to a worker.
 pub const JOB_TOKEN_HEADER: &str = "synod-job-token";
 /// Takes a [`Call`], and returns `Result<Tokens, AccessError>`.
 pub(super) const CALL_PATH: &str = "/synod.v1.Jobs/Tokens";
@@ -63,6 +64,16 @@ impl IntoResponse for AccessError {
         };
         (status, format!("{self}\n")).into_response()
     }
+}
+
+/// Derives from a job's token the one that only the worker at `address` accepts. Every user of jobs can
+/// register an address, and must not be able to use what arrives there.
+#[must_use]
+pub fn token_for_worker(job_token: &str, address: &str) -> String {
+    let address = address.strip_prefix("http://").unwrap_or(address).trim_end_matches('/');
+    let key = hmac::Key::new(hmac::HMAC_SHA256, job_token.as_bytes());
+    let tag = hmac::sign(&key, address.as_bytes());
+    Vec::from_iter(tag.as_ref().iter().map(|byte| format!("{byte:02x}"))).concat()
 }
 
 wire!(struct Call { jobs, visitor });

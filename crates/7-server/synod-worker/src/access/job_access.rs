@@ -12,7 +12,7 @@ use synod_jobs::cluster::JobId;
 use synod_net::auth::logins::basic;
 use tokio::runtime::Handle;
 
-use super::call::{AccessError, JOB_TOKEN_HEADER, Visitor};
+use super::call::{AccessError, JOB_TOKEN_HEADER, Visitor, token_for_worker};
 use super::issuer::TokenIssuer;
 use super::remote::{self, TokenCache};
 
@@ -61,14 +61,21 @@ impl JobAccess {
         }
     }
 
-    /// Fails unless the request has the job's token, or is from a user with the job's permissions.
-    pub async fn check(&self, request: &Parts, job: &JobId) -> Result<(), AccessError> {
+    /// Fails unless the request has the token for this worker's address, or its user has the job's
+    /// permissions.
+    pub async fn check(
+        &self,
+        request: &Parts,
+        job: &JobId,
+        address: &str,
+    ) -> Result<(), AccessError> {
         let token = self.token(job).await?;
         // The time that it takes to compare hashes says nothing about the token.
         let hash = |bytes: &[u8]| digest(&SHA256, bytes).as_ref().to_vec();
+        let expected = token_for_worker(&token, address);
         let sent = request.headers.get(JOB_TOKEN_HEADER);
         if token.is_empty()
-            || sent.is_some_and(|sent| hash(sent.as_bytes()) == hash(token.as_bytes()))
+            || sent.is_some_and(|sent| hash(sent.as_bytes()) == hash(expected.as_bytes()))
         {
             return Ok(());
         }

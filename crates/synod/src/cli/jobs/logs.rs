@@ -11,7 +11,7 @@ use synod::jobs::cluster::status::{JobDetail, workers};
 use synod::jobs::cluster::{JobId, TaskId, View};
 use synod::server::read_job;
 use synod_net::http_client::HttpClient;
-use synod_worker::{JOB_TOKEN_HEADER, request_job_token};
+use synod_worker::{JOB_TOKEN_HEADER, request_job_token, token_for_worker};
 
 use super::{print_json, unknown};
 use crate::cli::connect::Cluster;
@@ -91,6 +91,7 @@ async fn get(
     access: &Access,
     token: &str,
 ) -> Option<(StatusCode, Bytes)> {
+    let token = token_for_worker(token, address);
     let request = http::request(address, path, None).header(JOB_TOKEN_HEADER, token);
     let request = request.body(Bytes::new()).ok()?;
     let response = HttpClient::new(access).fetch(address, request, MAX_LOG_BYTES).await.ok()?;
