@@ -55,7 +55,7 @@ fn check_reads(count: usize) {
 }
 
 /// Reads from every node while `work` runs. A read does not wait for the one before it, so
-/// one blocking sync makes about 16 reads late, which the 98th percentile shows in any run of under 8 s.
+/// even a single sync that blocks the node shows in the maximum.
 fn assert_fast_reads(endpoints: &[String], what: &str, work: impl FnOnce() + Send) {
     let runtime = runtime();
     let _context = runtime.enter();
@@ -78,6 +78,7 @@ fn assert_fast_reads(endpoints: &[String], what: &str, work: impl FnOnce() + Sen
         let [median, p98, max] = [50, 98, 100].map(|rank| own[(own.len() - 1) * rank / 100]);
         println!("{what}: {} reads, median {median:?}, p98 {p98:?}, maximum {max:?}", own.len());
         assert!(p98 < MAX_READ, "reads from {endpoint} waited during {what}");
+        assert!(max < SYNC * 3 / 4, "a read from {endpoint} waited for a sync during {what}");
     }
 }
 
