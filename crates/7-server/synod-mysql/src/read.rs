@@ -85,7 +85,7 @@ impl Session<'_> {
         if let Kind::Set(names) = kind {
             let connection = self.shards.get(query.shard);
             if !request.statement.next_transaction().is_empty() {
-                // It makes the shard forget them. The session applies them to the connections that it uses next.
+                // It makes the shard forget them. The session applies them to its next connections.
                 Box::pin(connection.execute("COMMIT")).await?;
             }
             self.settings = Box::pin(self.settings.after_set(connection, names)).await?;

@@ -90,8 +90,8 @@ impl Refusal {
             Refusal::CrossSite => "Cross-site requests are not allowed.\n",
             Refusal::UntrustedHost => {
                 "Browser requests to this host name are not allowed, because another site could \
-                 impersonate it. Use an IP address, TLS, or a name that the server advertises (on a \
-                 node: --advertise-client).\n"
+                 impersonate it. Use an IP address, TLS, or a name that the server advertises \
+                 (on a node: --advertise-client).\n"
             }
         }));
         *response.status_mut() = StatusCode::FORBIDDEN;

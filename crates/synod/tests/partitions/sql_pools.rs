@@ -23,7 +23,8 @@ const RESTRICTIONS: &str = "
     > BEGIN; > UPDATE users SET name = 'h'; SET @@tx_isolation = 'READ-UNCOMMITTED';
     SELECT name FROM users ORDER BY id; SELECT name FROM users ORDER BY id; > ROLLBACK;
     SET sql_safe_updates = 1; DELETE FROM users; UPDATE users SET name = 'i' WHERE name = 'f';
-    UPDATE users SET name = 'j' WHERE id = 2; > UPDATE users SET name = 'k'; SET sql_safe_updates = 0;
+    UPDATE users SET name = 'j' WHERE id = 2; > UPDATE users SET name = 'k';
+    SET sql_safe_updates = 0;
     SET max_join_size = 1; > SET max_join_size = 1; > SET sql_big_selects = 1;
     > SELECT name FROM users; SELECT name FROM users; SET max_join_size = DEFAULT;
     SELECT name FROM users";

@@ -21,7 +21,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         while timeout(Duration::from_secs(1), stop.wait_for(|stop| *stop)).await.is_err() {
             let connections = memory.evict_stalled();
             if connections > 0 {
-                tracing::warn!(connections, "disconnecting stalled clients, because others need their memory (--memory-budget)");
+                tracing::warn!(connections, "--memory-budget is used up: closing stalled clients");
             }
         }
     }))

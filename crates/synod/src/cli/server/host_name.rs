@@ -1,4 +1,4 @@
-//! Expands `{hostname}` in the advertised client addresses, for an image that cannot know its container's name.
+//! Expands `{hostname}` in advertised client addresses, for an image that cannot know its container's name.
 
 use synod::server::ServerOptions;
 use synod_net::tls::self_signed_lacks;

@@ -223,6 +223,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ),
     ("synod-tables/src/router/", &["clock"], "pauses between tries, and deadlines"),
     ("synod-tables/src/reconciler/mod.rs", &["clock"], "when to look again"),
+    ("synod-tables/src/reconciler/repairs.rs", &["clock"], "pauses between attempts"),
     ("synod-tables/src/reconciler/scrub.rs", &["clock"], "limits the rate of a comparison"),
     ("synod-tables/src/client.rs", &["clock"], "as above"),
     ("synod-tables/src/reconciler/preferred_leaders.rs", &["clock"], "the deadline of a call"),
