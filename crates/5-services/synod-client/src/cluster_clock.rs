@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use synod_request::RequestError;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::error::ClientError;
 
@@ -41,10 +41,11 @@ impl ClusterClock {
     /// The time for whatever expires or stamps data. Fails if a node that has just started reaches no
     /// majority within five seconds.
     pub async fn wait(&self) -> Result<Duration, ClientError> {
-        if let Some(shared) = self.0.as_ref().filter(|shared| shared.borrow().is_none()) {
-            let mut changes = shared.subscribe();
-            let _is_set =
-                Box::pin(timeout(MAX_WAIT, changes.wait_for(Option::is_some))).await.is_ok();
+        // The channel would wake its waiters in a random order, which a simulation cannot replay.
+        let mut waited = Duration::ZERO;
+        while self.0.as_ref().is_some_and(|shared| shared.borrow().is_none()) && waited < MAX_WAIT {
+            Box::pin(sleep(POLL_INTERVAL)).await;
+            waited += POLL_INTERVAL;
         }
         Ok(self.get().ok_or(RequestError::NoLeader)?)
     }
@@ -60,4 +61,5 @@ fn system_time() -> Duration {
     UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_WAIT: Duration = Duration::from_secs(5);
