@@ -136,7 +136,12 @@ fn a_disk_without_a_free_byte_is_told_and_that_is_remembered() {
     node.wait_ready();
     let (at, receiver) = watched(std::slice::from_ref(&node), &["disk full", "disk under 1%"]);
     let ballast = format!("/proc/{holder_id}/root{data}/ballast");
-    fs::write(&ballast, vec![0; 96 << 20]).unwrap_err();
+    let (mut file, started) = (fs::File::create(&ballast).unwrap(), std::time::Instant::now());
+    // The node releases some space at its next check of the disk, and that is taken too.
+    synod_testkit::wait_for("the disk to stay full", synod_testkit::TIMEOUT, || {
+        std::io::copy(&mut std::io::repeat(0), &mut file).unwrap_err();
+        (started.elapsed().as_secs() >= 4).then_some(())
+    });
     let names = ["disk-full", "disk-under-1-percent"];
     names.iter().for_each(|name| at[0].knows_sent(name));
     at[0].until("doctor", 1, &["The disk of n1 is full"]);
