@@ -101,7 +101,7 @@ impl Replicas {
         }
     }
 
-    /// Whether the reports show how far this node is behind: they come from it, from most of `nodes`, and from
+    /// Whether the reports show the lag of this node: they come from it, from most of `nodes`, and from
     /// the leaders of all its groups.
     pub fn is_lag_known(&self, node: NodeId, nodes: &[NodeId]) -> bool {
         let mut own = self.groups().into_values().filter(|one| one.report.voters.contains(&node));
