@@ -142,6 +142,7 @@ fn a_disk_without_a_free_byte_is_told_and_that_is_remembered() {
         std::io::copy(&mut std::io::repeat(0), &mut file).unwrap_err();
         (started.elapsed().as_secs() >= 4).then_some(())
     });
+    drop(file);
     let names = ["disk-full", "disk-under-1-percent"];
     names.iter().for_each(|name| at[0].knows_sent(name));
     at[0].until("doctor", 1, &["The disk of n1 is full"]);
