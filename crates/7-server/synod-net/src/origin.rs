@@ -6,7 +6,7 @@
 //! - DNS rebinding: the owner of any domain can point it at this node, and a browser then treats the node as
 //!   part of that site. So a browser may use a host name only over TLS, or if the node advertises it.
 //!
-//! Other clients may use any host name.
+//! Other clients may use any host name, except for the tables that hold credentials.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl OriginGuard {
     /// Refuses a request that a page of another site may have sent.
     pub fn check<B>(&self, request: &Request<B>, is_tls: bool) -> Result<(), Refusal> {
         let headers = request.headers();
-        if !is_from_browser(headers) {
+        if !is_from_browser(headers) && !request.uri().path().contains(SECRET_TABLES) {
             return Ok(());
         }
         let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
@@ -123,6 +123,7 @@ fn host_of(url: &str) -> Option<String> {
     Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase())
 }
 
+const SECRET_TABLES: &str = "/tables/_synod-";
 const FETCH_MODE: &str = "sec-fetch-mode";
 
 #[cfg(test)]
@@ -137,6 +138,16 @@ mod tests {
             request = request.header(name, value);
         }
         OriginGuard::new(&["http://Own.test:1".into()]).check(&request.body(()).unwrap(), is_tls)
+    }
+
+    #[test]
+    fn no_client_reads_stored_passwords_under_a_foreign_name() {
+        let results = ["other.test", "localhost"].map(|host| {
+            let request =
+                Request::get("/synod/v1/tables/_synod-sql-secrets/rows").header(HOST, host);
+            OriginGuard::default().check(&request.body(()).unwrap(), false)
+        });
+        assert_eq!(results, [Err(Refusal::UntrustedHost), Ok(())]);
     }
 
     #[test]

@@ -54,10 +54,18 @@ impl Router {
 
 impl GiveUp<'_> {
     async fn give_up_segments(&self, leader: GroupStatus<'_>) -> Result<Vec<Loss>, TableError> {
-        let mut quarantines = self.router.quarantines(self.overview).await;
-        quarantines.retain(|(_, one)| one.group == self.group);
-        let files = BTreeMap::from_iter(quarantines.into_iter().flat_map(|(_, one)| one.files));
         let (nodes, mut lost) = (self.overview.responding(), Vec::new());
+        let mut files = BTreeMap::new();
+        for node in Vec::from_iter(leader.members().filter(|member| nodes.contains(member))) {
+            let Some(mut quarantines) = self.router.quarantines_on(node).await else {
+                let name = self.overview.name(node);
+                let why =
+                    format!("{name} has not listed its damaged files; it is busy or outdated");
+                return Err(TableError::Unavailable(why));
+            };
+            quarantines.retain(|one| one.group == self.group);
+            files.extend(quarantines.into_iter().flat_map(|one| one.files));
+        }
         if !files.is_empty() {
             self.require_up(|node| leader.members().any(|member| member == node))?;
             self.wait_for_replicas(leader).await?;

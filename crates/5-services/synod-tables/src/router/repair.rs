@@ -44,7 +44,7 @@ impl Router {
         Some(all.into_iter().map(|one| (one.group, one.reason)).collect())
     }
 
-    async fn quarantines_on(&self, node: NodeId) -> Option<Vec<Quarantine>> {
+    pub(super) async fn quarantines_on(&self, node: NodeId) -> Option<Vec<Quarantine>> {
         decode(timeout(SURVEY_TIMEOUT, self.call(node, Call::Quarantines)).await.ok()?).ok()
     }
 

@@ -92,7 +92,17 @@ impl Scheduler {
                 location.save(download, Trigger::Schedule, &mut |_, _| {})?;
             let manifest = manifest?;
             tracing::info!("saved the backup {path}");
-            match location.prune(manifest.cluster, keep.get()) {
+            // If the listing failed while it was named, it may sort as old, and must not be deleted at once.
+            let pruned = location.list().and_then(|all| {
+                let is_own = |one: &&Listed| {
+                    one.manifest.as_ref().is_ok_and(|own| own.cluster == manifest.cluster)
+                };
+                match all.iter().rfind(is_own).is_some_and(|newest| newest.path == path) {
+                    true => location.prune(manifest.cluster, keep.get()),
+                    false => Ok(Vec::new()),
+                }
+            });
+            match pruned {
                 Ok(paths) => {
                     paths.iter().for_each(|old| tracing::info!("deleted the backup {old}"))
                 }
