@@ -1,5 +1,5 @@
-//! `synod table import`: CSV records or JSON objects become rows, one batch in memory at a time. It stops at
-//! the first bad row, with all rows before that written.
+//! `synod table import`: CSV records or JSON objects become rows, one batch at a time, while a thread parses
+//! the next. It stops at the first bad row, with all rows before that written.
 
 mod csv;
 pub mod encoding;
@@ -21,6 +21,7 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use synod::client::Remote;
 use synod::tables::{Key, MAX_TXN_STEPS, Table, TableError, Tables, Txn};
+use tokio::sync::mpsc;
 
 use super::with_retries;
 use crate::cli::Outcome;
@@ -65,19 +66,21 @@ impl Import {
         let input = self.open()?;
         let remote = self.cluster.connect()?;
         let table = remote.describe_table(&self.table).await?;
-        let mut rows = Rows::open(input, &self.format)
-            .map_err(|why| Failure::Failed(format!("{why}; no rows imported")))?;
+        let (sender, mut batches) = mpsc::channel(1);
+        let format = self.format;
+        std::thread::Builder::new().spawn(move || parse(input, &format, &table, &sender))?;
         let mut written = 0;
         loop {
-            let mut batch = Batch::default();
-            let has_more = batch.fill(&mut rows, &table);
+            let parsed = batches.recv().await.expect("the parser sends its last batch");
+            let Parsed { batch, has_more, line, warnings } =
+                parsed.map_err(|why| Failure::Failed(format!("{why}; no rows imported")))?;
             with_retries(|| write_rows(&remote, &self.table, &batch.rows)).await.map_err(
                 |error| {
                     let cause = match error {
                         TableError::Unavailable(why) => why,
                         other => other.to_string(),
                     };
-                    let first = batch.first_line.unwrap_or(rows.line());
+                    let first = batch.first_line.unwrap_or(line);
                     Failure::Failed(format!(
                         "{cause}; rows from line {first} onward may not have been imported"
                     ))
@@ -85,9 +88,9 @@ impl Import {
             )?;
             written += batch.rows.len();
             let done = format!("{} imported", counted(written, "row"));
-            let bad = |why| format!("line {}: {why}; {done} before this line", rows.line());
+            let bad = |why| format!("line {line}: {why}; {done} before this line");
             if !has_more.map_err(|why| Failure::Failed(bad(why)))? {
-                for warning in rows.warnings() {
+                for warning in warnings {
                     eprintln!("synod: warning: {warning}");
                 }
                 return Ok(writeln!(io::stdout(), "{done}")?);
@@ -95,12 +98,41 @@ impl Import {
         }
     }
 
-    fn open(&self) -> Result<Box<dyn Read>, Failure> {
+    fn open(&self) -> Result<Box<dyn Read + Send>, Failure> {
         if self.file.as_os_str() == "-" {
-            return Ok(Box::new(io::stdin().lock()));
+            return Ok(Box::new(io::stdin()));
         }
         let failed = |why| Failure::Failed(format!("cannot read {}: {why}", self.file.display()));
         Ok(Box::new(File::open(&self.file).map_err(failed)?))
+    }
+}
+
+struct Parsed {
+    batch: Batch,
+    /// An error is that of the row after the batch.
+    has_more: Result<bool, String>,
+    line: u64,
+    warnings: Vec<String>,
+}
+
+fn parse(
+    input: Box<dyn Read>,
+    format: &Format,
+    table: &Table,
+    batches: &mpsc::Sender<Result<Parsed, String>>,
+) {
+    let mut rows = match Rows::open(input, format) {
+        Ok(rows) => rows,
+        Err(why) => return drop(batches.blocking_send(Err(why))),
+    };
+    loop {
+        let mut batch = Batch::default();
+        let has_more = batch.fill(&mut rows, table);
+        let (is_last, warnings) = (has_more != Ok(true), Vec::from_iter(rows.warnings()));
+        let parsed = Parsed { batch, has_more, line: rows.line(), warnings };
+        if batches.blocking_send(Ok(parsed)).is_err() || is_last {
+            return;
+        }
     }
 }
 
