@@ -113,6 +113,10 @@ impl GroupLog {
 
     pub(super) fn append(&mut self, entries: &[Entry], segment: u64) {
         let Some(first) = entries.first() else { return };
+        if first.index == self.start.index.next() {
+            // The first run may begin before the start. It must not keep its segment without an entry.
+            self.runs.clear();
+        }
         while self.runs.back().is_some_and(|run| run.first >= first.index) {
             self.runs.pop_back();
         }

@@ -59,6 +59,8 @@ fn a_joining_member_learns_the_protocol_and_keeps_it_across_a_crash() {
     for node in [NodeId(1), new.id] {
         world.crash(node, Crash::LoseUnsynced);
         world.start(node);
+        // As in a server, the first turn precedes all requests.
+        world.drive(node);
         world.assert_protocol(node, Paxos);
     }
 }

@@ -128,7 +128,7 @@ fn parse(
     loop {
         let mut batch = Batch::default();
         let has_more = batch.fill(&mut rows, table);
-        let (is_last, warnings) = (has_more != Ok(true), Vec::from_iter(rows.warnings()));
+        let (is_last, warnings) = (has_more != Ok(true), rows.warnings());
         let parsed = Parsed { batch, has_more, line: rows.line(), warnings };
         if batches.blocking_send(Ok(parsed)).is_err() || is_last {
             return;
