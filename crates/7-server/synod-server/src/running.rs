@@ -244,6 +244,9 @@ impl Startup<'_> {
         let (mut node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
         node.set_memory(self.memory.clone());
         node.set_tuning(protocols::tuning::rules(&extra.settings));
+        // The first turn applies the committed log. No port may serve clients with the users from before.
+        let mut effects = synod_node::Effects::default();
+        node.turn(clock.now(), &mut effects);
         if let Some(wanted) = extra.consensus.filter(|own| is_restart && *own != node.protocol()) {
             tracing::warn!(
                 "--consensus {wanted} has no effect, because it applies only to a new cluster; \
@@ -271,6 +274,7 @@ impl Startup<'_> {
         let (storage, readers) = (node.storage(), node.readers());
         let node_loop = NodeLoop::new(LoopParts {
             node,
+            effects,
             wal,
             engine: engine.clone(),
             transport,

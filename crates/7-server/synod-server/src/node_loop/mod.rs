@@ -62,6 +62,8 @@ use waiting::{Waiting, WaitingRequest};
 /// What the loop is made of.
 pub(crate) struct LoopParts {
     pub(crate) node: Node,
+    /// Of the node's turns so far.
+    pub(crate) effects: Effects,
     pub(crate) wal: Wal,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) transport: Transport,
@@ -139,11 +141,7 @@ enum Wake {
 
 impl NodeLoop {
     /// Ready to run.
-    pub(crate) fn new(mut parts: LoopParts) -> Self {
-        // The first turn applies the committed log. No port may serve clients with the users from before.
-        let mut effects = Effects::default();
-        parts.node.turn(parts.clock.now(), &mut effects);
-        parts.users.send_replace(AuthSnapshot::of(parts.node.auth()));
+    pub(crate) fn new(parts: LoopParts) -> Self {
         let (persist_done, persisted) = mpsc::unbounded_channel();
         let mut transport = parts.transport;
         transport.add_members(&parts.node.members());
@@ -170,7 +168,7 @@ impl NodeLoop {
             traffic: PeerTraffic::new(parts.metrics.clone()),
             metrics: parts.metrics,
             clock: parts.clock,
-            effects,
+            effects: parts.effects,
             leader: NodeId::NONE,
             has_leader: watch::Sender::new(false),
             users: parts.users,

@@ -62,6 +62,7 @@ fn build() -> (NodeLoop, NodeHandle, VirtualDisk, watch::Sender<bool>) {
     let (stop, stopped) = watch::channel(false);
     let node_loop = NodeLoop::new(LoopParts {
         node,
+        effects: Effects::default(),
         wal,
         engine,
         transport: Transport::new(

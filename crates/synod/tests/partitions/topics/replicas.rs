@@ -70,6 +70,8 @@ fn a_follower_that_missed_records_of_10_mib_keeps_its_segments_and_receives_the_
     let (folder, endpoint) =
         (brokers.cluster.folder().join("b"), brokers.cluster.nodes[follower].client());
     succeed(&["backup", "create", folder.to_str().unwrap(), "--stale", "--endpoints", &endpoint]);
+    // A clean stop flushes the engine, whose list of segments the next start trusts.
+    assert!(brokers.cluster.nodes[follower].process().interrupt().success());
     brokers.cluster.nodes[follower].kill();
     let old_path = segment_files(&brokers.cluster.nodes[follower]).remove(0);
     let old_file = fs::File::open(&old_path).unwrap();
