@@ -294,5 +294,6 @@ fn spare_name(spare: u32) -> String {
 
 const PART: &str = "part";
 
-/// Zeros are written in pieces of this size.
-const FILL_CHUNK_BYTES: u64 = 256 * 1024;
+/// Zeros are written in pieces of this size. Linux caches each as one unit, which a small frame makes
+/// dirty as a whole.
+const FILL_CHUNK_BYTES: u64 = 16 * 1024;

@@ -27,6 +27,8 @@ pub(super) struct Connection<'a> {
     pub output: Vec<u8>,
     pub memory: BufferMemory,
     written: usize,
+    /// Grows while reads fill it, because the commands of one read share a sync.
+    read_bytes: usize,
     traffic: Arc<Traffic>,
     /// The client has closed its side of the stream.
     pub is_eof: bool,
@@ -41,6 +43,7 @@ impl<'a> Connection<'a> {
             output: Vec::new(),
             memory: BufferMemory::new(account),
             written: 0,
+            read_bytes: READ_BYTES,
             is_eof: false,
         }
     }
@@ -79,11 +82,12 @@ impl<'a> Connection<'a> {
             }
             let allowed_bytes =
                 ready!(self.memory.poll_input(context, self.input.len(), &mut waiting))?;
-            self.input.reserve(READ_BYTES);
+            self.input.reserve(self.read_bytes);
             let mut room = (&mut self.input).limit(allowed_bytes);
             let count = ready!(pin!(self.stream.read_buf(&mut room)).poll(context))?;
             self.memory.account().note_traffic(count);
             self.is_eof = count == 0;
+            self.read_bytes = (2 * count).clamp(READ_BYTES, MAX_READ_BYTES);
             self.traffic.input_bytes.fetch_add(count as u64, Relaxed);
             Poll::Ready(Ok(()))
         })
@@ -144,6 +148,7 @@ impl<'a> Connection<'a> {
 }
 
 const READ_BYTES: usize = 16 * 1024;
+const MAX_READ_BYTES: usize = 112 * 1024;
 const RETAINED_CAPACITY_BYTES: usize = 256 * 1024;
 const MAX_OUTPUT_BYTES: usize = 1024 * 1024;
 
