@@ -27,6 +27,8 @@ pub(crate) struct Throttle {
     /// When everything so far would have passed at those rates.
     paced_until: Instant,
     now: Instant,
+    /// Until then the coordination group counts as writing.
+    shared_until: Instant,
     /// Paused until the next tick, which gives them a turn.
     paused: BTreeSet<GroupId>,
     /// Admitted since the last tick, although it was paused.
@@ -46,8 +48,15 @@ impl Throttle {
         if self.is_open() { std::mem::take(&mut self.waiting) } else { Vec::new() }
     }
 
+    /// The coordination group is writing to the WAL, and is likely to do so again.
+    pub fn on_coordination_write(&mut self, now: Instant) {
+        self.shared_until = now + SHARED_TIME;
+    }
+
     fn is_open(&self) -> bool {
-        !self.is_storage_behind && self.unsynced_bytes < MAX_UNSYNCED_BYTES
+        let limit =
+            if self.now < self.shared_until { MAX_SHARED_BYTES } else { MAX_UNSYNCED_BYTES };
+        !self.is_storage_behind && self.unsynced_bytes < limit
     }
 
     /// Whether a group may propose an entry of this size now.
@@ -99,6 +108,10 @@ impl Throttle {
 
 const MAX_UNSYNCED_BYTES: usize = 4 * 1024 * 1024;
 
+/// The limit for this long after a write of the coordination group.
+const MAX_SHARED_BYTES: usize = 512 * 1024;
+const SHARED_TIME: Duration = Duration::from_millis(200);
+
 /// The largest entry that need not wait for the WAL, and the trickle of one tick.
 pub(crate) const SMALL_BYTES: usize = 16 * 1024;
 
@@ -123,6 +136,14 @@ mod tests {
         assert_eq!(throttle.start_turn(NOW), []);
         throttle.on_log_durable(1);
         assert_eq!(throttle.start_turn(NOW), [GroupId(9), GroupId(3)]);
+    }
+
+    #[test]
+    fn less_bulk_data_shares_a_sync_while_the_coordination_group_writes() {
+        let mut throttle = Throttle::default();
+        throttle.on_coordination_write(NOW);
+        assert_eq!([(); 2].map(|()| throttle.admit(GroupId(2), MAX_SHARED_BYTES)), [true, false]);
+        assert_eq!(throttle.start_turn(NOW + SHARED_TIME), [GroupId(2)]);
     }
 
     #[test]

@@ -251,6 +251,9 @@ impl PartitionHost {
         }
         self.resume_removals()?;
         self.out.throttle.is_storage_behind = self.is_storage_behind();
+        if !log.records.is_empty() {
+            self.out.throttle.on_coordination_write(now);
+        }
         self.turn_replicas(now)?;
         self.turn_transfers(now)?;
         self.announce_delays(now);
