@@ -7,10 +7,12 @@
 //! Nothing here knows consensus, state or sockets.
 
 pub mod address;
+pub mod backoff;
 pub mod checksum;
 pub mod codec;
 pub mod disk;
 pub mod grpc_timeout;
+pub mod histogram;
 pub mod ids;
 pub mod interrupt;
 pub mod limits;
@@ -20,10 +22,13 @@ pub mod position;
 pub mod protocol;
 pub mod readable;
 pub mod request_stats;
+pub mod secret_tables;
 pub mod time;
 pub mod units;
+pub mod utf16;
 pub mod wire;
 
+pub use backoff::Backoff;
 pub use codec::{DecodeError, Decoder, Encoder};
 pub use ids::{ClusterId, GroupId, LeaseId, NodeId, ProposalId};
 pub use interrupt::Interrupt;

@@ -76,18 +76,10 @@ impl RequestStats {
 
     /// Interpolated within its bucket, as Prometheus's `histogram_quantile` does. `None` without latencies.
     pub fn quantile_seconds(&self, quantile: f64) -> Option<f64> {
-        let counts = self.latencies.map(|count| count as f64);
-        let (mut rank, mut lower) = (quantile * counts.iter().sum::<f64>(), 0.0);
-        if rank == 0.0 {
-            return None;
-        }
-        for (upper, count) in bounds_seconds().zip(counts) {
-            if rank <= count {
-                return Some(lower + (upper - lower) * rank / count);
-            }
-            (rank, lower) = (rank - count, upper);
-        }
-        Some(lower)
+        // The last bucket has no upper bound, so it reports its lower one.
+        let bounds = bounds_seconds().chain(bounds_seconds().last());
+        let counts = (1..=BUCKETS).map(|end| self.latencies[..end].iter().map(|n| *n as f64).sum());
+        crate::histogram::quantile(&Vec::from_iter(bounds.zip(counts)), quantile)
     }
 
     fn combine(&self, other: &Self, operation: fn(u64, u64) -> u64) -> Self {

@@ -88,11 +88,7 @@ impl Buckets {
     /// Interpolates linearly within a bucket. The result is infinite beyond the last bound, so that a rule
     /// with a higher threshold can fire.
     pub fn percentile(&self, percent: f64) -> Option<f64> {
-        let rank = Some(self.count() * percent / 100.0).filter(|rank| *rank > 0.0)?;
-        let index = self.0.iter().position(|(_, count)| *count >= rank)?;
-        let (low, below) = index.checked_sub(1).map_or((0.0, 0.0), |before| self.0[before]);
-        let (high, count) = self.0[index];
-        Some(low + (high - low) * (rank - below) / (count - below))
+        synod_base::histogram::quantile(&self.0, percent / 100.0)
     }
 }
 

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::{LeaseId, Revision};
+use synod_base::{Backoff, LeaseId, Revision};
 use synod_request::Happened;
 use synod_request::kv::{Compare, KeyValue, PutRequest, TxnOp, TxnOpResult, TxnRequest};
 use tokio::runtime::Handle;
@@ -132,7 +132,7 @@ impl<K: Kv> OnceWriter<K> {
     async fn resolve(&mut self, marker: Marker, number: &str) -> Resolution {
         self.marker = None;
         let end = marker.renewed_at + marker.ttl * 3 / 4;
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = BACKOFF.with_jitter(marker.lease.0 as u64);
         while Instant::now() < end {
             let stop = TxnRequest {
                 compare: vec![marker_unchanged(&marker)],
@@ -150,9 +150,8 @@ impl<K: Kv> OnceWriter<K> {
                 Ok(_) => return Resolution::Unknown,
                 Err(error) if error.is_lease_not_found() => return Resolution::Unknown,
                 Err(_) if Handle::try_current().is_err() => return Resolution::Unknown,
-                Err(_) => sleep(backoff).await,
+                Err(_) => sleep(backoff.next_delay()).await,
             }
-            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
         Resolution::Unknown
     }
@@ -178,5 +177,4 @@ fn is_marker_unchanged(marker: &Marker, found: Option<&KeyValue>) -> bool {
 }
 
 const TTL_SECONDS: i64 = 60;
-const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));

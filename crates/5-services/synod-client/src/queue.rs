@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use synod_base::{LeaseId, Revision};
+use synod_base::{Backoff, LeaseId, Revision};
 use synod_request::kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, EventKind, KeyRange, KeyValue,
     PutRequest, RangeRequest, SortOrder, SortTarget, TxnOp, TxnOpResult, TxnRequest,
@@ -299,16 +299,16 @@ async fn dequeue_if_unchanged<K: Kv>(kv: K, waiter: Waiter) {
         success: vec![TxnOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false })],
         failure: Vec::new(),
     };
-    let mut backoff = INITIAL_BACKOFF;
+    let mut backoff = BACKOFF.with_jitter(waiter.mod_revision.0 as u64);
+    let deadline = tokio::time::Instant::now() + DEQUEUE_TIMEOUT;
     // Retry, or all successors would wait until the lease ends.
-    while kv.txn(request.clone()).await.is_err() && backoff < MAX_BACKOFF {
-        sleep(backoff).await;
-        backoff *= 2;
+    while kv.txn(request.clone()).await.is_err() && tokio::time::Instant::now() < deadline {
+        sleep(backoff.next_delay()).await;
     }
 }
 
-const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(30));
+const DEQUEUE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Watches for deletions of `key` after the revision `seen` (0: from now on).
 async fn watch_deletions<K: Kv>(

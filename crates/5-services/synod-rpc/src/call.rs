@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyper::header::HeaderValue;
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode, Uri};
-use synod_base::grpc_timeout;
+use synod_base::{Backoff, grpc_timeout};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
@@ -92,13 +92,14 @@ impl Call {
         if !self.is_idempotent || retries > MAX_RETRIES {
             return None;
         }
-        let millis =
+        let backoff =
             match response.and_then(|response| response.headers().get("grpc-retry-pushback-ms")) {
                 // A negative or malformed value means "do not retry".
-                Some(pushback) => pushback.to_str().ok()?.parse::<u32>().ok()?.into(),
-                None => fastrand::u64(..INITIAL_BACKOFF_MS << (retries - 1)),
+                Some(pushback) => {
+                    Duration::from_millis(pushback.to_str().ok()?.parse::<u32>().ok()?.into())
+                }
+                None => BACKOFF.with_jitter(fastrand::u64(..)).delay(retries - 1),
             };
-        let backoff = Duration::from_millis(millis);
         let is_in_time = self.deadline.is_none_or(|deadline| Instant::now() + backoff < deadline);
         (is_in_time && self.channel.try_retry()).then_some(backoff)
     }
@@ -140,5 +141,4 @@ fn is_unavailable(response: &Response<BufferedBody>) -> bool {
 const TIMEOUT_HEADER: &str = "grpc-timeout";
 const MAX_ATTEMPTS: usize = 8;
 const MAX_RETRIES: u32 = 2;
-/// The upper bound of the random delay. It doubles with each retry.
-const INITIAL_BACKOFF_MS: u64 = 25;
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_millis(50));

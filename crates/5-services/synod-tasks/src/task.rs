@@ -71,8 +71,9 @@ pub struct Task {
 impl Task {
     /// When to retry after a failure at `now`; `None` if no attempt is left.
     pub(crate) fn next_attempt_ms(&self, now: u64) -> Option<u64> {
-        let doubled = self.backoff_ms.saturating_mul(1 << self.begun.saturating_sub(1).min(32));
-        (self.begun < self.attempts).then(|| now + doubled.min(MAX_BACKOFF_MS))
+        let [initial, max] = [self.backoff_ms, MAX_BACKOFF_MS].map(Duration::from_millis);
+        let delay = synod_base::Backoff::new(initial, max).delay(self.begun.saturating_sub(1));
+        (self.begun < self.attempts).then(|| now + delay.as_millis() as u64)
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use synod_base::Instant;
+use synod_base::{Backoff, Instant};
 
 use super::Now;
 use crate::notification::Notification;
@@ -28,7 +28,7 @@ pub(super) struct Notifier {
 struct FailedAttempt {
     reason: String,
     at: Instant,
-    backoff: Duration,
+    retries: u32,
 }
 
 impl Notifier {
@@ -49,7 +49,9 @@ impl Notifier {
         let pending: BTreeSet<&AlertKey> = keys().collect();
         self.failures.retain(|key, _| pending.contains(key));
         let is_retry_due = |key: &&AlertKey| {
-            self.failures.get(*key).is_some_and(|last| now.instant >= last.at + last.backoff)
+            self.failures
+                .get(*key)
+                .is_some_and(|last| now.instant >= last.at + BACKOFF.delay(last.retries))
         };
         let untried = keys().find(|key| !self.failures.contains_key(*key));
         let key = untried.or_else(|| keys().find(is_retry_due))?;
@@ -85,8 +87,8 @@ impl Notifier {
             log.take(|one| *one == posted && std::mem::take(&mut is_done));
         }
         if let Err(reason) = outcome {
-            let backoff = before.map_or(INITIAL_BACKOFF, |last| last.backoff * 2).min(MAX_BACKOFF);
-            self.failures.insert(key, FailedAttempt { reason, at: now.instant, backoff });
+            let retries = before.map_or(0, |last| last.retries.saturating_add(1));
+            self.failures.insert(key, FailedAttempt { reason, at: now.instant, retries });
         }
     }
 
@@ -181,7 +183,7 @@ pub(super) fn reconcile(now: Now, settings: &Settings, log: &mut NotificationLog
     }
 }
 
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// Without jitter, because only one node sends.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Alerts that fired and resolved while the webhook was unavailable. Beyond this, the oldest are dropped.
 const MAX_MISSED: usize = 200;

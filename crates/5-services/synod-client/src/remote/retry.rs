@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use synod_base::Backoff;
 use synod_request::{Happened, RequestError};
 use tokio::time::Instant;
 
@@ -16,11 +17,10 @@ use crate::error::ClientError;
 const ELECTION_WAIT: Duration = Duration::from_secs(3);
 
 /// Consecutive attempts to reopen a watch before it fails. With backoff, they outlast an election.
-const MAX_REOPENS: u32 = 12;
+const MAX_REOPENS: u32 = 15;
 
-/// Doubles after each pass, up to `MAX_BACKOFF`.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Between two passes over the endpoints.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// The retry state of one request.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(super) struct Retry {
     /// Attempts between two backoffs.
     attempts_per_pass: usize,
     limit: RetryLimit,
-    backoff: Duration,
+    backoff: Backoff,
     /// An endpoint has reported that it has no leader.
     is_leaderless: bool,
 }
@@ -68,7 +68,7 @@ impl Retry {
             attempts: 0,
             attempts_per_pass,
             limit: RetryLimit::Election(now + ELECTION_WAIT),
-            backoff: INITIAL_BACKOFF,
+            backoff: BACKOFF.with_jitter(fastrand::u64(..)),
             is_leaderless: false,
         }
     }
@@ -97,7 +97,7 @@ impl Retry {
             return Ok(Duration::ZERO);
         }
         let should_retry = match &mut self.limit {
-            RetryLimit::Election(end) => self.is_leaderless && now + self.backoff <= *end,
+            RetryLimit::Election(end) => self.is_leaderless && now < *end,
             RetryLimit::Backoffs(left) if error == RequestError::NoLeader.into() => {
                 *left = MAX_REOPENS - 1;
                 true
@@ -113,9 +113,10 @@ impl Retry {
             return Err(if self.is_leaderless { RequestError::NoLeader.into() } else { error });
         }
         self.attempts = 0;
-        let backoff = self.backoff;
-        self.backoff = (backoff * 2).min(MAX_BACKOFF);
-        Ok(backoff)
+        Ok(match self.limit {
+            RetryLimit::Election(end) => self.backoff.next_delay().min(end - now),
+            RetryLimit::Backoffs(_) => self.backoff.next_delay(),
+        })
     }
 }
 
@@ -155,10 +156,19 @@ mod tests {
 
     #[test]
     fn an_election_is_waited_for_but_not_for_ever() {
+        fastrand::seed(1);
         let retry = Retry::for_request(3, 0, RetryPolicy::OnlyIfNotApplied, Instant::now());
         let (attempts, outcome) = walk(retry, &[unreachable(), no_leader(), unreachable()]);
         assert_eq!(outcome, no_leader(), "and not that the last one cannot be reached");
         assert!((9..=30).contains(&attempts.len()), "{attempts:?}");
+    }
+
+    #[test]
+    fn clients_that_fail_together_retry_at_different_times() {
+        fastrand::seed(1);
+        let now = Instant::now();
+        let delay = || Retry::for_lost_watch(1, 0, now).after(unreachable(), now).unwrap();
+        assert_ne!(delay(), delay());
     }
 
     #[test]
@@ -180,7 +190,7 @@ mod tests {
     fn a_lost_watch_waits_for_its_server_to_start_again() {
         let retry = Retry::for_lost_watch(2, 0, Instant::now());
         let (attempts, outcome) = walk(retry, &[unreachable()]);
-        assert_eq!((attempts.len(), &attempts[..3]), (12, &[0, 1, 0][..]));
+        assert_eq!((attempts.len(), &attempts[..3]), (15, &[0, 1, 0][..]));
         assert_eq!(outcome, unreachable());
     }
 }

@@ -4,6 +4,7 @@
 //! cannot have at that position.
 
 use super::compression::Codec;
+use synod_base::utf16::ByteOrder;
 
 /// The number of leading bytes that detection needs.
 pub(crate) const SNIFF_BYTES: usize = 512;
@@ -25,15 +26,6 @@ pub(crate) enum Content {
     Packed(Codec),
     /// An unsupported compression or container format, with its common name.
     Unsupported(&'static str),
-}
-
-/// Which byte of two comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ByteOrder {
-    /// The lower one.
-    Little,
-    /// The higher one.
-    Big,
 }
 
 impl Content {

@@ -3,10 +3,10 @@
 //! The byte order mark is converted too, and the caller removes it. An incomplete character is an error, as
 //! in `iconv`.
 
-use super::content::ByteOrder;
 use crate::error::JobError;
 use std::io::{self, Read};
 use std::path::PathBuf;
+use synod_base::utf16::{self, ByteOrder};
 
 /// Bytes of UTF-16 that are read at once.
 const CHUNK_BYTES: u64 = 64 << 10;
@@ -21,14 +21,14 @@ pub(super) struct FromUtf16<R> {
     held: Vec<u8>,
     /// Where in the file `held` begins.
     offset: u64,
-    text: Vec<u8>,
+    text: String,
     /// Bytes of `text` that were given.
     given: usize,
 }
 
 impl<R: Read> FromUtf16<R> {
     pub(super) fn new(inner: R, order: ByteOrder, path: PathBuf) -> FromUtf16<R> {
-        FromUtf16 { inner, order, path, held: Vec::new(), offset: 0, text: Vec::new(), given: 0 }
+        FromUtf16 { inner, order, path, held: Vec::new(), offset: 0, text: String::new(), given: 0 }
     }
 
     /// Decodes the next chunk. Returns `false` at the end.
@@ -38,37 +38,16 @@ impl<R: Read> FromUtf16<R> {
         if read == 0 {
             return if kept == 0 { Ok(false) } else { Err(self.half(0)) };
         }
-        let (pairs, _) = self.held.as_chunks::<2>();
-        let unit = |pair: &[u8; 2]| match self.order {
-            ByteOrder::Little => u16::from_le_bytes(*pair),
-            ByteOrder::Big => u16::from_be_bytes(*pair),
-        };
-        let mut at = 0;
-        while let Some(first) = pairs.get(at).map(unit) {
-            if let Ok(ascii @ 0..0x80) = u8::try_from(first) {
-                self.text.push(ascii);
-                at += 1;
-                continue;
-            }
-            // The other half of a pair may be in the next chunk.
-            if (0xd800..0xdc00).contains(&first) && at + 1 == pairs.len() {
-                break;
-            }
-            let units = std::iter::once(first).chain(pairs.get(at + 1).map(unit));
-            let Some(Ok(letter)) = char::decode_utf16(units).next() else {
-                return Err(self.half(at));
-            };
-            self.text.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
-            at += letter.len_utf16();
-        }
-        self.held.drain(..at * 2);
-        self.offset += at as u64 * 2;
+        let used = utf16::decode(&self.held, self.order, &mut self.text);
+        let used = used.map_err(|at| self.half(at))?;
+        self.held.drain(..used);
+        self.offset += used as u64;
         Ok(true)
     }
 
-    /// The error for an incomplete character at this code unit of `held`.
+    /// The error for an incomplete character at this byte of `held`.
     fn half(&self, at: usize) -> io::Error {
-        let offset = self.offset + at as u64 * 2;
+        let offset = self.offset + at as u64;
         let what = "incomplete character in a file whose byte order mark indicates UTF-16";
         JobError::Malformed { path: self.path.clone(), offset, what }.into_io()
     }
@@ -84,7 +63,7 @@ impl<R: Read> Read for FromUtf16<R> {
             }
         }
         let length = into.len().min(self.text.len() - self.given);
-        into[..length].copy_from_slice(&self.text[self.given..self.given + length]);
+        into[..length].copy_from_slice(&self.text.as_bytes()[self.given..self.given + length]);
         self.given += length;
         Ok(length)
     }

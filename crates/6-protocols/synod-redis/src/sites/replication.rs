@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use synod_base::Backoff;
 use synod_resp::sites::{LinkId, SiteRequest, SiteResponse};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -17,16 +18,15 @@ pub async fn replicate(
     partition: u32,
     mut report: impl FnMut(Result<(), SiteError>) + Send,
 ) -> Infallible {
-    let mut backoff = MIN_BACKOFF;
+    let mut backoff = BACKOFF.with_jitter(partition.into());
     loop {
         let mut on_merged = || {
-            backoff = MIN_BACKOFF;
+            backoff.reset();
             report(Ok(()));
         };
         let Err(error) = copy(from, to, link, partition, &mut on_merged).await;
         report(Err(error));
-        sleep(backoff).await;
-        backoff = MAX_BACKOFF.min(backoff * 2);
+        sleep(backoff.next_delay()).await;
     }
 }
 
@@ -62,5 +62,4 @@ async fn copy(
 
 /// Each batch costs both sites a log sync, so a busy link collects changes for this long.
 const MIN_INTERVAL: Duration = Duration::from_millis(8);
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));

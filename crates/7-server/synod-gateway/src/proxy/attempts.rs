@@ -14,7 +14,7 @@ use std::time::Duration;
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_LENGTH, RETRY_AFTER};
 use hyper::http::response::Parts;
-use synod_base::grpc_timeout;
+use synod_base::{Backoff, grpc_timeout};
 use synod_routing::backend::{Endpoint, Outcome};
 use synod_rpc::shared::MAX_BUFFERED_BYTES;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -192,7 +192,7 @@ fn backoff(retry: u8, response: Option<&HeaderMap>) -> Option<Duration> {
         Some(headers) if headers.contains_key(RETRY_AFTER) => {
             Duration::from_secs(number(headers, RETRY_AFTER.as_str())?)
         }
-        _ => (BASE_BACKOFF * (1 << (retry - 1))).min(MAX_BACKOFF).mul_f64(fastrand::f64()),
+        _ => BACKOFF.with_jitter(fastrand::u64(..)).delay(u32::from(retry) - 1),
     };
     (delay <= MAX_REQUESTED_DELAY).then_some(delay)
 }
@@ -202,7 +202,6 @@ pub(super) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
 }
 
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
-const BASE_BACKOFF: Duration = Duration::from_millis(25);
-const MAX_BACKOFF: Duration = Duration::from_millis(250);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_millis(250));
 const MAX_REQUESTED_DELAY: Duration = Duration::from_secs(1);
 const MAX_HOLD: Duration = Duration::from_millis(250);

@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use synod_base::NodeId;
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
+use synod_base::{Backoff, NodeId};
 use synod_client::tls::reason_of_io;
 use synod_net::log_limit::LogLimit;
 use synod_net::tls::Stream;
@@ -172,7 +172,7 @@ impl Link {
 
     /// Keeps a connection for ever; ended by aborting its task.
     pub(super) async fn run(self: Arc<Self>, local: Local, events: mpsc::Sender<PeerEvent>) {
-        let mut backoff = MIN_BACKOFF;
+        let mut backoff = BACKOFF.with_jitter(fastrand::u64(..));
         let mut warnings = LogLimit::new();
         let mut failures = 0;
         let mut last_connection = None;
@@ -199,7 +199,7 @@ impl Link {
                     let ended = self.drive_connection(&socket).await;
                     // A flapping connection does not reset the backoff.
                     if since.elapsed() >= STABLE_AFTER {
-                        backoff = MIN_BACKOFF;
+                        backoff.reset();
                         warnings.reset();
                         failures = 0;
                     }
@@ -220,10 +220,9 @@ impl Link {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(backoff) => {}
+                () = tokio::time::sleep(backoff.next_delay()) => {}
                 () = self.address_changed.notified() => {}
             }
-            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
@@ -372,8 +371,7 @@ const MAX_REFUSALS_REPORTED: u64 = 3;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(3);
-const MIN_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// Failed attempts in a row before the log gets a warning: peers that start together, or anew, miss
 /// each other once or twice.

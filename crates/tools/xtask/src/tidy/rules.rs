@@ -177,6 +177,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-client/src/queue.rs", &["clock"], "pauses between tries"),
     ("synod-client/src/select.rs", &["clock"], "a time is one of the choices"),
     ("synod-client/src/remote/", &["clock", "sockets"], "a client of another process"),
+    ("synod-client/src/remote/retry.rs", &["randomness"], "seeds the jitter; no node sees it"),
     ("synod-client/src/session.rs", &["clock"], "when to renew; no node sees it"),
     ("synod-jobs/src/local/", &["files", "threads"], "the runner inside one process"),
     ("synod-jobs/src/local/mod.rs", &["randomness"], "a seed that a hostile input does not know"),

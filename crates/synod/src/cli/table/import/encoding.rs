@@ -1,6 +1,7 @@
 //! Detects the character encoding of an import file, and converts it to UTF-8 chunk by chunk.
 
 use clap::ValueEnum;
+use synod_base::utf16::{self, ByteOrder};
 
 /// A supported encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -70,8 +71,8 @@ impl Decoder {
             }
             Decoder::Guessed => western(bytes, is_last, out)?,
             Decoder::Known(Encoding::Utf8) => utf8(bytes, out)?,
-            Decoder::Known(Encoding::Utf16Le) => utf16(bytes, u16::from_le_bytes, out)?,
-            Decoder::Known(Encoding::Utf16Be) => utf16(bytes, u16::from_be_bytes, out)?,
+            Decoder::Known(Encoding::Utf16Le) => utf16(bytes, ByteOrder::Little, out)?,
+            Decoder::Known(Encoding::Utf16Be) => utf16(bytes, ByteOrder::Big, out)?,
             Decoder::Known(Encoding::Utf32Le) => utf32(bytes, u32::from_le_bytes, out)?,
             Decoder::Known(Encoding::Utf32Be) => utf32(bytes, u32::from_be_bytes, out)?,
             Decoder::Known(Encoding::Windows1252) => {
@@ -97,18 +98,8 @@ fn utf8(bytes: &[u8], out: &mut String) -> Result<usize, String> {
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, out: &mut String) -> Result<usize, String> {
-    let mut units = bytes.as_chunks::<2>().0;
-    if let Some((last, before)) = units.split_last()
-        && (0xd800..0xdc00).contains(&unit(*last))
-    {
-        // The second half of the surrogate pair is in the next chunk.
-        units = before;
-    }
-    for decoded in char::decode_utf16(units.iter().copied().map(unit)) {
-        out.push(decoded.map_err(|_| format!("invalid UTF-16; {CONVERT}"))?);
-    }
-    Ok(units.len() * 2)
+fn utf16(bytes: &[u8], order: ByteOrder, out: &mut String) -> Result<usize, String> {
+    utf16::decode(bytes, order, out).map_err(|_| format!("invalid UTF-16; {CONVERT}"))
 }
 
 fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32, out: &mut String) -> Result<usize, String> {
