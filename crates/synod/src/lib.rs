@@ -6,17 +6,26 @@
 //!
 //! Its own MapReduce jobs go by name into a value of [`jobs::Jobs`], which runs them in the process, and
 //! which [`server::run_worker`] and [`server::submit_with`] are given to run them on a cluster.
+//!
+//! The API is what these pages document. Hidden names remain only for programs of earlier releases.
 
-pub use synod_alerts as alerts;
-pub use synod_archive as backup;
+// Each module lists its names, and `cargo xtask tidy` checks the lists. The command line imports anything
+// else from the crate that defines it.
+#![allow(deprecated, reason = "the hidden lists include deprecated aliases")]
+
+pub mod alerts;
+#[doc(hidden)]
+pub mod backup;
+pub mod client;
+pub mod files;
+pub mod jobs;
+pub mod kv;
+pub mod plugin;
+pub mod registry;
+pub mod rpc;
+pub mod server;
+pub mod tables;
+pub mod tasks;
+pub mod topics;
+
 pub use synod_base::{ConsensusProtocol, LeaseId, NodeId, Revision, Term};
-pub use synod_client as client;
-pub use synod_files as files;
-pub use synod_jobs as jobs;
-pub use synod_registry as registry;
-pub use synod_rpc as rpc;
-pub use synod_server as server;
-pub use synod_state::kv;
-pub use synod_tables as tables;
-pub use synod_tasks as tasks;
-pub use synod_topics as topics;

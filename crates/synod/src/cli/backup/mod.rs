@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use synod::backup::{
+use synod_archive::{
     BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Manifest,
     PARTIAL_BACKUP_KEY, Reader, Trigger,
 };

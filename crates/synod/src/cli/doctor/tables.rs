@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use synod::alerts::doctor::{Diagnostics, Finding};
-use synod::tables::{GroupId, Overview, QuarantinedReplica, Tables};
+use synod_tables::{GroupId, Overview, QuarantinedReplica, Tables};
 
 use super::within;
 use crate::cli::connect::Cluster;

@@ -178,7 +178,7 @@ impl Etcd {
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
         let mut extra = ExtraOptions::default();
         extra.memory_budget_bytes =
-            self.memory_budget.unwrap_or_else(synod::server::machine_memory_budget_bytes);
+            self.memory_budget.unwrap_or_else(synod_server::machine_memory_budget_bytes);
         extra
             .set("self-tuning", &self.self_tuning)
             .map_err(|error| Failure::WrongUse(format!("--self-tuning: {error}")))?;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use synod::ConsensusProtocol;
 use synod::jobs::size::memory_bytes;
-use synod::server::{
+use synod_server::{
     ExtraOptions, InitialState, KeepHistory, MAX_PARTITION_THREADS, ReadyInfo, ServerOptions,
     is_repair_pending, machine_memory_budget_bytes,
 };

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use clap::Args;
 use synod::ConsensusProtocol;
 use synod::server::protocol::Settings;
-use synod::server::{ExtraOptions, ServerOptions, machine_memory_budget_bytes};
+use synod_server::{ExtraOptions, ServerOptions, machine_memory_budget_bytes};
 use synod_base::MemoryBudget;
 
 use super::consensus::protocol_parser;

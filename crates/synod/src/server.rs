@@ -1,0 +1,30 @@
+//! Runs a node ([`Server`]) or a worker ([`run_worker`]) in this process, and submits jobs.
+
+pub use synod_server::{
+    AllowedNames, BackupSchedule, Cancelling, DEFAULT_CLUSTER_TOKEN, Datacenter,
+    DiscoveryAddresses, ExtraOptions, FolderError, IdentityFiles, InitialState, InvalidDatacenter,
+    JobsOptions, JoinError, JwtOptions, KeepHistory, Listeners, MAX_PARTITION_THREADS,
+    OptionsError, ReadyInfo, RedisMode, Rules, Server, ServerError, ServerOptions, SubmitError,
+    Timing, TlsError, TlsOptions, TlsRules, TlsVersion, WorkerOptions, WorkerReady, cancel_job,
+    fix_topic_offsets, follow_job, local_stores, local_stores_with, read_job, read_jobs, retry_job,
+    retry_job_with, run, run_with, run_worker, submit, submit_job, submit_job_with, submit_with,
+    wait_for_job,
+};
+
+#[doc(hidden)]
+pub use synod_server::{
+    API_VERSION, BackupRestore, BackupRestoreError, Bump, HashCheck, PROTOCOLS, Probes,
+    RecoverError, RestoreFailure, RestoreOptions, Restored, RestoredBackup, SaveError,
+    SnapshotError, SnapshotStatus, WalDirError, is_repair_pending, recover, recover_for, restore,
+    restore_backup, restore_with, run_and_tell, save_snapshot, set_wal_dir, snapshot_status,
+    stores_of_job,
+};
+
+#[doc(hidden)]
+pub mod protocol {
+    pub use synod_server::protocol::{
+        AlertSource, ApiGuard, ApiMetrics, Context, DefaultPort, Listener, MetricRegistry,
+        PeerExchange, Protocol, Security, Service, Setting, SettingError, SettingKind, Settings,
+        Sockets, TcpPort, Topic, Transport, json_response, objects, sites, sql,
+    };
+}
