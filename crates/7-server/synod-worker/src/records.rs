@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_base::Revision;
 use synod_client::{ClientError, Consistency, Happened, Kv, WatchSpec, Watcher};
 use synod_jobs::cluster::{Change, View};
-use synod_node::RequestError;
+use synod_request::RequestError;
 use synod_state::kv::{KeyRange, RangeRequest};
 
 /// Records read at once.

@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, Request};
 use synod_api::etcd::common_name::CommonName;
 use synod_api::etcd::service::Sender;
 use synod_client::ClusterClock;
-use synod_node::Identity;
+use synod_request::Identity;
 use synod_state::auth::{AuthRefusal, AuthRevision, TokenKey};
 use tokio::sync::watch;
 

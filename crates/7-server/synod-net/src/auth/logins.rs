@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest;
 use synod_api::etcd::service::Sender;
-use synod_node::{Identity, RequestError};
+use synod_request::{Identity, RequestError};
 use tokio::sync::OnceCell;
 
 use super::Passwords;

@@ -1,4 +1,4 @@
-//! Authentication: turns tokens, passwords and certificates into an [`Identity`](synod_node::Identity).
+//! Authentication: turns tokens, passwords and certificates into an [`Identity`](synod_request::Identity).
 //! The node decides what that identity may do.
 //!
 //! `authenticator.rs` runs before every route. `tokens.rs` and `jwt.rs` sign and verify tokens, with the

@@ -6,12 +6,12 @@ use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use synod_client::NodeHandle;
-use synod_node::RequestError;
+use synod_request::RequestError;
 use synod_state::auth::{AuthQuestion, AuthRefusal, Permission};
 
 /// Fails unless the user behind `node` has the permission. This needs no leader.
 pub async fn authorize(node: &NodeHandle, needs: Permission) -> Result<(), RequestError> {
-    node.request(synod_node::Request::AskAuth(AuthQuestion::IsPermitted(needs))).await.map(drop)
+    node.request(synod_request::Request::AskAuth(AuthQuestion::IsPermitted(needs))).await.map(drop)
 }
 
 /// What a browser is told; it asks for name and password if those would help.

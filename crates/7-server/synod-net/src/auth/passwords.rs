@@ -6,7 +6,7 @@ use std::sync::Arc;
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::Credentials;
 use synod_client::NodeHandle;
-use synod_node::{Identity, Request, RequestError, Response};
+use synod_request::{Identity, Request, RequestError, Response};
 use synod_state::auth::{
     AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal, PasswordHash, TokenKey,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_node::Identity;
+use synod_request::Identity;
 use synod_state::auth::{Access, Auth, AuthRevision, PasswordHash, Permission, ROOT, TokenKey};
 
 /// A copy, made anew at each change.

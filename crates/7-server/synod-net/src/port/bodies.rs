@@ -21,7 +21,7 @@ use synod_api::etcd::Rejection;
 use synod_api::etcd::service::is_grpc;
 use synod_base::MemoryBudget;
 use synod_base::memory::{MemoryExhausted, Reservation, SMALL_BYTES};
-use synod_node::RequestError;
+use synod_request::RequestError;
 use tonic::Status;
 
 use super::calls::{BoxedAnswer, Calls};

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::body::{Body as HttpBody, Frame};
 use synod_api::etcd::Rejection;
-use synod_node::RequestError;
+use synod_request::RequestError;
 use tokio::sync::watch;
 use tonic::Status;
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use synod_client::{Inbound, NodeHandle};
-use synod_node::{Reply, Request, RequestError, WatchRequest};
+use synod_request::{Reply, Request, RequestError, WatchRequest};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::node;
@@ -158,8 +158,8 @@ async fn ask(
 /// One watch stream: deliveries wait while the link is one-way, and end when it is cut.
 async fn follow(
     store: NodeHandle,
-    mut requests: mpsc::Receiver<synod_node::WatchSpec>,
-    deliveries: mpsc::Sender<synod_node::WatchDelivery>,
+    mut requests: mpsc::Receiver<synod_request::WatchSpec>,
+    deliveries: mpsc::Sender<synod_request::WatchDelivery>,
     mut state: watch::Receiver<Traffic>,
 ) {
     let Some(mut stream) = store.open_watch_stream().await else { return };

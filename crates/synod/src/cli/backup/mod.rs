@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use synod::client::{Kv, Remote};
+use synod::kv::Change;
 use synod_archive::{
     BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Manifest,
     PARTIAL_BACKUP_KEY, Reader, Trigger,
 };
-use synod::client::{Kv, Remote};
-use synod::kv::Change;
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};

@@ -16,12 +16,12 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use synod::ConsensusProtocol;
 use synod::jobs::size::memory_bytes;
+use synod_base::address;
+use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_server::{
     ExtraOptions, InitialState, KeepHistory, MAX_PARTITION_THREADS, ReadyInfo, ServerOptions,
     is_repair_pending, machine_memory_budget_bytes,
 };
-use synod_base::address;
-use synod_base::limits::LARGEST_REQUEST_BYTES;
 use tracing_subscriber::EnvFilter;
 
 use super::consensus::protocol_parser;

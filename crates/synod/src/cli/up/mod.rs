@@ -13,8 +13,8 @@ use std::path::PathBuf;
 use clap::Args;
 use synod::ConsensusProtocol;
 use synod::server::protocol::Settings;
-use synod_server::{ExtraOptions, ServerOptions, machine_memory_budget_bytes};
 use synod_base::MemoryBudget;
+use synod_server::{ExtraOptions, ServerOptions, machine_memory_budget_bytes};
 
 use super::consensus::protocol_parser;
 use super::server::{DEFAULT_DATA, TlsFlags, parse_partition_threads, serve};

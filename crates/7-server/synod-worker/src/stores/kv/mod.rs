@@ -22,7 +22,7 @@ use synod_base::Revision;
 use synod_client::{Advice, ClientError, Consistency, Header, Kv, Session};
 use synod_jobs::input::{InputFile, InputStore};
 use synod_jobs::{Framing, InputFormat, JobError, Progress};
-use synod_node::RequestError;
+use synod_request::RequestError;
 use synod_state::kv::{KeyRange, RangeRequest, RangeResult, Refusal};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
