@@ -1,7 +1,14 @@
 //! Adds a protocol to a server. A [`Protocol`] declares its listeners and settings, and the server starts it
 //! with a [`Context`].
 
+pub use synod_alerts::doctor::Finding;
+pub use synod_console::widgets::{Severity, button, card, code, facts, link, table, text};
+pub use synod_console::{Check, Fields, Link, Page, PageError, PageRequest, Section};
+pub use synod_net::html::{Html, ToHtml, html};
+pub use synod_server::protocol::objects::ObjectError;
 pub use synod_server::protocol::{
-    Context, DefaultPort, Listener, MetricRegistry, Protocol, Security, Service, Setting,
-    SettingError, SettingKind, Settings, Sockets, TcpPort, Transport,
+    ApiGuard, Context, DefaultPort, Extensions, Listener, MetricRegistry, Protocol, Security,
+    Service, Setting, SettingError, SettingKind, Settings, Sockets, TcpPort, Transport,
+    json_response,
 };
+pub use synod_state::auth::{Access, AuthQuestion, Permission};

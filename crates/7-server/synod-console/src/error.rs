@@ -14,35 +14,45 @@ use super::layout::Page;
 
 /// A request that was not done.
 #[derive(Debug)]
-pub(super) struct PageError {
-    pub status: StatusCode,
-    pub reason: String,
+pub struct PageError {
+    pub(super) status: StatusCode,
+    pub(super) reason: String,
     /// A way to go on: the form with what was typed, say.
     offer: Html,
 }
 
 impl PageError {
-    pub(super) fn new(status: StatusCode, reason: impl Into<String>) -> Self {
+    /// An error page that shows `reason`.
+    pub fn new(status: StatusCode, reason: impl Into<String>) -> Self {
         PageError { status, reason: reason.into(), offer: Html::default() }
     }
 
-    pub(super) fn invalid(reason: impl Into<String>) -> Self {
+    /// Status 400.
+    pub fn invalid(reason: impl Into<String>) -> Self {
         PageError::new(StatusCode::BAD_REQUEST, reason)
     }
 
-    pub(super) fn absent(reason: impl Into<String>) -> Self {
+    /// Status 404.
+    pub fn absent(reason: impl Into<String>) -> Self {
         PageError::new(StatusCode::NOT_FOUND, reason)
+    }
+
+    /// Status 503, because of an error in the node.
+    pub fn unavailable(error: impl std::fmt::Display) -> Self {
+        PageError::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {error}."))
     }
 
     pub(super) fn conflict(reason: impl Into<String>) -> Self {
         PageError::new(StatusCode::CONFLICT, reason)
     }
 
-    pub(super) fn denied() -> Self {
+    /// Status 403.
+    pub fn denied() -> Self {
         PageError::new(StatusCode::FORBIDDEN, "Your roles do not have permission for this action.")
     }
 
-    pub(super) fn offering(self, offer: Html) -> Self {
+    /// Adds a form or links below the reason.
+    pub fn offering(self, offer: Html) -> Self {
         PageError { offer, ..self }
     }
 
@@ -128,7 +138,7 @@ impl From<TableError> for PageError {
     fn from(error: TableError) -> Self {
         match error {
             TableError::NoSuchTable(_) => PageError::absent("Table not found."),
-            _ => PageError::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {error}.")),
+            _ => PageError::unavailable(error),
         }
     }
 }

@@ -6,14 +6,13 @@ use std::fmt;
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use synod_base::Revision;
-use synod_net::html::Section;
 
 use super::error::PageError;
 use super::key_text;
 use super::widgets::ROWS;
 
 /// What a request says in its query and its form.
-pub(super) struct Fields(BTreeMap<String, String>);
+pub struct Fields(BTreeMap<String, String>);
 
 impl Fields {
     pub(super) fn read(query: &str, form: &[u8]) -> Result<Fields, PageError> {
@@ -33,12 +32,12 @@ impl Fields {
     }
 
     /// Empty if it is left out.
-    pub(super) fn text(&self, name: &str) -> &str {
+    pub fn text(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
     /// One that must be there, though it may be empty.
-    pub(super) fn given(&self, name: &str) -> Result<&str, PageError> {
+    pub fn given(&self, name: &str) -> Result<&str, PageError> {
         let missing = || PageError::invalid(format!("The field “{name}” is missing."));
         self.0.get(name).map(String::as_str).ok_or_else(missing)
     }
@@ -60,10 +59,7 @@ impl Fields {
     }
 
     /// The rows of the page that is asked for, and where the next one begins.
-    pub(super) fn page_of<'a, T>(
-        &self,
-        all: &'a [T],
-    ) -> Result<(&'a [T], Option<usize>), PageError> {
+    pub fn page_of<'a, T>(&self, all: &'a [T]) -> Result<(&'a [T], Option<usize>), PageError> {
         let from = self.position()?.min(all.len());
         let end = all.len().min(from + ROWS);
         Ok((&all[from..end], (end < all.len()).then_some(end)))
@@ -78,15 +74,16 @@ fn decoded(written: &[u8]) -> Result<String, PageError> {
 
 /// An address on this node. Users' text gets into its query only, so it leads nowhere else.
 #[derive(Clone, Debug)]
-pub(super) struct Link(String);
+pub struct Link(String);
 
 impl Link {
-    pub(super) fn to(path: &'static str) -> Link {
+    /// A link without a query.
+    pub fn to(path: &'static str) -> Link {
         Link(path.to_owned())
     }
 
     /// With one more field, unless that is empty.
-    pub(super) fn with(self, name: &'static str, value: impl fmt::Display) -> Link {
+    pub fn with(self, name: &'static str, value: impl fmt::Display) -> Link {
         let value = value.to_string();
         if value.is_empty() {
             return self;
@@ -97,12 +94,6 @@ impl Link {
 
     pub(super) fn with_key(self, name: &'static str, key: &[u8]) -> Link {
         self.with(name, key_text::escape(key))
-    }
-}
-
-impl From<Section> for Link {
-    fn from(section: Section) -> Link {
-        Link::to(section.name_and_path().1)
     }
 }
 

@@ -6,31 +6,35 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use synod_net::auth::pages::CHALLENGE;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_net::response::respond;
 
 use super::request::PageRequest;
-use super::routes::ROUTES;
+use super::widgets::card;
 
 /// What a GET gives.
-pub(super) enum Page {
-    Shown {
-        status: StatusCode,
-        title: String,
-        body: Html,
-    },
+#[non_exhaustive]
+pub enum Page {
+    #[non_exhaustive]
+    Shown { status: StatusCode, title: String, body: Html },
     /// To be saved, never shown.
     Download(Bytes),
 }
 
 impl Page {
-    pub(super) fn new(title: impl Into<String>, body: Html) -> Page {
+    /// A page that the console wraps in its header and menu.
+    pub fn new(title: impl Into<String>, body: Html) -> Page {
         Page::Shown { status: StatusCode::OK, title: title.into(), body }
+    }
+
+    /// A page that only says why there is nothing to show.
+    pub fn notice(title: &str, why: impl html::ToHtml) -> Page {
+        Page::new(title, card("", html!("<p class='empty'>{}</p>", why)))
     }
 }
 
 /// Without a request, the user is not authenticated, and the page reveals nothing about the node.
-pub(super) fn render(page: Page, section: Section, request: Option<&PageRequest>) -> Response {
+pub(super) fn render(page: Page, menu: &Html, request: Option<&PageRequest>) -> Response {
     let (status, title, body) = match page {
         Page::Shown { status, title, body } => (status, title, body),
         Page::Download(bytes) => {
@@ -49,7 +53,7 @@ pub(super) fn render(page: Page, section: Section, request: Option<&PageRequest>
         title,
         request.map_or("", |request| &request.console.name),
         request.and_then(PageRequest::user).unwrap_or_default(),
-        section.menu(),
+        *menu,
         request.map(banners).unwrap_or_default(),
         body,
     );
@@ -61,9 +65,8 @@ pub(super) fn render(page: Page, section: Section, request: Option<&PageRequest>
 fn banners(request: &PageRequest) -> Html {
     let mut banners = Html::default();
     // A link names the action, not the words: nobody can make the console say theirs.
-    let done = ROUTES.iter().find(|route| route.path == request.fields.text("done"));
-    if let Some(action) = done.and_then(|route| route.action.as_ref()) {
-        banners += html!("<p class='banner good' role='status'>{}</p>", action.done);
+    if let Some(done) = request.console.done_messages.get(request.fields.text("done")) {
+        banners += html!("<p class='banner good' role='status'>{}</p>", done);
     }
     if !request.is_current {
         banners += html!(

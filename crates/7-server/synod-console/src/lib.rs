@@ -1,11 +1,12 @@
 //! The web console: pages for operators at `/` and under `/console/`, without JavaScript.
 //!
-//! A request gets its user's permissions (`request.rs`), and goes to one of
-//! `pages/` as listed in `routes.rs`. Each page is rendered on its own thread (`server.rs`), so the
+//! A request gets its user's permissions (`request.rs`), and goes to a page of a [`Section`]: one in
+//! `routes.rs`, or a feature's. Each page is rendered on its own thread (`server.rs`), so the
 //! node's loop never waits for it. Pages read through `store.rs`, which bounds their work and needs no
 //! leader. A GET changes nothing, and the only background task samples metrics (`sampler.rs`).
 
 mod chart;
+mod check;
 mod cross_site;
 mod error;
 mod fields;
@@ -18,8 +19,15 @@ mod permissions;
 mod request;
 mod routes;
 mod sampler;
+mod section;
 mod server;
 mod store;
-mod widgets;
+pub mod widgets;
 
-pub use server::PROTOCOL;
+pub use check::{CHECKS_PATH, Check};
+pub use error::PageError;
+pub use fields::{Fields, Link};
+pub use layout::Page;
+pub use request::PageRequest;
+pub use section::{Section, menu};
+pub use server::{PROTOCOL, routes};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use synod_base::{ConsensusProtocol, NodeId};
-use synod_client::{Embedded, NodeHandle};
+use synod_client::{Embedded, Kv, NodeHandle};
 use synod_net::auth::pages::authorize;
 use synod_node::{Header, Identity, Member, NodeStatus, Request, RequestError, Response};
 use synod_state::auth::{Access, AuthQuestion, Permission};
@@ -19,17 +19,17 @@ use super::server::Console;
 use super::store::Store;
 
 /// What a page is made from.
-pub(super) struct PageRequest {
-    pub console: Arc<Console>,
+pub struct PageRequest {
+    pub(super) console: Arc<Console>,
     pub fields: Fields,
     /// On behalf of the visitor, as `kv` and `store` are.
-    pub node: NodeHandle,
-    pub kv: Embedded,
-    pub store: Store,
-    pub permissions: Permissions,
-    pub header: Header,
-    pub status: NodeStatus,
-    pub members: Vec<Member>,
+    pub(super) node: NodeHandle,
+    pub(super) kv: Embedded,
+    pub(super) store: Store,
+    pub(super) permissions: Permissions,
+    pub(super) header: Header,
+    pub(super) status: NodeStatus,
+    pub(super) members: Vec<Member>,
     /// A leader has confirmed that this node has all that was acknowledged before.
     pub is_current: bool,
     who: Identity,
@@ -76,11 +76,30 @@ impl PageRequest {
         })
     }
 
-    pub(super) fn user(&self) -> Option<&str> {
+    /// The name of the user; `None` if authentication is disabled.
+    pub fn user(&self) -> Option<&str> {
         match &self.who {
             Identity::User { name, .. } => Some(name),
             _ => None,
         }
+    }
+
+    /// A value in the server's [`Extensions`](synod_protocol::Extensions).
+    pub fn extension<T: Clone + Send + Sync + 'static>(&self) -> Result<T, PageError> {
+        self.console.extensions.get().map_err(PageError::unavailable)
+    }
+
+    /// The store with the user's permissions. Reads see one revision, are bounded, and need no leader.
+    pub fn store(&self) -> &(impl Kv + use<>) {
+        &self.store
+    }
+
+    /// Whether the user may read all of these keys.
+    pub async fn may_read(&self, mut range: KeyRange) -> bool {
+        if range.is_single() {
+            range.range_end = [&range.key[..], &[0]].concat().into();
+        }
+        self.permissions.cover(range).await
     }
 
     /// Whether to offer an action on these keys. The node judges it again when it is done.

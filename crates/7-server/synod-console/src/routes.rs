@@ -1,107 +1,70 @@
-//! All pages and actions. A GET of an action's path shows a confirmation or its subject; a POST performs
-//! it.
+//! The console's own pages and actions. Features register theirs when they start.
 
-use futures_util::future::LocalBoxFuture;
-use synod_net::html::Section;
-
-use super::error::PageError;
-use super::fields::Link;
-use super::layout::Page;
+use super::Section;
 use super::pages::{
-    alerts, charts, files, gateway, instance, jobs, key, keys, locks, nodes, overview, placement,
-    services, sites, sql, tables, tasks, topics,
+    alerts, charts, instance, jobs, key, keys, locks, nodes, overview, placement, services, tables,
+    tasks,
 };
-use super::request::PageRequest;
 
-/// A page, and the action that a POST to its path performs.
-pub(super) struct Route {
-    pub section: Section,
-    pub path: &'static str,
-    pub show: Handler<Page>,
-    pub action: Option<Action>,
+pub(super) fn sections() -> Vec<Section> {
+    vec![
+        Section::new("Overview", "/", overview::show).position(10),
+        Section::new("Nodes", nodes::PATH, nodes::list)
+            .position(20)
+            .page(nodes::LEAD, nodes::confirm_lead)
+            .action(nodes::lead, "Leadership transferred.")
+            .page(nodes::PROMOTE, nodes::confirm_promote)
+            .action(nodes::promote, "Member promoted to voter.")
+            .page(nodes::REMOVE, nodes::confirm_remove)
+            .action(nodes::remove, "Member removed."),
+        Section::new("Charts", charts::PATH, charts::show).position(30),
+        Section::new("Placement", placement::PATH, placement::show).position(40),
+        Section::new("Keys", keys::PATH, keys::list)
+            .position(50)
+            .page(key::VIEW, key::show)
+            .page(key::DOWNLOAD, key::download)
+            .page(key::PUT, key::new_form)
+            .action(key::put, "Value saved.")
+            .page(key::DELETE, key::confirm_delete)
+            .action(key::delete, "Key deleted."),
+        Section::new("Tables", tables::PATH, tables::list)
+            .position(60)
+            .page(tables::VIEW, tables::show),
+        Section::new("Services", services::PATH, services::list)
+            .position(110)
+            .page(services::VIEW, services::show)
+            .page(instance::VIEW, instance::show)
+            .page(instance::DRAIN, instance::confirm_drain)
+            .action(instance::drain, "Drain started.")
+            .page(instance::RESUME, instance::show)
+            .action(instance::resume, "Instance resumed.")
+            .page(instance::DEREGISTER, instance::confirm_deregister)
+            .action(instance::deregister, "Instance deregistered."),
+        Section::new("Locks", locks::PATH, locks::list)
+            .position(130)
+            .page(locks::VIEW, locks::show)
+            .page(locks::BREAK, locks::confirm_break)
+            .action(locks::break_lock, "Lock released."),
+        Section::new("Tasks", tasks::PATH, tasks::list)
+            .position(140)
+            .page(tasks::VIEW, tasks::show)
+            .page(tasks::RETRY, tasks::show)
+            .action(tasks::retry, "Task requeued.")
+            .page(tasks::CANCEL, tasks::confirm_cancel)
+            .action(tasks::cancel, "Task canceled."),
+        Section::new("Jobs", jobs::PATH, jobs::list)
+            .position(150)
+            .page(jobs::CANCEL, jobs::confirm_cancel)
+            .action(jobs::cancel, "Job cancellation requested."),
+        Section::new("Alerts", alerts::PATH, alerts::list)
+            .position(160)
+            .page(alerts::ADD, alerts::list)
+            .action(alerts::add, "Rule saved.")
+            .page(alerts::REMOVE, alerts::confirm_remove)
+            .action(alerts::remove, "Rule removed.")
+            .page(alerts::SILENCE, alerts::confirm_silence)
+            .action(alerts::silence, "Rule silenced.")
+            .page(alerts::UNSILENCE, alerts::list)
+            .action(alerts::unsilence, "Silence ended."),
+    ]
 }
-
-/// What a POST does.
-pub(super) struct Action {
-    /// Answers with where to go afterwards.
-    pub run: Handler<Link>,
-    /// What is said there.
-    pub done: &'static str,
-}
-
-type Handler<T> = fn(&PageRequest) -> LocalBoxFuture<'_, Result<T, PageError>>;
-
-/// Boxes the functions, so that they fit one table.
-macro_rules! route {
-    ($section:ident, $path:expr, $show:path) => {
-        Route {
-            section: Section::$section,
-            path: $path,
-            show: |request| Box::pin($show(request)),
-            action: None,
-        }
-    };
-    ($section:ident, $path:expr, $show:path, $run:path, $done:literal) => {
-        Route {
-            action: Some(Action { run: |request| Box::pin($run(request)), done: $done }),
-            ..route!($section, $path, $show)
-        }
-    };
-}
-
-pub(super) const ROUTES: &[Route] = &[
-    route!(Overview, "/", overview::show),
-    route!(Nodes, "/console/nodes", nodes::list),
-    route!(Nodes, nodes::LEAD, nodes::confirm_lead, nodes::lead, "Leadership transferred."),
-    route!(
-        Nodes,
-        nodes::PROMOTE,
-        nodes::confirm_promote,
-        nodes::promote,
-        "Member promoted to voter."
-    ),
-    route!(Nodes, nodes::REMOVE, nodes::confirm_remove, nodes::remove, "Member removed."),
-    route!(Charts, "/console/charts", charts::show),
-    route!(Placement, "/console/placement", placement::show),
-    route!(Keys, "/console/keys", keys::list),
-    route!(Keys, key::VIEW, key::show),
-    route!(Keys, key::DOWNLOAD, key::download),
-    route!(Keys, key::PUT, key::new_form, key::put, "Value saved."),
-    route!(Keys, key::DELETE, key::confirm_delete, key::delete, "Key deleted."),
-    route!(Tables, "/console/tables", tables::list),
-    route!(Tables, tables::VIEW, tables::show),
-    route!(Topics, "/console/topics", topics::list),
-    route!(Topics, topics::VIEW, topics::show),
-    route!(Topics, topics::GROUPS, topics::list_groups),
-    route!(Topics, topics::GROUP, topics::show_group),
-    route!(Files, "/console/files", files::list),
-    route!(Sql, "/console/sql", sql::show),
-    route!(Sites, "/console/sites", sites::show),
-    route!(Services, "/console/services", services::list),
-    route!(Services, services::VIEW, services::show),
-    route!(Services, instance::VIEW, instance::show),
-    route!(Services, instance::DRAIN, instance::confirm_drain, instance::drain, "Drain started."),
-    route!(Services, instance::RESUME, instance::show, instance::resume, "Instance resumed."),
-    route!(
-        Services,
-        instance::DEREGISTER,
-        instance::confirm_deregister,
-        instance::deregister,
-        "Instance deregistered."
-    ),
-    route!(Gateway, "/console/gateway", gateway::show),
-    route!(Locks, "/console/locks", locks::list),
-    route!(Locks, locks::VIEW, locks::show),
-    route!(Locks, locks::BREAK, locks::confirm_break, locks::break_lock, "Lock released."),
-    route!(Tasks, "/console/tasks", tasks::list),
-    route!(Tasks, tasks::VIEW, tasks::show),
-    route!(Tasks, tasks::RETRY, tasks::show, tasks::retry, "Task requeued."),
-    route!(Tasks, tasks::CANCEL, tasks::confirm_cancel, tasks::cancel, "Task canceled."),
-    route!(Jobs, "/console/jobs", jobs::list),
-    route!(Jobs, jobs::CANCEL, jobs::confirm_cancel, jobs::cancel, "Job cancellation requested."),
-    route!(Alerts, "/console/alerts", alerts::list),
-    route!(Alerts, alerts::ADD, alerts::list, alerts::add, "Rule saved."),
-    route!(Alerts, alerts::REMOVE, alerts::confirm_remove, alerts::remove, "Rule removed."),
-    route!(Alerts, alerts::SILENCE, alerts::confirm_silence, alerts::silence, "Rule silenced."),
-    route!(Alerts, alerts::UNSILENCE, alerts::list, alerts::unsilence, "Silence ended."),
-];

@@ -1,7 +1,8 @@
 //! Serves console requests: authentication, the concurrency limit, timeouts, and a thread per page.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -16,21 +17,23 @@ use bytes::Bytes;
 use synod_api::etcd::service::is_grpc;
 use synod_client::{Access, NodeHandle};
 use synod_net::auth::logins::{Logins, basic};
+use synod_net::auth::pages::authorize;
+use synod_net::html::Html;
 use synod_net::response::{not_found, respond, text};
 use synod_node::{Identity, RequestError};
-use synod_protocol::sites::SiteSource;
-use synod_protocol::sql::SqlSource;
-use synod_protocol::{AlertSource, Context, Protocol, Service, Sockets};
+use synod_protocol::{AlertSource, Context, Extensions, Protocol, Service, Sockets};
 use synod_registry::View;
+use synod_state::auth::{self, Permission};
+use synod_state::kv::KeyRange;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 use super::error::PageError;
 use super::fields::Fields;
 use super::request::PageRequest;
-use super::routes::{ROUTES, Route};
 use super::sampler::Sampler;
-use super::{cross_site, layout};
+use super::section::{Route, Section, menu};
+use super::{check, cross_site, layout};
 
 /// What all requests share.
 pub(super) struct Console {
@@ -41,12 +44,9 @@ pub(super) struct Console {
     pub alerts: Arc<dyn AlertSource>,
     /// May do everything: a page asks first what its visitor may.
     pub tables: synod_tables::Router,
-    /// Has all permissions, too.
-    pub topics: synod_topics::TopicClient,
-    /// Has all permissions, too.
-    pub files: synod_files::Files,
-    pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
-    pub sites: Arc<OnceLock<Arc<dyn SiteSource>>>,
+    pub extensions: Extensions,
+    /// By the path of their action.
+    pub done_messages: BTreeMap<&'static str, &'static str>,
     /// For the client ports of other nodes.
     pub access: Access,
     /// May do everything; pages get one on behalf of their visitor.
@@ -60,25 +60,51 @@ pub(super) struct Console {
     max_form_bytes: usize,
 }
 
+/// A route, with the permission and the menu of its section.
+struct Endpoint {
+    route: Route,
+    keys: Option<KeyRange>,
+    menu: Html,
+}
+
 /// The console, on the client port.
 pub const PROTOCOL: Protocol = Protocol::new(start);
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
+    for section in super::routes::sections() {
+        section.for_all_users().register(context);
+    }
     let sampler = Sampler::new(context);
+    context.extensions().insert(sampler.clone());
+    Ok(sampler.service(context))
+}
+
+/// Serves the registered checks, and the pages if [`PROTOCOL`] runs. Call it once all protocols run.
+pub fn routes(context: &Context) -> io::Result<Router> {
+    let Ok(sampler) = context.extensions().get() else { return Ok(check::routes(context)) };
+    let sections: Vec<Section> = context.extensions().get()?;
+    let mut paths = BTreeSet::from(["/console/", "/console/style.css"]);
+    let mut done_messages = BTreeMap::new();
+    for Route { path, action, .. } in sections.iter().flat_map(|section| &section.routes) {
+        if !(*path == "/" || path.starts_with("/console/")) || !paths.insert(*path) {
+            return Err(io::Error::other(format!(
+                "page {path} needs its own path below /console/"
+            )));
+        }
+        done_messages.extend(action.as_ref().map(|action| (*path, action.done)));
+    }
     let console = Arc::new(Console {
         name: context.name.clone(),
         services: context.services.clone(),
         alerts: context.alerts.clone(),
         tables: context.tables.clone(),
-        topics: context.topics.clone(),
-        files: synod_files::Files::new(context.file_service.clone()),
-        sql: context.sql.clone(),
-        sites: context.sites.clone(),
+        extensions: context.extensions().clone(),
+        done_messages,
         access: Access { tls: context.tls.clone(), credentials: None },
         node: context.node.clone(),
         client_urls: context.client_urls.clone(),
         tuning: context.tuning.clone(),
-        sampler: sampler.clone(),
+        sampler,
         logins: Logins::new(context.passwords.clone()),
         permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
         // In a form a byte may take three.
@@ -92,11 +118,14 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .route("/console", get(async || Redirect::to("/")))
         .route("/console/", get(async || Redirect::to("/")))
         .route("/console/style.css", get(style));
-    for route in ROUTES {
-        let console = console.clone();
-        routes = routes.route(route.path, any(move |request| console.serve(route, request)));
+    for section in sections {
+        for route in section.routes {
+            let (console, path, menu) = (console.clone(), route.path, menu(context, section.name));
+            let endpoint = Arc::new(Endpoint { route, keys: section.keys.clone(), menu });
+            routes = routes.route(path, any(move |request| console.serve(endpoint, request)));
+        }
     }
-    Ok(Service::new(routes.route_layer(from_fn(for_browsers))).merge(sampler.service(context)))
+    Ok(routes.route_layer(from_fn(for_browsers)).merge(check::routes(context)))
 }
 
 /// What is not meant for the console is answered as if there were none.
@@ -112,22 +141,23 @@ fn is_read_only(request: &Request) -> bool {
 }
 
 impl Console {
-    async fn serve(self: Arc<Self>, route: &'static Route, request: Request) -> Response {
+    async fn serve(self: Arc<Self>, endpoint: Arc<Endpoint>, request: Request) -> Response {
+        let Endpoint { route, menu, .. } = &*endpoint;
         let acts = request.method() == Method::POST && route.action.is_some();
         if !acts && !is_read_only(&request) {
             let allowed = if route.action.is_some() { "GET, HEAD, POST" } else { "GET, HEAD" };
             let failure = text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
             return ([(ALLOW, allowed)], failure).into_response();
         }
-        let answer = timeout(TIMEOUT, self.admit(route, request, acts)).await;
+        let answer = timeout(TIMEOUT, self.admit(endpoint.clone(), request, acts)).await;
         let late = if acts { RequestError::TimedOut } else { RequestError::ReadTimedOut };
         let answer = answer.unwrap_or_else(|_| Err(late.into()));
-        answer.unwrap_or_else(|failure| layout::render(failure.page(), route.section, None))
+        answer.unwrap_or_else(|failure| layout::render(failure.page(), menu, None))
     }
 
     async fn admit(
         self: Arc<Self>,
-        route: &'static Route,
+        endpoint: Arc<Endpoint>,
         request: Request,
         acts: bool,
     ) -> Result<Response, PageError> {
@@ -156,7 +186,7 @@ impl Console {
             };
             runtime.block_on(async {
                 tokio::select! {
-                    made = self.handle(route, who, query, form) => drop(answer.send(made)),
+                    made = self.handle(&endpoint, who, query, form) => drop(answer.send(made)),
                     () = answer.closed() => {}
                 }
             });
@@ -168,15 +198,21 @@ impl Console {
 
     async fn handle(
         self: Arc<Self>,
-        route: &Route,
+        Endpoint { route, keys, menu }: &Endpoint,
         who: Identity,
         query: &str,
         form: Option<Bytes>,
     ) -> Result<Response, PageError> {
         let fields = Fields::read(query, form.as_deref().unwrap_or_default())?;
         let page_request = PageRequest::begin(self, who, fields).await?;
+        let access = if form.is_some() { auth::Access::ReadWrite } else { auth::Access::Read };
+        if let Some(range) = keys.clone()
+            && let Err(refusal) = authorize(&page_request.node, Permission { access, range }).await
+        {
+            return Ok(layout::render(PageError::from(refusal).page(), menu, Some(&page_request)));
+        }
         let page = match route.action.as_ref().filter(|_| form.is_some()) {
-            Some(action) => match (action.run)(&page_request).await {
+            Some(action) => match action.run.handle(&page_request).await {
                 Ok(next) => {
                     tracing::info!(user = page_request.user(), query, %next, "console: {}", route.path);
                     // So that loading the page again does not do it again.
@@ -185,9 +221,9 @@ impl Console {
                 }
                 Err(failure) => failure.page(),
             },
-            None => (route.show)(&page_request).await.unwrap_or_else(PageError::page),
+            None => route.show.handle(&page_request).await.unwrap_or_else(PageError::page),
         };
-        Ok(layout::render(page, route.section, Some(&page_request)))
+        Ok(layout::render(page, menu, Some(&page_request)))
     }
 }
 

@@ -11,11 +11,11 @@ use super::fields::Link;
 use super::layout::Page;
 
 /// Of a list on one page.
-pub(super) const ROWS: usize = 50;
+pub const ROWS: usize = 50;
 
 /// How something is; the worst comes last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Severity {
+pub enum Severity {
     Plain,
     Good,
     Warn,
@@ -32,51 +32,56 @@ impl Severity {
         }
     }
 
-    pub(super) fn chip(self, word: impl Display) -> Html {
+    /// A label in the color of this severity.
+    pub fn chip(self, word: impl Display) -> Html {
         html!("<span class='chip {}'>{}</span> ", self.class(), word)
     }
 }
 
-pub(super) fn text(text: impl Display) -> Html {
+/// Escaped text.
+pub fn text(text: impl Display) -> Html {
     html!("{}", text)
 }
 
-pub(super) fn code(text: impl Display) -> Html {
+/// Escaped text in a fixed-width font.
+pub fn code(text: impl Display) -> Html {
     html!("<code>{}</code>", text)
 }
 
 /// A smaller line below something.
-pub(super) fn aside(text: impl ToHtml) -> Html {
+pub fn aside(text: impl ToHtml) -> Html {
     html!("<div class='quiet small'>{}</div>", text)
 }
 
-pub(super) fn link(to: Link, label: impl ToHtml) -> Html {
+/// A link to a page of the console.
+pub fn link(to: Link, label: impl ToHtml) -> Html {
     html!("<a href='{}'>{}</a>", to, label)
 }
 
 /// Leads to a page that asks before it acts.
-pub(super) fn offer(to: Link, label: &str) -> Html {
+pub fn offer(to: Link, label: &str) -> Html {
     html!("<a class='button' href='{}'>{}</a>", to, label)
 }
 
-/// Acts at once.
-pub(super) fn button(action: Link, label: &str) -> Html {
+/// A button that posts to an action without asking for confirmation.
+pub fn button(action: Link, label: &str) -> Html {
     html!("<form method='post' action='{}'><button>{}</button></form>", action, label)
 }
 
 /// Buttons side by side.
-pub(super) fn actions(all: impl IntoIterator<Item = Html>) -> Html {
+pub fn actions(all: impl IntoIterator<Item = Html>) -> Html {
     let all = Html::from_iter(all);
     html!("<div class='actions'>{}</div>", all).only_if(!all.is_empty())
 }
 
-pub(super) fn card(title: &str, body: Html) -> Html {
+/// A box, with a heading unless `title` is empty.
+pub fn card(title: &str, body: Html) -> Html {
     let title = html!("<h2>{}</h2>", title).only_if(!title.is_empty());
     html!("<section class='card'>{}{}</section>", title, body)
 }
 
-/// On a narrow screen each row is a block, and its cells carry their headings.
-pub(super) fn table<const N: usize>(
+/// A table. On a narrow screen each row is a block, and its cells carry their headings.
+pub fn table<const N: usize>(
     headings: [&str; N],
     rows: impl IntoIterator<Item = [Html; N]>,
     if_empty: impl ToHtml,
@@ -94,14 +99,15 @@ pub(super) fn table<const N: usize>(
     html!("<table><thead><tr>{}</tr></thead><tbody>{}</tbody></table>", head, rows)
 }
 
-/// Those without a value are left out.
-pub(super) fn facts<'a>(all: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
+/// A list of names and values. Empty values are left out.
+pub fn facts<'a>(all: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
     let all = all.into_iter().filter(|(_, value)| !value.is_empty());
     let all: Html = all.map(|(name, value)| html!("<dt>{}</dt><dd>{}</dd>", name, value)).collect();
     html!("<dl class='facts'>{}</dl>", all)
 }
 
-pub(super) fn input(label: &str, name: &'static str, value: &str) -> Html {
+/// A text field of a form.
+pub fn input(label: &str, name: &'static str, value: &str) -> Html {
     html!(
         "<label>{}<input name='{}' value='{}' autocapitalize='off' spellcheck='false'></label>",
         label,
@@ -124,12 +130,12 @@ pub(super) fn select(label: &str, name: &'static str, all: &[(&str, &str)], chos
 }
 
 /// Narrows a list.
-pub(super) fn search(page: Link, inputs: Html) -> Html {
+pub fn search(page: Link, inputs: Html) -> Html {
     html!("<form class='search' action='{}'>{}<button>Show</button></form>", page, inputs)
 }
 
 /// Leads on, if a list goes on.
-pub(super) fn next_page(list: Link, from: Option<impl Display>) -> Html {
+pub fn next_page(list: Link, from: Option<impl Display>) -> Html {
     actions(from.map(|from| offer(list.with("from", from), "Next page")))
 }
 
@@ -146,7 +152,7 @@ pub(super) fn confirmation(verb: &str, what: Html, action: Link, back: Link) -> 
 }
 
 /// The beginning of a text that may be of any length.
-pub(super) fn cut(text: &str, most_chars: usize) -> String {
+pub fn cut(text: &str, most_chars: usize) -> String {
     match text.char_indices().nth(most_chars) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -163,7 +169,7 @@ pub(super) fn unix_time() -> Duration {
 }
 
 /// A moment in milliseconds since 1970, as seen from now.
-pub(super) fn when(moment_ms: u64) -> String {
+pub fn when(moment_ms: u64) -> String {
     let now = unix_time();
     let moment = Duration::from_millis(moment_ms);
     let apart = match now.abs_diff(moment).as_secs() / 86_400 {

@@ -1,9 +1,9 @@
 //! Files on the client port: one gRPC method for the SDK, and plain HTTP for everybody else.
 
+mod console;
 mod grpc;
 mod http;
 mod rights;
 mod server;
 
-pub use http::{status_of, url_of};
 pub use server::{PROTOCOL, service_options};

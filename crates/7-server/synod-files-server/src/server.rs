@@ -38,13 +38,14 @@ pub(crate) struct FilesServer {
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
-    let (service, mut stop) = (context.file_service.clone(), context.stop.clone());
+    let (service, mut stop) = (context.extensions().get::<FileService>()?, context.stop.clone());
     let server = Arc::new(FilesServer {
         service: service.clone(),
         node: context.node.clone(),
         users: context.users.clone(),
         guard: ApiGuard::new(context),
     });
+    crate::console::section().register(context);
     let routes = http::routes().route(CALL_PATH, post(grpc::answer)).with_state(server);
     // An HTTP upload takes as long as its file needs.
     let routes = context.apis.count_http("files", routes, |request| request.method() == "PUT");

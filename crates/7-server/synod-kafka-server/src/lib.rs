@@ -2,6 +2,7 @@
 
 mod addresses;
 mod client;
+mod console;
 mod grpc;
 mod metrics;
 mod protocol;

@@ -39,14 +39,15 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let sockets = sockets.take_tcp(&LISTENER);
     let listening = sockets.first().map(|first| first.socket.local_addr()).transpose()?;
     let server = Arc::new(KafkaServer {
-        broker: context.broker.clone(),
+        broker: context.extensions().get()?,
         addresses: listening.map(|listening| BrokerAddresses::new(context, listening)),
         logins: Logins::new(context.passwords.clone()),
         users: context.users.clone(),
         port: TcpPort::new("Kafka", context),
     });
-    context.apis.register("kafka", context.broker.counters.api.clone());
+    context.apis.register("kafka", server.broker.counters.api.clone());
     context.metrics.with(|registry| metrics::register(registry, &server));
+    crate::console::section().register(context);
     let routes = Router::new().route(CALL_PATH, post(grpc::answer)).with_state(server.clone());
     let maintained = server.clone();
     let polling = server.addresses.clone().map(BrokerAddresses::keep_current);

@@ -3,6 +3,8 @@
 mod api;
 mod change;
 mod client;
+mod console;
+pub mod doctor;
 mod metrics;
 mod protocol;
 mod secrets;

@@ -56,6 +56,9 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     context.apis.register("mysql", server.router.counters.api.clone());
     context.metrics.with(|registry| metrics::register(registry, &server));
     context.sql.get_or_init(|| server.clone());
+    context.extensions().insert(server.clone());
+    crate::console::section().register(context);
+    crate::doctor::register(context, server.clone());
     let service = Service::new(api::routes(server.clone())).with_task(server.clone().maintain());
     let thread_count = context.port_options.dispatcher.thread_count().max(1);
     let listen = |socket| server.clone().listen(socket, thread_count);

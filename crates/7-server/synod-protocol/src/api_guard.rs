@@ -19,6 +19,7 @@ use crate::objects::ObjectError;
 use crate::tcp_port::wait_until_ready;
 
 /// Checks the sender of a request before its body is read.
+#[derive(Clone)]
 pub struct ApiGuard {
     node: NodeHandle,
     logins: Logins,

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use crate::objects::Objects;
 use crate::sites::SiteSource;
 use crate::sql::SqlSource;
-use crate::{ApiMetrics, Service, Settings};
+use crate::{ApiMetrics, Extensions, Service, Settings};
 
 /// The node, its limits, and the state that all protocols share. A protocol clones what it needs.
 pub struct Context {
@@ -39,16 +39,7 @@ pub struct Context {
     pub services: View,
     /// Routes requests to partitions. It checks no permissions.
     pub tables: synod_tables::Router,
-    pub broker: Arc<synod_kafka::Broker>,
-    /// A client of `broker` with all permissions.
-    pub topics: synod_topics::TopicClient,
-    /// It checks no permissions.
-    pub file_service: synod_file_service::FileService,
     pub alerts: Arc<dyn AlertSource>,
-    /// Set when the MySQL protocol starts.
-    pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
-    /// Set when the protocol between sites starts.
-    pub sites: Arc<OnceLock<Arc<dyn SiteSource>>>,
     pub objects: Objects,
     pub peers: Arc<dyn PeerExchange>,
     pub metrics: MetricRegistry,
@@ -77,9 +68,26 @@ pub struct Context {
     pub is_ready: watch::Receiver<bool>,
     /// Becomes true when the server stops.
     pub stop: watch::Receiver<bool>,
+
+    // The server fills these for programs written against 761868b. Features use `extensions`.
+    #[doc(hidden)]
+    pub broker: Arc<synod_kafka::Broker>,
+    #[doc(hidden)]
+    pub topics: synod_topics::TopicClient,
+    #[doc(hidden)]
+    pub file_service: synod_file_service::FileService,
+    #[doc(hidden)]
+    pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
+    #[doc(hidden)]
+    pub sites: Arc<OnceLock<Arc<dyn SiteSource>>>,
 }
 
 impl Context {
+    /// The state of features. It starts with a `TopicClient` and a `Files`, both with all permissions.
+    pub fn extensions(&self) -> &Extensions {
+        &self.metrics.extensions
+    }
+
     /// The tasks that serve `routes` on `sockets`, which share one connection limit.
     pub fn serve_http(
         &self,
@@ -98,17 +106,24 @@ impl Context {
 
 /// The registry behind `/metrics`. Clones share it.
 #[derive(Clone)]
-pub struct MetricRegistry(Arc<Mutex<Registry>>);
+pub struct MetricRegistry {
+    registry: Arc<Mutex<Registry>>,
+    /// Stored here because a new field in `Context` would break released programs.
+    extensions: Extensions,
+}
 
 impl MetricRegistry {
     /// Shares a registry, with the metrics that it already has.
     pub fn new(registry: Registry) -> Self {
-        MetricRegistry(Arc::new(Mutex::new(registry)))
+        MetricRegistry {
+            registry: Arc::new(Mutex::new(registry)),
+            extensions: Extensions::default(),
+        }
     }
 
     /// Locks the registry, to register or encode metrics.
     pub fn with<T>(&self, access: impl FnOnce(&mut Registry) -> T) -> T {
-        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        access(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

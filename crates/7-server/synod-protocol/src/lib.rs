@@ -7,6 +7,7 @@
 mod api_guard;
 mod api_metrics;
 mod context;
+mod extensions;
 mod listener;
 pub mod objects;
 mod protocol;
@@ -19,6 +20,7 @@ mod tcp_port;
 pub use api_guard::{ApiGuard, json_response};
 pub use api_metrics::ApiMetrics;
 pub use context::{AlertSource, Context, MetricRegistry, PeerExchange, Topic};
+pub use extensions::Extensions;
 pub use listener::{DefaultPort, Listener, Security, Transport};
 pub use protocol::{Protocol, Service};
 pub use settings::{Setting, SettingError, SettingKind, Settings};

@@ -310,6 +310,10 @@ impl Startup<'_> {
         let alerts =
             AlertState::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
         let shared = self.context(node, alerts.clone())?;
+        shared.extensions().insert(shared.broker.clone());
+        shared.extensions().insert(shared.topics.clone());
+        shared.extensions().insert(shared.file_service.clone());
+        shared.extensions().insert(synod_files::Files::new(shared.file_service.clone()));
         let (kv, router) = (Embedded::new(node.handle.clone()), shared.tables.clone());
         let cluster_token = self.options.cluster_token.clone();
         let replacer =

@@ -5,7 +5,9 @@
 
 mod admin;
 mod connection;
+mod console;
 mod dialer;
+pub mod doctor;
 mod endpoint;
 mod init;
 mod linking;

@@ -48,6 +48,9 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         users: context.users.clone(),
     });
     context.sites.get_or_init(|| server.clone());
+    context.extensions().insert(server.clone());
+    crate::console::section().register(context);
+    crate::doctor::register(context, server.clone());
     let metrics = LinkMetrics::default();
     context.metrics.with(|registry| registry.register_collector(Box::new(metrics.clone())));
     let routes = axum::Router::new()

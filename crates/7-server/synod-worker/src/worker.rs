@@ -13,7 +13,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use synod_base::address::{self, Scheme, host_and_port};
 use synod_client::tls::Tls;
 use synod_client::{Embedded, Kv, Remote};
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_net::origin::OriginGuard;
 use synod_net::port::{ClientBytes, ClientPort, PortOptions};
 use tokio::sync::{oneshot, watch};
@@ -25,9 +25,9 @@ use super::serve::JobFiles;
 use super::{ClusterData, JobMetrics, JobService, JobsOptions, NodeFacts, page};
 
 /// The status pages of a node and the tokens of jobs, for users who may read the job records.
-pub fn status_pages(issuer: TokenIssuer, name: String) -> Router {
+pub fn status_pages(issuer: TokenIssuer, name: String, menu: Html) -> Router {
     let (kv, access) = (Embedded::new(issuer.node.clone()), JobAccess::in_node(issuer.clone()));
-    page::routes(kv, access, name, Section::Jobs.menu()).merge(issuer.routes())
+    page::routes(kv, access, name, menu).merge(issuer.routes())
 }
 
 /// A worker that has not started yet. Any worker may be elected coordinator.

@@ -19,10 +19,10 @@ use crate::cli::http;
 use crate::cli::output::plain;
 
 /// A route whose GET returns a status, and whose POST applies a change.
-pub struct Resource {
-    pub path: &'static str,
+pub struct Resource<'a> {
+    pub path: &'a str,
     /// The key on which a GET needs read permission.
-    pub read_key: &'static str,
+    pub read_key: &'a str,
     pub status_command: &'static str,
     /// Added to `--timeout` for a change.
     pub change_timeout: Duration,
@@ -42,13 +42,13 @@ impl Api {
         Ok(Api { endpoints, access: cluster.access.read()?, timeout: cluster.timeout })
     }
 
-    pub async fn read<T: DeserializeOwned>(&self, resource: &Resource) -> Result<T, String> {
+    pub async fn read<T: DeserializeOwned>(&self, resource: &Resource<'_>) -> Result<T, String> {
         self.call(resource, Method::GET, resource.path, Bytes::new()).await
     }
 
     pub async fn apply<T: DeserializeOwned>(
         &self,
-        resource: &Resource,
+        resource: &Resource<'_>,
         change: Value,
     ) -> Result<T, Failure> {
         let body = change.to_string().into();
@@ -57,7 +57,7 @@ impl Api {
 
     pub async fn call<T: DeserializeOwned>(
         &self,
-        resource: &Resource,
+        resource: &Resource<'_>,
         method: Method,
         path: &str,
         body: Bytes,
@@ -106,7 +106,7 @@ impl Api {
 }
 
 fn decode<T: DeserializeOwned>(
-    resource: &Resource,
+    resource: &Resource<'_>,
     status: StatusCode,
     body: &[u8],
     is_change: bool,

@@ -10,7 +10,7 @@ mod workloads;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use synod_registry::{RouterStatus, Service};
 use synod_request::Member;
 
@@ -49,7 +49,7 @@ pub struct NodeDiagnostics {
 }
 
 /// Something that an operator should know.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Finding {
     /// False for an informational note about a healthy cluster.
     pub is_problem: bool,

@@ -4,19 +4,17 @@ use std::time::Duration;
 
 use synod_alerts::{Alert, AlertError, Alerts, Overview, Rule, RuleStatus, State, keys};
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 
 use super::instance;
 use super::summary::{Finding, Summary};
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{
     Severity, actions, aside, button, card, code, confirmation, cut, input, link, next_page, offer,
     select, several, table, text, when,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
+pub(crate) const PATH: &str = "/console/alerts";
 pub(crate) const ADD: &str = "/console/alerts/add";
 pub(crate) const REMOVE: &str = "/console/alerts/remove";
 pub(crate) const SILENCE: &str = "/console/alerts/silence";
@@ -33,7 +31,7 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
         figure: format!("{} firing", board.firing().count()),
         detail: several(board.rules.len(), "rule"),
         findings: all
-            .map(|(severity, what)| Finding { severity, what, page: Section::Alerts.into() })
+            .map(|(severity, what)| Finding { severity, what, page: Link::to(PATH) })
             .collect(),
     })
 }
@@ -59,7 +57,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
         shown.iter().map(alert_row),
         "No alerts are firing.",
     );
-    alerts += next_page(Section::Alerts.into(), next);
+    alerts += next_page(Link::to(PATH), next);
     body += card("", alerts);
     let rows = board.rules.iter().map(|rule| rule_row(rule, may_change));
     let mut rules = table(["Name", "Rule", "Silence", ""], rows, "There are no rules.");
@@ -116,7 +114,7 @@ pub(crate) async fn add(request: &PageRequest) -> Result<Link, PageError> {
     let rule: Rule = typed.parse().map_err(again)?;
     let name = if name.is_empty() { rule.name() } else { name.to_owned() };
     Alerts::new(&request.kv).add_rule(&name, &rule).await.map_err(again)?;
-    Ok(Section::Alerts.into())
+    Ok(Link::to(PATH))
 }
 
 pub(crate) async fn confirm_remove(request: &PageRequest) -> Result<Page, PageError> {
@@ -131,7 +129,7 @@ pub(crate) async fn confirm_remove(request: &PageRequest) -> Result<Page, PageEr
 
 pub(crate) async fn remove(request: &PageRequest) -> Result<Link, PageError> {
     Alerts::new(&request.kv).remove_rule(request.fields.given("name")?).await?;
-    Ok(Section::Alerts.into())
+    Ok(Link::to(PATH))
 }
 
 pub(crate) async fn confirm_silence(request: &PageRequest) -> Result<Page, PageError> {
@@ -153,12 +151,12 @@ pub(crate) async fn silence(request: &PageRequest) -> Result<Link, PageError> {
     let until_ms =
         (request.kv.node().clock().wait().await? + Duration::from_mins(minutes)).as_millis() as u64;
     Alerts::new(&request.kv).silence(request.fields.given("name")?, until_ms).await?;
-    Ok(Section::Alerts.into())
+    Ok(Link::to(PATH))
 }
 
 pub(crate) async fn unsilence(request: &PageRequest) -> Result<Link, PageError> {
     Alerts::new(&request.kv).end_silence(request.fields.given("name")?).await?;
-    Ok(Section::Alerts.into())
+    Ok(Link::to(PATH))
 }
 
 async fn ask(
@@ -171,7 +169,7 @@ async fn ask(
     let rule = board(request).await?.rules.into_iter().find(|rule| rule.name == name);
     let rule = rule.ok_or_else(|| PageError::absent("Rule not found."))?;
     let what = html!("<p><b>{}</b>: {}</p>{}", name, code(&rule.rule), more);
-    Ok(confirmation(verb, what, about(path, name), Section::Alerts.into()))
+    Ok(confirmation(verb, what, about(path, name), Link::to(PATH)))
 }
 
 async fn board(request: &PageRequest) -> Result<Overview, PageError> {

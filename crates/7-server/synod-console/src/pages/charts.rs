@@ -6,17 +6,16 @@ use futures_util::future::join_all;
 use synod_base::readable::{count, size};
 use synod_base::request_stats::RequestStats;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 
 use super::nodes::name;
 use crate::chart::{Chart, Line, Unit};
-use crate::error::PageError;
-use crate::fields::Link;
 use crate::history::{Interval, Period};
-use crate::layout::Page;
 use crate::peers;
-use crate::request::PageRequest;
 use crate::widgets::{aside, hidden, search, select, unix_time};
+use crate::{Link, Page, PageError, PageRequest};
+
+pub(crate) const PATH: &str = "/console/charts";
 
 pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let view = View::read(request)?;
@@ -132,12 +131,12 @@ impl<'a> View<'a> {
         html!(
             "<div class='controls'><nav class='tabs' aria-label='View'>{}</nav>{}</div>",
             Html::from_iter(tabs),
-            search(Section::Charts.into(), Html::from_iter(inputs))
+            search(Link::to(PATH), Html::from_iter(inputs))
         )
     }
 
     fn link(self) -> Link {
-        let link = Link::from(Section::Charts).with("period", self.period.name());
+        let link = Link::to(PATH).with("period", self.period.name());
         let link = link.with("by", self.grouping()).with("node", self.node.unwrap_or_default());
         link.with("api", self.api.unwrap_or_default())
     }

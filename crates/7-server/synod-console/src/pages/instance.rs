@@ -9,14 +9,11 @@ use synod_net::html::Html;
 use synod_registry::{InstanceRecord, Probe, Registry, Status, keys};
 
 use super::services;
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{
     Severity, actions, button, card, code, confirmation, cut, facts, input, link, offer, table,
     text,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
 pub(crate) const VIEW: &str = "/console/services/instance";
 pub(crate) const DRAIN: &str = "/console/services/drain";

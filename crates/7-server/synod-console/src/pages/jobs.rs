@@ -4,19 +4,17 @@ use synod_jobs::cluster::JobId;
 use synod_jobs::cluster::names::PREFIX;
 use synod_jobs::cluster::shown::JobRow;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_state::kv::KeyRange;
 use synod_worker::{Cancelling, cancel_job, has_job_permissions, read_job, read_jobs, redact_row};
 
 use super::summary::Summary;
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{
     actions, aside, card, confirmation, link, next_page, offer, table, text, when,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
+pub(crate) const PATH: &str = "/console/jobs";
 pub(crate) const CANCEL: &str = "/console/jobs/cancel";
 
 /// A job that has failed is no finding: whoever ran it was told, and nothing makes it well again.
@@ -49,7 +47,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     });
     let none = html!("There are no jobs. Start one with <code>synod run</code>.");
     let mut list = table(["Job", "State", "Maps", "Reduces", "Submitted", ""], rows, none);
-    list += next_page(Section::Jobs.into(), next);
+    list += next_page(Link::to(PATH), next);
     let live = link(Link::to("/jobs"), "Live progress and workers");
     Ok(Page::new("Jobs", html!("<p>{}</p>{}", live, card("", list))))
 }
@@ -81,12 +79,12 @@ pub(crate) async fn confirm_cancel(request: &PageRequest) -> Result<Page, PageEr
     let job = view.jobs.get(&id).and_then(|job| JobRow::of(&id, job, None)).ok_or_else(absent)?;
     let what =
         html!("<p><b>{}</b> ({}) will be stopped and will produce no output.</p>", job.name, id);
-    Ok(confirmation("Cancel job", what, Link::to(CANCEL).with("id", id), Section::Jobs.into()))
+    Ok(confirmation("Cancel job", what, Link::to(CANCEL).with("id", id), Link::to(PATH)))
 }
 
 pub(crate) async fn cancel(request: &PageRequest) -> Result<Link, PageError> {
     match cancel_job(&request.kv, &named(request)?).await? {
-        Cancelling::Asked => Ok(Section::Jobs.into()),
+        Cancelling::Asked => Ok(Link::to(PATH)),
         Cancelling::Ended => Err(PageError::conflict("The job has already finished.")),
         Cancelling::Unknown => Err(absent()),
     }

@@ -12,12 +12,9 @@ use synod_net::html::Html;
 use synod_state::kv::{Change, KeyRange, KeyValue};
 
 use super::keys::{below, breadcrumbs, folder_of, preview};
-use crate::error::PageError;
-use crate::fields::Link;
 use crate::key_text::escape;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{actions, card, code, confirmation, facts, input, offer, select, text};
+use crate::{Link, Page, PageError, PageRequest};
 
 pub(crate) const VIEW: &str = "/console/keys/view";
 pub(crate) const DOWNLOAD: &str = "/console/keys/download";

@@ -3,20 +3,19 @@
 use synod_base::readable::{count, size};
 use synod_client::Kv;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_state::kv::KeyRange;
 
 use super::key;
 use super::summary::{Finding, Summary};
-use crate::error::PageError;
-use crate::fields::Link;
 use crate::key_text::escape;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::store::Child;
 use crate::widgets::{
     ROWS, Severity, aside, card, code, cut, input, link, next_page, offer, search, table, text,
 };
+use crate::{Link, Page, PageError, PageRequest};
+
+pub(crate) const PATH: &str = "/console/keys";
 
 pub(super) fn summary(request: &PageRequest) -> Summary {
     let (stored, quota) = (request.status.stored_bytes, request.status.quota_bytes);
@@ -26,14 +25,14 @@ pub(super) fn summary(request: &PageRequest) -> Summary {
         what: format!(
             "The key-value store is nearly full ({detail}): compact its history or add capacity"
         ),
-        page: Section::Nodes.into(),
+        page: Link::to(super::nodes::PATH),
     });
     Summary { figure: count(request.status.key_count), detail, findings: Vec::from_iter(finding) }
 }
 
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let (prefix, from) = (request.fields.key("prefix")?, request.fields.key("from")?);
-    let form = search(Section::Keys.into(), input("Prefix", "prefix", &escape(&prefix)));
+    let form = search(Link::to(PATH), input("Prefix", "prefix", &escape(&prefix)));
     let parts = request.permissions.within(KeyRange::prefix(prefix.clone())).await;
     let parts = parts.map_err(|failure| failure.offering(form.clone()))?;
     let (children, next) = request.store.children(&prefix, &parts, from, ROWS).await?;
@@ -94,7 +93,7 @@ pub(super) fn breadcrumbs(key: &[u8]) -> Html {
 }
 
 pub(super) fn below(prefix: &[u8]) -> Link {
-    Link::from(Section::Keys).with_key("prefix", prefix)
+    Link::to(PATH).with_key("prefix", prefix)
 }
 
 /// Up to its last slash, and with that.

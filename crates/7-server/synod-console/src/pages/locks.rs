@@ -10,26 +10,24 @@ use synod_base::LeaseId;
 use synod_base::readable::count;
 use synod_client::{Consistency, Kv, lock};
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
 
 use super::keys::preview;
-use crate::error::PageError;
-use crate::fields::Link;
 use crate::key_text::{MAX_KEY_BYTES, escape, linkable};
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{
     ROWS, Severity, actions, aside, card, code, confirmation, input, link, next_page, offer,
     search, table, text,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
+pub(crate) const PATH: &str = "/console/locks";
 pub(crate) const VIEW: &str = "/console/locks/view";
 pub(crate) const BREAK: &str = "/console/locks/break";
 
 pub(crate) async fn list(page_request: &PageRequest) -> Result<Page, PageError> {
     let (prefix, from) = (page_request.fields.key("prefix")?, page_request.fields.key("from")?);
-    let form = search(Section::Locks.into(), input("Prefix", "prefix", &escape(&prefix)));
+    let form = search(Link::to(PATH), input("Prefix", "prefix", &escape(&prefix)));
     let parts = page_request.permissions.within(KeyRange::prefix(prefix.clone())).await;
     let parts = parts.map_err(|failure| failure.offering(form.clone()))?;
     let keys = page_request.store.names(&parts, &from, MAX_SEARCHED).await?;
@@ -70,7 +68,7 @@ pub(crate) async fn list(page_request: &PageRequest) -> Result<Page, PageError> 
     };
     let mut list = table(["Lock", "Holder's lease", "Token", "Others in queue", ""], rows, none);
     let next = next.map(|next| escape(linkable(&next.key)));
-    list += next_page(Link::from(Section::Locks).with_key("prefix", &prefix), next);
+    list += next_page(Link::to(PATH).with_key("prefix", &prefix), next);
     Ok(Page::new("Locks", html!("{}{}", form, card("", list))))
 }
 

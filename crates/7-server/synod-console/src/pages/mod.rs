@@ -2,8 +2,6 @@
 
 pub(super) mod alerts;
 pub(super) mod charts;
-pub(super) mod files;
-pub(super) mod gateway;
 pub(super) mod instance;
 pub(super) mod jobs;
 pub(super) mod key;
@@ -14,9 +12,6 @@ pub(super) mod nodes;
 pub(super) mod overview;
 pub(super) mod placement;
 pub(super) mod services;
-pub(super) mod sites;
-pub(super) mod sql;
 mod summary;
 pub(super) mod tables;
 pub(super) mod tasks;
-pub(super) mod topics;

@@ -6,22 +6,20 @@ use synod_base::ConsensusProtocol;
 use synod_base::readable::{count, size};
 use synod_client::{Consistency, Kv};
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_node::{Member, Request, RequestError, TuningStatus};
 use synod_state::kv::{KeyRange, RangeRequest};
 use synod_tables::REPAIRS_PREFIX;
 
 use super::summary::{Finding, Summary};
 use super::tables;
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
 use crate::peers::{MemberHealth, ask_all};
-use crate::request::PageRequest;
 use crate::widgets::{
     Severity, actions, aside, card, code, confirmation, facts, offer, table, text, when,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
+pub(crate) const PATH: &str = "/console/nodes";
 pub(crate) const LEAD: &str = "/console/nodes/lead";
 pub(crate) const PROMOTE: &str = "/console/nodes/promote";
 pub(crate) const REMOVE: &str = "/console/nodes/remove";
@@ -31,7 +29,7 @@ pub(super) async fn summary(request: &PageRequest) -> Summary {
     let finding = |(member, health): &(&Member, _)| {
         let (severity, what) = problem(health)?;
         let what = format!("Node {} {what}", name(member));
-        Some(Finding { severity, what, page: Section::Nodes.into() })
+        Some(Finding { severity, what, page: Link::to(PATH) })
     };
     let up = all.iter().filter(|(_, health)| health.is_ok()).count();
     Summary {
@@ -148,7 +146,7 @@ pub(crate) async fn confirm_lead(request: &PageRequest) -> Result<Page, PageErro
 pub(crate) async fn lead(request: &PageRequest) -> Result<Link, PageError> {
     let member = chosen(request)?;
     match request.node.request(Request::MoveLeader { to: member.id }).await {
-        Ok(_) => Ok(Section::Nodes.into()),
+        Ok(_) => Ok(Link::to(PATH)),
         Err(RequestError::NotLeader) => {
             Err(PageError::conflict(ONLY_LEADER).offering(way_to_leader(request, member)?))
         }
@@ -177,7 +175,7 @@ pub(crate) async fn confirm_promote(request: &PageRequest) -> Result<Page, PageE
 
 pub(crate) async fn promote(request: &PageRequest) -> Result<Link, PageError> {
     request.node.request(Request::MemberPromote { id: chosen(request)?.id }).await?;
-    Ok(Section::Nodes.into())
+    Ok(Link::to(PATH))
 }
 
 pub(crate) async fn confirm_remove(request: &PageRequest) -> Result<Page, PageError> {
@@ -189,7 +187,7 @@ pub(crate) async fn confirm_remove(request: &PageRequest) -> Result<Page, PageEr
 pub(crate) async fn remove(request: &PageRequest) -> Result<Link, PageError> {
     let member = chosen(request)?;
     match request.node.request(Request::MemberRemove { id: member.id }).await {
-        Ok(_) => Ok(Section::Nodes.into()),
+        Ok(_) => Ok(Link::to(PATH)),
         Err(error @ RequestError::NotEnoughMembers) => {
             Err(tables::problems(request, member).await.unwrap_or_else(|| error.into()))
         }
@@ -205,7 +203,7 @@ fn ask(
 ) -> Result<Page, PageError> {
     let member = chosen(request)?;
     let what = html!("<p><b>{}</b> {}</p>", name(member), what);
-    Ok(confirmation(verb, what, about(path, member), Section::Nodes.into()))
+    Ok(confirmation(verb, what, about(path, member), Link::to(PATH)))
 }
 
 fn chosen(request: &PageRequest) -> Result<&Member, PageError> {

@@ -4,24 +4,22 @@ use std::cmp::Reverse;
 
 use axum::http::StatusCode;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 
 use super::summary::{Finding, Summary};
 use super::{alerts, jobs, keys, nodes, services, tables, tasks};
-use crate::error::PageError;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{Severity, aside, card, cut, link, several};
+use crate::{Link, Page, PageError, PageRequest};
 
 pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let parts = [
-        (Section::Nodes, Ok(nodes::summary(request).await)),
-        (Section::Services, services::summary(request).await),
-        (Section::Alerts, alerts::summary(request).await),
-        (Section::Keys, Ok(keys::summary(request))),
-        (Section::Tables, tables::summary(request).await),
-        (Section::Tasks, tasks::summary(request).await),
-        (Section::Jobs, jobs::summary(request).await),
+        (("Nodes", nodes::PATH), Ok(nodes::summary(request).await)),
+        (("Services", services::PATH), services::summary(request).await),
+        (("Alerts", alerts::PATH), alerts::summary(request).await),
+        (("Keys", keys::PATH), Ok(keys::summary(request))),
+        (("Tables", tables::PATH), tables::summary(request).await),
+        (("Tasks", tasks::PATH), tasks::summary(request).await),
+        (("Jobs", jobs::PATH), jobs::summary(request).await),
     ];
     let (mut tiles, mut findings, mut sees_all) = (Html::default(), Vec::new(), true);
     for (section, summary) in parts {
@@ -41,7 +39,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
                 findings.push(Finding {
                     severity: Severity::Warn,
                     what: reason,
-                    page: section.into(),
+                    page: Link::to(section.1),
                 });
             }
         }
@@ -58,8 +56,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     Ok(Page::new(title, html!("{}<div class='tiles'>{}</div>", worst_first(findings), tiles)))
 }
 
-fn tile(section: Section, severity: Severity, figure: &str, detail: &str) -> Html {
-    let (name, path) = section.name_and_path();
+fn tile((name, path): (&str, &str), severity: Severity, figure: &str, detail: &str) -> Html {
     let words = html!("<h2>{}</h2><strong>{}</strong>{}", name, figure, aside(detail));
     html!("<a class='card tile {}' href='{}'>{}</a>", severity.class(), path, words)
 }

@@ -5,15 +5,14 @@ use std::ops::Range;
 
 use synod_base::NodeId;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_tables::{GroupId, GroupStatus, Overview, Partition, Table};
 
-use super::{tables, topics};
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
+use super::tables;
 use crate::widgets::{aside, card, link, next_page, several, table};
+use crate::{Link, Page, PageError, PageRequest};
+
+pub(crate) const PATH: &str = "/console/placement";
 
 pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let empty = |text: &str| card("", html!("<p class='empty'>{}</p>", text));
@@ -46,7 +45,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
         "Partitions",
         html!("<ul class='legend'>{}</ul><div class='blocks'>{}</div>", legend, blocks),
     );
-    body += next_page(Section::Placement.into(), next);
+    body += next_page(Link::to(PATH), next);
     Ok(Page::new("Placement", body))
 }
 
@@ -101,7 +100,7 @@ impl Placement<'_> {
         });
         let title = match table.topic_name() {
             Some(topic) => {
-                link(Link::to(topics::VIEW).with("name", topic), format!("topic {topic}"))
+                link(Link::to("/console/topics/view").with("name", topic), format!("topic {topic}"))
             }
             None => link(Link::to(tables::VIEW).with("name", &table.name), &table.name),
         };

@@ -6,19 +6,17 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use synod_client::Embedded;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_registry::{InstanceRecord, Registry, Service, Status, View, keys};
 
 use super::instance;
 use super::summary::{Finding, Summary};
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{
     ROWS, Severity, card, code, cut, hidden, input, link, next_page, search, several, table, text,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
+pub(crate) const PATH: &str = "/console/services";
 pub(crate) const VIEW: &str = "/console/services/view";
 
 pub(super) fn page_of(service: &str) -> Link {
@@ -87,7 +85,7 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
     }
     for (router, message) in router_errors(request).await? {
         let what = format!("{router}: {message}");
-        findings.push(Finding { severity: Severity::Warn, what, page: Section::Services.into() });
+        findings.push(Finding { severity: Severity::Warn, what, page: Link::to(PATH) });
     }
     let detail = format!("{}, {taking} available", several(instances, "instance"));
     Ok(Summary { figure: several(all.len(), "service"), detail, findings })
@@ -111,12 +109,12 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     });
     let none = html!("No services found. Register one with <code>synod services register</code>.");
     let mut list = table(["Service", "Available", "Instances", "Tags"], rows, none);
-    list += next_page(Link::from(Section::Services).with("find", wanted), next);
+    list += next_page(Link::to(PATH).with("find", wanted), next);
     let router_errors = router_errors(request).await?;
     let rows = router_errors.iter().map(|(router, message)| [text(router), text(message)]);
     let mut body = card("Rejected by xDS clients", table(["Reported by", "Error"], rows, ""))
         .only_if(!router_errors.is_empty());
-    body += search(Section::Services.into(), input("Name or tag", "find", wanted));
+    body += search(Link::to(PATH), input("Name or tag", "find", wanted));
     body += card("", list);
     Ok(Page::new("Services", body))
 }

@@ -6,7 +6,7 @@ use synod_base::NodeId;
 use synod_base::readable::{count, size};
 use synod_net::auth::pages::authorize;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_node::Member;
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
@@ -15,14 +15,12 @@ use synod_tables::{
 };
 
 use super::summary::{Finding, Summary};
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::widgets::{
     Severity, actions, aside, card, code, facts, link, next_page, offer, several, table, text,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
+pub(crate) const PATH: &str = "/console/tables";
 pub(crate) const VIEW: &str = "/console/tables/view";
 
 /// Without a leader the catalog cannot be read, which the nodes' summary reports.
@@ -59,7 +57,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let headings = ["Table", "Partitioning", "Partitions", "Rows", "Size", "State"];
     let none = html!("There are no tables. Create one with <code>synod table create</code>.");
     let mut body = card("", table(headings, tables.iter().map(|own| look.table_row(own)), none));
-    body += next_page(Section::Tables.into(), next);
+    body += next_page(Link::to(PATH), next);
     let nodes = overview.members.iter().map(|member| look.node_row(member));
     let headings = ["Node", "Zone", "Weight", "Replicas", "Leaders", "State"];
     body += card("Nodes", table(headings, nodes, "")).only_if(!overview.surveys.is_empty());
@@ -113,7 +111,7 @@ pub(super) async fn problems(request: &PageRequest, member: &Member) -> Option<P
         several(held, "partition")
     );
     let mut way = html!("<p><code>synod member drain {}</code></p>", member.name);
-    way += actions([offer(Section::Tables.into(), "Show tables")]);
+    way += actions([offer(Link::to(PATH), "Show tables")]);
     (held > 0).then(|| PageError::conflict(reason).offering(way))
 }
 
@@ -130,13 +128,7 @@ fn listed_tables(overview: &Overview) -> Vec<&Table> {
 }
 
 fn leaderless() -> Page {
-    Page::new(
-        "Tables",
-        card(
-            "",
-            html!("<p class='empty'>Tables cannot be listed while this node has no leader.</p>"),
-        ),
-    )
+    Page::notice("Tables", "Tables cannot be listed while this node has no leader.")
 }
 
 struct TableStatus<'a> {

@@ -3,22 +3,20 @@
 use bytes::Bytes;
 use synod_base::readable::count;
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_state::kv::KeyRange;
 use synod_tasks::{Queue, Task, TaskCounts, TaskState};
 
 use super::summary::{Finding, Summary};
-use crate::error::PageError;
-use crate::fields::Link;
 use crate::key_text::escape;
-use crate::layout::Page;
-use crate::request::PageRequest;
 use crate::store::Child;
 use crate::widgets::{
     ROWS, Severity, actions, aside, button, card, code, confirmation, cut, link, next_page, offer,
     several, table, text, when,
 };
+use crate::{Link, Page, PageError, PageRequest};
 
+pub(crate) const PATH: &str = "/console/tasks";
 pub(crate) const VIEW: &str = "/console/tasks/view";
 pub(crate) const RETRY: &str = "/console/tasks/retry";
 pub(crate) const CANCEL: &str = "/console/tasks/cancel";
@@ -63,7 +61,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     });
     let headings = ["Queue", "Ready", "Running", "Later", "Waiting", "Dead", "Workers"];
     let mut list = table(headings, rows, "No queue has tasks or workers.");
-    list += next_page(Section::Tasks.into(), next.map(|next| escape(&next)));
+    list += next_page(Link::to(PATH), next.map(|next| escape(&next)));
     Ok(Page::new("Tasks", card("", list)))
 }
 

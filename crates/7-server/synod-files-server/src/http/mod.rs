@@ -8,5 +8,4 @@ mod range;
 mod routes;
 mod upload;
 
-pub(crate) use routes::routes;
-pub use routes::{status_of, url_of};
+pub(crate) use routes::{routes, status_of, url_of};

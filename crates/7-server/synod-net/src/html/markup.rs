@@ -20,8 +20,12 @@ macro_rules! html {
     };
 }
 
+// Lets a crate re-export the macro without the module of the same name.
+pub use html;
+
 impl Html {
     /// For [`html!`] alone.
+    #[doc(hidden)]
     pub fn of_macro(markup: Arguments<'_>) -> Html {
         Html(markup.to_string())
     }

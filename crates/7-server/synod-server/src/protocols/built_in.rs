@@ -38,7 +38,6 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     quarantine::start,
     alerts::start,
     topic_metrics::start,
-    jobs::pages,
     jobs::worker,
 ];
 
@@ -86,7 +85,9 @@ pub(crate) fn start(
         needs_leader: Some(NeedsLeader::new(context.has_leader.clone(), election_timeout)),
         ..context.port_options.clone()
     };
-    let routes = preconditions::enforce(all.routes);
+    // The menu and the list of checks are complete only now.
+    let pages = synod_console::routes(context)?.merge(jobs::pages(context));
+    let routes = preconditions::enforce(all.routes.merge(pages));
     let client_port = context.serve_http(options, routes.fallback(not_found), listeners.client)?;
 
     let options = PortOptions { name: "metrics port", ..context.port_options.clone() };

@@ -29,6 +29,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
 };
 
 fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
+    super::gateway_page::section().register(context);
     let (http, tcp) = (sockets.take_tcp(&HTTP), sockets.take_tcp(&TCP));
     if http.is_empty() && tcp.is_empty() {
         return Ok(Service::default());

@@ -1,14 +1,12 @@
 //! MapReduce on this node: the status pages, and the worker.
 
-use synod_files::Files;
 use synod_protocol::Service;
 use synod_worker::{ClusterData, JobMetrics, TokenIssuer, Worker, status_pages};
 
 use super::ServerContext;
 
-pub(super) fn pages(context: &ServerContext<'_>) -> Option<Service> {
-    let name = context.options.name.clone();
-    Some(Service::new(status_pages(issuer(context), name)))
+pub(super) fn pages(context: &ServerContext<'_>) -> axum::Router {
+    status_pages(issuer(context), context.name.clone(), synod_console::menu(context, "Jobs"))
 }
 
 pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
@@ -26,8 +24,9 @@ pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
         options: context.options.jobs.clone(),
         stop: context.stop.clone(),
     };
-    let files = Files::new(context.file_service.clone());
-    let data = ClusterData::new(context.topics.clone(), files, context.tables.clone());
+    let files = context.extensions().get().expect("the server inserts a file client");
+    let topics = context.extensions().get().expect("the server inserts a topic client");
+    let data = ClusterData::new(topics, files, context.tables.clone());
     let mut protected = context.folder.state_paths();
     protected.extend(context.extra.backups.iter().map(|schedule| schedule.location.clone().into()));
     let (routes, task) = worker.in_node(issuer(context), data, protected, metrics);

@@ -14,6 +14,7 @@ mod etcd;
 mod file_scrub;
 mod file_sync;
 mod gateway;
+mod gateway_page;
 mod health;
 mod jobs;
 mod json;

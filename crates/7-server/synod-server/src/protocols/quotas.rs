@@ -44,7 +44,7 @@ enum Kind {
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
-    let (router, files) = (context.tables.clone(), context.file_service.clone());
+    let (router, files) = (context.tables.clone(), context.extensions().get()?);
     let api = Arc::new(QuotaApi { guard: ApiGuard::new(context), router, files });
     let list = |api: State<Arc<QuotaApi>>, request: Request| async move {
         json_response(api.list(request).await)

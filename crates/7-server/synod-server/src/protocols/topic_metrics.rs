@@ -25,7 +25,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let collector = Box::new(LastPoll(gauges.subscribe()));
     context.metrics.with(|registry| registry.register_collector(collector));
     let poller = Poller {
-        client: context.topics.clone(),
+        client: context.extensions().get().expect("the server inserts a topic client"),
         router: context.tables.clone(),
         gauges,
         lag: context.alert_state.lag.clone(),

@@ -1,10 +1,10 @@
-//! `synod doctor`: queries the nodes, the store (`work.rs`), the partitions (`tables.rs`), MySQL shards and
-//! links to other sites, and prints the findings, most of which `synod-alerts` derives. It writes nothing.
+//! `synod doctor`: queries the nodes, the store (`work.rs`), the partitions (`tables.rs`) and the checks of
+//! protocols (`checks.rs`), and prints the findings. It writes nothing.
 
+mod checks;
 mod nodes;
-mod sites;
+mod released;
 mod space;
-mod sql;
 mod tables;
 mod work;
 
@@ -46,10 +46,9 @@ impl Doctor {
             let mut examination = nodes::examine(&self.cluster).await?;
             Box::pin(work::examine(&self.cluster, &mut examination)).await?;
             let of_tables = Box::pin(tables::examine(&self.cluster, &mut examination)).await?;
-            let of_sql = Box::pin(sql::examine(&self.cluster, &mut examination)).await?;
-            let of_sites = Box::pin(sites::examine(&self.cluster, &mut examination)).await?;
+            let of_checks = Box::pin(checks::examine(&self.cluster, &mut examination)).await?;
             let of_space = Box::pin(space::examine(&self.cluster, &examination)).await?;
-            Ok((examination, [of_space, of_tables, of_sql, of_sites]))
+            Ok((examination, [of_space, of_tables, of_checks]))
         })?;
         let mut findings = examination.findings();
         findings.extend(others.into_iter().flatten());
@@ -84,12 +83,8 @@ impl Doctor {
     }
 }
 
-async fn has_keys(
-    cluster: &Cluster,
-    endpoints: &[String],
-    prefix: &'static str,
-) -> Result<bool, Failure> {
-    let (kv, range) = (cluster.connect_to(endpoints)?, KeyRange::prefix(prefix));
+async fn has_keys(cluster: &Cluster, endpoints: &[String], prefix: &str) -> Result<bool, Failure> {
+    let (kv, range) = (cluster.connect_to(endpoints)?, KeyRange::prefix(prefix.to_owned()));
     let request = RangeRequest { range, count_only: true, ..RangeRequest::default() };
     let found = within(cluster.timeout, kv.range(request, Consistency::Serializable)).await;
     Ok(found.is_ok_and(|(_, found)| found.count > 0))

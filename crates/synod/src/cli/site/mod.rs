@@ -16,7 +16,7 @@ use super::admin_api::{Api, Resource};
 use super::connect::{Cluster, block_on};
 use super::output::plain;
 
-pub const SITES: Resource = Resource {
+const SITES: Resource = Resource {
     path: API_PATH,
     read_key: SITE_KEY,
     status_command: "synod site list",

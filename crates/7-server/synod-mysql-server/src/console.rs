@@ -1,33 +1,31 @@
 //! MySQL sharding: the shards and their health, the distributed tables, and the recent jobs.
 
-use axum::http::StatusCode;
+use std::sync::Arc;
+
 use synod_base::readable::count;
-use synod_net::auth::pages::authorize;
+use synod_console::widgets::{
+    ROWS, Severity, aside, card, code, cut, facts, next_page, table, text,
+};
+use synod_console::{Link, Page, PageError, PageRequest, Section};
 use synod_net::html;
-use synod_net::html::{Html, Section};
-use synod_protocol::sql::{ACCESS_KEY, JobReport, JobState, ShardReport, TableReport};
-use synod_state::auth::{Access, Permission};
-use synod_state::kv::KeyRange;
+use synod_net::html::Html;
+use synod_protocol::sql::{ACCESS_KEY, JobReport, JobState, ShardReport, SqlSource, TableReport};
 
-use crate::error::PageError;
-use crate::layout::Page;
-use crate::request::PageRequest;
-use crate::widgets::{ROWS, Severity, aside, card, code, cut, facts, next_page, table, text};
+use crate::server::SqlServer;
 
-pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
-    let needs = Permission { access: Access::Read, range: KeyRange::one(ACCESS_KEY) };
-    authorize(&request.node, needs).await?;
-    let notice =
-        |words: Html| Ok(Page::new("SQL", card("", html!("<p class='empty'>{}</p>", words))));
-    let Some(source) = request.console.sql.get() else {
-        return notice(text("This node runs without MySQL's protocol."));
-    };
+const PATH: &str = "/console/sql";
+
+pub(crate) fn section() -> Section {
+    Section::new("SQL", PATH, show).position(90).permission_key(ACCESS_KEY)
+}
+
+async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let notice = |why: Html| Ok(Page::notice("SQL", why));
     if !request.is_current {
         return notice(text("Shards cannot be shown while this node has no leader."));
     }
-    let status = source.status().await.map_err(|error| {
-        PageError::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {}.", error.reason))
-    })?;
+    let server: Arc<SqlServer> = request.extension()?;
+    let status = server.status().await.map_err(|error| PageError::unavailable(error.reason))?;
     if status.shards.is_empty() {
         return notice(html!(
             "There are no shards. Add MySQL or MariaDB servers with <code>synod sql add-shard</code>."
@@ -42,7 +40,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
         html!("All tables are on the first shard. Split one with <code>synod sql shard</code>.");
     let headings = ["Table", "Rule", "Shards", "State"];
     body += card("Tables", table(headings, tables.iter().map(table_row), none));
-    body += next_page(Section::Sql.into(), next);
+    body += next_page(Link::to(PATH), next);
     let jobs = status.jobs.iter().rev().take(ROWS).map(job_row);
     body += card("Jobs", table(["Job", "What", "State", "Rows", "Pause"], jobs, "No jobs."));
     Ok(Page::new("SQL", body))

@@ -1,38 +1,44 @@
 //! Topics, their partitions, and consumer groups with their lag. Records are not shown.
 //!
-//! The console's client has all permissions, so every topic and group passes `may_read` before it is shown.
+//! The client has all permissions, so every topic and group passes `may_read` before it is shown.
 
 use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use synod_base::readable::{count, size};
+use synod_console::widgets::{
+    Severity, actions, aside, card, code, cut, facts, input, link, next_page, offer, search, table,
+    text,
+};
+use synod_console::{Link, Page, PageError, PageRequest, Section};
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_state::kv::KeyRange;
 use synod_topics::{
     ErrorCode, GroupDescription, TopicClient, TopicDescription, TopicError, group_permission_key,
     topic_permission_key,
 };
 
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
-use crate::widgets::{
-    Severity, actions, aside, card, code, cut, facts, input, link, next_page, offer, search, table,
-    text,
-};
+const VIEW: &str = "/console/topics/view";
+const GROUPS: &str = "/console/topics/groups";
+const GROUP: &str = "/console/topics/group";
+const PATH: &str = "/console/topics";
 
-pub(crate) const VIEW: &str = "/console/topics/view";
-pub(crate) const GROUPS: &str = "/console/topics/groups";
-pub(crate) const GROUP: &str = "/console/topics/group";
+pub(crate) fn section() -> Section {
+    Section::new("Topics", PATH, list)
+        .position(70)
+        .page(VIEW, show)
+        .page(GROUPS, list_groups)
+        .page(GROUP, show_group)
+        .for_all_users()
+}
 
-pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+async fn list(request: &PageRequest) -> Result<Page, PageError> {
     if !request.is_current {
-        return Ok(Page::new("Topics", card("", html!("<p class='empty'>{}</p>", NO_LEADER))));
+        return Ok(Page::notice("Topics", NO_LEADER));
     }
     let (filter, mut topics) = (request.fields.text("filter"), Vec::new());
-    for topic in client(request)?.list_topics().await? {
+    for topic in client(request)?.list_topics().await.map_err(page_error)? {
         if topic.name.contains(filter) && may_read(request, topic_permission_key(&topic.name)).await
         {
             topics.push(topic);
@@ -41,21 +47,22 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let (topics, next) = request.fields.page_of(&topics)?;
     let none = html!("No topics found. Create one with <code>synod topics create</code>.");
     let mut body = actions([offer(Link::to(GROUPS), "Consumer groups")]);
-    body += search(Section::Topics.into(), input("Name contains", "filter", filter));
+    body += search(Link::to(PATH), input("Name contains", "filter", filter));
     body += card("", table(TOPIC_HEADINGS, topics.iter().map(topic_row), none));
-    body += next_page(Link::from(Section::Topics).with("filter", filter), next);
+    body += next_page(Link::to(PATH).with("filter", filter), next);
     Ok(Page::new("Topics", body))
 }
 
-pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let (name, client) = (request.fields.given("name")?, client(request)?);
     if !may_read(request, topic_permission_key(name)).await {
         return Err(PageError::denied());
     }
-    let (topic, configs) = (client.find_topic(name).await?, client.topic_configs(name).await?);
+    let topic = client.find_topic(name).await.map_err(page_error)?;
+    let configs = client.topic_configs(name).await.map_err(page_error)?;
     let (shown, next) = request.fields.page_of(&topic.partitions)?;
     let mut shown = shown.to_vec();
-    client.load_offsets(name, &mut shown).await?;
+    client.load_offsets(name, &mut shown).await.map_err(page_error)?;
     let rows = shown.into_iter().map(|partition| {
         [
             text(partition.index),
@@ -76,10 +83,10 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     Ok(Page::new(format!("Topic {name}"), body))
 }
 
-pub(crate) async fn list_groups(request: &PageRequest) -> Result<Page, PageError> {
+async fn list_groups(request: &PageRequest) -> Result<Page, PageError> {
     let (filter, client, mut groups) =
         (request.fields.text("filter"), client(request)?, Vec::new());
-    for group in client.list_groups().await? {
+    for group in client.list_groups().await.map_err(page_error)? {
         if group.name.contains(filter) && may_read(request, group_permission_key(&group.name)).await
         {
             groups.push(group);
@@ -87,7 +94,7 @@ pub(crate) async fn list_groups(request: &PageRequest) -> Result<Page, PageError
     }
     let (shown, next) = request.fields.page_of(&groups)?;
     let mut shown = shown.to_vec();
-    client.load_groups(&mut shown).await?;
+    client.load_groups(&mut shown).await.map_err(page_error)?;
     for group in &mut shown {
         hide_unreadable_topics(request, group).await;
     }
@@ -97,12 +104,12 @@ pub(crate) async fn list_groups(request: &PageRequest) -> Result<Page, PageError
     Ok(Page::new("Consumer groups", body))
 }
 
-pub(crate) async fn show_group(request: &PageRequest) -> Result<Page, PageError> {
+async fn show_group(request: &PageRequest) -> Result<Page, PageError> {
     let (name, client) = (request.fields.text("name"), client(request)?);
     if !may_read(request, group_permission_key(name)).await {
         return Err(PageError::denied());
     }
-    let mut group = client.describe_group(name).await?;
+    let mut group = client.describe_group(name).await.map_err(page_error)?;
     hide_unreadable_topics(request, &mut group).await;
     let mut partitions = Vec::from_iter(&group.partitions);
     partitions.sort_by_key(|(_, partition)| std::cmp::Reverse(partition.lag()));
@@ -163,9 +170,11 @@ fn optional(value: Option<impl ToString>) -> Html {
     text(value.map_or("–".into(), |value| cut(&value.to_string(), MAX_CHARS)))
 }
 
-fn client(request: &PageRequest) -> Result<&TopicClient, PageError> {
-    let client = request.is_current.then_some(&request.console.topics);
-    client.ok_or_else(|| PageError::new(StatusCode::SERVICE_UNAVAILABLE, NO_LEADER))
+fn client(request: &PageRequest) -> Result<TopicClient, PageError> {
+    if !request.is_current {
+        return Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, NO_LEADER));
+    }
+    request.extension()
 }
 
 async fn hide_unreadable_topics(request: &PageRequest, group: &mut GroupDescription) {
@@ -179,20 +188,17 @@ async fn hide_unreadable_topics(request: &PageRequest, group: &mut GroupDescript
 }
 
 async fn may_read(request: &PageRequest, key: String) -> bool {
-    let range_end = format!("{key}\0").into();
-    request.permissions.cover(KeyRange { key: key.into(), range_end }).await
+    request.may_read(KeyRange::one(key)).await
 }
 
-impl From<TopicError> for PageError {
-    fn from(error: TopicError) -> Self {
-        let code = if let TopicError::Kafka(error) = &error { Some(error.code) } else { None };
-        match code {
-            Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::INVALID_TOPIC_EXCEPTION) => {
-                PageError::absent("Topic not found.")
-            }
-            Some(ErrorCode::GROUP_ID_NOT_FOUND) => PageError::absent("Group not found."),
-            _ => PageError::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {error}.")),
+fn page_error(error: TopicError) -> PageError {
+    let code = if let TopicError::Kafka(error) = &error { Some(error.code) } else { None };
+    match code {
+        Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::INVALID_TOPIC_EXCEPTION) => {
+            PageError::absent("Topic not found.")
         }
+        Some(ErrorCode::GROUP_ID_NOT_FOUND) => PageError::absent("Group not found."),
+        _ => PageError::unavailable(error),
     }
 }
 

@@ -1,37 +1,40 @@
 //! The files of one directory. Their contents are never shown: a name links to a download from the HTTP API.
 
 use synod_base::readable::size;
-use synod_files::{List, PERMISSION_PREFIX, check_prefix};
-use synod_files_server::{status_of, url_of};
-use synod_net::html;
-use synod_net::html::{Html, Section};
-use synod_state::kv::KeyRange;
-
-use crate::error::PageError;
-use crate::fields::Link;
-use crate::layout::Page;
-use crate::request::PageRequest;
-use crate::widgets::{
+use synod_console::widgets::{
     ROWS, actions, card, code, input, link, next_page, offer, search, table, text, when,
 };
+use synod_console::{Link, Page, PageError, PageRequest, Section};
+use synod_files::{Files, List, PERMISSION_PREFIX, check_prefix};
+use synod_net::html;
+use synod_net::html::Html;
+use synod_state::kv::KeyRange;
 
-pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+use crate::http::{status_of, url_of};
+
+const PATH: &str = "/console/files";
+
+pub(crate) fn section() -> Section {
+    Section::new("Files", PATH, list).position(80).for_all_users()
+}
+
+async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let mut list = List::children(request.fields.text("directory"));
     (list.after, list.limit) = (request.fields.text("from").into(), ROWS as u32);
     let prefix = list.prefix.clone();
     check_prefix(&prefix).map_err(|error| PageError::invalid(error.to_string()))?;
-    let mut body = search(Section::Files.into(), input("Directory", "directory", &prefix));
+    let mut body = search(Link::to(PATH), input("Directory", "directory", &prefix));
     if let Some(directory) = prefix.strip_suffix('/') {
         let parent = directory.rsplit_once('/').map_or("", |(parent, _)| parent);
         body += actions([offer(link_to(parent), "Parent directory")]);
     }
-    if !request.permissions.cover(KeyRange::prefix(format!("{PERMISSION_PREFIX}{prefix}"))).await {
+    if !request.may_read(KeyRange::prefix(format!("{PERMISSION_PREFIX}{prefix}"))).await {
         return Err(PageError::denied().offering(body));
     }
     if !request.is_current {
-        return Ok(Page::new("Files", card("", html!("<p class='empty'>{}</p>", NO_LEADER))));
+        return Ok(Page::notice("Files", NO_LEADER));
     }
-    let page = request.console.files.list(list).await;
+    let page = request.extension::<Files>()?.list(list).await;
     let page = page.map_err(|error| PageError::new(status_of(&error), error.to_string()))?;
     let name = |path: &str| code(&path[prefix.len()..]);
     let directories = page
@@ -49,7 +52,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
 }
 
 fn link_to(directory: &str) -> Link {
-    Link::from(Section::Files).with("directory", directory)
+    Link::to(PATH).with("directory", directory)
 }
 
 const NO_LEADER: &str = "Files cannot be listed while this node has no leader.";

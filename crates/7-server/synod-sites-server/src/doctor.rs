@@ -1,33 +1,33 @@
 //! Finds links to other sites that fail, lag, hold many tombstones or reveal a wrong clock.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use synod::alerts::doctor::{Diagnostics, Finding};
-use synod::server::protocol::sites::{
-    LinkReport, MAX_CLOCK_OFFSET_MS, MAX_HELD_TOMBSTONES, MAX_UNSENT, SITE_KEY, SiteReport,
-};
+use synod_alerts::doctor::Finding;
 use synod_base::readable::{count, duration};
+use synod_console::Check;
+use synod_protocol::Context;
+use synod_protocol::sites::{
+    LinkReport, MAX_CLOCK_OFFSET_MS, MAX_HELD_TOMBSTONES, MAX_UNSENT, SITE_KEY, SiteReport,
+    SiteSource,
+};
 
-use super::has_keys;
-use crate::cli::admin_api::Api;
-use crate::cli::connect::Cluster;
-use crate::cli::failure::Failure;
-use crate::cli::site::SITES;
+use crate::server::SitesServer;
 
-pub(super) async fn examine(
-    cluster: &Cluster,
-    all: &mut Diagnostics,
-) -> Result<Vec<Finding>, Failure> {
-    let led = all.nodes.iter().filter(|node| node.has_leader());
-    let endpoints: Vec<String> = led.map(|node| node.endpoint.clone()).collect();
-    if endpoints.is_empty() || !has_keys(cluster, &endpoints, SITE_KEY).await? {
-        return Ok(Vec::new());
-    }
-    let report = Api { endpoints, ..Api::new(cluster)? }.read::<SiteReport>(&SITES).await;
-    let Ok(site) = report else {
-        all.record_error("links to other sites", report);
-        return Ok(Vec::new());
-    };
+pub(crate) fn register(context: &Context, server: Arc<SitesServer>) {
+    check().register(context, move || async move { server.report().await.map(findings) });
+}
+
+/// It runs on one node, because all nodes report the same links.
+pub fn check() -> Check {
+    let mut check = Check::new("links to other sites", SITE_KEY);
+    check.key_prefix = Some(SITE_KEY.into());
+    check.is_cluster_wide = true;
+    check
+}
+
+/// The findings in a site's report.
+pub fn findings(site: SiteReport) -> Vec<Finding> {
     let lost = site.lost_links.iter().map(|name| Finding {
         is_problem: true,
         what: format!("This site is no longer linked to {name}, probably because of a restore."),
@@ -37,7 +37,7 @@ pub(super) async fn examine(
             site.name
         ),
     });
-    Ok(site.links.iter().flat_map(link_findings).chain(lost).collect())
+    site.links.iter().flat_map(link_findings).chain(lost).collect()
 }
 
 fn link_findings(link: &LinkReport) -> Vec<Finding> {

@@ -1,19 +1,22 @@
 //! The running gateways, and the recent traffic of each route.
 
+use synod_console::widgets::{ROWS, Severity, aside, card, cut, next_page, table, text};
+use synod_console::{Link, Page, PageError, PageRequest, Section};
 use synod_net::html;
-use synod_net::html::{Html, Section};
+use synod_net::html::Html;
 use synod_routing::status::{GatewayStatus, ROUTE_COLUMNS, route_rows};
 use synod_routing::store::{RouteStore, StoreError};
 use synod_routing::table::RouteTable;
 
-use crate::error::PageError;
-use crate::layout::Page;
-use crate::request::PageRequest;
-use crate::widgets::{ROWS, Severity, aside, card, cut, next_page, table, text};
+const PATH: &str = "/console/gateway";
 
-pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
-    let gateways = GatewayStatus::list(&request.store).await?;
-    let current = RouteStore::new(&request.store).current().await;
+pub(crate) fn section() -> Section {
+    Section::new("Gateway", PATH, show).position(120).for_all_users()
+}
+
+async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let gateways = GatewayStatus::list(request.store()).await?;
+    let current = RouteStore::new(request.store()).current().await;
     let mut body = Html::default();
     let (version, routes) =
         match current.and_then(|one| Ok((one.number, RouteTable::parse(&one.text)?))) {
@@ -36,7 +39,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let rows = rows.iter().map(|row| row.each_ref().map(|cell| text(cut(cell, MAX_CHARS))));
     let none = html!("There are no routes. Add them with <code>synod gateway apply</code>.");
     body += card("Routes, over the last five seconds", table(ROUTE_COLUMNS, rows, none));
-    body += next_page(Section::Gateway.into(), next);
+    body += next_page(Link::to(PATH), next);
     Ok(Page::new("Gateway", body))
 }
 

@@ -1,35 +1,30 @@
 //! This site's merging prefixes, and its links to other sites.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
 use synod_base::readable::{count, duration};
-use synod_net::auth::pages::authorize;
+use synod_console::widgets::{Severity, aside, card, code, facts, next_page, table, text};
+use synod_console::{Link, Page, PageError, PageRequest, Section};
 use synod_net::html;
-use synod_net::html::{Html, Section};
-use synod_protocol::sites::{LinkReport, SITE_KEY};
-use synod_state::auth::{Access, Permission};
-use synod_state::kv::KeyRange;
+use synod_net::html::Html;
+use synod_protocol::sites::{LinkReport, SITE_KEY, SiteSource};
 
-use crate::error::PageError;
-use crate::layout::Page;
-use crate::request::PageRequest;
-use crate::widgets::{Severity, aside, card, code, facts, next_page, table, text};
+use crate::server::SitesServer;
 
-pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
-    let needs = Permission { access: Access::Read, range: KeyRange::one(SITE_KEY) };
-    authorize(&request.node, needs).await?;
-    let notice =
-        |words: Html| Ok(Page::new("Sites", card("", html!("<p class='empty'>{}</p>", words))));
-    let Some(source) = request.console.sites.get() else {
-        return notice(text("This node runs without links between sites."));
-    };
+const PATH: &str = "/console/sites";
+
+pub(crate) fn section() -> Section {
+    Section::new("Sites", PATH, show).position(100).permission_key(SITE_KEY)
+}
+
+async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let notice = |why: Html| Ok(Page::notice("Sites", why));
     if !request.is_current {
         return notice(text("Links cannot be shown while this node has no leader."));
     }
-    let site = source.report().await.map_err(|error| {
-        PageError::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {}.", error.reason))
-    })?;
+    let server: Arc<SitesServer> = request.extension()?;
+    let site = server.report().await.map_err(|error| PageError::unavailable(error.reason))?;
     if site.name.is_empty() {
         return notice(html!("This cluster is not a site. See <code>synod site init</code>."));
     }
@@ -47,7 +42,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let headings = ["Site", "State", "Lag", "Unsent", "Held tombstones", "Clock offset"];
     let none = html!("There are no links. Add one with <code>synod site link</code>.");
     body += card("Links", table(headings, links.iter().map(link_row), none));
-    body += next_page(Section::Sites.into(), next);
+    body += next_page(Link::to(PATH), next);
     Ok(Page::new("Sites", body))
 }
 

@@ -1,0 +1,60 @@
+//! Finds MySQL shards that a node cannot use, and SQL jobs that are stuck or have failed.
+
+use std::sync::Arc;
+
+use synod_alerts::doctor::Finding;
+use synod_console::Check;
+use synod_protocol::Context;
+use synod_protocol::sql::{ACCESS_KEY, JobReport, JobState, ShardReport, SqlSource, SqlStatus};
+
+use crate::server::SqlServer;
+
+pub(crate) fn register(context: &Context, server: Arc<SqlServer>) {
+    check().register(context, move || async move { server.status().await.map(findings) });
+}
+
+/// It runs on every node, because each has its own connections to the shards.
+pub fn check() -> Check {
+    let mut check = Check::new("MySQL shards", ACCESS_KEY);
+    check.key_prefix = Some("synod/sql/".into());
+    check
+}
+
+/// The findings in one node's status.
+pub fn findings(SqlStatus { mut shards, jobs, .. }: SqlStatus) -> Vec<Finding> {
+    shards.sort_by(|a, b| a.name.cmp(&b.name));
+    let of_jobs = jobs.iter().filter_map(|job| job_finding(job, &jobs));
+    shards.into_iter().filter_map(shard_finding).chain(of_jobs).collect()
+}
+
+fn shard_finding(ShardReport { name, error, .. }: ShardReport) -> Option<Finding> {
+    Some(Finding {
+        is_problem: true,
+        what: format!("MySQL shard {name} is down for {{nodes}}: {}.", error?),
+        advice: format!(
+            "Statements that need it fail. Start its server, or run `synod sql set-url {name} URL` if \
+             its address or password has changed."
+        ),
+    })
+}
+
+fn job_finding(job: &JobReport, all: &[JobReport]) -> Option<Finding> {
+    let (id, tables, error) = (job.id, job.tables.join(", "), job.error.as_ref()?);
+    let is_superseded = all
+        .iter()
+        .any(|later| later.id > id && later.tables.iter().any(|table| job.tables.contains(table)));
+    match job.state {
+        JobState::Running => Some(Finding {
+            is_problem: true,
+            what: format!("SQL job {id} on {tables} cannot continue: {error}."),
+            advice: "It retries, and continues when the cause is fixed. See `synod sql status`."
+                .into(),
+        }),
+        JobState::Failed if !is_superseded => Some(Finding {
+            is_problem: false,
+            what: format!("SQL job {id} on {tables} failed: {error}."),
+            advice: "Fix the cause, and run the command or statement again.".into(),
+        }),
+        JobState::Failed | JobState::Done | JobState::Aborted => None,
+    }
+}
