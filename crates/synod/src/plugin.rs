@@ -8,7 +8,7 @@ pub use synod_net::html::{Html, ToHtml, html};
 pub use synod_server::protocol::objects::ObjectError;
 pub use synod_server::protocol::{
     ApiGuard, Context, DefaultPort, Extensions, Listener, MetricRegistry, Protocol, Security,
-    Service, Setting, SettingError, SettingKind, Settings, Sockets, TcpPort, Transport,
-    json_response,
+    Service, Setting, SettingError, SettingKind, SettingType, Settings, Sockets, TcpPort,
+    Transport, TypedSetting, declare_settings, json_response, setting_type,
 };
 pub use synod_state::auth::{Access, AuthQuestion, Permission};

@@ -19,6 +19,11 @@ pub struct Network {
 pub struct InvalidNetwork(String);
 
 impl Network {
+    /// In IPv6 notation.
+    pub fn to_cidr(&self) -> String {
+        format!("{}/{}", std::net::Ipv6Addr::from(self.bits), self.prefix_length)
+    }
+
     pub(crate) fn contains(self, address: IpAddr) -> bool {
         (self.bits ^ bits(address)).leading_zeros() >= self.prefix_length
     }

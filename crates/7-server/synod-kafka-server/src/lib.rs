@@ -8,4 +8,4 @@ mod metrics;
 mod protocol;
 mod server;
 
-pub use protocol::{LISTENER, PROTOCOL, broker_options};
+pub use protocol::{AUTO_CREATE_TOPICS, LISTENER, PROTOCOL, TOPIC_PARTITIONS, broker_options};

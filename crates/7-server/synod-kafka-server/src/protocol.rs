@@ -6,15 +6,14 @@ use synod_base::NodeId;
 use synod_kafka::BrokerOptions;
 use synod_node::Readers;
 use synod_protocol::{
-    DefaultPort, Listener, Protocol, Security, Setting, SettingError, SettingKind, Settings,
-    Transport,
+    DefaultPort, Listener, Protocol, Security, Setting, SettingKind, Settings, Transport,
+    declare_settings, setting_type,
 };
 
 use crate::server::start;
 
 /// The entry in a server's list of protocols.
-pub const PROTOCOL: Protocol =
-    Protocol { listeners: &[LISTENER], settings: &[AUTO_CREATE, PARTITIONS], start };
+pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
 /// The port for Kafka clients.
 pub const LISTENER: Listener = Listener {
@@ -46,38 +45,24 @@ pub const LISTENER: Listener = Listener {
     }),
 };
 
-const AUTO_CREATE: Setting = Setting::new(
-    "auto-create-topics",
-    SettingKind::Choice {
-        value_name: "WHEN",
-        choices: &[
-            ("on-use", "When a client asks for it"),
-            ("never", "Only by an explicit request"),
-        ],
-    },
-    "When a topic that does not exist is created [default: on-use]",
-);
-
-const PARTITIONS: Setting = Setting::new(
-    "topic-partitions",
-    SettingKind::Text { value_name: "COUNT", validate: |text| parse_partitions(text).map(drop) },
-    "Number of partitions of a topic whose creator gives none [default: 1]",
-);
-
-fn parse_partitions(text: &str) -> Result<u32, SettingError> {
-    let reason = "expected a number from 1 to 1000".into();
-    let count = text.parse().ok().filter(|count| (1..=1000).contains(count));
-    count.ok_or(SettingError::InvalidText { reason })
+declare_settings! {
+    const SETTINGS;
+    /// When a topic that does not exist is created [default: on-use]
+    pub AUTO_CREATE_TOPICS: bool = "auto-create-topics", setting_type!(bool, "WHEN", [
+        "on-use" => true, "When a client asks for it";
+        "never" => false, "Only by an explicit request";
+    ]);
+    /// Number of partitions of a topic whose creator gives none [default: 1]
+    pub TOPIC_PARTITIONS: u32 = "topic-partitions", setting_type!(u32, "COUNT", in 1..=1000);
 }
 
 /// For the broker of a real node.
 pub fn broker_options(settings: &Settings, node: NodeId, readers: Readers) -> BrokerOptions {
-    let partitions = settings.get(&PARTITIONS).and_then(|text| parse_partitions(text).ok());
     BrokerOptions {
         node,
         readers,
-        auto_create_topics: settings.get(&AUTO_CREATE) != Some("never"),
-        default_partitions: partitions.unwrap_or(1),
+        auto_create_topics: settings.value(&AUTO_CREATE_TOPICS).unwrap_or(true),
+        default_partitions: settings.value(&TOPIC_PARTITIONS).unwrap_or(1),
         cleanup_interval: Duration::from_secs(5),
         run_blocking: synod_net::blocking::spawn_for_client,
     }

@@ -2,7 +2,7 @@
 
 use synod_base::address;
 
-use crate::{Setting, Settings};
+use crate::{Setting, SettingType, Settings, TypedSetting};
 
 /// A port that is opened if its setting has addresses.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +53,11 @@ pub struct DefaultPort {
 }
 
 impl Listener {
+    /// Its `listen` setting, with the type.
+    pub const fn addresses(&self) -> TypedSetting<Vec<String>> {
+        TypedSetting::new(self.listen.name, SettingType::ADDRESSES, self.listen.help)
+    }
+
     /// Whether it follows the TLS rules of the client port.
     pub fn uses_client_tls(&self) -> bool {
         matches!(self.security, Security::ClientTls)
@@ -60,7 +65,7 @@ impl Listener {
 
     /// The addresses to bind, with the protocol's own schemes replaced.
     pub fn listen_urls(&self, settings: &Settings) -> Vec<String> {
-        let lists = Vec::from_iter(settings.get(&self.listen).map(str::to_owned));
+        let lists = settings.value(&self.addresses()).unwrap_or_default();
         address::urls(&lists).iter().map(|url| self.with_http_scheme(url)).collect()
     }
 

@@ -1,6 +1,7 @@
 //! The settings that protocols declare, and their validated values.
 
 use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
 
 use thiserror::Error;
 
@@ -56,7 +57,7 @@ impl Setting {
         self.name.replace('-', "_")
     }
 
-    fn validate(&self, value: &str) -> Result<(), SettingError> {
+    pub(crate) fn validate(&self, value: &str) -> Result<(), SettingError> {
         let choices = match self.kind {
             SettingKind::Address | SettingKind::Addresses => return Ok(()),
             SettingKind::Text { validate, .. } => return validate(value),
@@ -72,12 +73,18 @@ impl Setting {
 
 /// The values that were given, written as in flags. Each has passed its setting's validation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings(BTreeMap<&'static str, String>);
+pub struct Settings(BTreeMap<&'static str, OsString>);
 
 impl Settings {
     /// Validates the value, and replaces any earlier one.
     pub fn set(&mut self, setting: &Setting, value: &str) -> Result<(), SettingError> {
-        setting.validate(value)?;
+        self.set_os(setting, value.as_ref())
+    }
+
+    /// As `set`, for a value that may be a path.
+    #[doc(hidden)]
+    pub fn set_os(&mut self, setting: &Setting, value: &OsStr) -> Result<(), SettingError> {
+        setting.validate(&value.to_string_lossy())?;
         self.0.insert(setting.name, value.to_owned());
         Ok(())
     }
@@ -91,7 +98,13 @@ impl Settings {
 
     /// The value, unless it was left to the protocol's default.
     pub fn get(&self, setting: &Setting) -> Option<&str> {
-        self.0.get(setting.name).map(String::as_str)
+        self.get_os(setting)?.to_str()
+    }
+
+    /// As `get`, for a value that may be a path.
+    #[doc(hidden)]
+    pub fn get_os(&self, setting: &Setting) -> Option<&OsStr> {
+        self.0.get(setting.name).map(OsString::as_os_str)
     }
 
     /// Whether a switch is on. The default is off.

@@ -2,13 +2,14 @@
 
 use synod_protocol::{
     DefaultPort, Listener, Protocol, Security, Setting, SettingKind, Settings, Transport,
+    declare_settings, setting_type,
 };
 use synod_redis::RedisMode;
 
 use crate::server::start;
 
 /// The entry in a server's list of protocols.
-pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: &[MODE], start };
+pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
 /// The port for Redis clients.
 pub const LISTENER: Listener = Listener {
@@ -35,28 +36,19 @@ pub const LISTENER: Listener = Listener {
     }),
 };
 
-const MODE: Setting = Setting {
-    name: "redis-mode",
-    kind: SettingKind::Choice { value_name: "MODE", choices: MODES },
-    help: "How this node presents itself to Redis clients; use the same on all nodes \
-           [default: auto]",
-    env: None,
-    up_help: Some("How the nodes present themselves to Redis clients [default: auto]"),
-};
-
-const MODES: &[(&str, &str)] = &[
-    (
-        "auto",
-        "Serve standalone and cluster clients; known clients that detect the mode see standalone",
-    ),
-    ("standalone", "Reject CLUSTER commands, as a standalone Redis does"),
-    ("cluster", "Appear as a Redis Cluster whose masters are the partition leaders"),
-];
+declare_settings! {
+    const SETTINGS;
+    /// How this node presents itself to Redis clients; use the same on all nodes [default: auto]
+    pub REDIS_MODE: RedisMode = "redis-mode", setting_type!(RedisMode, "MODE", [
+        "auto" => RedisMode::Auto,
+        "Serve standalone and cluster clients; known clients that detect the mode see standalone";
+        "standalone" => RedisMode::Standalone,
+        "Reject CLUSTER commands, as a standalone Redis does";
+        "cluster" => RedisMode::Cluster,
+        "Appear as a Redis Cluster whose masters are the partition leaders";
+    ]), up_help: "How the nodes present themselves to Redis clients [default: auto]";
+}
 
 pub(crate) fn mode(settings: &Settings) -> RedisMode {
-    match settings.get(&MODE) {
-        Some("standalone") => RedisMode::Standalone,
-        Some("cluster") => RedisMode::Cluster,
-        _ => RedisMode::Auto,
-    }
+    settings.value(&REDIS_MODE).unwrap_or_default()
 }

@@ -7,6 +7,7 @@ mod backup;
 mod bootstrap;
 mod cluster_naming;
 mod cluster_time;
+mod config;
 mod data_folder;
 mod deprecated;
 mod error;
@@ -31,6 +32,9 @@ pub use backup::{
     RestoreOptions, Restored, RestoredBackup, SaveError, SnapshotError, SnapshotStatus, recover,
     recover_for, restore, restore_backup, restore_with, save_snapshot, snapshot_status,
 };
+#[doc(hidden)]
+pub use config::flags;
+pub use config::{Builder, ConfigError, settings};
 pub use data_folder::{WalDirError, set_wal_dir};
 #[allow(deprecated, reason = "a released name")]
 pub use deprecated::run_and_tell;

@@ -166,6 +166,15 @@ impl From<ServerError> for Failure {
     }
 }
 
+impl From<synod_server::ConfigError> for Failure {
+    fn from(error: synod_server::ConfigError) -> Self {
+        match error {
+            synod_server::ConfigError::HostName(_) => Failure::Failed(error.to_string()),
+            _ => Failure::WrongUse(error.to_string()),
+        }
+    }
+}
+
 impl From<RestoreFailure> for Failure {
     fn from(error: RestoreFailure) -> Self {
         match error {

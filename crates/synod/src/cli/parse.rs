@@ -1,4 +1,4 @@
-//! Parsers of single values on the command line and in the settings file.
+//! Parsers of single values on the command line.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -31,15 +31,6 @@ pub fn size(text: &str) -> Result<u64, String> {
     units::size(text).map_err(|error| error.to_string())
 }
 
-/// A node's memory budget, in bytes.
-pub fn memory_budget(text: &str) -> Result<u64, String> {
-    const MIN_BYTES: u64 = synod_base::MemoryBudget::MIN_BYTES;
-    match size(text)? {
-        bytes @ MIN_BYTES.. => Ok(bytes),
-        _ => Err(format!("a node needs a memory budget of at least {}MiB", MIN_BYTES >> 20)),
-    }
-}
-
 /// A size, or a negative integer, which etcd's flags use for "no limit".
 pub fn signed_size(text: &str) -> Result<i64, String> {
     text.parse().or_else(|_| narrow(text, size(text)?.into()))
@@ -57,16 +48,7 @@ fn narrow<T: TryFrom<u128>>(text: &str, number: u128) -> Result<T, String> {
 
 /// `n1=host:port,n2=host:port`; a name may come twice, with two addresses. An empty entry does not count.
 pub fn initial_cluster(text: &str) -> Result<Vec<(String, String)>, String> {
-    address::entries(text).filter(|part| !part.is_empty()).map(initial_member).collect()
-}
-
-fn initial_member(part: &str) -> Result<(String, String), String> {
-    match part.split_once('=').map(|(name, url)| (name.trim(), url.trim())) {
-        Some((name, url)) if !name.is_empty() && !url.is_empty() => {
-            Ok((name.to_owned(), url.to_owned()))
-        }
-        _ => Err(format!("invalid member `{part}`; expected name=host:port")),
-    }
+    synod_server::settings::INITIAL_CLUSTER.parse(text).map_err(|error| error.to_string())
 }
 
 /// `m12` or `m000012`: a map; `r0`: a reduce.

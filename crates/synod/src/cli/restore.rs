@@ -8,11 +8,12 @@ use synod::ConsensusProtocol;
 use synod::server::{
     Bump, DEFAULT_CLUSTER_TOKEN, HashCheck, RestoreOptions, ServerOptions, restore_with,
 };
+use synod_server::flags::{DEFAULT_DATA, DEFAULT_NAME, DEFAULT_PEER};
 
 use super::consensus::protocol_parser;
 use super::failure::Failure;
 use super::output::count;
-use super::server::{DEFAULT_DATA, DEFAULT_NAME, DEFAULT_PEER, start_log};
+use super::server::start_log;
 use super::{Outcome, parse};
 
 /// Create the data directory for a member of a new cluster from a Synod or etcd snapshot

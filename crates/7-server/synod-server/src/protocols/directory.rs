@@ -7,23 +7,17 @@ use synod_api::consul::Datacenter;
 use synod_api::consul::services::{Agent, CatalogScope, CatalogSnapshot};
 use synod_client::{ClientError, NodeHandle};
 use synod_node::{Request, Response};
-use synod_protocol::{Context, Setting, SettingError, SettingKind};
+use synod_protocol::{Context, declare_settings, setting_type};
 use synod_registry::View;
 use synod_tables::Router;
 use tokio::sync::watch;
 
-pub(super) const DATACENTER: Setting = Setting {
-    name: "datacenter",
-    kind: SettingKind::Text { value_name: "NAME", validate: validate_datacenter },
-    help: "Name of the datacenter in the Consul API and DNS; use the same on all nodes \
-           [default: dc1]",
-    env: None,
-    up_help: Some("Name of the datacenter in the Consul API and DNS [default: dc1]"),
-};
-
-fn validate_datacenter(name: &str) -> Result<(), SettingError> {
-    let parsed = name.parse::<Datacenter>();
-    parsed.map(drop).map_err(|error| SettingError::InvalidText { reason: error.to_string() })
+declare_settings! {
+    pub(super) const SETTINGS;
+    /// Name of the datacenter in the Consul API and DNS; use the same on all nodes [default: dc1]
+    pub DATACENTER: Datacenter = "datacenter",
+        setting_type!(Datacenter, "NAME", str::parse, |name| name.as_str().to_owned()),
+        up_help: "Name of the datacenter in the Consul API and DNS [default: dc1]";
 }
 
 /// Nothing here takes a leader.
@@ -37,11 +31,9 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn new(context: &Context) -> Self {
-        let parse = |name: &str| name.parse().expect("settings are validated when they are set");
-        let datacenter = context.settings.get(&DATACENTER).map(parse).unwrap_or_default();
         Directory {
             services: context.services.clone(),
-            datacenter,
+            datacenter: context.settings.value(&DATACENTER).unwrap_or_default(),
             router: context.tables.clone(),
             agent: Mutex::default(),
         }

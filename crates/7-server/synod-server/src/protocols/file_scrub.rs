@@ -39,8 +39,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     context
         .metrics
         .with(|all| all.register("synod_storage_damaged", help, scrub.is_damaged.clone()));
-    // The tables protocol reports an invalid setting.
-    let interval = healing(&context.settings).ok().and_then(|healing| healing.scrub_every);
+    let interval = healing(&context.settings).scrub_every;
     let (fail, mut stop) = (context.fail.clone(), context.stop.clone());
     Some(Service::default().with_task(async move {
         tokio::select! {

@@ -1,32 +1,20 @@
 //! A gateway inside a node. It runs on threads of its own, so its traffic does not delay consensus.
 
 use std::io;
-use std::num::NonZeroU8;
 use std::path::PathBuf;
 
 use synod_client::Embedded;
 use synod_gateway::{Gateway, GatewayError, GatewayOptions, Listeners};
 use synod_net::tls::IdentityFiles;
 use synod_protocol::{
-    Context, Listener, Protocol, Security, Service, Setting, SettingError, SettingKind, Sockets,
-    Transport,
+    Context, Listener, Protocol, Security, Service, Setting, SettingKind, SettingType, Sockets,
+    Transport, declare_settings, setting_type,
 };
 use synod_routing::network::Network;
 use tokio::sync::oneshot;
 
-pub(super) const PROTOCOL: Protocol = Protocol {
-    listeners: &[HTTP, TCP],
-    settings: &[
-        ZONE,
-        THREADS,
-        ACCESS_LOG,
-        TRUSTED_PROXIES,
-        UPSTREAM_CA,
-        UPSTREAM_CERT,
-        UPSTREAM_KEY,
-    ],
-    start,
-};
+pub(super) const PROTOCOL: Protocol =
+    Protocol { listeners: &[HTTP, TCP], settings: SETTINGS, start };
 
 fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     super::gateway_page::section().register(context);
@@ -56,8 +44,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
 
 fn options(context: &Context) -> io::Result<GatewayOptions> {
     let (settings, defaults) = (&context.settings, GatewayOptions::new(context.name.clone()));
-    let path = |setting| settings.get(setting).map(PathBuf::from);
-    let upstream_identity = match (path(&UPSTREAM_CERT), path(&UPSTREAM_KEY)) {
+    let upstream_identity = match (settings.value(&UPSTREAM_CERT), settings.value(&UPSTREAM_KEY)) {
         (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
         (None, None) => None,
         _ => {
@@ -66,31 +53,16 @@ fn options(context: &Context) -> io::Result<GatewayOptions> {
             ));
         }
     };
-    let threads = settings.get(&THREADS).map_or(Ok(defaults.threads.div_ceil(2)), parse_threads);
-    let trusted_proxies = settings.get(&TRUSTED_PROXIES).map_or(Ok(Vec::new()), parse_networks);
     Ok(GatewayOptions {
-        zone: settings.get(&ZONE).map(str::to_owned),
-        threads: threads.map_err(io::Error::other)?,
+        zone: settings.value(&ZONE),
+        threads: settings.value(&THREADS).unwrap_or(defaults.threads.div_ceil(2)),
         max_connections: context.port_options.max_connections,
-        trusted_proxies: trusted_proxies.map_err(io::Error::other)?,
-        access_log: path(&ACCESS_LOG),
-        upstream_ca: path(&UPSTREAM_CA),
+        trusted_proxies: settings.value(&TRUSTED_PROXIES).unwrap_or_default(),
+        access_log: settings.value(&ACCESS_LOG),
+        upstream_ca: settings.value(&UPSTREAM_CA),
         upstream_identity,
         ..defaults
     })
-}
-
-fn parse_threads(text: &str) -> Result<usize, SettingError> {
-    let count: NonZeroU8 = text.parse().map_err(|_| invalid("expected a number from 1 to 255"))?;
-    Ok(count.get().into())
-}
-
-fn parse_networks(text: &str) -> Result<Vec<Network>, SettingError> {
-    text.split(',').map(|network| network.parse().map_err(invalid)).collect()
-}
-
-fn invalid(reason: impl ToString) -> SettingError {
-    SettingError::InvalidText { reason: reason.to_string() }
 }
 
 const HTTP: Listener = Listener {
@@ -115,27 +87,31 @@ const TCP: Listener = Listener {
     ),
     ..HTTP
 };
-const ZONE: Setting = Setting::new(
-    "gateway-zone",
-    SettingKind::Text { value_name: "ZONE", validate: |_| Ok(()) },
-    "Zone whose instances the gateway prefers",
+
+declare_settings! {
+    const SETTINGS;
+    /// Zone whose instances the gateway prefers
+    ZONE: String = "gateway-zone", SettingType::TEXT.named("ZONE");
+    /// Threads of the gateway [default: half of the cores]
+    THREADS: usize = "gateway-threads", setting_type!(usize, "N", in 1..=255);
+    /// Access log of the gateway; - is standard output
+    ACCESS_LOG: PathBuf = "gateway-access-log", FILE;
+    /// Addresses or networks whose X-Forwarded-* headers the gateway believes
+    TRUSTED_PROXIES: Vec<Network> = "gateway-trusted-proxies", NETWORKS;
+    /// CAs of the services [default: the system's]
+    UPSTREAM_CA: PathBuf = "gateway-upstream-cacert", FILE;
+    /// Client certificate to present to services
+    UPSTREAM_CERT: PathBuf = "gateway-upstream-cert", FILE;
+    /// Private key of --gateway-upstream-cert
+    UPSTREAM_KEY: PathBuf = "gateway-upstream-key", FILE;
+}
+
+/// It may be empty on a node without a gateway.
+const FILE: SettingType<PathBuf> =
+    setting_type!(PathBuf, "FILE", str::parse, |path| path.display().to_string());
+const NETWORKS: SettingType<Vec<Network>> = setting_type!(
+    Vec<Network>,
+    "CIDR,..",
+    |text| text.split(',').map(str::parse::<Network>).collect(),
+    |networks| Vec::from_iter(networks.iter().map(Network::to_cidr)).join(",")
 );
-const THREADS: Setting = Setting::new(
-    "gateway-threads",
-    SettingKind::Text { value_name: "N", validate: |text| parse_threads(text).map(drop) },
-    "Threads of the gateway [default: half of the cores]",
-);
-const TRUSTED_PROXIES: Setting = Setting::new(
-    "gateway-trusted-proxies",
-    SettingKind::Text { value_name: "CIDR,..", validate: |text| parse_networks(text).map(drop) },
-    "Addresses or networks whose X-Forwarded-* headers the gateway believes",
-);
-const ACCESS_LOG: Setting =
-    Setting::new("gateway-access-log", FILE, "Access log of the gateway; - is standard output");
-const UPSTREAM_CA: Setting =
-    Setting::new("gateway-upstream-cacert", FILE, "CAs of the services [default: the system's]");
-const UPSTREAM_CERT: Setting =
-    Setting::new("gateway-upstream-cert", FILE, "Client certificate to present to services");
-const UPSTREAM_KEY: Setting =
-    Setting::new("gateway-upstream-key", FILE, "Private key of --gateway-upstream-cert");
-const FILE: SettingKind = SettingKind::Text { value_name: "FILE", validate: |_| Ok(()) };

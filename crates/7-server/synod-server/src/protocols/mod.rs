@@ -8,7 +8,7 @@ mod built_in;
 mod compaction;
 mod consul;
 mod coordination;
-mod directory;
+pub(crate) mod directory;
 mod dns;
 mod etcd;
 mod file_scrub;
@@ -25,10 +25,10 @@ mod quotas;
 mod reflection;
 pub(crate) mod released;
 pub(crate) mod services;
-mod tables;
+pub(crate) mod tables;
 mod topic_metrics;
 pub(crate) mod tuning;
-mod zone;
+pub(crate) mod zone;
 
 use synod_protocol::Protocol;
 

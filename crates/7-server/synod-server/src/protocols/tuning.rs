@@ -6,11 +6,11 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
 use synod_node::{Tuning, TuningStatus};
-use synod_protocol::{Protocol, Service, Setting, SettingError, SettingKind, Settings};
+use synod_protocol::{Protocol, Service, Settings, TypedSetting, setting_type};
 use tokio::sync::watch;
 
 pub(super) const PROTOCOL: Protocol = Protocol {
-    settings: &[SELF_TUNING],
+    settings: &[SELF_TUNING.untyped()],
     ..Protocol::new(|context, _| {
         let metrics = Box::new(TuningMetrics(context.tuning.clone()));
         context.metrics.with(|registry| registry.register_collector(metrics));
@@ -18,22 +18,29 @@ pub(super) const PROTOCOL: Protocol = Protocol {
     })
 };
 
-const SELF_TUNING: Setting = Setting {
-    name: "self-tuning",
-    kind: SettingKind::Text { value_name: "RULES", validate: |text| parse(text).map(drop) },
-    help: HELP,
-    env: Some("SYNOD_SELF_TUNING"),
-    up_help: Some(HELP),
-};
+const SELF_TUNING: TypedSetting<Tuning> =
+    TypedSetting::new("self-tuning", setting_type!(Tuning, "RULES", parse, format), HELP)
+        .env("SYNOD_SELF_TUNING")
+        .up_help(HELP);
 
 const HELP: &str = "Rules of self-tuning: `all`, `none`, or a comma-separated list of \
     `election-timeout`, `fast-failover` and `leader-placement` [default: all]";
 
 pub(crate) fn rules(settings: &Settings) -> Tuning {
-    parse(settings.get(&SELF_TUNING).unwrap_or("all")).expect("settings are validated when set")
+    settings.value(&SELF_TUNING).unwrap_or(Tuning::ALL)
 }
 
-fn parse(text: &str) -> Result<Tuning, SettingError> {
+fn format(rules: &Tuning) -> String {
+    let names = [
+        rules.election_timeout.then_some("election-timeout"),
+        rules.fast_failover.then_some("fast-failover"),
+        rules.leader_placement.then_some("leader-placement"),
+    ];
+    let names = Vec::from_iter(names.into_iter().flatten());
+    if names.is_empty() { "none".into() } else { names.join(",") }
+}
+
+fn parse(text: &str) -> Result<Tuning, String> {
     match text {
         "all" => return Ok(Tuning::ALL),
         "none" => return Ok(Tuning::NONE),
@@ -43,12 +50,10 @@ fn parse(text: &str) -> Result<Tuning, SettingError> {
         "election-timeout" => Ok(Tuning { election_timeout: true, ..rules }),
         "fast-failover" => Ok(Tuning { fast_failover: true, ..rules }),
         "leader-placement" => Ok(Tuning { leader_placement: true, ..rules }),
-        _ => Err(SettingError::InvalidText {
-            reason: format!(
-                "unknown rule `{name}`; expected `all`, `none`, or a list of `election-timeout`, \
-                 `fast-failover` and `leader-placement`"
-            ),
-        }),
+        _ => Err(format!(
+            "unknown rule `{name}`; expected `all`, `none`, or a list of `election-timeout`, \
+             `fast-failover` and `leader-placement`"
+        )),
     })
 }
 

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use synod_protocol::{Protocol, Service, Setting, SettingError, SettingKind};
+use synod_protocol::{Protocol, Service, declare_settings, setting_type};
 use synod_tables::{Router, SiteChange, TableError, Tables};
 
 pub(super) const PROTOCOL: Protocol = Protocol {
-    settings: &[ZONE],
+    settings: SETTINGS,
     ..Protocol::new(|context, _| {
-        let Some(zone) = context.settings.get(&ZONE).filter(|zone| !zone.is_empty()) else {
+        let Some(zone) = context.settings.value(&ZONE).filter(|zone| !zone.is_empty()) else {
             return Ok(Service::default());
         };
-        let recording = record(context.tables.clone(), context.name.clone(), zone.to_owned());
+        let recording = record(context.tables.clone(), context.name.clone(), zone);
         let mut stop = context.stop.clone();
         Ok(Service::default().with_task(async move {
             tokio::select! {
@@ -22,23 +22,20 @@ pub(super) const PROTOCOL: Protocol = Protocol {
     })
 };
 
-const ZONE: Setting = Setting {
-    name: "zone",
-    kind: SettingKind::Text { value_name: "NAME", validate },
-    help: "Zone of this node; the replicas of a partition are spread over zones [default: as set \
-        by `synod member place`]",
-    env: Some("SYNOD_ZONE"),
-    up_help: None,
-};
+declare_settings! {
+    const SETTINGS;
+    /// Zone of this node; the replicas of a partition are spread over zones [default: as set by
+    /// `synod member place`]
+    pub ZONE: String = "zone", setting_type!(String, "NAME", parse), env: "SYNOD_ZONE";
+}
 
 /// Accepts an empty name, which Kubernetes passes for a label that a pod lacks.
-fn validate(zone: &str) -> Result<(), SettingError> {
+fn parse(zone: &str) -> Result<String, String> {
     let is_plain = zone.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if is_plain && zone.len() <= MAX_ZONE_BYTES {
-        return Ok(());
+        return Ok(zone.to_owned());
     }
-    let reason = format!("expected up to {MAX_ZONE_BYTES} characters from a-z, A-Z, 0-9, - and _");
-    Err(SettingError::InvalidText { reason })
+    Err(format!("expected up to {MAX_ZONE_BYTES} characters from a-z, A-Z, 0-9, - and _"))
 }
 
 async fn record(router: Router, name: String, zone: String) {

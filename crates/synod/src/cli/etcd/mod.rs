@@ -19,6 +19,7 @@ use clap::{Args, ValueEnum};
 use synod::server::{API_VERSION, ExtraOptions, KeepHistory, Rules, ServerOptions, Timing};
 
 use synod_base::limits::{LARGEST_REQUEST_BYTES, LARGEST_TXN_OPS, MAX_REQUEST_BYTES, MAX_TXN_OPS};
+use synod_server::settings::MEMORY_BUDGET;
 
 use super::failure::Failure;
 use super::server::{ClusterState, initial_state, serve_with};
@@ -156,7 +157,7 @@ pub struct Etcd {
     #[arg(long, value_name = "RULES", default_value = "all")]
     self_tuning: String,
     /// Memory budget, as for `synod server` (not an etcd flag)
-    #[arg(long, value_name = "SIZE", value_parser = super::parse::memory_budget)]
+    #[arg(long, value_name = "SIZE", value_parser = |text: &str| MEMORY_BUDGET.parse(text))]
     memory_budget: Option<u64>,
     /// Print the etcd version that this node reports to clients, and exit
     #[arg(long)]

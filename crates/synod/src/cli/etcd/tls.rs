@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use synod::server::{AllowedNames, ServerOptions, TlsOptions, TlsRules, TlsVersion};
+use synod_server::flags::identity;
 
 use super::{Failure, is_on};
-use crate::cli::server::identity;
 
 /// The certificates of a node.
 #[derive(Args, Debug, Default)]

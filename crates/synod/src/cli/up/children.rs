@@ -5,7 +5,6 @@
 //! cluster goes on without it is the point.
 
 use std::borrow::Cow;
-use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -16,7 +15,6 @@ use super::NodePlan;
 use crate::cli::Outcome;
 use crate::cli::connect::block_on;
 use crate::cli::failure::Failure;
-use crate::cli::server::protocol_flags;
 use crate::cli::signals::{self, StopSignals};
 use crate::cli::{systemd, threads};
 
@@ -43,14 +41,14 @@ struct NodeProcess {
 
 impl Children {
     /// Starts one process for each node, each with these arguments, too.
-    pub fn start(plan: &[NodePlan], more: &[OsString]) -> Result<Self, Failure> {
+    pub fn start(plan: &[NodePlan]) -> Result<Self, Failure> {
         // A node prints one line, and one more per listener.
         let (sender, lines) = mpsc::unbounded_channel();
         let mut children = Children { nodes: Vec::new(), lines };
         let cluster: Vec<String> =
             plan.iter().map(|node| format!("{}={}", node.name, node.peer_url)).collect();
         for node in plan {
-            let mut process = NodeProcess::start(node, &cluster.join(","), more)?;
+            let mut process = NodeProcess::start(node, &cluster.join(","))?;
             let stdout = process.child.stdout.take();
             children.nodes.push(process);
             let sender = sender.clone();
@@ -168,10 +166,10 @@ impl Drop for Children {
 }
 
 impl NodeProcess {
-    fn start(node: &NodePlan, initial_cluster: &str, more: &[OsString]) -> Result<Self, Failure> {
+    fn start(node: &NodePlan, initial_cluster: &str) -> Result<Self, Failure> {
         let program = std::env::current_exe()?;
         let data = node.data.to_string_lossy().into_owned();
-        let mut arguments = vec![
+        let arguments = [
             "server",
             "--name",
             &node.name,
@@ -185,11 +183,10 @@ impl NodeProcess {
             initial_cluster,
             "--skip-taken-ports",
         ];
-        let of_protocols = protocol_flags::arguments(&node.settings);
-        arguments.extend(of_protocols.iter().map(String::as_str));
+        let more = synod_server::flags::arguments(&node.settings);
         let mut child = Command::new(&program)
-            .args(&arguments)
-            .args(more)
+            .args(arguments)
+            .args(&more)
             .arg("--stop-with-stdin")
             // This process reports readiness, once all nodes are ready.
             .env_remove(systemd::NOTIFY_SOCKET)

@@ -7,18 +7,17 @@ mod children;
 mod layout;
 mod protocols;
 
-use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Args;
-use synod::ConsensusProtocol;
 use synod::server::protocol::Settings;
 use synod_base::MemoryBudget;
-use synod_server::{ExtraOptions, ServerOptions, machine_memory_budget_bytes};
+use synod_server::flags::DEFAULT_DATA;
+use synod_server::settings::{LISTEN_CLIENT, LISTEN_PEER, MEMORY_BUDGET, PEER_AUTO_TLS, PEER_CERT};
+use synod_server::{Builder, machine_memory_budget_bytes};
 
-use super::consensus::protocol_parser;
-use super::server::{DEFAULT_DATA, TlsFlags, parse_partition_threads, serve};
-use super::{Outcome, parse};
+use super::Outcome;
+use super::server::serve;
 use children::Children;
 use protocols::UpProtocolFlags;
 
@@ -45,20 +44,8 @@ pub struct Up {
     #[arg(long, value_name = "P", default_value_t = 2379,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(HIGHEST_PORT)))]
     client_port: u16,
-    /// Consensus protocol of a new cluster; used only on the first start [default: raft]
-    #[arg(long, env = "SYNOD_CONSENSUS", value_name = "PROTOCOL", value_parser = protocol_parser())]
-    consensus: Option<ConsensusProtocol>,
     #[command(flatten)]
     protocols: UpProtocolFlags,
-    /// Number of threads that run table and Redis partitions [default: the number of cores]
-    #[arg(long, value_name = "N", value_parser = parse_partition_threads)]
-    partition_threads: Option<NonZeroUsize>,
-    /// Memory for all nodes together, of which each gets at least 64MiB [default: half of the memory of
-    /// the machine or cgroup]
-    #[arg(long, env = "SYNOD_MEMORY_BUDGET", value_name = "SIZE", value_parser = parse::memory_budget)]
-    memory_budget: Option<u64>,
-    #[command(flatten)]
-    tls: TlsFlags,
 }
 
 /// So that the last node's peer port is a port.
@@ -71,32 +58,19 @@ impl Up {
             return self.run_single();
         }
         super::server::start_log();
-        let mut arguments = self.tls.arguments();
-        arguments.extend(
-            self.partition_threads.map(|count| format!("--partition-threads={count}").into()),
-        );
-        arguments.extend(self.consensus.map(|name| format!("--consensus={name}").into()));
-        arguments.push(format!("--memory-budget={}", self.node_memory_bytes()).into());
-        Children::start(&self.plan(), &arguments)?.supervise()
+        Children::start(&self.plan())?.supervise()
     }
 
     fn run_single(&self) -> Outcome {
         let plan = NodePlan::of(self, 1);
-        let mut options = ServerOptions::new(&self.data, plan.name);
-        options.listen_client = vec![plan.client];
-        options.listen_peer = vec![plan.peer];
-        options.skip_taken_ports = true;
-        self.tls.clone().apply(&mut options)?;
-        let mut extra = ExtraOptions::default();
-        extra.settings = plan.settings;
-        extra.partition_threads = self.partition_threads;
-        extra.consensus = self.consensus;
-        extra.memory_budget_bytes = self.node_memory_bytes();
-        serve(options, extra)
+        let builder = Builder::new(&self.data, plan.name).settings(plan.settings);
+        let builder = builder.set(&LISTEN_CLIENT, vec![plan.client])?;
+        serve(builder.set(&LISTEN_PEER, vec![plan.peer])?, true)
     }
 
     fn node_memory_bytes(&self) -> u64 {
-        let total_bytes = self.memory_budget.unwrap_or_else(machine_memory_budget_bytes);
+        let given = self.protocols.settings.value(&MEMORY_BUDGET);
+        let total_bytes = given.unwrap_or_else(machine_memory_budget_bytes);
         (total_bytes / u64::from(self.nodes)).max(MemoryBudget::MIN_BYTES)
     }
 
@@ -122,12 +96,17 @@ impl NodePlan {
         let client_port = up.client_port + PORT_STEP * (number - 1);
         let name = layout::node_name(number);
         let peer = format!("127.0.0.1:{}", client_port + 1);
-        let scheme = if up.tls.has_peer_tls() { "https" } else { "http" };
+        let mut settings = up.protocols.of_node(number);
+        let set = settings.set(&MEMORY_BUDGET.untyped(), &up.node_memory_bytes().to_string());
+        set.expect("a node's share is at least the minimum");
+        let has_tls =
+            settings.value(&PEER_AUTO_TLS) == Some(true) || settings.value(&PEER_CERT).is_some();
+        let scheme = if has_tls { "https" } else { "http" };
         NodePlan {
             client: format!("127.0.0.1:{client_port}"),
             peer_url: format!("{scheme}://{peer}"),
             peer,
-            settings: up.protocols.of_node(number, up.tls.client_ca.is_some()),
+            settings,
             data: up.data.join(&name),
             name,
         }
@@ -140,17 +119,9 @@ mod tests {
 
     #[test]
     fn nodes_stand_ten_ports_apart() {
-        let tls = TlsFlags::default();
-        let up = Up {
-            nodes: 3,
-            data: "d".into(),
-            client_port: 2379,
-            consensus: None,
-            protocols: UpProtocolFlags::default(),
-            partition_threads: None,
-            memory_budget: Some(3 << 30),
-            tls,
-        };
+        let mut protocols = UpProtocolFlags::default();
+        protocols.settings.set(&MEMORY_BUDGET.untyped(), "3GiB").unwrap();
+        let up = Up { nodes: 3, data: "d".into(), client_port: 2379, protocols };
         assert_eq!(up.node_memory_bytes(), 1 << 30);
         let plan = up.plan();
         let places: Vec<(&str, &str)> =
@@ -162,8 +133,9 @@ mod tests {
         ];
         assert_eq!(places, want);
         assert_eq!(plan[2].data, PathBuf::from("d/n3"));
-        let flags = crate::cli::server::protocol_flags::arguments(&plan[2].settings);
-        let expected = "--listen-redis 127.0.0.1:6399 --listen-kafka 127.0.0.1:9112 --listen-mysql 127.0.0.1:6053";
-        assert_eq!(flags.join(" "), expected);
+        let flags = synod_server::flags::arguments(&plan[2].settings);
+        let expected = "--listen-redis 127.0.0.1:6399 --listen-kafka 127.0.0.1:9112 \
+            --listen-mysql 127.0.0.1:6053 --memory-budget=1073741824";
+        assert_eq!(flags.join(std::ffi::OsStr::new(" ")), expected);
     }
 }

@@ -1,26 +1,28 @@
-//! The flags of `synod up` that protocols declare, and each node's settings that follow from them.
+//! The flags of `synod up` that come from declarations, and each node's settings that follow from them.
 
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, value_parser};
 use synod::server::PROTOCOLS;
-use synod::server::protocol::{DefaultPort, Listener, Settings};
+use synod::server::protocol::{DefaultPort, Listener, Setting, Settings};
+use synod_server::flags::{declared, flag, is_for_certificates, read};
+use synod_server::settings::{CLIENT_CA, CONSENSUS, PARTITION_THREADS};
 
 use super::{HIGHEST_PORT, PORT_STEP};
-use crate::cli::server::protocol_flags::{declared, flag, read};
 
 #[derive(Debug, Default)]
 pub struct UpProtocolFlags {
     /// The ports that were given, by flag.
     ports: BTreeMap<&'static str, u16>,
     /// The same for all nodes.
-    settings: Settings,
+    pub settings: Settings,
 }
 
 impl UpProtocolFlags {
     /// Nodes are numbered from 1.
-    pub fn of_node(&self, number: u16, requires_certificates: bool) -> Settings {
+    pub fn of_node(&self, number: u16) -> Settings {
         let mut settings = self.settings.clone();
+        let requires_certificates = settings.value(&CLIENT_CA).is_some();
         for (listener, default) in listeners().filter(|(_, port)| port.on_every_node || number == 1)
         {
             let opens_by_default = listener.uses_client_tls() || !requires_certificates;
@@ -48,7 +50,7 @@ impl Args for UpProtocolFlags {
                 .help(port.help)
                 .value_parser(parser)
         });
-        let settings = declared().filter_map(|setting| Some(flag(setting).help(setting.up_help?)));
+        let settings = shared().map(|it| flag(it).help(it.up_help.unwrap_or(it.help)));
         command.args(ports).args(settings)
     }
 
@@ -61,13 +63,21 @@ impl FromArgMatches for UpProtocolFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let ports = listeners()
             .filter_map(|(_, port)| Some((port.flag, *matches.get_one::<u16>(port.flag)?)));
-        let settings = read(matches, declared().filter(|setting| setting.up_help.is_some()))?;
+        let settings = read(matches, shared())?;
         Ok(UpProtocolFlags { ports: ports.collect(), settings })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
         Self::from_arg_matches(matches).map(|flags| *self = flags)
     }
+}
+
+/// The settings that are passed on to every node.
+fn shared() -> impl Iterator<Item = &'static Setting> {
+    let with_same_help = [CONSENSUS.untyped().name, PARTITION_THREADS.untyped().name];
+    declared(PROTOCOLS).filter(move |it| {
+        it.up_help.is_some() || with_same_help.contains(&it.name) || is_for_certificates(it)
+    })
 }
 
 fn listeners() -> impl Iterator<Item = (&'static Listener, DefaultPort)> {

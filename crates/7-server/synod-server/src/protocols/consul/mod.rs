@@ -41,13 +41,13 @@ use synod_protocol::{
 };
 use tokio::sync::watch;
 
-use super::directory::{DATACENTER, Directory, locked};
+use super::directory::{Directory, SETTINGS, locked};
 use blocking::BlockingQueries;
 use call::Call;
 use response_cache::ResponseCache;
 
 pub(super) const PROTOCOL: Protocol =
-    Protocol { listeners: &[LISTENER], settings: &[DATACENTER], start };
+    Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
 pub(super) const LISTENER: Listener = Listener {
     name: "Consul's API",

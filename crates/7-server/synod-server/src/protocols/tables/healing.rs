@@ -7,44 +7,39 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::units;
 use synod_client::Embedded;
-use synod_protocol::{Context, Setting, SettingError, SettingKind, Settings};
+use synod_protocol::{Context, SettingType, Settings, declare_settings, setting_type};
 use synod_tables::{Healing, ReconcilerEvent};
 
 use crate::repair_log;
 
-pub(super) const REPLACE_AFTER: Setting = Setting::new(
-    "replace-after",
-    DURATION,
-    "Rebuild a member's partitions on the other nodes after it has been down for this long, or \
-     `never`; use the same on all nodes [default: 10m]",
-);
-
-pub(super) const SCRUB_EVERY: Setting = Setting::new(
-    "scrub-every",
-    DURATION,
-    "Verify the checksums of stored data and compare replicas this often, or `never`; use the \
-     same on all nodes [default: 1d]",
-);
-
-const DURATION: SettingKind =
-    SettingKind::Text { value_name: "DURATION", validate: |text| duration(text).map(drop) };
-
-pub(crate) fn healing(settings: &Settings) -> Result<Healing, SettingError> {
-    let read = |setting, default| settings.get(setting).map_or(Ok(default), duration);
-    let Healing { replace_after, scrub_every } = Healing::default();
-    Ok(Healing {
-        replace_after: read(&REPLACE_AFTER, replace_after)?,
-        scrub_every: read(&SCRUB_EVERY, scrub_every)?,
-    })
+declare_settings! {
+    pub(super) const SETTINGS;
+    /// Rebuild a member's partitions on the other nodes after it has been down for this long, or
+    /// `never`; use the same on all nodes [default: 10m]
+    pub REPLACE_AFTER: Option<Duration> = "replace-after", DURATION;
+    /// Verify the checksums of stored data and compare replicas this often, or `never`; use the
+    /// same on all nodes [default: 1d]
+    pub SCRUB_EVERY: Option<Duration> = "scrub-every", DURATION;
 }
 
-fn duration(text: &str) -> Result<Option<Duration>, SettingError> {
+const DURATION: SettingType<Option<Duration>> =
+    setting_type!(Option<Duration>, "DURATION", duration, |time| {
+        time.map_or("never".into(), |time| format!("{}ns", time.as_nanos()))
+    });
+
+pub(crate) fn healing(settings: &Settings) -> Healing {
+    let Healing { replace_after, scrub_every } = Healing::default();
+    Healing {
+        replace_after: settings.value(&REPLACE_AFTER).unwrap_or(replace_after),
+        scrub_every: settings.value(&SCRUB_EVERY).unwrap_or(scrub_every),
+    }
+}
+
+fn duration(text: &str) -> Result<Option<Duration>, &'static str> {
     match units::duration(text) {
         _ if text == "never" => Ok(None),
         Ok(time) if !time.is_zero() => Ok(Some(time)),
-        _ => Err(SettingError::InvalidText {
-            reason: "expected a positive duration such as 10m, or `never`".into(),
-        }),
+        _ => Err("expected a positive duration such as 10m, or `never`"),
     }
 }
 

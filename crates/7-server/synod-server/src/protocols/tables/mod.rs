@@ -3,7 +3,7 @@
 //! The node's router may do everything, so whatever comes from outside passes `permissions.rs` first.
 
 mod grpc;
-mod healing;
+pub(crate) mod healing;
 mod http;
 mod metered;
 pub(super) mod permissions;
@@ -18,11 +18,10 @@ use synod_protocol::{Context, Protocol, Service, Sockets};
 use synod_tables::{ASK_PATH, reconcile_with};
 
 pub(super) use healing::healing;
-use healing::{Events, REPLACE_AFTER, SCRUB_EVERY};
+use healing::{Events, SETTINGS};
 use metered::MeteredRouter;
 
-pub(super) const PROTOCOL: Protocol =
-    Protocol { settings: &[REPLACE_AFTER, SCRUB_EVERY], ..Protocol::new(start) };
+pub(super) const PROTOCOL: Protocol = Protocol { settings: SETTINGS, ..Protocol::new(start) };
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let (router, mut stop) = (context.tables.clone(), context.stop.clone());
@@ -34,7 +33,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
             .with(|registry| MeteredRouter::new(router.clone(), counters, registry)),
         logins: Logins::new(context.passwords.clone()),
     };
-    let healing = healing(&context.settings).map_err(io::Error::other)?;
+    let healing = healing(&context.settings);
     let mut events = Events::new(context);
     let routes = http::routes().route(ASK_PATH, post(grpc::answer));
     Ok(Service::new(routes.with_state(Arc::new(api))).with_task(async move {

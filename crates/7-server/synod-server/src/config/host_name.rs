@@ -1,18 +1,15 @@
 //! Expands `{hostname}` in advertised client addresses, for an image that cannot know its container's name.
 
-use synod::server::ServerOptions;
 use synod_net::tls::self_signed_lacks;
 
-use crate::cli::Outcome;
-use crate::cli::failure::Failure;
+use crate::{ConfigError, ServerOptions};
 
-pub(super) fn expand(options: &mut ServerOptions) -> Outcome {
+pub(super) fn expand(options: &mut ServerOptions) -> Result<(), ConfigError> {
     if !options.advertise_client.iter().any(|url| url.contains(PLACEHOLDER)) {
         return Ok(());
     }
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").map_err(|error| {
-        Failure::Failed(format!("cannot read the host name for --advertise-client: {error}"))
-    })?;
+    let name =
+        std::fs::read_to_string("/proc/sys/kernel/hostname").map_err(ConfigError::HostName)?;
     let mut name = name.trim();
     // Clients trust the existing certificate, so a new host name must not replace it.
     if self_signed_lacks(&options.data, name) {

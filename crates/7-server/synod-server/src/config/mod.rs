@@ -1,0 +1,10 @@
+//! Configures a server from a program, flags, the environment and a file.
+
+mod apply;
+mod builder;
+mod file;
+pub mod flags;
+mod host_name;
+pub mod settings;
+
+pub use builder::{Builder, ConfigError};
