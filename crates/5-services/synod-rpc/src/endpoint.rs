@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use synod_base::Backoff;
 use synod_client::Access;
 use synod_client::remote::connect_for_http2;
 use tokio::time::{Instant, timeout};
@@ -33,6 +34,8 @@ struct Ejection {
     at: Instant,
     /// How long other instances are preferred. Doubles if the instance fails again afterward.
     duration: Duration,
+/// Earlier ejections since the last success.
+repeats: u32,
     cause: EndpointError,
 }
 
@@ -121,12 +124,11 @@ impl Endpoint {
 
     fn eject(&self, cause: EndpointError) {
         let mut ejection = lock(&self.ejection);
-        let duration = match &*ejection {
-            None => BASE_EJECTION_TIME,
-            Some(last) if last.at.elapsed() < last.duration => last.duration,
-            Some(last) => (last.duration * 2).min(MAX_EJECTION_TIME),
-        };
-        *ejection = Some(Ejection { at: Instant::now(), duration, cause });
+        let repeats = ejection.as_ref().map_or(0, |last| {
+last.repeats.saturating_add((last.at.elapsed() >= last.duration).into())
+});
+let duration = EJECTION.delay(repeats);
+        *ejection = Some(Ejection { at: Instant::now(), duration, repeats, cause });
     }
 
     pub(crate) fn failure(&self, may_have_begun: bool, reason: &str) -> AttemptError {
@@ -213,8 +215,7 @@ pub(crate) fn describe(error: &hyper::Error) -> String {
 }
 
 const MAX_ABANDONED_CALLS: u32 = 4;
-const BASE_EJECTION_TIME: Duration = Duration::from_millis(250);
-const MAX_EJECTION_TIME: Duration = Duration::from_secs(10);
+const EJECTION: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 /// Applies while calls are in flight and nothing arrives. gRPC servers disconnect clients that ping more
 /// often.
 const PING_INTERVAL: Duration = Duration::from_secs(301);

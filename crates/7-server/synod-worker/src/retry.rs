@@ -43,7 +43,7 @@ async fn retry_while<T, F: Future<Output = Answer<T>>>(
 }
 
 /// Whether waiting can help.
-fn is_transient(error: &ClientError) -> bool {
+pub(super) fn is_transient(error: &ClientError) -> bool {
     use Advice::{GoElsewhere, ReadFirst, Retry, Wait};
     matches!(error.advice(), Retry | Wait | GoElsewhere | ReadFirst)
 }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use synod_base::Revision;
+use synod_base::{Backoff, Revision};
 use synod_client::{Advice, ClientError, Consistency, Header, Kv, Session};
 use synod_jobs::input::{InputFile, InputStore};
 use synod_jobs::{Framing, InputFormat, JobError, Progress};
@@ -27,6 +27,7 @@ use synod_state::kv::{KeyRange, RangeRequest, RangeResult, Refusal};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use crate::retry::{RETRY_TIMEOUT, is_transient};
 use name::KeysName;
 pub(crate) use name::{SCHEME, input_range, output_range};
 
@@ -126,21 +127,16 @@ impl<K: Kv> InputStore for KeyRanges<K> {
 /// Reads; tries again for a while if that may help.
 async fn read<K: Kv>(kv: &K, request: RangeRequest) -> Result<(Header, RangeResult), ClientError> {
     let began = Instant::now();
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).with_jitter(fastrand::u64(..));
     loop {
         let error = match kv.range(request.clone(), Consistency::Linearizable).await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let is_transient = matches!(
-            error.advice(),
-            Advice::Retry | Advice::Wait | Advice::GoElsewhere | Advice::ReadFirst
-        );
-        if !is_transient || is_too_large(&error) || began.elapsed() >= RETRY_TIMEOUT {
+        if !is_transient(&error) || is_too_large(&error) || began.elapsed() >= RETRY_TIMEOUT {
             return Err(error);
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
@@ -175,8 +171,6 @@ fn job_error(name: &Path, error: &ClientError) -> JobError {
     JobError::Store { name: name.to_owned(), what, permanent }
 }
 
-/// A read is tried again for so long.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The initial backoff, which doubles after each try.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// The maximum backoff.

@@ -297,11 +297,7 @@ impl<K: Kv> Place<'_, K> {
             Ok(_) => return Ok(()),
             Err(error) => error,
         };
-        let is_transient = matches!(
-            error.advice(),
-            Advice::Retry | Advice::Wait | Advice::GoElsewhere | Advice::ReadFirst
-        );
-        if !is_transient || began.elapsed() >= RETRY_TIMEOUT {
+        if !crate::retry::is_transient(&error) || began.elapsed() >= RETRY_TIMEOUT {
             return Err(self.not_written(&error));
         }
         let pause = (FIRST_PAUSE + began.elapsed() / 4).min(LONGEST_PAUSE);
