@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use synod_base::{LeaseId, MemoryBudget};
+use synod_request::auth::{AuthQuestion, AuthRefusal};
 use synod_request::kv::{
     Command, CommandResult, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RangeResult,
     TxnRequest, TxnResult,
@@ -43,6 +44,13 @@ pub enum Inbound {
     Watch(WatchRequest),
 }
 
+/// Checks permissions without a request to the node.
+#[doc(hidden)]
+pub trait Authorizer: std::fmt::Debug + Send + Sync {
+    /// `None` if the node has to decide.
+    fn check(&self, who: &Identity, needs: &AuthQuestion) -> Option<Result<(), AuthRefusal>>;
+}
+
 /// A cheap handle on a node in this process. Who has it may do everything, unless it is on somebody's behalf.
 #[derive(Clone, Debug)]
 pub struct NodeHandle {
@@ -50,6 +58,7 @@ pub struct NodeHandle {
     next_stream: Arc<AtomicU64>,
     who: Identity,
     snapshots: Option<Arc<dyn SnapshotSource>>,
+authorizer: Option<Arc<dyn Authorizer>>,
     clock: ClusterClock,
     memory: MemoryBudget,
 }
@@ -66,7 +75,7 @@ impl NodeHandle {
                 inbox,
                 next_stream,
                 who,
-                snapshots: None,
+                snapshots: None, authorizer: None,
                 clock: ClusterClock::default(),
                 memory: MemoryBudget::default(),
             },
@@ -85,6 +94,21 @@ impl NodeHandle {
     pub fn with_snapshots(self, snapshots: Arc<dyn SnapshotSource>) -> Self {
         NodeHandle { snapshots: Some(snapshots), ..self }
     }
+
+/// The same handle, with an authorizer for [`authorize`](Self::authorize).
+#[doc(hidden)]
+#[must_use]
+pub fn with_authorizer(self, authorizer: Arc<dyn Authorizer>) -> Self {
+NodeHandle { authorizer: Some(authorizer), ..self }
+}
+
+/// Fails unless this handle's user passes `IsRoot` or `IsPermitted`. This needs no leader.
+pub async fn authorize(&self, needs: AuthQuestion) -> Result<(), RequestError> {
+match self.authorizer.as_ref().and_then(|own| own.check(&self.who, &needs)) {
+Some(decision) => Ok(decision?),
+None => self.begin(Request::AskAuth(needs)).await.map(drop),
+}
+}
 
     /// The same handle, for a node with this budget.
     #[must_use]

@@ -109,7 +109,7 @@ impl PageRequest {
 
     /// The same for an action on members.
     pub(super) async fn is_root(&self) -> bool {
-        self.node.request(Request::AskAuth(AuthQuestion::IsRoot)).await.is_ok()
+        self.node.authorize(AuthQuestion::IsRoot).await.is_ok()
     }
 }
 

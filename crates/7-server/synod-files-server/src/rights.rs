@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use synod_files::{
     Call, Commit, Condition, FileError, PERMISSION_PREFIX, Transport, directory_prefix,
 };
-use synod_node::{Identity, Request, RequestError};
+use synod_node::{Identity, RequestError};
 use synod_state::auth::Access::{self, Read, Write};
 use synod_state::auth::{AuthQuestion, Permission};
 use synod_state::kv::KeyRange;
@@ -35,8 +35,7 @@ impl Transport for Authorized {
 impl Authorized {
     /// Whether the sender is a current user, or need not be one.
     pub fn is_admitted(&self) -> bool {
-        let known = self.server.users.borrow();
-        !known.enabled || known.user(&self.who).is_some()
+        self.server.users.borrow().admits(&self.who)
     }
 
     async fn authorize(&self, call: &Call) -> Result<(), FileError> {
@@ -71,7 +70,7 @@ impl Authorized {
 
     fn on_path(&self, access: Access, path: &str) -> Result<(), FileError> {
         let (known, key) = (self.server.users.borrow(), format!("{PERMISSION_PREFIX}{path}"));
-        match known.user(&self.who).is_some_and(|user| known.permits(user, access, &key)) {
+        match known.allows(&self.who, access, &key) {
             true => Ok(()),
             false => Err(denied(
                 if access == Read { "read on the key" } else { "write on the key" },
@@ -83,9 +82,9 @@ impl Authorized {
     async fn on_prefix(&self, prefix: &str) -> Result<(), FileError> {
         let key = format!("{PERMISSION_PREFIX}{prefix}");
         let permission = Permission { access: Read, range: KeyRange::prefix(key.clone()) };
-        let question = Request::AskAuth(AuthQuestion::IsPermitted(permission));
-        match self.server.node.request_by(self.who.clone(), question).await {
-            Ok(_) => Ok(()),
+        let user = self.server.node.on_behalf_of(self.who.clone());
+match user.authorize(AuthQuestion::IsPermitted(permission)).await {
+Ok(()) => Ok(()),
             Err(RequestError::Forbidden(_)) => Err(denied("read on the prefix", &key)),
             Err(error) => Err(FileError::Unavailable(error.to_string())),
         }

@@ -1,12 +1,11 @@
 //! One client's identity and rights. Roles apply to keys, so the topic T is checked as `synod/topics/T`.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
 use synod_kafka::{Access, Addresses, Host, Resource};
 use synod_kafka_wire::{ErrorCode, KafkaError};
-use synod_net::auth::{AuthSnapshot, User};
 use synod_node::{Identity, RequestError};
 use synod_state::auth::Access::{Read, Write};
 use synod_state::auth::AuthRefusal;
@@ -32,22 +31,20 @@ impl<'a> Client<'a> {
         Client { server, who: Mutex::new(who), ends }
     }
 
-    /// A user that was deleted, or whose password has changed, must authenticate again.
-    fn user<'s>(&self, known: &'s AuthSnapshot) -> Option<&'s User> {
-        known.user(&self.who.lock().unwrap_or_else(PoisonError::into_inner))
+    fn who(&self) -> MutexGuard<'_, Identity> {
+self.who.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Host for Client<'_> {
     fn is_admitted(&self) -> bool {
-        let known = self.server.users.borrow();
-        !known.enabled || self.user(&known).is_some()
+        self.server.users.borrow().admits(&self.who())
     }
 
     fn log_in(&self, user: String, password: String) -> BoxFuture<'_, Result<(), KafkaError>> {
         Box::pin(async move {
             match self.server.logins.log_in(user, password).await {
-                Ok(who) => *self.who.lock().unwrap_or_else(PoisonError::into_inner) = who,
+                Ok(who) => *self.who() = who,
                 // So clients can get their passwords first. They connect again when it is enabled.
                 Err(RequestError::Forbidden(AuthRefusal::NotEnabled)) => {}
                 Err(RequestError::Forbidden(_)) => {
@@ -62,13 +59,13 @@ impl Host for Client<'_> {
 
     fn is_permitted(&self, resource: Resource, name: &str, access: Access) -> bool {
         let known = self.server.users.borrow();
-        let Some(user) = self.user(&known).filter(|_| known.enabled) else { return !known.enabled };
+        if !known.enabled { return true; }
         let key = match resource {
             Resource::Topic => topic_permission_key(name),
             Resource::Group => group_permission_key(name),
             Resource::TransactionalId => format!("synod/topic-transactions/{name}"),
         };
-        let has = |right| known.permits(user, right, &key);
+        let has = |right| known.allows(&self.who(), right, &key);
         match access {
             Access::Describe => has(Read) || has(Write),
             Access::Read => has(Read),

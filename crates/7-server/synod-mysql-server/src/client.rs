@@ -64,11 +64,6 @@ impl Host for Client<'_> {
     }
 
     fn is_admitted(&self) -> bool {
-        let known = self.server.users.borrow();
-        let may_connect = |user| {
-            known.permits(user, Access::Read, ACCESS_KEY)
-                && known.permits(user, Access::Write, ACCESS_KEY)
-        };
-        !known.enabled || known.user(&self.who()).is_some_and(may_connect)
+        self.server.users.borrow().allows(&self.who(), Access::ReadWrite, ACCESS_KEY)
     }
 }

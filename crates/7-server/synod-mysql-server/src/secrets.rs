@@ -8,7 +8,7 @@ use synod_mysql_wire::{SqlError, code};
 use synod_tables::{Router, Settings, TableError, Tables};
 
 /// The server lets only root access this table, whatever other roles grant.
-pub const SECRETS_TABLE: &str = "_synod-sql-secrets";
+pub const SECRETS_TABLE: &str = synod_base::secret_tables::SQL_SECRETS;
 
 pub(crate) struct SecretsTable(pub Router);
 

@@ -14,6 +14,8 @@ use std::sync::Arc;
 use axum::http::header::{CONNECTION, CONTENT_TYPE, HOST, ORIGIN};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use percent_encoding::percent_decode_str;
+use synod_base::secret_tables::SECRET_TABLES;
 
 /// Decides which requests of browsers a port serves. The default trusts only addresses and `localhost`.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +40,7 @@ impl OriginGuard {
     /// Refuses a request that a page of another site may have sent.
     pub fn check<B>(&self, request: &Request<B>, is_tls: bool) -> Result<(), Refusal> {
         let headers = request.headers();
-        if !is_from_browser(headers) && !request.uri().path().contains(SECRET_TABLES) {
+        if !is_from_browser(headers) && !names_secret_table(request.uri().path()) {
             return Ok(());
         }
         let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
@@ -123,7 +125,12 @@ fn host_of(url: &str) -> Option<String> {
     Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase())
 }
 
-const SECRET_TABLES: &str = "/tables/_synod-";
+fn names_secret_table(path: &str) -> bool {
+let Some((_, rest)) = path.split_once("/tables/") else { return false };
+let name = percent_decode_str(rest.split('/').next().unwrap_or(rest)).decode_utf8_lossy();
+SECRET_TABLES.contains(&&*name)
+}
+
 const FETCH_MODE: &str = "sec-fetch-mode";
 
 #[cfg(test)]
@@ -148,6 +155,8 @@ mod tests {
             OriginGuard::default().check(&request.body(()).unwrap(), false)
         });
         assert_eq!(results, [Err(Refusal::UntrustedHost), Ok(())]);
+assert!(names_secret_table("/synod/v1/tables/%5Fsynod-site-links/rows"));
+assert!(!names_secret_table("/synod/v1/tables/users/rows/_synod-site-links"));
     }
 
     #[test]

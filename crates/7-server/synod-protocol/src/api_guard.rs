@@ -57,7 +57,7 @@ impl ApiGuard {
     /// Returns the body if the sender has the right that the request `needs`.
     pub async fn admit(&self, request: Request, needs: AuthQuestion) -> Result<Bytes, ObjectError> {
         let (who, body) = self.identify(request).await?;
-        self.node.request_by(who, synod_node::Request::AskAuth(needs)).await?;
+        self.node.on_behalf_of(who).authorize(needs).await?;
         to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
             let why = format!("the request exceeds the limit of {MAX_BODY_BYTES} bytes");
             ObjectError::new(StatusCode::PAYLOAD_TOO_LARGE, why)

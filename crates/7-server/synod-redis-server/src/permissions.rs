@@ -40,8 +40,7 @@ pub(super) fn client_access(known: &AuthSnapshot, who: &Identity) -> Access {
 }
 
 fn access_by_roles(known: &AuthSnapshot, who: &Identity) -> Access {
-    let Identity::User { name, proved_at } = who else { return Access::Unauthenticated };
-    match known.users.get(&**name).filter(|user| user.since <= *proved_at) {
+    match known.user(who) {
         None => Access::Unauthenticated,
         Some(user) if user.roles.contains(ROOT) => Access::All,
         Some(user) => Access::Some(merged(&granted(known, &user.roles))),

@@ -10,7 +10,7 @@ use synod_base::{MemoryBudget, MemoryUse};
 use synod_client::{Embedded, NodeHandle};
 use synod_kafka::Broker;
 use synod_kafka_server::broker_options;
-use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer};
+use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer, SnapshotAuthorizer};
 use synod_net::listen::Bound;
 use synod_net::origin::OriginGuard;
 use synod_net::port::PortOptions;
@@ -290,6 +290,8 @@ impl Startup<'_> {
             memory: self.memory.clone(),
         });
         let handle = handle.with_clock(node_loop.cluster_time.clock.clone());
+let handle = handle.with_authorizer(Arc::new(SnapshotAuthorizer {
+users: known.clone(), is_ready: self.is_ready.subscribe(), has_leader: node_loop.has_leader() }));
         let (time, kv) = (node_loop.cluster_time.clone(), Embedded::new(handle.clone()));
         tokio::spawn(metrics.registry.with(|registry| time.monitor(kv, registry)));
         tokio::spawn(directories.run(

@@ -21,7 +21,7 @@ use synod_redis::sites::{Site, SiteError};
 use synod_resp::commands::printable;
 use synod_resp::partition::Permissions;
 use synod_resp::sites::{LinkId, SiteRequest, SiteResponse};
-use synod_state::auth::Access::{Read, Write};
+use synod_state::auth::Access::ReadWrite;
 use tokio::time::timeout;
 
 use crate::message::{CONTENT_TYPE, Call, Reply, read_body, refused, timed_out};
@@ -49,10 +49,10 @@ pub(crate) async fn serve(State(server): State<Arc<SitesServer>>, request: Reque
 
 /// The caller's permissions on Redis keys; `None` if it is not restricted.
 fn admit(users: &AuthSnapshot, who: &Identity) -> Result<Option<Permissions>, ObjectError> {
-    let may_link = |user| [Read, Write].iter().all(|&one| users.permits(user, one, ACCESS_KEY));
+    let may_link = users.allows(who, ReadWrite, ACCESS_KEY);
     match synod_redis_server::access(users, who) {
         Access::All => Ok(None),
-        Access::Some(permissions) if users.user(who).is_some_and(may_link) => Ok(Some(permissions)),
+        Access::Some(permissions) if may_link => Ok(Some(permissions)),
         Access::Some(_) => {
             let why =
                 format!("the link's user needs read-write permission on the key {ACCESS_KEY}");

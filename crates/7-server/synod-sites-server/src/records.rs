@@ -15,7 +15,7 @@ use crate::message::{refused, unavailable};
 use crate::peer::Peer;
 
 /// The server lets only root access this table, whatever other roles grant.
-pub const LINKS_TABLE: &str = "_synod-site-links";
+pub const LINKS_TABLE: &str = synod_base::secret_tables::SITE_LINKS;
 
 /// A link that this site dials.
 #[derive(Clone, Serialize, Deserialize)]

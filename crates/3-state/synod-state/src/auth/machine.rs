@@ -17,7 +17,7 @@ use super::{
 use crate::kv::KeyRange;
 
 /// Users and roles.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Auth {
     state: State,
     users: BTreeMap<String, User>,
@@ -28,7 +28,7 @@ pub struct Auth {
 }
 
 /// The cluster-wide authentication state.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct State {
     /// Whether clients must authenticate.
     pub enabled: bool,
@@ -53,12 +53,7 @@ impl Auth {
     pub fn open(engine: &dyn EngineRead) -> Result<Self, EngineError> {
         let state =
             State { enabled: false, revision: AuthRevision(1), token_key: TokenKey::default() };
-        let mut auth = Auth {
-            state,
-            users: BTreeMap::new(),
-            roles: BTreeMap::new(),
-            range_permissions: BTreeMap::new(),
-        };
+        let mut auth = Auth { state, ..Auth::default() };
         let mut damage = None;
         let end = [record::PREFIX, &[0xff]].concat();
         engine.scan(Space::Meta, record::PREFIX, Some(&end), &mut |key, value| {

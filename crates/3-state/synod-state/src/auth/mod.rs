@@ -14,5 +14,5 @@ mod permissions;
 mod record;
 
 pub use limits::{MAX_NAME_BYTES, MAX_RECORD_BYTES};
-pub use machine::Auth;
+pub use machine::{Auth, User};
 pub use synod_request::auth::*;

@@ -1,5 +1,5 @@
 //! Authentication: turns tokens, passwords and certificates into an [`Identity`](synod_request::Identity).
-//! The node decides what that identity may do.
+//! `snapshot.rs` decides what that identity may do.
 //!
 //! `authenticator.rs` runs before every route. `tokens.rs` and `jwt.rs` sign and verify tokens, with the
 //! cluster's secret or the operator's keys. `passwords.rs` hashes on blocking threads.
@@ -17,4 +17,5 @@ pub use authenticator::{Authenticator, RevisionAhead};
 pub use jwt::{JwtOptions, Signer};
 pub use keys::KeyError;
 pub use passwords::{Passwords, max_concurrent_hashes};
-pub use snapshot::{AuthSnapshot, User};
+pub use snapshot::{AuthSnapshot, SnapshotAuthorizer};
+pub use synod_state::auth::User;

@@ -11,7 +11,7 @@ use synod_state::auth::{AuthQuestion, AuthRefusal, Permission};
 
 /// Fails unless the user behind `node` has the permission. This needs no leader.
 pub async fn authorize(node: &NodeHandle, needs: Permission) -> Result<(), RequestError> {
-    node.request(synod_request::Request::AskAuth(AuthQuestion::IsPermitted(needs))).await.map(drop)
+    node.authorize(AuthQuestion::IsPermitted(needs)).await
 }
 
 /// What a browser is told; it asks for name and password if those would help.

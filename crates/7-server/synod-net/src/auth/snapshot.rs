@@ -1,9 +1,16 @@
-//! A copy of this node's users and roles, for code that cannot query the node on every request.
+//! A copy of this node's users and roles, on which protocols authorize requests without the event loop.
+//!
+//! The rules are those of the state machine (`synod_state::auth`). The node replaces the copy before it
+//! acknowledges a change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use bytes::Bytes;
+use synod_client::embedded::Authorizer;
 use synod_request::Identity;
-use synod_state::auth::{Access, Auth, AuthRevision, PasswordHash, Permission, ROOT, TokenKey};
+use synod_state::auth::{Access, Auth, AuthQuestion, AuthRefusal, AuthRevision, Permission, ROOT, TokenKey, User};
+use synod_state::kv::KeyRange;
+use tokio::sync::watch;
 
 /// A copy, made anew at each change.
 #[derive(Clone, Debug, Default)]
@@ -13,30 +20,19 @@ pub struct AuthSnapshot {
     pub roles: BTreeMap<String, Vec<Permission>>,
     pub(super) revision: AuthRevision,
     pub(super) token_key: TokenKey,
-}
-
-/// One of its users.
-#[derive(Clone, Debug)]
-pub struct User {
-    pub password: Option<PasswordHash>,
-    pub roles: BTreeSet<String>,
-    /// What was proved before is void.
-    pub since: AuthRevision,
+    pub(super) auth: Auth,
 }
 
 impl AuthSnapshot {
     /// Of the node's state.
     pub fn of(auth: &Auth) -> Self {
-        let users = auth.users().iter().map(|(name, user)| {
-            let (password, roles) = (user.password.clone(), user.roles.clone());
-            (name.clone(), User { password, roles, since: user.since })
-        });
         AuthSnapshot {
             enabled: auth.is_enabled(),
-            users: users.collect(),
+            users: auth.users().clone(),
             roles: auth.roles().clone(),
             revision: auth.revision(),
             token_key: auth.token_key().clone(),
+            auth: auth.clone(),
         }
     }
 
@@ -46,7 +42,19 @@ impl AuthSnapshot {
         self.users.get(&**name).filter(|user| user.since <= *proved_at)
     }
 
+    /// Whether the client is a current user, or need not be one.
+    pub fn admits(&self, who: &Identity) -> bool {
+        !self.enabled || self.user(who).is_some()
+    }
+
+    /// Whether the client has this access to the key.
+    pub fn allows(&self, who: &Identity, access: Access, key: &str) -> bool {
+        let range = || KeyRange::one(Bytes::copy_from_slice(key.as_bytes()));
+        !self.enabled || (self.admits(who) && self.auth.check(who, access, &range()).is_ok())
+    }
+
     /// Whether one of the user's roles is root, or grants this access to the key.
+    #[deprecated(note = "use `allows`")]
     pub fn permits(&self, user: &User, access: Access, key: &str) -> bool {
         let mut granted = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten();
         user.roles.contains(ROOT)
@@ -54,5 +62,21 @@ impl AuthSnapshot {
                 [access, Access::ReadWrite].contains(&own.access)
                     && own.range.contains(key.as_bytes())
             })
+    }
+}
+
+/// Authorizes on the snapshot while the node is in step with its cluster. Otherwise only the node knows
+/// whether its state may be used: it may still be replaying its log.
+#[derive(Debug)]
+pub struct SnapshotAuthorizer {
+    pub users: watch::Receiver<AuthSnapshot>,
+    pub is_ready: watch::Receiver<bool>,
+    pub has_leader: watch::Receiver<bool>,
+}
+
+impl Authorizer for SnapshotAuthorizer {
+    fn check(&self, who: &Identity, needs: &AuthQuestion) -> Option<Result<(), AuthRefusal>> {
+        let is_current = *self.is_ready.borrow() && *self.has_leader.borrow();
+        is_current.then(|| self.users.borrow().auth.ask(who, needs).map(drop))
     }
 }

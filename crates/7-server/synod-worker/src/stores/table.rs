@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_base::secret_tables::SECRET_TABLES;
 use synod_base::Wire;
 use synod_jobs::framing::pair_into;
 use synod_jobs::input::{InputFile, InputStore};
@@ -46,7 +47,7 @@ impl TableRows {
         if self.inputs.as_ref().is_some_and(|inputs| !inputs.iter().any(is_same)) {
             return Err(not_an_input(url));
         }
-        let Some(name) = name_of(url).filter(|name| !name.starts_with(SYSTEM_PREFIX)) else {
+        let Some(name) = name_of(url).filter(|name| !SECRET_TABLES.contains(name)) else {
             return Err(JobError::BadSpec {
                 what: format!("{}: jobs cannot read this table", url.display()),
             });
@@ -140,6 +141,4 @@ impl Read for Scan {
     }
 }
 
-/// These tables hold credentials. Only root may read them, whatever a role says about their keys.
-const SYSTEM_PREFIX: &str = "_synod-";
 const SPLIT_BYTES: u64 = 16 << 20;

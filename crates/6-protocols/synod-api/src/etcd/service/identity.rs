@@ -6,7 +6,7 @@ use synod_request::auth::{AuthQuestion, AuthRefusal};
 use synod_request::{Identity, Request, RequestError};
 use tonic::Extensions;
 
-use crate::etcd::{Rejection, auth};
+use crate::etcd::Rejection;
 
 /// A request extension with the caller's identity, or the authentication error.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,7 +21,7 @@ pub fn sender(extensions: &Extensions) -> Sender {
 pub(super) async fn require_root(node: &NodeHandle) -> Result<(), Rejection> {
     // Catch up if there is a leader. Otherwise use local state, so that a last backup is still possible.
     drop(node.request_by(Identity::Node, Request::AskAuth(AuthQuestion::Status)).await);
-    auth::done(node.request(Request::AskAuth(AuthQuestion::IsRoot)).await).map(drop)
+    Ok(node.authorize(AuthQuestion::IsRoot).await?)
 }
 
 /// A handle with the caller's permissions.

@@ -87,9 +87,7 @@ async fn authorized(
         (Some(BackupRequest::StaleTable(table)), who) => {
             permissions::check(node, who.as_ref(), &Ask::Describe { table: table.clone() }).await?;
         }
-        (_, Some(who)) => {
-            node.request_by(who, synod_node::Request::AskAuth(AuthQuestion::IsRoot)).await?;
-        }
+        (_, Some(who)) => node.on_behalf_of(who).authorize(AuthQuestion::IsRoot).await?,
         (_, None) => {}
     }
     Ok(wanted)

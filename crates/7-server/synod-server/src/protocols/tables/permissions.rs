@@ -4,9 +4,8 @@
 use bytes::Bytes;
 use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
-use synod_mysql_server::SECRETS_TABLE;
-use synod_node::{Identity, Request, RequestError};
-use synod_sites_server::LINKS_TABLE;
+use synod_base::secret_tables::SECRET_TABLES;
+use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
 use synod_tables::{Ask, CATALOG_PREFIX};
@@ -26,11 +25,11 @@ pub(crate) async fn check(
     ask: &Ask,
 ) -> Result<(), RequestError> {
     let Some(who) = who else { return Ok(()) };
-    let authorize = |question| node.request_by(who.clone(), Request::AskAuth(question));
+    let user = node.on_behalf_of(who.clone());
     let question = match ask {
         Ask::Txn { table, txn } if !txn.writes.is_empty() => {
             if !txn.conditions.is_empty() || !txn.reads.is_empty() {
-                authorize(on_rows(table, Access::Read)).await?;
+                user.authorize(on_rows(table, Access::Read)).await?;
             }
             on_rows(table, Access::Write)
         }
@@ -43,11 +42,11 @@ pub(crate) async fn check(
         }
         _ => AuthQuestion::IsRoot,
     };
-    authorize(question).await.map(drop)
+    user.authorize(question).await
 }
 
 fn on_rows(table: &str, access: Access) -> AuthQuestion {
-    if [SECRETS_TABLE, LINKS_TABLE].contains(&table) {
+    if SECRET_TABLES.contains(&table) {
         return AuthQuestion::IsRoot;
     }
     let range = KeyRange { key: format!("synod/rows/{table}").into(), range_end: Bytes::new() };
