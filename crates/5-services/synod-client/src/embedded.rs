@@ -58,7 +58,7 @@ pub struct NodeHandle {
     next_stream: Arc<AtomicU64>,
     who: Identity,
     snapshots: Option<Arc<dyn SnapshotSource>>,
-authorizer: Option<Arc<dyn Authorizer>>,
+    authorizer: Option<Arc<dyn Authorizer>>,
     clock: ClusterClock,
     memory: MemoryBudget,
 }
@@ -75,7 +75,8 @@ impl NodeHandle {
                 inbox,
                 next_stream,
                 who,
-                snapshots: None, authorizer: None,
+                snapshots: None,
+                authorizer: None,
                 clock: ClusterClock::default(),
                 memory: MemoryBudget::default(),
             },
@@ -95,20 +96,20 @@ impl NodeHandle {
         NodeHandle { snapshots: Some(snapshots), ..self }
     }
 
-/// The same handle, with an authorizer for [`authorize`](Self::authorize).
-#[doc(hidden)]
-#[must_use]
-pub fn with_authorizer(self, authorizer: Arc<dyn Authorizer>) -> Self {
-NodeHandle { authorizer: Some(authorizer), ..self }
-}
+    /// The same handle, with an authorizer for [`authorize`](Self::authorize).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_authorizer(self, authorizer: Arc<dyn Authorizer>) -> Self {
+        NodeHandle { authorizer: Some(authorizer), ..self }
+    }
 
-/// Fails unless this handle's user passes `IsRoot` or `IsPermitted`. This needs no leader.
-pub async fn authorize(&self, needs: AuthQuestion) -> Result<(), RequestError> {
-match self.authorizer.as_ref().and_then(|own| own.check(&self.who, &needs)) {
-Some(decision) => Ok(decision?),
-None => self.begin(Request::AskAuth(needs)).await.map(drop),
-}
-}
+    /// Fails unless this handle's user passes `IsRoot` or `IsPermitted`. This needs no leader.
+    pub async fn authorize(&self, needs: AuthQuestion) -> Result<(), RequestError> {
+        match self.authorizer.as_ref().and_then(|own| own.check(&self.who, &needs)) {
+            Some(decision) => Ok(decision?),
+            None => self.begin(Request::AskAuth(needs)).await.map(drop),
+        }
+    }
 
     /// The same handle, for a node with this budget.
     #[must_use]

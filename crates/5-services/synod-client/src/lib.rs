@@ -25,6 +25,7 @@ mod queue;
 pub mod remote;
 pub mod select;
 pub mod session;
+pub mod single_node;
 pub mod snapshot;
 pub mod striped;
 mod swap;

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use synod_base::Revision;
 use synod_base::checksum::crc32c_append;
-use synod_client::{Advice, Kv, OwnershipError, Session};
+use synod_client::single_node::while_locked;
+use synod_client::{Advice, Kv, OwnershipError};
 use synod_request::kv::Change;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -47,7 +48,7 @@ impl<K: Kv> Registry<K> {
             Arc::new(Checker { registry: self.clone(), view: view.clone(), prober, slots });
         loop {
             view.wait_for(|all| all.needs_checker().then_some(())).await;
-            match checker.run_with_lock().await {
+            match while_locked(&self.kv, keys::CHECKER, LEASE_SECONDS, checker.follow()).await {
                 Err(OwnershipError::Client(error)) if error.advice() == Advice::Fix => {
                     return error.into();
                 }
@@ -72,18 +73,6 @@ struct ServiceProbes {
 }
 
 impl<K: Kv, P: Prober> Checker<K, P> {
-    async fn run_with_lock(self: &Arc<Self>) -> Result<(), OwnershipError> {
-        let session = Session::open(&self.registry.kv, LEASE_SECONDS).await?;
-        let held = session.lock(keys::CHECKER).await?;
-        tokio::select! {
-            biased;
-            () = session.lost() => {}
-            _ = synod_client::lock::lost(&self.registry.kv, &held) => {}
-            () = self.follow() => {}
-        }
-        Ok(session.close().await?)
-    }
-
     async fn follow(self: &Arc<Self>) {
         let mut services: BTreeMap<String, ServiceProbes> = BTreeMap::new();
         let (began, mut reaper, mut seen) = (Instant::now(), Reaper::default(), None);

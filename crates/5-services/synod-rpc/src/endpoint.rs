@@ -34,8 +34,8 @@ struct Ejection {
     at: Instant,
     /// How long other instances are preferred. Doubles if the instance fails again afterward.
     duration: Duration,
-/// Earlier ejections since the last success.
-repeats: u32,
+    /// Earlier ejections since the last success.
+    repeats: u32,
     cause: EndpointError,
 }
 
@@ -125,9 +125,9 @@ impl Endpoint {
     fn eject(&self, cause: EndpointError) {
         let mut ejection = lock(&self.ejection);
         let repeats = ejection.as_ref().map_or(0, |last| {
-last.repeats.saturating_add((last.at.elapsed() >= last.duration).into())
-});
-let duration = EJECTION.delay(repeats);
+            last.repeats.saturating_add((last.at.elapsed() >= last.duration).into())
+        });
+        let duration = EJECTION.delay(repeats);
         *ejection = Some(Ejection { at: Instant::now(), duration, repeats, cause });
     }
 

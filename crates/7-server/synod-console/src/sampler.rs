@@ -48,13 +48,7 @@ impl Sampler {
             let sampler = self.clone();
             routes.route(&history_path(period), get(move || sampler.serve(period)))
         });
-        let mut stop = context.stop.clone();
-        Service::new(routes).with_task(async move {
-            tokio::select! {
-                () = self.run() => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
-        })
+        Service::new(routes).with_background(context, async move { self.run().await })
     }
 
     /// The history up to now.

@@ -83,8 +83,8 @@ impl Authorized {
         let key = format!("{PERMISSION_PREFIX}{prefix}");
         let permission = Permission { access: Read, range: KeyRange::prefix(key.clone()) };
         let user = self.server.node.on_behalf_of(self.who.clone());
-match user.authorize(AuthQuestion::IsPermitted(permission)).await {
-Ok(()) => Ok(()),
+        match user.authorize(AuthQuestion::IsPermitted(permission)).await {
+            Ok(()) => Ok(()),
             Err(RequestError::Forbidden(_)) => Err(denied("read on the prefix", &key)),
             Err(error) => Err(FileError::Unavailable(error.to_string())),
         }

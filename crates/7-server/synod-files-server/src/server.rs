@@ -38,7 +38,7 @@ pub(crate) struct FilesServer {
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
-    let (service, mut stop) = (context.extensions().get::<FileService>()?, context.stop.clone());
+    let service = context.extensions().get::<FileService>()?;
     let server = Arc::new(FilesServer {
         service: service.clone(),
         node: context.node.clone(),
@@ -49,12 +49,8 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let routes = http::routes().route(CALL_PATH, post(grpc::answer)).with_state(server);
     // An HTTP upload takes as long as its file needs.
     let routes = context.apis.count_http("files", routes, |request| request.method() == "PUT");
-    Ok(Service::new(routes).with_task(async move {
-        tokio::select! {
-            () = service.collect_garbage() => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    }))
+    Ok(Service::new(routes)
+        .with_background(context, async move { service.collect_garbage().await }))
 }
 
 /// With three replicas each, they spread evenly over a few dozen nodes.

@@ -32,7 +32,7 @@ impl<'a> Client<'a> {
     }
 
     fn who(&self) -> MutexGuard<'_, Identity> {
-self.who.lock().unwrap_or_else(PoisonError::into_inner)
+        self.who.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -59,7 +59,9 @@ impl Host for Client<'_> {
 
     fn is_permitted(&self, resource: Resource, name: &str, access: Access) -> bool {
         let known = self.server.users.borrow();
-        if !known.enabled { return true; }
+        if !known.enabled {
+            return true;
+        }
         let key = match resource {
             Resource::Topic => topic_permission_key(name),
             Resource::Group => group_permission_key(name),

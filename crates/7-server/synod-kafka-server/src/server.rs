@@ -49,14 +49,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     context.metrics.with(|registry| metrics::register(registry, &server));
     crate::console::section().register(context);
     let routes = Router::new().route(CALL_PATH, post(grpc::answer)).with_state(server.clone());
-    let maintained = server.clone();
+    let broker = server.broker.clone();
     let polling = server.addresses.clone().map(BrokerAddresses::keep_current);
-    let service = Service::new(routes).with_task(async move {
-        tokio::select! {
-            () = maintained.broker.maintain() => {}
-            Some(()) = OptionFuture::from(polling) => {}
-            () = maintained.port.stopped() => {}
-        }
+    let service = Service::new(routes).with_background(context, async move {
+        tokio::join!(broker.maintain(), OptionFuture::from(polling));
     });
     let listen = |socket| server.clone().listen(socket, context.port_options.dispatcher.clone());
     Ok(sockets.into_iter().map(listen).fold(service, Service::with_task))

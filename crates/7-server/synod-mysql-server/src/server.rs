@@ -59,7 +59,9 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     context.extensions().insert(server.clone());
     crate::console::section().register(context);
     crate::doctor::register(context, server.clone());
-    let service = Service::new(api::routes(server.clone())).with_task(server.clone().maintain());
+    let service = Service::new(api::routes(server.clone()))
+        .with_background(context, server.clone().maintain())
+        .with_task(server.clone().close_when_stopped());
     let thread_count = context.port_options.dispatcher.thread_count().max(1);
     let listen = |socket| server.clone().listen(socket, thread_count);
     Ok(sockets.take_tcp(&LISTENER).into_iter().map(listen).fold(service, Service::with_task))
@@ -88,12 +90,11 @@ impl SqlServer {
     }
 
     async fn maintain(self: Arc<Self>) {
-        tokio::select! {
-            biased;
-            () = self.port.stopped() => {}
-            () = self.cluster.run() => {}
-            () = self.supervise_jobs() => {}
-        }
+        tokio::join!(self.cluster.run(), self.supervise_jobs());
+    }
+
+    async fn close_when_stopped(self: Arc<Self>) {
+        self.port.stopped().await;
         // If the node stops first, the registration expires with its lease.
         let _ = timeout(CLOSE_TIMEOUT, self.cluster.store.close()).await;
     }
@@ -110,7 +111,7 @@ impl SqlServer {
         }
     }
 
-    /// Resharding takes too much processor time for the event loop. `work` and the tasks that it spawns
+    /// Resharding takes too much processor time for a shared thread. `work` and the tasks that it spawns
     /// continue if the caller is dropped, until the server stops.
     pub async fn on_job_thread<T: Send + 'static>(
         self: &Arc<Self>,

@@ -126,9 +126,9 @@ fn host_of(url: &str) -> Option<String> {
 }
 
 fn names_secret_table(path: &str) -> bool {
-let Some((_, rest)) = path.split_once("/tables/") else { return false };
-let name = percent_decode_str(rest.split('/').next().unwrap_or(rest)).decode_utf8_lossy();
-SECRET_TABLES.contains(&&*name)
+    let Some((_, rest)) = path.split_once("/tables/") else { return false };
+    let name = percent_decode_str(rest.split('/').next().unwrap_or(rest)).decode_utf8_lossy();
+    SECRET_TABLES.contains(&&*name)
 }
 
 const FETCH_MODE: &str = "sec-fetch-mode";
@@ -155,8 +155,8 @@ mod tests {
             OriginGuard::default().check(&request.body(()).unwrap(), false)
         });
         assert_eq!(results, [Err(Refusal::UntrustedHost), Ok(())]);
-assert!(names_secret_table("/synod/v1/tables/%5Fsynod-site-links/rows"));
-assert!(!names_secret_table("/synod/v1/tables/users/rows/_synod-site-links"));
+        assert!(names_secret_table("/synod/v1/tables/%5Fsynod-site-links/rows"));
+        assert!(!names_secret_table("/synod/v1/tables/users/rows/_synod-site-links"));
     }
 
     #[test]

@@ -10,13 +10,14 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 
 /// Dropping it closes the remaining connections and joins the threads.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct NetworkThreads {
     runtimes: Vec<Handle>,
+    background: Option<Handle>,
     /// Each thread ends when its sender is dropped.
     stops: Vec<oneshot::Sender<()>>,
     threads: Vec<JoinHandle<()>>,
@@ -25,30 +26,49 @@ pub struct NetworkThreads {
 impl NetworkThreads {
     /// Starts `count` threads, each with a runtime from `new_runtime`.
     pub async fn start(count: usize, new_runtime: fn() -> io::Result<Runtime>) -> io::Result<Self> {
-        let mut all =
-            NetworkThreads { runtimes: Vec::new(), stops: Vec::new(), threads: Vec::new() };
+        let mut all = NetworkThreads::default();
         for number in 0..count {
-            let ((stop, stopped), (started, handle)) = (oneshot::channel(), oneshot::channel());
-            let run = move || match new_runtime() {
-                Ok(runtime) => {
-                    drop(started.send(Ok(runtime.handle().clone())));
-                    let _closed = runtime.block_on(stopped);
-                    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-                }
-                Err(error) => drop(started.send(Err(error))),
-            };
-            let thread = std::thread::Builder::new().name(format!("network-{number}"));
-            all.threads.push(thread.stack_size(STACK_BYTES).spawn(run)?);
-            all.stops.push(stop);
-            all.runtimes.push(handle.await.map_err(io::Error::other)??);
+            let runtime = all.spawn(format!("network-{number}"), new_runtime).await?;
+            all.runtimes.push(runtime);
         }
         Ok(all)
+    }
+
+    /// Adds the thread for background tasks, which gets no connections.
+    pub async fn start_background(&mut self) -> io::Result<()> {
+        let new_runtime = || Builder::new_current_thread().enable_all().build();
+        self.background = Some(self.spawn("background".into(), new_runtime).await?);
+        Ok(())
+    }
+
+    async fn spawn(
+        &mut self,
+        name: String,
+        new_runtime: fn() -> io::Result<Runtime>,
+    ) -> io::Result<Handle> {
+        let ((stop, stopped), (started, handle)) = (oneshot::channel(), oneshot::channel());
+        let run = move || match new_runtime() {
+            Ok(runtime) => {
+                drop(started.send(Ok(runtime.handle().clone())));
+                let _closed = runtime.block_on(stopped);
+                runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+            }
+            Err(error) => drop(started.send(Err(error))),
+        };
+        let thread = std::thread::Builder::new().name(name);
+        self.threads.push(thread.stack_size(STACK_BYTES).spawn(run)?);
+        self.stops.push(stop);
+        handle.await.map_err(io::Error::other)?
     }
 
     /// Assigns connections to these threads.
     #[must_use]
     pub fn dispatcher(&self) -> Dispatcher {
-        Dispatcher { runtimes: self.runtimes.as_slice().into(), next: Arc::default() }
+        Dispatcher {
+            runtimes: self.runtimes.as_slice().into(),
+            background: self.background.clone(),
+            next: Arc::default(),
+        }
     }
 }
 
@@ -63,6 +83,7 @@ impl Drop for NetworkThreads {
 #[derive(Clone, Debug, Default)]
 pub struct Dispatcher {
     runtimes: Arc<[Handle]>,
+    background: Option<Handle>,
     next: Arc<AtomicUsize>,
 }
 
@@ -70,6 +91,11 @@ impl Dispatcher {
     /// 0 if connections stay on the thread that accepts them.
     pub fn thread_count(&self) -> usize {
         self.runtimes.len()
+    }
+
+    /// The runtime of the background thread, or the current one if there is no such thread.
+    pub fn background(&self) -> Handle {
+        self.background.clone().unwrap_or_else(Handle::current)
     }
 
     /// Registers the socket with the runtime that is to serve it.

@@ -6,6 +6,7 @@
 
 mod api_guard;
 mod api_metrics;
+mod background;
 mod context;
 mod extensions;
 mod listener;

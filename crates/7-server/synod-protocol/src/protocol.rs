@@ -54,7 +54,7 @@ impl Service {
         Service { routes, tasks: Vec::new() }
     }
 
-    /// Adds a background task or an accept loop.
+    /// Adds a task on the event loop's thread, such as an accept loop. See also [`Self::with_background`].
     #[must_use]
     pub fn with_task(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
         self.tasks.push(Box::pin(task));

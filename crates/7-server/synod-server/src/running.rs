@@ -100,7 +100,8 @@ impl Running {
             peer_addresses: listeners.peer_addresses(),
         };
         let network = NetworkThreads::start(extra.network_thread_count(), make_runtime).await;
-        let network = network.map_err(ServerError::Runtime)?;
+        let mut network = network.map_err(ServerError::Runtime)?;
+        network.start_background().await.map_err(ServerError::Runtime)?;
         let (fail, failed) = mpsc::channel(1);
         let startup = Startup {
             fail,
@@ -290,8 +291,11 @@ impl Startup<'_> {
             memory: self.memory.clone(),
         });
         let handle = handle.with_clock(node_loop.cluster_time.clock.clone());
-let handle = handle.with_authorizer(Arc::new(SnapshotAuthorizer {
-users: known.clone(), is_ready: self.is_ready.subscribe(), has_leader: node_loop.has_leader() }));
+        let handle = handle.with_authorizer(Arc::new(SnapshotAuthorizer {
+            users: known.clone(),
+            is_ready: self.is_ready.subscribe(),
+            has_leader: node_loop.has_leader(),
+        }));
         let (time, kv) = (node_loop.cluster_time.clone(), Embedded::new(handle.clone()));
         tokio::spawn(metrics.registry.with(|registry| time.monitor(kv, registry)));
         tokio::spawn(directories.run(

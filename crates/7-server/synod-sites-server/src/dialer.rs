@@ -17,7 +17,7 @@ use crate::remote::RemoteSite;
 use crate::server::{POLL_INTERVAL, SitesServer};
 
 /// Replication stops when this future is dropped.
-pub(crate) async fn run(server: &SitesServer) -> Infallible {
+pub(crate) async fn run(server: &SitesServer) {
     let (mut running, mut log_limit) = (BTreeMap::new(), LogLimit::new());
     loop {
         if let Err(error) = reconcile(server, &mut running).await

@@ -1,6 +1,5 @@
 //! The metrics of links. Only the leader has values, so that a rule fires once for the site.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -16,7 +15,7 @@ use crate::server::{POLL_INTERVAL, SitesServer};
 pub(crate) struct LinkMetrics(Arc<Mutex<Vec<LinkReport>>>);
 
 impl LinkMetrics {
-    pub async fn collect(&self, server: &SitesServer) -> Infallible {
+    pub async fn collect(&self, server: &SitesServer) {
         let mut updated_at = Instant::now();
         loop {
             if let Ok(report) = server.read_report().await {

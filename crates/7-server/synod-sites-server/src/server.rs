@@ -3,7 +3,6 @@
 //! The leader of the coordination group dials all links and collects their metrics. It is safe if a former
 //! leader continues for a while.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +11,7 @@ use axum::routing::{get, post};
 use synod_base::Revision;
 use synod_client::Embedded;
 use synod_client::mirror::{self, Mirror};
+use synod_client::single_node::while_leader;
 use synod_net::auth::AuthSnapshot;
 use synod_protocol::sites::SITE_KEY;
 use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
@@ -19,7 +19,6 @@ use synod_redis::sites::LocalSite;
 use synod_state::kv::{Event, KeyRange, KeyValue};
 use synod_tables::Router;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use crate::metrics::LinkMetrics;
 use crate::records::Records;
@@ -57,32 +56,17 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .route(API_PATH, get(admin::report).post(admin::change))
         .route(LINK_PATH, post(endpoint::serve))
         .with_state(server.clone());
-    let mut stop = context.stop.clone();
-    Ok(Service::new(routes).with_task(async move {
-        tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => {}
-            never = server.run(&metrics) => match never {},
-        }
-    }))
+    Ok(Service::new(routes).with_background(context, async move { server.run(&metrics).await }))
 }
 
 impl SitesServer {
-    async fn run(&self, metrics: &LinkMetrics) -> Infallible {
+    async fn run(&self, metrics: &LinkMetrics) {
         let is_site = |KeyExisted(existed): &KeyExisted| existed.then_some(());
         Mirror::start(&self.kv, KeyRange::one(SITE_KEY)).wait_for(is_site).await;
         loop {
-            self.wait_for_leadership(true).await;
-            tokio::select! {
-                () = self.wait_for_leadership(false) => metrics.clear(),
-                never = Box::pin(dialer::run(self)) => match never {},
-                never = Box::pin(metrics.collect(self)) => match never {},
-            }
-        }
-    }
-
-    async fn wait_for_leadership(&self, leads: bool) {
-        while self.tables.is_coordination_leader().await != Ok(leads) {
-            sleep(LEADERSHIP_INTERVAL).await;
+            let work = async { tokio::join!(dialer::run(self), metrics.collect(self)) };
+            while_leader(self.kv.node(), Box::pin(work)).await;
+            metrics.clear();
         }
     }
 }
@@ -102,4 +86,3 @@ impl mirror::Records for KeyExisted {
 
 /// How often the leader reads the links and their status.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const LEADERSHIP_INTERVAL: Duration = Duration::from_millis(250);

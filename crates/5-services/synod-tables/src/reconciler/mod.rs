@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_base::{GroupId, NodeId};
+use synod_client::single_node::while_leader;
 use synod_request::Member;
 use synod_request::groups::{Call, LeaderCall, Outcome};
 use synod_request::rows::TxnId;
@@ -80,36 +81,44 @@ pub async fn reconcile(router: Router) {
 /// Like [`reconcile`], and reports its events.
 pub async fn reconcile_with(
     router: Router,
-    Healing { replace_after, scrub_every }: Healing,
+    healing: Healing,
     mut report: impl FnMut(ReconcilerEvent),
 ) {
-    let (started_at, mut reconciler) = (Instant::now(), Reconciler::default());
+    let started_at = Instant::now();
     loop {
-        match router.roster().await {
-            Ok(roster) if roster.leads && roster.has_groups => {
-                // The next round retries whatever failed.
-                if let Ok(overview) = reconciler.round(&router, started_at, &mut report).await {
-                    report(ReconcilerEvent::Unavailable(overview.unavailable_partitions()));
-                    let names = overview.catalog.tables.iter().map(|table| table.name.clone());
-                    report(ReconcilerEvent::Tables(names.collect()));
-                    let now = started_at.elapsed();
-                    if let Some(interval) = scrub_every {
-                        reconciler.scrub.start(&router, now, interval, &overview);
-                    }
-                    let down = &mut reconciler.down;
-                    if let Some(member) =
-                        replace_after.and_then(|at| down.observe(now, at, &overview))
-                    {
-                        router.replace(member).await.into_iter().for_each(&mut report);
-                    }
-                    router.readmit(&overview).await.into_iter().flatten().for_each(&mut report);
-                }
+        report(ReconcilerEvent::Unavailable(0));
+        report(ReconcilerEvent::Tables(Vec::new()));
+        if router.has_partitions().await {
+            let rounds = run_rounds(&router, healing, started_at, &mut report);
+            while_leader(router.kv.node(), Box::pin(rounds)).await;
+        } else {
+            sleep(RECONCILE_INTERVAL).await;
+        }
+    }
+}
+
+async fn run_rounds(
+    router: &Router,
+    Healing { replace_after, scrub_every }: Healing,
+    started_at: Instant,
+    mut report: impl FnMut(ReconcilerEvent),
+) {
+    let mut reconciler = Reconciler::default();
+    while router.has_partitions().await {
+        // The next round retries whatever failed.
+        if let Ok(overview) = reconciler.round(router, started_at, &mut report).await {
+            report(ReconcilerEvent::Unavailable(overview.unavailable_partitions()));
+            let names = overview.catalog.tables.iter().map(|table| table.name.clone());
+            report(ReconcilerEvent::Tables(names.collect()));
+            let now = started_at.elapsed();
+            if let Some(interval) = scrub_every {
+                reconciler.scrub.start(router, now, interval, &overview);
             }
-            _ => {
-                reconciler = Reconciler::default();
-                report(ReconcilerEvent::Unavailable(0));
-                report(ReconcilerEvent::Tables(Vec::new()));
+            let down = &mut reconciler.down;
+            if let Some(member) = replace_after.and_then(|at| down.observe(now, at, &overview)) {
+                router.replace(member).await.into_iter().for_each(&mut report);
             }
+            router.readmit(&overview).await.into_iter().flatten().for_each(&mut report);
         }
         match reconciler.tasks.is_empty() {
             true => sleep(RECONCILE_INTERVAL).await,

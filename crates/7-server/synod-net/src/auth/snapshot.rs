@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_client::embedded::Authorizer;
 use synod_request::Identity;
-use synod_state::auth::{Access, Auth, AuthQuestion, AuthRefusal, AuthRevision, Permission, ROOT, TokenKey, User};
+use synod_state::auth::{
+    Access, Auth, AuthQuestion, AuthRefusal, AuthRevision, Permission, ROOT, TokenKey, User,
+};
 use synod_state::kv::KeyRange;
 use tokio::sync::watch;
 
@@ -78,5 +80,26 @@ impl Authorizer for SnapshotAuthorizer {
     fn check(&self, who: &Identity, needs: &AuthQuestion) -> Option<Result<(), AuthRefusal>> {
         let is_current = *self.is_ready.borrow() && *self.has_leader.borrow();
         is_current.then(|| self.users.borrow().auth.ask(who, needs).map(drop))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_is_starting_or_has_no_leader_decides_itself() {
+        let check = |(is_ready, has_leader)| {
+            let authorizer = SnapshotAuthorizer {
+                users: watch::channel(AuthSnapshot::default()).1,
+                is_ready: watch::channel(is_ready).1,
+                has_leader: watch::channel(has_leader).1,
+            };
+            authorizer.check(&Identity::Nobody, &AuthQuestion::IsRoot)
+        };
+        assert_eq!(
+            [(true, true), (false, true), (true, false)].map(check),
+            [Some(Ok(())), None, None]
+        );
     }
 }

@@ -4,13 +4,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use axum::Router;
 use synod_base::Revision;
 use synod_client::NodeHandle;
+use synod_client::single_node::while_leader;
 use synod_node::{Request, Response};
 use synod_protocol::Service;
 use synod_state::kv::Command;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::ServerContext;
 use crate::options::KeepHistory;
@@ -24,14 +24,7 @@ const MAX_INTERVAL: Duration = Duration::from_mins(5);
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let keep = context.options.keep_history?;
-    let (node, mut stop) = (context.node.clone(), context.stop.clone());
-    let task = async move {
-        tokio::select! {
-            () = compact(node, keep) => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    };
-    Some(Service::new(Router::new()).with_task(task))
+    Some(Service::default().with_background(context, compact(context.node.clone(), keep)))
 }
 
 async fn compact(node: NodeHandle, keep: KeepHistory) {
@@ -39,15 +32,15 @@ async fn compact(node: NodeHandle, keep: KeepHistory) {
     let mut sample = tokio::time::interval(history.interval());
     let began = Instant::now();
     loop {
-        sample.tick().await;
+        let next_sample = sample.tick().await + history.interval();
         let status = node.request(Request::Status).await;
         let Ok((header, Response::Status(status))) = status else { continue };
         let Some(revision) = history.sample(began.elapsed(), header.revision) else { continue };
-        if status.leader != header.member || revision <= status.compact_revision {
+        if revision <= status.compact_revision {
             continue;
         }
-        let command = Command::Compact { revision };
-        if let Err(error) = node.request(Request::Write(command)).await {
+        let write = node.request(Request::Write(Command::Compact { revision }));
+        if let Ok(Some(Err(error))) = timeout_at(next_sample, while_leader(&node, write)).await {
             // Leadership has gone, or there is no quorum: the next look comes anyway.
             tracing::info!(
                 "automatic compaction to revision {revision} failed and will be retried: {error}"

@@ -40,12 +40,9 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         .metrics
         .with(|all| all.register("synod_storage_damaged", help, scrub.is_damaged.clone()));
     let interval = healing(&context.settings).scrub_every;
-    let (fail, mut stop) = (context.fail.clone(), context.stop.clone());
-    Some(Service::default().with_task(async move {
-        tokio::select! {
-            _ = futures_util::future::join(scrub.store_peer_urls(), scrub.run(interval, fail)) => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
+    let fail = context.fail.clone();
+    Some(Service::default().with_background(context, async move {
+        futures_util::future::join(scrub.store_peer_urls(), scrub.run(interval, fail)).await;
     }))
 }
 

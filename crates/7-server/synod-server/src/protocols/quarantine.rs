@@ -20,7 +20,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let help = "Replicas on this node with missing or corrupt data";
     context.metrics.with(|all| all.register("synod_replicas_quarantined", help, count.clone()));
     let (router, kv) = (context.tables.clone(), Embedded::new(context.node.clone()));
-    let (id, name, mut stop) = (context.node_id, context.name.clone(), context.stop.clone());
+    let (id, name) = (context.node_id, context.name.clone());
     let watch = async move {
         let mut known = Quarantines::new();
         loop {
@@ -38,12 +38,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             sleep(POLL_INTERVAL).await;
         }
     };
-    Some(Service::default().with_task(async move {
-        tokio::select! {
-            () = watch => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    }))
+    Some(Service::default().with_background(context, watch))
 }
 
 fn changes(member: &str, old: &Quarantines, new: &Quarantines) -> Vec<String> {

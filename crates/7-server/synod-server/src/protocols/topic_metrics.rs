@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::ServerContext;
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
-    let (gauges, mut stop) = (watch::Sender::default(), context.stop.clone());
+    let gauges = watch::Sender::default();
     let collector = Box::new(LastPoll(gauges.subscribe()));
     context.metrics.with(|registry| registry.register_collector(collector));
     let poller = Poller {
@@ -31,12 +31,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         lag: context.alert_state.lag.clone(),
         ends: BTreeMap::new(),
     };
-    Some(Service::default().with_task(async move {
-        tokio::select! {
-            () = poller.run() => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    }))
+    Some(Service::default().with_background(context, poller.run()))
 }
 
 struct Poller {

@@ -12,13 +12,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             return Ok(Service::default());
         };
         let recording = record(context.tables.clone(), context.name.clone(), zone);
-        let mut stop = context.stop.clone();
-        Ok(Service::default().with_task(async move {
-            tokio::select! {
-                () = recording => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
-        }))
+        Ok(Service::default().with_background(context, recording))
     })
 };
 

@@ -5,9 +5,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use serde_json::{Value, json};
 use synod_api::etcd::json::calls;
 use synod_server::{Server, ServerOptions};
+use synod_state::auth::{Access, AuthQuestion, AuthRefusal, AuthRevision, Identity, Permission};
+use synod_state::kv::KeyRange;
 
 /// A server where users are asked for: `root`, and ann, who may read below `soup/`.
 struct Kitchen {
@@ -224,3 +227,22 @@ fn the_json_gateway_accepts_name_and_password() {
 const ROOT_PASSWORD: &str = "Basic cm9vdDpy";
 const WRONG_PASSWORD: &str = "Basic cm9vdDp4";
 const ANN_PASSWORD: &str = "Basic YW5uOmE=";
+
+#[test]
+fn an_acknowledged_permission_change_applies_at_once_without_the_event_loop() {
+    let kitchen = Kitchen::open();
+    let ann = Identity::User { name: "ann".into(), proved_at: AuthRevision(u64::MAX) };
+    let ann = kitchen.server.node().on_behalf_of(ann);
+    let decide = |needs| ann.authorize(needs).now_or_never().expect("it does not ask the node");
+    let denied = || Err(AuthRefusal::PermissionDenied.into());
+    assert_eq!(decide(AuthQuestion::IsRoot), denied());
+    let read = Permission { access: Access::Read, range: KeyRange::prefix("soup/") };
+    for _ in 0..10 {
+        let revoke = json!({ "name": "ann", "role": "cook" });
+        kitchen.ask("/v3/auth/user/revoke", &revoke, &kitchen.root);
+        assert_eq!(decide(AuthQuestion::IsPermitted(read.clone())), denied());
+        let grant = json!({ "user": "ann", "role": "cook" });
+        kitchen.ask("/v3/auth/user/grant", &grant, &kitchen.root);
+        assert_eq!(decide(AuthQuestion::IsPermitted(read.clone())), Ok(()));
+    }
+}

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::secret_tables::SECRET_TABLES;
 use synod_base::Wire;
+use synod_base::secret_tables::SECRET_TABLES;
 use synod_jobs::framing::pair_into;
 use synod_jobs::input::{InputFile, InputStore};
 use synod_jobs::{Framing, InputFormat, JobError, Progress};

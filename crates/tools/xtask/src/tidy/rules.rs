@@ -178,6 +178,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-client/src/select.rs", &["clock"], "a time is one of the choices"),
     ("synod-client/src/remote/", &["clock", "sockets"], "a client of another process"),
     ("synod-client/src/remote/retry.rs", &["randomness"], "seeds the jitter; no node sees it"),
+    ("synod-client/src/single_node.rs", &["clock"], "polls the leadership"),
     ("synod-client/src/session.rs", &["clock"], "when to renew; no node sees it"),
     ("synod-jobs/src/local/", &["files", "threads"], "the runner inside one process"),
     ("synod-jobs/src/local/mod.rs", &["randomness"], "a seed that a hostile input does not know"),

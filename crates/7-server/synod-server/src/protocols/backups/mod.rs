@@ -29,33 +29,19 @@ use schedule::Scheduler;
 use status::BackupStatus;
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
-    let (node, mut stop) = (context.node.clone(), context.stop.clone());
-    let backups =
-        Backups::new(context.engine.clone(), node.clone(), context.tables.clone(), stop.clone());
+    let (node, stop) = (context.node.clone(), context.stop.clone());
+    let backups = Backups::new(context.engine.clone(), node.clone(), context.tables.clone(), stop);
     let (kv, schedule) = (Embedded::new(node.clone()), context.extra.backups.clone());
     let status =
         context.metrics.with(|registry| BackupStatus::new(&kv, schedule.as_ref(), registry));
-    let scheduler = schedule.map(|schedule| Scheduler {
-        schedule,
-        kv,
-        backups: backups.clone(),
-        status: status.clone(),
-    });
-    let task = async move {
-        let scheduled = async {
-            match scheduler {
-                Some(scheduler) => scheduler.run().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            () = scheduled => {}
-            () = status.update_metrics() => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    };
-    let routes = Router::new().route(BACKUP_PATH, post(answer)).with_state((node, backups));
-    Some(Service::new(routes).with_task(task))
+    let mut service = Service::default();
+    if let Some(schedule) = schedule {
+        let scheduler =
+            Scheduler { schedule, kv, backups: backups.clone(), status: status.clone() };
+        service = service.with_background(context, scheduler.run());
+    }
+    service.routes = Router::new().route(BACKUP_PATH, post(answer)).with_state((node, backups));
+    Some(service.with_background(context, async move { status.update_metrics().await }))
 }
 
 async fn answer(

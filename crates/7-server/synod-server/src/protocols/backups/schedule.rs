@@ -1,13 +1,15 @@
 //! Takes a backup whenever the last scheduled one is older than the interval. A lock in the key-value store
 //! selects one of the nodes that have a schedule. If that node fails, the next one takes the backup.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use synod_archive::{
     BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, PARTIAL_BACKUP_KEY,
     Trigger,
 };
-use synod_client::{ClientError, Embedded, Kv, OwnershipError, Session};
+use synod_client::single_node::while_locked;
+use synod_client::{ClientError, Embedded, Kv, OwnershipError};
 use synod_state::kv::Change;
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
@@ -66,21 +68,19 @@ impl Scheduler {
         Ok(if wait > self.schedule.interval.saturating_mul(2) { Duration::ZERO } else { wait })
     }
 
-    /// Takes the backup, unless another node is doing so or has just done so.
+    /// Takes the backup, unless another node does so first.
     async fn take_turn(&self) -> Result<(), ScheduleError> {
-        let session = Session::open(&self.kv, LOCK_TTL_SECONDS).await?;
-        let result = async {
-            if session.try_lock(LOCK_NAME).await?.is_some()
-                && self.time_until_due().await?.is_zero()
-            {
-                self.take_backup().await?;
-            }
-            Ok(())
-        };
-        let result = result.await;
-        // Otherwise the lease expires.
-        drop(session.close().await);
-        result
+        let has_started = AtomicBool::new(false);
+        let mut backup = Box::pin(async {
+            has_started.store(true, Relaxed);
+            if self.time_until_due().await?.is_zero() { self.take_backup().await } else { Ok(()) }
+        });
+        match while_locked(&self.kv, LOCK_NAME, LOCK_TTL_SECONDS, &mut backup).await {
+            // A backup that has lost the lock is still valid, and its thread cannot be cancelled.
+            Err(_) if has_started.load(Relaxed) => backup.await,
+            Err(OwnershipError::SessionLost) => Ok(()),
+            result => result?,
+        }
     }
 
     async fn take_backup(&self) -> Result<(), ScheduleError> {

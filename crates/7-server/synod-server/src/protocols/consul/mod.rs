@@ -92,17 +92,15 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let routes = Router::new().route("/v1/{*rest}", any(serve)).route("//v1/{*rest}", any(serve));
     let routes = routes.route(Endpoint::PROMETHEUS, any(serve)).with_state(consul.clone());
     let routes = context.apis.count_http("consul", routes, is_blocking_query);
-    let mut stop = context.stop.clone();
     let options = PortOptions { name: "Consul port", ..context.port_options.clone() };
     let own_routes = preconditions::enforce(routes.clone());
     let own_port = context.serve_http(options, own_routes, sockets.take_tcp(&LISTENER))?;
-    Ok(Service::new(routes).merge(own_port).with_task(async move {
+    Ok(Service::new(routes).merge(own_port).with_background(context, async move {
         tokio::select! {
-                    _ = stop.wait_for(|stop| *stop) => {}
-                    () = consul.service_queries.run() => {}
-                    () = consul.kv_queries.run() => {}
-                    () = consul.track_leader_loss() => {}
-                    () = consul.end_lost_sessions() => {}
+            () = consul.service_queries.run() => {}
+            () = consul.kv_queries.run() => {}
+            () = consul.track_leader_loss() => {}
+            () = consul.end_lost_sessions() => {}
         }
     }))
 }

@@ -13,6 +13,7 @@ use synod_api::consul::{
 };
 use synod_base::LeaseId;
 use synod_client::Kv;
+use synod_client::single_node::while_leader;
 use synod_registry::Catalog;
 use synod_state::auth::Access;
 use tokio::time::sleep;
@@ -111,8 +112,15 @@ impl Consul {
         Ok(Some(self.kv.lease_grant(LeaseId::NONE, seconds).await?.1.id))
     }
 
-    /// For ever. It sleeps until a session is lost.
+    /// Runs forever. A node does nothing until a session can be lost.
     pub(super) async fn end_lost_sessions(&self) {
+        loop {
+            self.kv_state.wait_for(|all| all.monitored_sessions().first().map(drop)).await;
+            while_leader(self.kv.node(), Box::pin(self.monitor_sessions())).await;
+        }
+    }
+
+    async fn monitor_sessions(&self) {
         loop {
             let seen = self.kv_queries.index(&KvScope::Sessions);
             let mortal = self.kv_state.read(KvState::monitored_sessions);
@@ -123,8 +131,7 @@ impl Consul {
                 () = self.directory.services.wait_for(any_lost), if !mortal.is_empty() => {}
                 () = self.kv_state.wait_for(is_other) => continue,
             }
-            let leads = self.status().await.is_ok_and(|(own, status)| own.member == status.leader);
-            if !leads || self.end_lost(&mortal).await.is_err() {
+            if self.end_lost(&mortal).await.is_err() {
                 sleep(PAUSE).await;
             }
         }
@@ -147,7 +154,7 @@ fn lost<'a>(mortal: &'a [(Arc<Session>, bool)], catalog: &Catalog) -> Vec<&'a Se
 }
 
 const END_BATCH_SIZE: usize = 128;
-/// While another node is to do it, or the store has no answer.
+/// While the store has no answer.
 const PAUSE: Duration = Duration::from_millis(200);
 /// About what one takes in an answer.
 const SESSION_BYTES: usize = 512;

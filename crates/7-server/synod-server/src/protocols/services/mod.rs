@@ -18,23 +18,19 @@ use routes::NodeRoutes;
 use synod_client::Embedded;
 use synod_protocol::{Context, Protocol, Service, Sockets};
 use synod_registry::{Registry, View};
-use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let registry = Registry::new(&Embedded::new(context.node.clone()));
-    let (view, mut stop) = (context.services.clone(), context.stop.clone());
+    let view = context.services.clone();
     let routes = Arc::new(NodeRoutes::new(view.clone()));
     let service = Service::new(xds::routes(context, routes.clone()));
     let name = format!("node {}", context.name);
     let probes = Probes::new(context.check_commands);
-    Ok(service.with_task(async move {
-        tokio::select! {
-            () = route(&registry, &view, &name, &routes) => {}
-            () = check(&registry, &view, probes) => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
+    Ok(service.with_background(context, async move {
+        tokio::join!(route(&registry, &view, &name, &routes), check(&registry, &view, probes));
     }))
 }
 
@@ -52,31 +48,14 @@ async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &
     }
 }
 
-/// On a thread of its own: thousands of connections, handshakes and look-ups of names must not hold up the
-/// node.
+/// The checker has its own task, so that it is restarted after a panic too.
 async fn check(registry: &Registry<Embedded>, view: &View, probes: Probes) {
-    view.wait_for(|all| all.needs_checker().then_some(())).await;
     loop {
         let (registry, view, probes) = (registry.clone(), view.clone(), probes.clone());
-        let (mut on_end, ended) = oneshot::channel();
-        let body = move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = match runtime {
-                Ok(runtime) => runtime,
-                Err(error) => return drop(on_end.send(error.to_string())),
-            };
-            runtime.block_on(async {
-                tokio::select! {
-                    error = registry.check(&view, probes) => drop(on_end.send(error.to_string())),
-                    () = on_end.closed() => {}
-                }
-            });
-            runtime.shutdown_background();
-        };
-        let why = match std::thread::Builder::new().name("synod-checks".into()).spawn(body) {
-            Ok(_) => ended.await.unwrap_or_else(|_| "the health check thread panicked".to_owned()),
-            Err(error) => error.to_string(),
-        };
+        let mut task = JoinSet::new();
+        task.spawn(async move { registry.check(&view, probes).await.to_string() });
+        let Some(ended) = task.join_next().await else { return };
+        let why = ended.unwrap_or_else(|panic| panic.to_string());
         tracing::warn!(
             "service health checks are paused on this node and will be restarted: {why}"
         );

@@ -24,7 +24,7 @@ use metered::MeteredRouter;
 pub(super) const PROTOCOL: Protocol = Protocol { settings: SETTINGS, ..Protocol::new(start) };
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
-    let (router, mut stop) = (context.tables.clone(), context.stop.clone());
+    let router = context.tables.clone();
     let counters = context.apis.counters("tables");
     let api = TableApi {
         node: context.node.clone(),
@@ -35,13 +35,9 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     };
     let healing = healing(&context.settings);
     let mut events = Events::new(context);
+    let reconciler = reconcile_with(router, healing, move |event| events.report(event));
     let routes = http::routes().route(ASK_PATH, post(grpc::answer));
-    Ok(Service::new(routes.with_state(Arc::new(api))).with_task(async move {
-        tokio::select! {
-            () = reconcile_with(router, healing, |event| events.report(event)) => {}
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
-    }))
+    Ok(Service::new(routes.with_state(Arc::new(api))).with_background(context, reconciler))
 }
 
 /// What the routes share.

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use synod_api::etcd::service::Sender;
-use synod_client::NodeHandle;
 use synod_base::secret_tables::SECRET_TABLES;
+use synod_client::NodeHandle;
 use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;

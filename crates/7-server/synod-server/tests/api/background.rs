@@ -1,0 +1,76 @@
+//! Background tasks, and tasks that run on one node at a time.
+
+use std::future::pending;
+use std::sync::{Arc, LazyLock};
+
+use synod_client::single_node::{while_leader, while_locked};
+use synod_client::{Embedded, Kv, OwnershipError, Session};
+use synod_server::protocol::{Protocol, Service};
+use synod_server::{ExtraOptions, Server, ServerOptions};
+use synod_state::kv::{DeleteRangeRequest, KeyRange};
+use tempfile::TempDir;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::common::{PATIENCE, lone_server};
+
+#[tokio::test]
+async fn a_protocol_runs_a_task_on_the_leader_off_the_event_loop_until_the_server_stops() {
+    static STARTED: LazyLock<Arc<Notify>> = LazyLock::new(Arc::default);
+    let (data, mut extra) = (TempDir::new().unwrap(), ExtraOptions::default());
+    extra.protocols.push(Protocol::new(|context, _| {
+        let (node, started) = (context.node.clone(), STARTED.clone());
+        let task = async move {
+            assert_eq!(std::thread::current().name(), Some("background"));
+            started.notify_one();
+            pending::<()>().await;
+        };
+        Ok(Service::default().with_background(context, async move {
+            while_leader(&node, task).await;
+        }))
+    }));
+    let server = Server::start_with(ServerOptions::new(data.path(), "n1"), extra).unwrap();
+    timeout(PATIENCE, STARTED.notified()).await.unwrap();
+    assert_eq!(Arc::strong_count(&STARTED), 2);
+    server.stop().unwrap();
+    assert_eq!(Arc::strong_count(&STARTED), 1);
+}
+
+/// Nodes of the previous release take their locks through a `Session`.
+#[tokio::test]
+async fn a_locked_task_and_a_session_exclude_each_other() {
+    let data = TempDir::new().unwrap();
+    let server = lone_server(data.path());
+    let kv = Embedded::new(server.node().clone());
+    let other = Session::open(&kv, 600).await.unwrap();
+    assert_eq!(
+        while_locked(&kv, b"task", 600, other.try_lock(b"task")).await.unwrap().unwrap(),
+        None
+    );
+
+    let held = other.try_lock(b"task").await.unwrap().expect("the task has released the lock");
+    let task = while_locked(&kv, b"task", 600, kv.get(held.key));
+    let release = async {
+        // More round trips than a task needs to take a free lock.
+        for _ in 0..10 {
+            Session::open(&kv, 600).await.unwrap();
+        }
+        other.close().await.unwrap();
+    };
+    let (seen, ()) = tokio::join!(task, release);
+    assert_eq!(seen.unwrap().unwrap().1, None);
+}
+
+#[tokio::test]
+async fn a_task_is_dropped_when_its_lock_is_deleted() {
+    let data = TempDir::new().unwrap();
+    let server = lone_server(data.path());
+    let kv = Embedded::new(server.node().clone());
+    let task = async {
+        let all = DeleteRangeRequest { range: KeyRange::prefix("task/"), prev_kv: false };
+        kv.delete(all).await.unwrap();
+        pending::<()>().await;
+    };
+    let ended = timeout(PATIENCE, while_locked(&kv, b"task", 600, task)).await.unwrap();
+    assert!(matches!(ended, Err(OwnershipError::SessionLost)), "{ended:?}");
+}
