@@ -20,7 +20,7 @@ pub mod barrier {
     pub use synod_client::barrier::{BarrierError, wait};
 }
 
-/// Channels between processes.
+/// Bounded FIFO channels between processes. A message is lost if its receiver crashes.
 pub mod channel {
     pub use synod_client::channel::{Channel, ChannelError};
 }
@@ -54,7 +54,8 @@ pub mod ids {
     };
 }
 
-/// Exclusive and shared locks.
+/// Exclusive and shared locks. An owner that pauses can lose its lock without knowing, so it should write
+/// through [`LockHeld::fence`](lock::LockHeld::fence).
 pub mod lock {
     pub use synod_client::lock::{
         LockHeld, OwnershipError, acquire, lock, lock_all, lock_shared, lost, release, release_key,

@@ -7,7 +7,7 @@ pub use synod_server::{
     MAX_PARTITION_THREADS, OptionsError, ReadyInfo, RedisMode, Rules, Server, ServerError,
     ServerOptions, SubmitError, Timing, TlsError, TlsOptions, TlsRules, TlsVersion, WorkerOptions,
     WorkerReady, cancel_job, fix_topic_offsets, follow_job, local_stores, local_stores_with,
-    read_job, read_jobs, retry_job, retry_job_with, run, run_with, run_worker, submit, submit_job,
+    retry_job, retry_job_with, run, run_with, run_worker, submit, submit_job,
     submit_job_with, submit_with, wait_for_job,
 };
 
@@ -29,9 +29,9 @@ pub mod settings {
 pub use synod_server::{
     API_VERSION, BackupRestore, BackupRestoreError, Bump, HashCheck, PROTOCOLS, Probes,
     RecoverError, RestoreFailure, RestoreOptions, Restored, RestoredBackup, SaveError,
-    SnapshotError, SnapshotStatus, WalDirError, is_repair_pending, recover, recover_for, restore,
-    restore_backup, restore_with, run_and_tell, save_snapshot, set_wal_dir, snapshot_status,
-    stores_of_job,
+    SnapshotError, SnapshotStatus, WalDirError, is_repair_pending, read_job, read_jobs, recover,
+    recover_for, restore, restore_backup, restore_with, run_and_tell, save_snapshot, set_wal_dir,
+    snapshot_status, stores_of_job,
 };
 
 #[doc(hidden)]

@@ -2,18 +2,18 @@
 //! remote cluster, and [`Router`] for the node in this process.
 
 pub use synod_tables::{
-    Expect, GroupId, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_PARTITIONS, MAX_TXN_BYTES,
-    MAX_TXN_STEPS, MAX_VALUE_BYTES, Page, Partition, Router, Scheme, Settings, Span, Splitting,
-    Summary, Table, TableChange, TableError, Tables, Txn, TxnResult,
+    ConsensusReport, Expect, GroupId, Handover, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_PARTITIONS,
+    MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page, Partition, Router, Scheme, Settings,
+    SiteChange, Span, Splitting, Summary, Table, TableChange, TableConsensus, TableError, Tables,
+    Txn, TxnResult,
 };
 
 #[doc(hidden)]
 pub use synod_tables::{
     ASK_PATH, Ask, CATALOG_PREFIX, COORDINATOR_TABLE, Capture, CapturedPartition, Catalog,
-    ConsensusProtocol, ConsensusReport, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, GroupStatus, Handover,
-    Healing, HostReport, Ledger, MAX_ASK_BYTES, Move, NewTopic, Overview, REDIS_TABLE,
-    REPAIRS_PREFIX, REPLACED_PREFIX, ReconcilerEvent, Removed, ReplicaReport, Reply, Report,
-    RestoredCatalog, Section, Site, SiteChange, Standing, Survey, TOPIC_PREFIX, TableConsensus,
-    TableProtocols, TopicCatalog, TopicConfig, hash_of, keep, placement, reconcile, reconcile_with,
-    ring,
+    ConsensusProtocol, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, GroupStatus, Healing, HostReport,
+    Ledger, MAX_ASK_BYTES, Move, NewTopic, Overview, REDIS_TABLE, REPAIRS_PREFIX, REPLACED_PREFIX,
+    ReconcilerEvent, Removed, ReplicaReport, Reply, Report, RestoredCatalog, Section, Site,
+    Standing, Survey, TOPIC_PREFIX, TableProtocols, TopicCatalog, TopicConfig, hash_of, keep,
+    placement, reconcile, reconcile_with, ring,
 };

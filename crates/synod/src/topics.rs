@@ -13,10 +13,10 @@ pub use synod_topics::{CALL_PATH, MAX_CALL_BYTES, group_permission_key, topic_pe
 pub mod kafka {
     #[doc(hidden)]
     pub use synod_topics::kafka::{
-        APIS, Api, ErrorCode, Field, MAX_UNCOMPRESSED_BYTES, MalformedMessage, Reader, Record,
-        RecordRef, Records, RequestHeader, Writer, batch, decode_response, encode_request,
+        APIS, Api, ErrorCode, Field, MAX_UNCOMPRESSED_BYTES, Reader, Record, Records,
+        RequestHeader, Writer, batch, decode_response, encode_request,
     };
-    pub use synod_topics::kafka::{Compression, KafkaError, Request};
+    pub use synod_topics::kafka::{Compression, KafkaError, MalformedMessage, RecordRef, Request};
     /// Requests and responses, named as in Kafka's protocol guide.
     pub mod messages {
         pub use synod_topics::kafka::messages::{

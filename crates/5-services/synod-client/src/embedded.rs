@@ -63,6 +63,7 @@ pub struct NodeHandle {
     memory: MemoryBudget,
 }
 
+#[doc(hidden)]
 impl NodeHandle {
     /// A handle, and the receiver for the loop that drives the node. `inbox_size` is in messages.
     #[must_use]

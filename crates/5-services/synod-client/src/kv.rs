@@ -62,6 +62,7 @@ pub struct WatchBatch {
 /// No implementation retries a write whose outcome is unknown.
 pub trait Kv: Clone + Send + Sync + 'static {
     /// The cluster time inside a node, and the system clock elsewhere.
+    #[doc(hidden)]
     fn cluster_clock(&self) -> ClusterClock {
         ClusterClock::default()
     }

@@ -18,6 +18,7 @@ pub const PERMISSION_PREFIX: &str = "synod/fs/";
 /// Carries a call to a node.
 pub trait Transport: Send + Sync {
     /// Returns an encoded `Result<T, FileError>`. It must not resend a call that changes files.
+    #[doc(hidden)]
     fn send(&self, call: Call) -> BoxFuture<'_, Result<Bytes, FileError>>;
 
     /// Whether calls cross a network, which may be slow.

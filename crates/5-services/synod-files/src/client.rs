@@ -135,6 +135,7 @@ impl Files {
     }
 
     /// Sends one call, and repeats it after transient errors where that is safe.
+    #[doc(hidden)]
     pub async fn call<T: Wire>(&self, call: Call) -> Result<T, FileError> {
         call.check()?;
         let (mut failed_at, mut unknown) = (None, None);

@@ -52,6 +52,7 @@ pub struct Counters {
     /// Counters defined by the job's functions.
     pub user: BTreeMap<String, u64>,
     #[serde(skip)]
+    #[doc(hidden)]
     pub name_bytes: NameBytes,
 }
 

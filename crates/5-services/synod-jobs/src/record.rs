@@ -39,6 +39,7 @@ pub struct Block<'b> {
     pub framing: &'b Framing,
     /// The offsets of records to skip. `Some` means that an attempt has failed, so the block must be mapped
     /// record by record even if none of them is in it.
+    #[doc(hidden)]
     pub skips: Option<&'b SkipList>,
     /// What to do with records longer than so many bytes, if there are any.
     pub long: Option<(LongRecords, usize)>,

@@ -109,6 +109,7 @@ pub struct JobSpec {
     pub after: Vec<JobId>,
     /// The files that come with the job, as its submission to a cluster has stored them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub sent: Option<FilePack>,
     /// The local paths of the shipped files, by the names that tasks see. Other files are read from the
     /// paths in the options. Never serialized.

@@ -21,6 +21,7 @@ type Result<T> = std::result::Result<T, TableError>;
 /// method names differ from those of `Kv`, because one client implements both.
 pub trait Tables: Clone + Send + Sync + 'static {
     /// Sends a request. All other methods are built on this one.
+    #[doc(hidden)]
     fn ask(&self, ask: Ask) -> impl Future<Output = Result<Reply>> + Send;
 
     /// The value of a row.
@@ -164,6 +165,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
     }
 
     /// The replicas with missing or corrupt data, on the nodes that respond.
+    #[doc(hidden)]
     fn quarantined(&self) -> impl Future<Output = Result<Vec<QuarantinedReplica>>> + Send {
         async move {
             match self.ask(Ask::Quarantined).await? {
@@ -175,6 +177,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
 
     /// Gives up the data of a partition of which no copy is left, and returns what it was. A dry run changes
     /// nothing. Files that lose data keep their paths until the caller removes them.
+    #[doc(hidden)]
     fn give_up(
         &self,
         table: &str,
@@ -190,6 +193,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
     }
 
     /// Returns the catalog and the state of every node's replicas.
+    #[doc(hidden)]
     fn overview(&self) -> impl Future<Output = Result<Overview>> + Send {
         async {
             match self.ask(Ask::Overview).await? {

@@ -23,6 +23,7 @@ impl Uuids {
     }
 
     /// Like [`Uuids::next`], at this time in milliseconds since 1970.
+    #[doc(hidden)]
     pub fn next_at(&self, now_ms: u64) -> Option<String> {
         let mut random = [0; 8];
         let rng: &dyn SecureRandom = provider().secure_random;

@@ -10,6 +10,7 @@ use super::login::Channel;
 use super::{MAX_RESPONSE_BYTES, Remote, RetryPolicy};
 use crate::error::ClientError;
 
+#[doc(hidden)]
 impl Remote {
     /// Calls the unary method at `path`. An error from `read` is treated as an error of the endpoint.
     /// Unless `only_reads` is set, the request is retried only if it certainly was not applied.
@@ -32,9 +33,7 @@ impl Remote {
         };
         self.send_and_read(policy, call, read).await
     }
-}
 
-impl Remote {
     /// Calls the server-streaming method at `path`, which must change nothing. It fails over only until the
     /// stream has started.
     pub async fn call_streaming(

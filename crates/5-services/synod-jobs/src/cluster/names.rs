@@ -91,6 +91,7 @@ impl WorkerId {
     }
 }
 
+#[doc(hidden)]
 impl JobId {
     /// The prefix of this job's records.
     pub fn prefix(&self) -> String {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 pub use crate::report::*;
 
+#[doc(hidden)]
 impl JobReport {
     /// The report of a job as it is now; `workers` are those that are registered.
     pub fn of<'v>(

@@ -109,6 +109,7 @@ impl Section {
     }
 }
 
+#[doc(hidden)]
 impl Router {
     /// Captures all partitions at the moment at which it calls `view_store`. This node's key-value store is
     /// up to date then. `first_id` must be random.

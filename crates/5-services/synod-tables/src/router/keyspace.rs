@@ -12,6 +12,7 @@ use super::retry::call_result;
 use crate::error::{TableError, ensure};
 use crate::table::{REDIS_TABLE, Scheme, Table};
 
+#[doc(hidden)]
 impl Router {
     /// The Redis table, from the cache unless `refresh` is set.
     pub async fn keyspace(&self, refresh: bool) -> Result<Arc<Table>, TableError> {

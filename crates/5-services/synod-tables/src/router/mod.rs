@@ -50,6 +50,7 @@ struct RouteCache {
 impl Router {
     /// The cluster time of its node.
     #[must_use]
+    #[doc(hidden)]
     pub fn clock(&self) -> &synod_client::ClusterClock {
         self.kv.node().clock()
     }
@@ -62,12 +63,14 @@ impl Router {
 
     /// Whether this node lacks changes to the key-value store that its cluster committed seconds ago. What
     /// it knows locally must then not be served as current. It is false without a leader.
+    #[doc(hidden)]
     pub async fn is_behind(&self) -> bool {
         self.roster().await.is_ok_and(|view| view.is_behind)
     }
 
     /// The memory budget of the router's node.
     #[must_use]
+    #[doc(hidden)]
     pub fn memory(&self) -> &MemoryBudget {
         self.kv.node().memory()
     }

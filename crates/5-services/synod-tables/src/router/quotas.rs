@@ -43,6 +43,7 @@ struct State {
     survey_count: u64,
 }
 
+#[doc(hidden)]
 impl Router {
     /// Sets or removes a quota. Other nodes enforce it within a second.
     pub async fn set_quota(

@@ -98,6 +98,7 @@ impl Records {
     }
 }
 
+#[doc(hidden)]
 impl Router {
     /// The table as it is now, with the revision of its record.
     pub(super) async fn read_table(&self, name: &str) -> Result<(Revision, Table), TableError> {

@@ -37,6 +37,7 @@ pub(crate) struct Source {
     borders: Vec<FilePrefix>,
 }
 
+#[doc(hidden)]
 impl Router {
     /// The groups of a node's quarantined replicas, each with the reason. `None` if it does not respond.
     pub async fn quarantined_on(&self, node: NodeId) -> Option<Vec<(GroupId, String)>> {

@@ -17,6 +17,7 @@ use crate::error::{TableError, ensure};
 use crate::overview::Overview;
 use crate::table::TableChange;
 
+#[doc(hidden)]
 impl Router {
     pub(super) async fn set_coordination_protocol(
         &self,

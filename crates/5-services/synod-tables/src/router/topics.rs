@@ -37,6 +37,7 @@ pub struct NewTopic {
     pub config: TopicConfig,
 }
 
+#[doc(hidden)]
 impl Router {
     /// Reads the catalog, linearizably. `None` if it still has the revision `known`.
     pub async fn read_topics(

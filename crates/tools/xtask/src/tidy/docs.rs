@@ -89,7 +89,7 @@ fn declarations<'a>(file: &'a Source, prefix: &'a str) -> impl Iterator<Item = &
 }
 
 /// The name of the `pub` function, type, trait or constant that this line declares.
-fn public_item(line: &str) -> Option<&str> {
+pub fn public_item(line: &str) -> Option<&str> {
     const KEYWORDS: [&str; 9] =
         ["async", "const", "enum", "fn", "static", "struct", "trait", "type", "unsafe"];
     let mut words = words(line.strip_prefix("pub ")?);

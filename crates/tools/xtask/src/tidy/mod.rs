@@ -1,11 +1,13 @@
 //! Project rules that rustc, rustfmt and clippy cannot check.
 //!
-//! `source` reads the files and identifies test code. `rules` checks lines, `docs` doc comments,
-//! `dependencies` the manifests, and `architecture` ARCHITECTURE.md. Long files only cause a warning.
+//! `source` reads the files and identifies test code. `rules` checks lines, `docs` doc comments, `exports` the
+//! library's names, `dependencies` the manifests, and `architecture` ARCHITECTURE.md. Long files only cause
+//! a warning.
 
 mod architecture;
 mod dependencies;
 mod docs;
+mod exports;
 mod rules;
 mod source;
 
@@ -18,6 +20,7 @@ pub fn tidy(root: &Path) -> Result<()> {
     let files = source::read_all(root)?;
     let mut violations = rules::violations(&files);
     violations.extend(docs::violations(&files));
+    violations.extend(exports::violations(&files));
     let manifests = dependencies::read_manifests(root)?;
     violations.extend(dependencies::violations(&manifests));
     violations.extend(dependencies::feature_violations(&manifests));
