@@ -7,8 +7,8 @@ pub use synod_server::{
     MAX_PARTITION_THREADS, OptionsError, ReadyInfo, RedisMode, Rules, Server, ServerError,
     ServerOptions, SubmitError, Timing, TlsError, TlsOptions, TlsRules, TlsVersion, WorkerOptions,
     WorkerReady, cancel_job, fix_topic_offsets, follow_job, local_stores, local_stores_with,
-    retry_job, retry_job_with, run, run_with, run_worker, submit, submit_job,
-    submit_job_with, submit_with, wait_for_job,
+    retry_job, retry_job_with, run, run_with, run_worker, submit, submit_job, submit_job_with,
+    submit_with, wait_for_job,
 };
 
 /// The built-in settings, for [`Builder::set`]. Each is a flag of `synod server`.

@@ -18,8 +18,8 @@ pub fn print_key_value(out: &mut impl Write, kv: &KeyValue, values: bool) -> io:
     Ok(())
 }
 
-/// A key as a JSON object on one line.
-pub fn print_json(out: &mut impl Write, object: &Map<String, Value>) -> io::Result<()> {
+/// Prints a JSON object on one line.
+pub fn print_json(out: &mut impl Write, object: &impl serde::Serialize) -> io::Result<()> {
     serde_json::to_writer(&mut *out, object)?;
     out.write_all(b"\n")
 }

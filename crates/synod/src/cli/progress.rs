@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use synod::jobs::cluster::status::phase_name;
 use synod::jobs::{Estimate, Forecast, Phase, Snapshot};
 
 use super::output;
@@ -141,17 +142,6 @@ fn drawn(fraction: f64, width: usize) -> String {
     let full = ((fraction * width as f64) as usize).min(width);
     let head = if full < width { ">" } else { "" };
     format!("{:width$}", "=".repeat(full) + head)
-}
-
-/// What a phase is called.
-pub fn phase_name(phase: Phase) -> &'static str {
-    match phase {
-        Phase::Planning => "planning",
-        Phase::Map => "map",
-        Phase::Reduce => "reduce",
-        Phase::Commit => "commit",
-        Phase::Done => "done",
-    }
 }
 
 /// The most important first: what does not fit into a narrow window is cut off by it.

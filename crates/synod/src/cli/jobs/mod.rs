@@ -17,7 +17,7 @@ use synod::server::{Cancelling, SubmitError, cancel_job, read_jobs, retry_job};
 
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
-use super::output::{self, plain};
+use super::output::{self, plain, print_json};
 use super::{Outcome, parse};
 
 /// List, inspect, cancel and retry the jobs of a cluster
@@ -216,11 +216,6 @@ fn failure(error: SubmitError) -> Failure {
         SubmitError::Job(error) => error.into(),
         SubmitError::Cluster(error) => error.into(),
     }
-}
-
-fn print_json(out: &mut impl Write, value: &impl serde::Serialize) -> io::Result<()> {
-    serde_json::to_writer(&mut *out, value)?;
-    out.write_all(b"\n")
 }
 
 /// This machine's clock, milliseconds since 1970.

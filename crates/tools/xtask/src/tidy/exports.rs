@@ -98,7 +98,9 @@ impl Check<'_> {
         }
         // A released type cannot change, even if it gets a second path.
         let first_path = origin.replacen("synod_protocol", "synod_server::protocol", 1);
-        if is_constant || self.released.contains(path) || self.released.contains(&first_path.replacen('_', "::", 1))
+        if is_constant
+            || self.released.contains(path)
+            || self.released.contains(&first_path.replacen('_', "::", 1))
         {
             return Ok(());
         }
@@ -134,7 +136,8 @@ fn can_grow(before: &str, item: &str) -> bool {
     if !item.starts_with("pub struct ") {
         return !item.starts_with("pub enum ");
     }
-    let is_private = |field: &str| field.starts_with(char::is_alphabetic) && !field.starts_with("pub ");
+    let is_private =
+        |field: &str| field.starts_with(char::is_alphabetic) && !field.starts_with("pub ");
     let header = item.lines().next().unwrap_or(item);
     if header.ends_with([';', '}']) {
         return header.split_once('(').is_some_and(|(_, fields)| !fields.contains("pub "));
@@ -157,16 +160,19 @@ fn released_paths(files: &[Source]) -> BTreeSet<String> {
     for file in files.iter().filter(|file| file.path.contains("/released/names_")) {
         let list = file.text.split("\npaths! {").nth(1).and_then(|rest| rest.split('}').next());
         for (module, names) in list.unwrap_or("").split(';').filter_map(|e| e.split_once(": ")) {
-            paths.extend(names.split(',').map(|name| format!("{}::{}", module.trim(), name.trim())));
+            paths
+                .extend(names.split(',').map(|name| format!("{}::{}", module.trim(), name.trim())));
         }
-        let single = file.text.lines().filter_map(|l| l.strip_prefix("use ")?.strip_suffix(" as _;"));
+        let single =
+            file.text.lines().filter_map(|l| l.strip_prefix("use ")?.strip_suffix(" as _;"));
         paths.extend(single.map(str::to_owned));
     }
     paths
 }
 
 const NOT_AN_ITEM: &str = "export single items in a flat list, not a crate, a module or a glob";
-const NOT_RELEASED: &str = "only released names may be hidden; import it from its own crate instead";
+const NOT_RELEASED: &str =
+    "only released names may be hidden; import it from its own crate instead";
 const CANNOT_GROW: &str = "a new exported type needs #[non_exhaustive] or a private field";
 
 #[cfg(test)]

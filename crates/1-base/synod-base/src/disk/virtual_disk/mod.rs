@@ -54,7 +54,6 @@ impl VirtualDisk {
             next_inode: 0,
             directories: BTreeMap::from([(String::new(), Directory::default())]),
             capacity_bytes: None,
-            read_only: false,
             armed: Vec::new(),
             counts: FaultCounts::default(),
         };
@@ -79,11 +78,6 @@ impl VirtualDisk {
     /// Limits the sum of all file lengths; `None` lifts the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock().capacity_bytes = bytes;
-    }
-
-    /// Makes every change fail with `EROFS`, as file systems do after a metadata error.
-    pub fn set_read_only(&self, read_only: bool) {
-        self.lock().read_only = read_only;
     }
 
     /// Sum of all file lengths, in bytes.
@@ -171,7 +165,6 @@ impl Disk for VirtualDisk {
     fn create_dir_all(&self, dir: &str) -> io::Result<()> {
         let mut state = self.lock();
         if !state.directories.contains_key(dir) {
-            state.check_writable()?;
             let ends = dir.match_indices('/').map(|(at, _)| at).chain([dir.len()]);
             for end in ends {
                 state.directories.entry(dir[..end].to_owned()).or_default();
@@ -182,7 +175,6 @@ impl Disk for VirtualDisk {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.lock();
-        state.check_writable()?;
         let inode = state.lookup(from)?;
         let ((from_dir, from_name), (to_dir, to_name)) = (split(from), split(to));
         if from_dir == to_dir {
@@ -197,7 +189,6 @@ impl Disk for VirtualDisk {
 
     fn hard_link(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.lock();
-        state.check_writable()?;
         if state.lookup(to).is_ok() {
             return Err(Errno::EXIST.into());
         }
@@ -208,7 +199,6 @@ impl Disk for VirtualDisk {
 
     fn remove(&self, path: &str) -> io::Result<()> {
         let mut state = self.lock();
-        state.check_writable()?;
         state.lookup(path)?;
         let (dir, name) = split(path);
         state.directory(dir)?.unlink(name);
@@ -217,7 +207,6 @@ impl Disk for VirtualDisk {
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let mut state = self.lock();
-        state.check_writable()?;
         if state.trigger(DiskFault::SyncError) {
             return Err(Errno::IO.into());
         }
@@ -268,7 +257,6 @@ impl DiskFile for VirtualFile {
 
     fn set_len(&mut self, bytes: u64) -> io::Result<()> {
         let mut state = self.state()?;
-        state.check_writable()?;
         let len = state.inode(self.inode).len();
         if bytes > len && state.free_bytes() < bytes - len {
             state.counts.no_space += 1;
@@ -285,7 +273,6 @@ impl DiskFile for VirtualFile {
             state.inode(self.inode).lose_unsynced();
             return Err(Errno::IO.into());
         }
-        state.check_writable()?;
         state.inode(self.inode).sync();
         Ok(())
     }
@@ -299,7 +286,6 @@ struct State {
     next_inode: u64,
     directories: BTreeMap<String, Directory>,
     capacity_bytes: Option<u64>,
-    read_only: bool,
     armed: Vec<DiskFault>,
     counts: FaultCounts,
 }
@@ -320,7 +306,6 @@ impl State {
     }
 
     fn create(&mut self, path: &str) -> io::Result<InodeId> {
-        self.check_writable()?;
         if self.lookup(path).is_ok() {
             return Err(Errno::EXIST.into());
         }
@@ -335,10 +320,6 @@ impl State {
         Ok(inode)
     }
 
-    fn check_writable(&self) -> io::Result<()> {
-        if self.read_only { Err(Errno::ROFS.into()) } else { Ok(()) }
-    }
-
     /// Whether `fault` is armed; if so, it is used up and counted.
     fn trigger(&mut self, fault: DiskFault) -> bool {
         let Some(at) = self.armed.iter().position(|armed| *armed == fault) else {
@@ -350,7 +331,6 @@ impl State {
     }
 
     fn write(&mut self, id: InodeId, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.check_writable()?;
         if !self.armed.is_empty() {
             if self.trigger(DiskFault::WriteError) {
                 return Err(Errno::IO.into());

@@ -168,14 +168,3 @@ fn every_armed_fault_strikes_once() {
     file.write_at(0, &[9; 100]).unwrap();
     assert_eq!(disk.read("d/f").unwrap().iter().filter(|b| **b == 9).count(), 100);
 }
-
-#[test]
-fn a_read_only_disk_refuses_every_change() {
-    let (disk, mut file) = disk_with_file(1);
-    disk.set_read_only(true);
-    assert!(file.write_at(0, b"x").is_err());
-    assert!(disk.open("d/g", OpenMode::CreateNew).is_err());
-    assert!(disk.rename("d/f", "d/g").is_err());
-    assert!(disk.remove("d/f").is_err());
-    assert!(disk.list("d").is_ok());
-}
