@@ -21,6 +21,12 @@ pub const TABLES_MAX: usize = 256;
 /// Entries of a select list, `GROUP BY` or `ORDER BY`, and columns added for merging.
 pub const COLUMNS_MAX: usize = 4096;
 
+/// The text that aliases and positions stand for, as a multiple of the statement.
+pub const EXPANSION_RATIO_MAX: usize = 8;
+
+/// Allowed in addition to that.
+pub const EXPANSION_BYTES_FREE: usize = 64 << 10;
+
 /// The longest `BETWEEN` whose keys are looked up one by one under modulo or hash.
 pub const ENUMERATED_KEYS_MAX: i128 = 16;
 

@@ -10,7 +10,7 @@ use super::planner::{Result, refuse};
 use super::rewrite::Fragment;
 use super::scope::Scope;
 use crate::ColumnSchema;
-use crate::limits::COLUMNS_MAX;
+use crate::limits::{COLUMNS_MAX, EXPANSION_BYTES_FREE, EXPANSION_RATIO_MAX};
 use crate::merge::{Padding, Slot, SortKey};
 use crate::syntax::{Aggregate, Expr, Op, Operator, Select, Span, TokenKind};
 
@@ -83,6 +83,23 @@ impl<'c> Projection<'c> {
 
     pub fn grouped(&self, expr: &'c Expr) -> Result<&'c Expr> {
         self.scope.grouped(self.planner, self.select, expr).map_or_else(|| self.unclear(expr), Ok)
+    }
+
+    /// Each use of an alias or a position copies its expression, which could take quadratic memory.
+    pub fn check_expansion(&self) -> Result<()> {
+        let Projection { planner, select, .. } = *self;
+        let size = |expr: Option<&Expr>| expr.map_or(0, |expr| expr.span.of(planner.sql).len());
+        let terms = select.group.iter().chain(&select.order).map(|term| &term.expr);
+        let mut bytes: usize = terms.clone().map(|e| size(planner.at_position(select, e))).sum();
+        let mut pending = Vec::from_iter(terms.chain(&select.having));
+        while let Some(expr) = pending.pop() {
+            bytes += size(expr.bare_name().and_then(|name| planner.item_named(select, name)));
+            pending.extend(&expr.args);
+        }
+        if bytes > EXPANSION_BYTES_FREE + EXPANSION_RATIO_MAX * planner.sql.len() {
+            return refuse("it refers too often to long expressions of its select list; simplify it");
+        }
+        Ok(())
     }
 
     fn unclear<T>(&self, expr: &Expr) -> Result<T> {

@@ -101,6 +101,10 @@ impl<'a> Planner<'a, '_> {
                         parameters.push(position as usize);
                         None
                     }
+                    // A space would turn two minus signs into a comment.
+                    Mark::Delimiter if self.sql[..span.start as usize].ends_with(b"--") => {
+                        Some("/**/".into())
+                    }
                     Mark::Delimiter => Some(" ".into()),
                     Mark::Alias(name) if keeps_name || span.end < end => {
                         let name = String::from_utf8_lossy(name.of(self.sql));

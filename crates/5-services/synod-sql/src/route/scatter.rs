@@ -57,6 +57,7 @@ impl<'a> Planner<'a, '_> {
             ..Merge::default()
         };
         let mut projection = Projection::new(self, select, scope);
+        projection.check_expansion()?;
         let mut order = projection.order()?;
         let mut body = Fragment::default();
         let sorted: Vec<Sorted>;

@@ -93,3 +93,12 @@ fn damaged_statements_never_panic() {
         assert!(std::panic::catch_unwind(|| route(&sql, &catalog)).is_ok(), "{sql}");
     }
 }
+
+#[test]
+fn an_alias_is_not_expanded_without_bound() {
+    let select = format!("SELECT CONCAT(name, '{}') AS a FROM users", "x".repeat(10_000));
+    for (count, expected) in [(5, "scatter 01"), (1000, "refused")] {
+        let sql = format!("{select} ORDER BY CONCAT(a{})", ", a".repeat(count));
+        assert_eq!(route(&sql, &catalog()), expected);
+    }
+}

@@ -25,6 +25,10 @@ fn statements_are_rewritten_for_each_shard() {
             "shard1: INSERT INTO events (`id`, `name`) VALUES (100,'a'),(101,'c')\n",
         ),
         ("SELECT id FROM users ORDER BY id DESC LIMIT 5, 10", "ORDER BY 1 DESC LIMIT 15\n"),
+        (
+            "UPDATE app.orders SET total = 1--/*!2*/ WHERE user_id = 1",
+            "1--/**/2  WHERE user_id = 1\n",
+        ),
         ("DROP TABLE settings, users", "shard1: DROP TABLE  users\n"),
     ] {
         let plan = explain(sql.as_bytes(), &catalog()).unwrap();
