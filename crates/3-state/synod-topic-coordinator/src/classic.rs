@@ -292,6 +292,13 @@ impl ClassicGroup {
     }
 
     fn set_state(&mut self, state: State, context: &Context) {
+        let has_leader = self.members.contains_key(&self.leader);
+        assert!(match state {
+            State::Empty => self.state == State::PreparingRebalance && self.is_empty(),
+            State::PreparingRebalance => self.state != state,
+            State::CompletingRebalance => self.state == State::PreparingRebalance && has_leader,
+            State::Stable => self.state == State::CompletingRebalance && has_leader,
+        });
         (self.state, self.state_since_ms.0, self.is_changed.0) = (state, context.now_ms, true);
     }
 

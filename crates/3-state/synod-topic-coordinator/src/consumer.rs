@@ -103,6 +103,7 @@ impl ConsumerGroup {
         self.reconcile(&id, owned.as_ref(), context);
 
         let new = &self.members[&id];
+        debug_assert!(new.assigned.is_disjoint(&new.revoking));
         self.is_changed.0 |= *new != old;
         let knows_assignment = (new.epoch, &new.assigned) == (request.member_epoch, &old.assigned)
             && owned.is_none_or(|owned| owned == new.assigned);

@@ -146,6 +146,7 @@ impl Group {
     }
 
     fn note_changes(&mut self, id: &str, context: &mut Context) {
+        assert!(self.classic.is_empty() || self.consumer.is_empty(), "members share one protocol");
         let flags = [&mut self.classic.is_changed.0, &mut self.consumer.is_changed.0];
         if flags.map(std::mem::take).contains(&true) {
             self.updated_ms = context.wall_clock_ms;

@@ -1,3 +1,5 @@
+mod random_calls;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;

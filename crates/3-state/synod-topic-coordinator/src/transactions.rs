@@ -166,6 +166,13 @@ impl Transaction {
     }
 
     pub(crate) fn set_state(&mut self, state: TxnState, context: &mut Context) {
+        let is_valid = match state {
+            TxnState::Empty => !self.is_open(),
+            TxnState::Ongoing => !matches!(self.state, TxnState::Prepared { .. }),
+            TxnState::Prepared { .. } => self.state == TxnState::Ongoing,
+            TxnState::Complete { commit } => self.state == TxnState::Prepared { commit },
+        };
+        assert!(is_valid, "a transaction cannot go from {:?} to {state:?}", self.state);
         (self.state, self.updated_ms) = (state, context.wall_clock_ms);
         context.changed.insert(Key::Txn(self.id.clone()));
     }

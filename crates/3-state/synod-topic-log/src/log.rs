@@ -156,6 +156,7 @@ impl Log {
         });
         (batch.header.base_offset, segment.modified_ms) = (self.header.end_offset, now_ms);
         self.append_to(&mut segment, batch);
+        assert!(segment.end_offset > self.header.end_offset, "no offset is assigned twice");
         self.header.end_offset = segment.end_offset;
         self.segments.push(segment);
         self.changed_segments.insert(segment.file, Some(segment));
@@ -188,6 +189,7 @@ impl Log {
         let marker = BatchEncoder::marker(producer, commit, now_ms);
         let marker = Batch::parse(&marker).expect("it has just been encoded");
         let marker_offset = self.append_at_end(marker, now_ms);
+        assert!(first_offset < marker_offset, "a marker follows the records of its transaction");
         if !commit {
             let (producer_id, stable_offset) = (producer.id, self.bounds().stable);
             let entry = AbortedTxn { producer_id, first_offset, marker_offset, stable_offset };
@@ -339,6 +341,7 @@ impl Log {
     pub fn bounds(&self) -> Bounds {
         let (start, end) = (self.header.start_offset, self.header.end_offset);
         let stable = self.producers.first_unstable_offset().unwrap_or(end).max(start);
+        assert!(stable <= end, "the start and the last stable offset are within the log");
         Bounds { start, stable, end }
     }
 

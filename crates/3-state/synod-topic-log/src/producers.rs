@@ -92,6 +92,9 @@ impl Producers {
             state.batches.remove(0);
         }
         let (sequence, next_sequence) = (batch.base_sequence, next_sequence(batch));
+        let is_next = state.batches.last().is_none_or(|last| last.next_sequence == sequence);
+        assert!(is_next, "the sequence numbers of one epoch are consecutive");
+        assert_eq!(state.epoch, batch.producer.epoch, "a fenced producer appends nothing");
         state.batches.push(RecentBatch { sequence, next_sequence, offset });
         state.has_written = true;
         if state.is_txn_open && state.txn_first_offset.is_none() {

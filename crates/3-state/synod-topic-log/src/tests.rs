@@ -203,3 +203,29 @@ fn giving_up_an_abort_marker_keeps_the_next_transaction_readable() {
     assert_eq!(losses, [1, 3].map(|first| Loss::Records { first, last: first }));
     assert_eq!(replica.read(0, 1000), Ok(vec![Record { offset: 2, ..Record::default() }]));
 }
+
+#[test]
+fn producers_that_follow_no_protocol_break_no_invariant() {
+    let (mut rng, mut appended) = (Rng::with_seed(1), 0);
+    for _ in 0..60 {
+        let mut replica = Replica::new();
+        for step in 0..60 {
+            let epoch = step / 20 + rng.i16(-1..2);
+            let encoder = by(rng.i64(-1..2), epoch, [0, 0, 1, 2, -1, i32::MAX][rng.usize(..6)]);
+            let encoder = BatchEncoder { is_transactional: rng.bool(), ..encoder };
+            let (producer, txn) = (encoder.producer, step as u64 / 8 + rng.u64(..3));
+            let before = replica.log.bounds();
+            let result = replica.apply(match rng.u8(..8) {
+                0 => Command::BeginTxn { producer, txn, now_ms: 1 },
+                1 => Command::EndTxn { producer, txn, commit: rng.bool(), now_ms: 1 },
+                2 => Command::DeleteBefore(rng.i64(-2..before.end + 2)),
+                _ => Command::Append(append(encoder, &vec![Record::default(); rng.usize(1..3)])),
+            });
+            let after = replica.log.bounds();
+            assert!(after.start >= before.start && after.stable >= before.stable);
+            assert!(result.is_ok() || after.end == before.end);
+            appended += after.end - before.end;
+        }
+    }
+    assert!(appended > 500, "{appended}");
+}

@@ -178,3 +178,44 @@ fn hash(key: &[u8]) -> [u8; 16] {
 /// About 80 MB of memory. The next pass continues with the rest.
 const MAX_KEYS: usize = 2_000_000;
 const STEP_BYTES: usize = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use synod_kafka_wire::Record;
+    use synod_kafka_wire::batch::{BatchEncoder, Producer};
+
+    use super::*;
+
+    #[test]
+    fn compaction_keeps_last_committed_values_new_tombstones_and_abort_markers() {
+        let put = |key: &'static str, value: Option<&'static str>| {
+            let (key, value) = (Some(key.into()), value.map(Bytes::from));
+            BatchEncoder::default().encode(&[Record { key, value, ..Record::default() }])
+        };
+        let marker = |commit| BatchEncoder::marker(Producer { id: 1, epoch: 0 }, commit, 0);
+        let log = [
+            put("a", Some("old")),
+            put("b", Some("deleted")),
+            put("b", None),
+            put("c", None),
+            put("a", Some("last")),
+            put("a", Some("aborted")),
+            marker(false),
+            marker(true),
+        ];
+        let mut pass = Pass { tombstone_offset: 3, ..Pass::default() };
+        for visit in [Pass::note_keys as Visit, Pass::rewrite] {
+            for (offset, bytes) in (0_i64..).zip(&log) {
+                let bytes = [&offset.to_be_bytes()[..], &bytes[8..]].concat();
+                pass.offsets = offset + 1..log.len() as i64;
+                visit(&mut pass, Batch::parse(&bytes).unwrap(), offset == 5).unwrap();
+            }
+        }
+        let output = pass.output.concat();
+        let kept = Batch::all(&output).map(|batch| batch.unwrap().header);
+        let kept = Vec::from_iter(kept.map(|header| (header.base_offset, header.record_count)));
+        // The empty batch lets consumers reach the end.
+        assert_eq!(kept, [(3, 1), (4, 1), (6, 1), (7, 0)]);
+        assert!(pass.has_tombstones);
+    }
+}

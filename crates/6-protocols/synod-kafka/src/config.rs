@@ -199,3 +199,59 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 const MAX_VALUE_BYTES: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Policy {
+        /// That of a topic with these configs.
+        pub(crate) fn with(configs: &[(&str, &str)]) -> Policy {
+            let set = |config, (name, value): &(&str, &str)| change(config, name, SET, value);
+            Policy::new(&configs.iter().try_fold(TopicConfig::new(), set).unwrap())
+        }
+    }
+
+    fn change(
+        config: TopicConfig,
+        name: &str,
+        operation: i8,
+        value: &str,
+    ) -> Result<TopicConfig, ErrorCode> {
+        let change = ConfigChange { name: name.into(), operation, value: Some(value.into()) };
+        changed(config, &[change]).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn every_default_can_be_set_and_invalid_changes_are_rejected() {
+        for (name, default, _) in CONFIGS {
+            assert!(change(TopicConfig::new(), name, SET, default).is_ok(), "{name}");
+        }
+        for (name, operation, value) in [
+            ("retention.ms", SET, "-2"),
+            ("retention.ms", APPEND, "1"),
+            ("retention.msec", DELETE, ""),
+            ("min.cleanable.dirty.ratio", SET, "NaN"),
+            ("cleanup.policy", APPEND, "shred"),
+            ("remote.storage.enable", SET, "true"),
+        ] {
+            let result = change(TopicConfig::new(), name, operation, value);
+            assert_eq!(result, Err(ErrorCode::INVALID_CONFIG), "{name} {value}");
+        }
+    }
+
+    #[test]
+    fn a_list_is_changed_starting_from_its_default() {
+        let mut config = TopicConfig::new();
+        for (operation, value, expected) in [
+            (APPEND, "compact", "delete,compact"),
+            (APPEND, "compact", "delete,compact"),
+            (SUBTRACT, "delete", "compact"),
+            (DELETE, "", "delete"),
+        ] {
+            config = change(config, "cleanup.policy", operation, value).unwrap();
+            assert_eq!(value_of(&config, "cleanup.policy"), expected);
+            assert_eq!(retention_time(&config).is_none(), expected == "compact");
+        }
+    }
+}

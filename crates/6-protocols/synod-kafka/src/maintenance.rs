@@ -166,3 +166,25 @@ fn retained_from(segments: &[Segment], policy: &Policy, now_ms: i64) -> Option<i
 /// After a compaction has failed for a lasting reason.
 const PAUSE_ROUNDS: u64 = 24;
 const INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retention_deletes_only_leading_segments_that_are_beyond_a_limit() {
+        let segments = [(10, 100), (20, -1), (30, 50)].map(|(end_offset, max_timestamp)| {
+            let mut segment = Segment::default();
+            (segment.end_offset, segment.max_timestamp) = (end_offset, max_timestamp);
+            (segment.size_bytes, segment.modified_ms) = (1000, 500);
+            segment
+        });
+        let start =
+            |configs: &[(&str, &str)]| retained_from(&segments, &Policy::with(configs), 1000);
+        let by_age = ["-1", "900", "899", "499"].map(|ms| start(&[("retention.ms", ms)]));
+        assert_eq!(by_age, [None, None, Some(10), Some(30)]);
+        let by_size = ["2001", "2000", "1", "0"].map(|bytes| start(&[("retention.bytes", bytes)]));
+        assert_eq!(by_size, [None, Some(10), Some(20), Some(30)]);
+        assert_eq!(start(&[("retention.ms", "0"), ("cleanup.policy", "compact")]), None);
+    }
+}

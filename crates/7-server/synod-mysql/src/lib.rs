@@ -17,6 +17,8 @@ mod routing;
 mod session;
 mod settings;
 mod statement;
+#[cfg(test)]
+mod tests;
 mod transaction;
 mod write;
 

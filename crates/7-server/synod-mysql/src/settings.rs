@@ -224,3 +224,41 @@ const FIXED: [&str; 14] = [
     "sql_log_bin",
     "xa_detach_on_prepare",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_decide_the_status_flags_and_are_kept_as_literals() {
+        let mut settings = Settings::default();
+        settings.insert("autocommit", "1", false).unwrap();
+        let earlier = settings.clone();
+        settings.insert("autocommit", "0", false).unwrap();
+        settings.insert("sql_mode", "ANSI,NO_BACKSLASH_ESCAPES", true).unwrap();
+        settings.insert("time_zone", "a', b = 'c", true).unwrap();
+        settings.insert("sql_select_limit", &u64::MAX.to_string(), false).unwrap();
+        assert_eq!(
+            (settings.status(), settings.select_limit),
+            (status::NO_BACKSLASH_ESCAPES, None)
+        );
+        assert_eq!(settings.variables["time_zone"], "'a'', b = ''c'");
+        assert_eq!(
+            (earlier.status(), &*earlier.variables["autocommit"]),
+            (status::AUTOCOMMIT, "1")
+        );
+    }
+
+    #[test]
+    fn a_value_under_which_the_router_would_misread_text_is_refused() {
+        let mut settings = Settings::default();
+        for (name, value) in [
+            ("character_set_client", "gbk"),
+            ("character_set_results", "\0u"),
+            ("sql_mode", "ORACLE"),
+        ] {
+            assert!(settings.insert(name, value, true).is_err(), "{name}");
+        }
+        assert!(settings.variables.is_empty());
+    }
+}

@@ -260,3 +260,28 @@ fn add(first: OkPacket, second: OkPacket) -> OkPacket {
 
 const STATEMENT_SAVEPOINT: &str = "_synod_statement";
 const MAX_RETURNING_BYTES: usize = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ok(affected_rows: u64, insert_id: u64, info: &str) -> OkPacket {
+        OkPacket { affected_rows, insert_id, info: info.into(), ..OkPacket::default() }
+    }
+
+    #[test]
+    fn the_results_of_shards_add_up_unless_their_texts_differ() {
+        let first = ok(1, 9, "Rows matched: 2  Changed: 1");
+        let sum = add(first.clone(), ok(9, 4, "Rows matched: 9  Changed: 9"));
+        assert_eq!(sum, ok(10, 9, "Rows matched: 11  Changed: 10"));
+        assert_eq!(add(first, ok(1, 0, "")), ok(2, 9, ""));
+    }
+
+    #[test]
+    fn a_generated_id_counts_only_if_its_row_was_inserted() {
+        let results =
+            [ok(1, 7, ""), ok(0, 0, ""), ok(2, 3, ""), ok(2, 3, "Duplicates: 0  Warnings: 0")];
+        let inserted = results.map(|ok| has_inserted(&Outcome { ok, rows: None }, 7));
+        assert_eq!(inserted, [true, false, false, true]);
+    }
+}

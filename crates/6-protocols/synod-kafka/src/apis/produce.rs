@@ -311,7 +311,7 @@ fn validate(
         batch.with_timestamp(now_ms, true)
     } else if max_timestamp != header.max_timestamp {
         // Some clients leave this field unset, and retention relies on it.
-        batch.with_timestamp(max_timestamp, false)
+        batch.with_timestamp(max_timestamp, header.has_log_append_time())
     } else {
         bytes
     })
@@ -347,3 +347,77 @@ const MAX_INLINE_BYTES: usize = 4 * 1024 * 1024;
 /// The uncompressed records of one request.
 const MAX_READ_BYTES: usize = 4 * MAX_UNCOMPRESSED_BYTES;
 const BYTES_PER_PERMIT: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use synod_kafka_wire::Record;
+    use synod_kafka_wire::batch::BatchEncoder;
+
+    use super::*;
+
+    const NOW_MS: i64 = 1000;
+
+    fn batch(encoder: BatchEncoder, timestamps: [i64; 2]) -> Bytes {
+        encoder.encode(&timestamps.map(|timestamp| Record { timestamp, ..Record::default() }))
+    }
+
+    fn stored(bytes: Bytes, configs: &[(&str, &str)]) -> Result<Bytes, ErrorCode> {
+        validate(bytes, &Policy::with(configs), NOW_MS, &mut 0).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn a_batch_that_would_break_offsets_or_transactions_is_rejected() {
+        let (plain, producer) = (BatchEncoder::default(), Producer { id: 1, epoch: 0 });
+        let valid = batch(plain, [1, 2]);
+        let parsed = Batch::parse(&valid).unwrap();
+        let only = |offset: i64| parsed.retain(|record| record.offset == offset).unwrap().unwrap();
+        for invalid in [
+            only(0),
+            only(1),
+            parsed.placeholder(),
+            valid.repeat(2).into(),
+            BatchEncoder::marker(producer, true, 1),
+            batch(BatchEncoder { producer, ..plain }, [1, 2]),
+            batch(BatchEncoder { is_transactional: true, ..plain }, [1, 2]),
+        ] {
+            assert_eq!(stored(invalid, &[]), Err(ErrorCode::INVALID_RECORD));
+        }
+        let mut damaged = valid.to_vec();
+        damaged[30] ^= 1;
+        assert_eq!(stored(damaged.into(), &[]), Err(ErrorCode::CORRUPT_MESSAGE));
+    }
+
+    #[test]
+    fn the_limits_of_a_topic_apply_with_every_codec() {
+        for compression in Compression::ALL {
+            let bytes = batch(BatchEncoder { compression, ..Default::default() }, [990, 1010]);
+            for (config, expected) in [
+                (("message.timestamp.difference.max.ms", "10"), Ok(bytes.clone())),
+                (("message.timestamp.before.max.ms", "9"), Err(ErrorCode::INVALID_TIMESTAMP)),
+                (("message.timestamp.after.max.ms", "9"), Err(ErrorCode::INVALID_TIMESTAMP)),
+                (("max.message.bytes", "61"), Err(ErrorCode::MESSAGE_TOO_LARGE)),
+                (("cleanup.policy", "compact"), Err(ErrorCode::INVALID_RECORD)),
+            ] {
+                assert_eq!(stored(bytes.clone(), &[config]), expected, "{config:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stored_header_has_the_largest_timestamp_that_consumers_see() {
+        for (kind, timestamps, claims_append_time, expected) in [
+            ("CreateTime", [7, 3], false, 7),
+            ("LogAppendTime", [7, i64::MAX], false, NOW_MS),
+            ("CreateTime", [7, i64::MAX], true, -1),
+        ] {
+            let sent = batch(BatchEncoder::default(), timestamps);
+            let sent = Batch::parse(&sent).unwrap().with_timestamp(-5, claims_append_time);
+            let bytes = stored(sent, &[("message.timestamp.type", kind)]).unwrap();
+            let batch = Batch::parse(&bytes).unwrap();
+            let records = batch.decompress().unwrap();
+            let seen = batch.header.records(&records).map(|one| one.unwrap().timestamp).max();
+            assert_eq!((batch.header.max_timestamp, seen), (expected, Some(expected)));
+            assert_eq!(batch.verify(), Ok(()));
+        }
+    }
+}
