@@ -73,7 +73,8 @@ fn decompress_snappy(input: &[u8]) -> Result<Vec<u8>, BatchError> {
         if start + length > MAX_UNCOMPRESSED_BYTES {
             return Err(BatchError::TooLarge);
         }
-        output.resize(start + length, 0);
+        // The decoder rejects a block that states more than this.
+        output.resize(start + length.min(MAX_SNAPPY_RATIO * block.len()), 0);
         snap::raw::Decoder::new().decompress(block, &mut output[start..]).map_err(invalid)
     };
     if !input.starts_with(b"\x82SNAPPY\0") {
@@ -94,3 +95,5 @@ fn invalid<E>(_: E) -> BatchError {
 }
 
 const JAVA_SNAPPY_HEADER_BYTES: usize = 16;
+/// At best, three bytes encode a copy of 64.
+const MAX_SNAPPY_RATIO: usize = 22;

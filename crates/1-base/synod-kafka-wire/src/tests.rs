@@ -1,3 +1,5 @@
+mod fuzz;
+
 use bytes::Bytes;
 use fastrand::Rng;
 

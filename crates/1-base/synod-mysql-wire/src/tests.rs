@@ -1,5 +1,7 @@
 //! Round trips, and truncated input. The tests of the binary check the same code against real programs.
 
+mod fuzz;
+
 use std::collections::BTreeMap;
 
 use crate::*;

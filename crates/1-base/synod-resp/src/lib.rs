@@ -11,6 +11,8 @@ mod request;
 pub mod sites;
 pub mod slot;
 pub mod stats;
+#[cfg(test)]
+mod tests;
 
 pub use reply::{Malformed, Protocol, Reply};
 pub use request::{Parser, ProtocolError, encode_request};

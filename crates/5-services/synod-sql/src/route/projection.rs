@@ -97,7 +97,9 @@ impl<'c> Projection<'c> {
             pending.extend(&expr.args);
         }
         if bytes > EXPANSION_BYTES_FREE + EXPANSION_RATIO_MAX * planner.sql.len() {
-            return refuse("it refers too often to long expressions of its select list; simplify it");
+            return refuse(
+                "it refers too often to long expressions of its select list; simplify it",
+            );
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Tests without servers. `crates/synod/tests/partitions/sql_differential` compares results with real ones.
 
 mod fixture;
+mod fuzz;
 mod merging;
 mod parsing;
 mod routing;

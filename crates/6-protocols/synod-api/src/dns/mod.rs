@@ -4,6 +4,8 @@
 //! never forwarded to another server.
 
 mod name;
+#[cfg(test)]
+mod tests;
 mod wire;
 mod zone;
 

@@ -11,7 +11,7 @@ use toml::Table;
 /// independent.
 const LEVELS: &[&[&str]] = &[
     &[FEATURES, "xtask"],
-    &["synod-base", "synod-proto"],
+    &["synod-base", "synod-proto", "synod-fuzz"],
     &["synod-request", "synod-resp", "synod-rdb", "synod-kafka-wire", "synod-mysql-wire"],
     &["synod-storage", "synod-consensus", "synod-lua", "synod-sql"],
     &["synod-state", "synod-keyspace", "synod-explain"],

@@ -1,8 +1,8 @@
 //! The workspace's Rust files, and which of their lines are tests.
 //!
 //! No parser: rustfmt's output is regular enough. A file is a test if it lies under `tests/`,
-//! `benches/`, `examples/` or `synod-testkit/`, is called `tests.rs` or `.._tests.rs`, or is
-//! declared by a `mod` under `#[cfg(test)]`. An inline test module runs to the end of its file,
+//! `benches/`, `examples/`, `synod-testkit/` or `synod-fuzz/`, is called `tests.rs` or `.._tests.rs`,
+//! or is declared by a `mod` under `#[cfg(test)]`. An inline test module runs to the end of its file,
 //! because tests come last.
 
 use std::collections::BTreeSet;
@@ -93,7 +93,7 @@ impl Source {
 }
 
 fn is_test_path(path: &str) -> bool {
-    let folders = ["/tests/", "/benches/", "/examples/", "/synod-testkit/"];
+    let folders = ["/tests/", "/benches/", "/examples/", "/synod-testkit/", "/synod-fuzz/"];
     path.ends_with("/tests.rs")
         || path.ends_with("_tests.rs")
         || folders.iter().any(|folder| path.contains(folder))

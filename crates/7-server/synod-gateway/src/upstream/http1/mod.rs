@@ -4,6 +4,8 @@
 mod pool;
 mod request;
 mod response;
+#[cfg(test)]
+mod tests;
 mod transfer;
 
 pub(super) use pool::{Pool, is_silent};

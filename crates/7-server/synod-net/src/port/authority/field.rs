@@ -29,7 +29,7 @@ pub(super) fn replacement(block: &[u8]) -> Result<(Range<usize>, &'static [u8]),
         } else if first & 0xe0 == 0x20 {
             // The size of the table; it may come twice before the first field, and is none.
             fields.integer(5)?;
-            if seen > 0 {
+            if seen > 0 || fields.at > MAX_SIZE_UPDATE_BYTES {
                 return Err(ScanError::Ever);
             }
             continue;
@@ -143,6 +143,9 @@ fn bits(text: &[u8], at: usize) -> u32 {
 
 /// `:method`, `:scheme`, `:authority`, `:path` and, in another use of HTTP/2, `:protocol`.
 const PSEUDO_FIELDS: usize = 5;
+
+/// Two updates of the table's size. A block is scanned again whenever it grows, so the scan must be short.
+const MAX_SIZE_UPDATE_BYTES: usize = 8;
 
 /// In HPACK's static table.
 const AUTHORITY_INDEX: usize = 1;

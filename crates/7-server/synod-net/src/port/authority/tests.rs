@@ -1,5 +1,7 @@
 //! What the `h2` crate reads of requests as clients write them, cut wherever a read may end.
 
+mod fuzz;
+
 use std::task::Waker;
 
 use tokio::io::AsyncReadExt;
@@ -252,4 +254,10 @@ async fn a_client_has_greeted_when_its_preface_has_come_with_its_settings() {
             assert_eq!(preface_seen.load(Ordering::Relaxed), expected);
         }
     }
+}
+
+#[test]
+fn a_run_of_table_size_updates_is_not_held_and_scanned_again() {
+    let mut bytes = [PREFACE, &frame(1, 0, 1, &[0x20; 9])].concat();
+    assert_eq!(Frames::default().pass(&mut bytes).ready, bytes.len());
 }

@@ -1,0 +1,170 @@
+//! Fuzzes requests, responses and record batches. The first byte of an input says which it is.
+
+use bytes::Bytes;
+use synod_fuzz::{Target, allow_heap_bytes};
+
+use crate::batch::{Batch, BatchEncoder, BatchError, HEADER_BYTES};
+use crate::messages::*;
+use crate::*;
+
+const REQUEST: u8 = 0;
+/// The header of a request, and then the response.
+const RESPONSE: u8 = 1;
+const BATCH: u8 = 2;
+
+#[test]
+fn fuzz() {
+    assert!(CODECS.iter().map(|codec| &codec.api).eq(APIS));
+    let mut seeds = Vec::new();
+    for codec in CODECS {
+        seeds.extend((codec.api.min_version..=codec.api.max_version).flat_map(codec.seeds));
+    }
+    seeds.extend(batch_seeds().into_iter().cycle().take(200));
+    let target = Target {
+        package: env!("CARGO_PKG_NAME"),
+        seeds,
+        dictionary: vec![b"\0\0\0\x01", b"\0\x01t", b"\x01\x05\x01x", b"\x02", b"\xff\xff\x10"],
+        // A longer string of invalid UTF-8 would be truncated when it is written again.
+        max_input_bytes: 8192,
+        quick_count: 20_000,
+    };
+    target.run(&|input| match input {
+        [BATCH, batch @ ..] => format!("{:?} {:?}", batch.get(22), check_batch(batch)),
+        [kind, message @ ..] => check_message(*kind, message),
+        [] => String::new(),
+    });
+}
+
+fn check_message(kind: u8, message: &[u8]) -> String {
+    let Ok((header, body)) = RequestHeader::decode(Bytes::copy_from_slice(message)) else {
+        return "no header".into();
+    };
+    let Some(codec) = CODECS.iter().find(|codec| codec.api.key == header.api_key) else {
+        return "unknown API".into();
+    };
+    if header.api_key == ProduceRequest::KEY {
+        let start = header.decode_produce_start(body.clone());
+        let whole = header.decode_body::<ProduceRequest>(body.clone());
+        assert!(whole.is_err() || start == whole);
+    }
+    let size = (codec.round_trip)(kind, &header, body).map(usize::ilog2);
+    format!("{} {} {} {size:?}", kind == REQUEST, header.api_key, header.version.clamp(-1, 13))
+}
+
+struct Codec {
+    api: Api,
+    seeds: fn(i16) -> [Vec<u8>; 2],
+    round_trip: fn(u8, &RequestHeader, Bytes) -> Result<usize, MalformedMessage>,
+}
+
+const fn codec<R: Request<Response: PartialEq> + PartialEq>() -> Codec {
+    Codec { api: R::API, seeds: seeds::<R>, round_trip: round_trip::<R> }
+}
+
+fn seeds<R: Request>(version: i16) -> [Vec<u8>; 2] {
+    // In the flexible encoding, these bytes give every string and every array one element.
+    let filled = || Reader::new(vec![2; 2048].into(), version, true);
+    let request = encode_request(&R::read(&mut filled()).unwrap(), version, 1);
+    let (header, body) = RequestHeader::decode(request.clone()).unwrap();
+    let response = header.encode_response::<R>(&Field::read(&mut filled()).unwrap()).concat();
+    let header = &request[..request.len() - body.len()];
+    [[&[REQUEST][..], &request[..]].concat(), [&[RESPONSE][..], header, &response[..]].concat()]
+}
+
+/// Returns the size of the message when it is encoded again.
+fn round_trip<R: Request<Response: PartialEq> + PartialEq>(
+    kind: u8,
+    header: &RequestHeader,
+    body: Bytes,
+) -> Result<usize, MalformedMessage> {
+    if kind == REQUEST {
+        let request: R = header.decode_body(body)?;
+        let encoded = encode_request(&request, header.version, 1);
+        let (header, body) = RequestHeader::decode(encoded.clone()).unwrap();
+        assert!(header.decode_body::<R>(body) == Ok(request));
+        return Ok(encoded.len());
+    }
+    let response = decode_response::<R>(body, header.version)?;
+    let encoded = Bytes::from(header.encode_response::<R>(&response).concat());
+    assert!(decode_response::<R>(encoded.clone(), header.version) == Ok(response));
+    Ok(encoded.len())
+}
+
+fn batch_seeds() -> Vec<Vec<u8>> {
+    let mut records = super::sample();
+    records[1].value = Some("ab".repeat(20).into());
+    let encode = |compression| BatchEncoder { compression, ..Default::default() }.encode(&records);
+    let snappy = encode(Compression::Snappy);
+    let (header, block) = snappy.split_at(HEADER_BYTES);
+    let length = (block.len() as u32).to_be_bytes();
+    let java = [header, b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01", &length, block].concat();
+    // This block states 32 MiB, which must not be allocated.
+    let overstated = [header, b"\xff\xff\xff\x0f\0a"].concat();
+    let batches =
+        Compression::ALL.map(encode).into_iter().chain([java, overstated].map(Bytes::from));
+    batches.map(|batch| [&[BATCH][..], &batch[..]].concat()).collect()
+}
+
+/// Returns the number of records. It corrects the length and ignores the checksum, as a sender could.
+fn check_batch(input: &[u8]) -> Result<usize, BatchError> {
+    assert!(Batch::all(input).flatten().map(|one| one.bytes.len()).sum::<usize>() <= input.len());
+    let mut bytes = input.to_vec();
+    let length = bytes.get_mut(8..12).ok_or(BatchError::Corrupt)?;
+    length.copy_from_slice(&(input.len() as u32 - 12).to_be_bytes());
+    let batch = Batch::parse(&bytes)?;
+    assert_eq!(Batch::parse(&batch.with_timestamp(1, true)).unwrap().verify(), Ok(()));
+    let compression = batch.header.compression()?;
+    allow_heap_bytes(match compression {
+        Compression::None | Compression::Snappy => 0,
+        // The decoder reserves up to three blocks of 8 MiB.
+        Compression::Lz4 => 25 << 20,
+        Compression::Gzip => 2048 * input.len(),
+        Compression::Zstd => 2 * MAX_UNCOMPRESSED_BYTES,
+    });
+    let mut records = super::decode(&bytes)?;
+    if !records.is_empty() {
+        let encoded = BatchEncoder { compression, ..Default::default() }.encode(&records);
+        records.iter_mut().zip(0..).for_each(|(record, offset)| record.offset = offset);
+        assert_eq!(super::decode(&encoded).unwrap(), records);
+    }
+    Ok(records.len())
+}
+
+const CODECS: &[Codec] = &[
+    codec::<ProduceRequest>(),
+    codec::<FetchRequest>(),
+    codec::<ListOffsetsRequest>(),
+    codec::<MetadataRequest>(),
+    codec::<OffsetCommitRequest>(),
+    codec::<OffsetFetchRequest>(),
+    codec::<FindCoordinatorRequest>(),
+    codec::<JoinGroupRequest>(),
+    codec::<HeartbeatRequest>(),
+    codec::<LeaveGroupRequest>(),
+    codec::<SyncGroupRequest>(),
+    codec::<DescribeGroupsRequest>(),
+    codec::<ListGroupsRequest>(),
+    codec::<SaslHandshakeRequest>(),
+    codec::<ApiVersionsRequest>(),
+    codec::<CreateTopicsRequest>(),
+    codec::<DeleteTopicsRequest>(),
+    codec::<DeleteRecordsRequest>(),
+    codec::<InitProducerIdRequest>(),
+    codec::<AddPartitionsToTxnRequest>(),
+    codec::<AddOffsetsToTxnRequest>(),
+    codec::<EndTxnRequest>(),
+    codec::<TxnOffsetCommitRequest>(),
+    codec::<DescribeConfigsRequest>(),
+    codec::<AlterConfigsRequest>(),
+    codec::<DescribeLogDirsRequest>(),
+    codec::<SaslAuthenticateRequest>(),
+    codec::<CreatePartitionsRequest>(),
+    codec::<DeleteGroupsRequest>(),
+    codec::<IncrementalAlterConfigsRequest>(),
+    codec::<OffsetDeleteRequest>(),
+    codec::<DescribeClusterRequest>(),
+    codec::<DescribeTransactionsRequest>(),
+    codec::<ListTransactionsRequest>(),
+    codec::<ConsumerGroupHeartbeatRequest>(),
+    codec::<ConsumerGroupDescribeRequest>(),
+];
