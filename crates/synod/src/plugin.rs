@@ -12,4 +12,3 @@ pub use synod_server::protocol::{
     Service, Setting, SettingError, SettingKind, SettingType, Settings, Sockets, TcpPort,
     Transport, TypedSetting, declare_settings, json_response, setting_type,
 };
-pub use synod_state::auth::{Access, AuthQuestion, Permission};

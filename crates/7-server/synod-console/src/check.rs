@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 use synod_alerts::doctor::Finding;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, Context, json_response};
-use synod_state::auth::{Access, AuthQuestion, Permission};
-use synod_state::kv::KeyRange;
 
 /// A GET lists a node's checks and needs no user. A GET of `/N` below it runs the one at index N.
 pub const CHECKS_PATH: &str = "/synod/v1/doctor";
@@ -46,10 +44,9 @@ impl Check {
     ) where
         F: Future<Output = Result<Vec<Finding>, ObjectError>> + Send + 'static,
     {
-        let (guard, range) = (ApiGuard::new(context), KeyRange::one(self.permission_key.clone()));
-        let needs = AuthQuestion::IsPermitted(Permission { access: Access::Read, range });
+        let (guard, key) = (ApiGuard::new(context), self.permission_key.clone());
         let route: MethodRouter = get(move |request: Request| async move {
-            match guard.admit(request, needs).await {
+            match guard.admit_reader(request, &key).await {
                 Ok(_) => json_response(run().await),
                 Err(refusal) => refusal.into_response(),
             }

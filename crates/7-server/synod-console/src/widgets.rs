@@ -15,6 +15,7 @@ pub const ROWS: usize = 50;
 
 /// How something is; the worst comes last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
 pub enum Severity {
     Plain,
     Good,

@@ -12,8 +12,6 @@ use synod_mysql_wire::SqlError;
 use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::sql::{ACCESS_KEY, SqlSource};
-use synod_state::auth::{Access, AuthQuestion, Permission};
-use synod_state::kv::KeyRange;
 
 use crate::change::{Change, check_has_shards};
 use crate::server::SqlServer;
@@ -37,7 +35,7 @@ pub(crate) fn routes(server: Arc<SqlServer>) -> Router {
 
 async fn status(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
     let answer = async {
-        server.guard.admit(request, may_read()).await?;
+        server.guard.admit_reader(request, ACCESS_KEY).await?;
         server.status().await
     };
     json_response(answer.await)
@@ -45,7 +43,7 @@ async fn status(State(server): State<Arc<SqlServer>>, request: Request) -> Respo
 
 async fn explain(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
     let answer = async {
-        let sql = server.guard.admit(request, may_read()).await?;
+        let sql = server.guard.admit_reader(request, ACCESS_KEY).await?;
         let catalog = server.cluster.store.refresh().await.map_err(unavailable)?;
         check_has_shards(&catalog).map_err(rejected)?;
         Ok(Explanation { plan: synod_sql::explain(&sql, &catalog).map_err(rejected)? })
@@ -55,7 +53,7 @@ async fn explain(State(server): State<Arc<SqlServer>>, request: Request) -> Resp
 
 async fn change(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
     let answer = async {
-        let body = server.guard.admit(request, AuthQuestion::IsRoot).await?;
+        let body = server.guard.admit_root(request).await?;
         let change: Change = serde_json::from_slice(&body)
             .map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
         let cluster = server.cluster.clone();
@@ -68,10 +66,6 @@ async fn change(State(server): State<Arc<SqlServer>>, request: Request) -> Respo
         }
     };
     json_response(answer.await)
-}
-
-fn may_read() -> AuthQuestion {
-    AuthQuestion::IsPermitted(Permission { access: Access::Read, range: KeyRange::one(ACCESS_KEY) })
 }
 
 /// Nothing has changed, and another node may succeed.

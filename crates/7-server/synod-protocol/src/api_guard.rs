@@ -11,7 +11,8 @@ use synod_net::auth::AuthSnapshot;
 use synod_net::auth::logins::{Logins, basic};
 use synod_net::response::{JSON, respond};
 use synod_node::{Identity, RequestError};
-use synod_state::auth::AuthQuestion;
+use synod_state::auth::{Access, AuthQuestion, Permission};
+use synod_state::kv::KeyRange;
 use tokio::sync::watch;
 
 use crate::Context;
@@ -52,6 +53,17 @@ impl ApiGuard {
             None => self.logins.who(&parts.extensions, None).await?,
         };
         Ok((who, body))
+    }
+
+    /// Returns the body if the sender has read permission on `key`.
+    pub async fn admit_reader(&self, request: Request, key: &str) -> Result<Bytes, ObjectError> {
+        let needs = Permission { access: Access::Read, range: KeyRange::one(key.to_owned()) };
+        self.admit(request, AuthQuestion::IsPermitted(needs)).await
+    }
+
+    /// Returns the body if the sender has the root role.
+    pub async fn admit_root(&self, request: Request) -> Result<Bytes, ObjectError> {
+        self.admit(request, AuthQuestion::IsRoot).await
     }
 
     /// Returns the body if the sender has the right that the request `needs`.

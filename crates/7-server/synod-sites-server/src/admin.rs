@@ -11,8 +11,6 @@ use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::sites::{SITE_KEY, SiteSource};
 use synod_redis::sites::SiteError;
-use synod_state::auth::{Access, AuthQuestion, Permission};
-use synod_state::kv::KeyRange;
 
 use crate::peer::Peer;
 use crate::server::SitesServer;
@@ -49,9 +47,8 @@ pub struct Changed {
 }
 
 pub(crate) async fn report(State(server): State<Arc<SitesServer>>, request: Request) -> Response {
-    let needs = Permission { access: Access::Read, range: KeyRange::one(SITE_KEY) };
     let answer = async {
-        server.guard.admit(request, AuthQuestion::IsPermitted(needs)).await?;
+        server.guard.admit_reader(request, SITE_KEY).await?;
         server.report().await
     };
     json_response(answer.await)
@@ -59,7 +56,7 @@ pub(crate) async fn report(State(server): State<Arc<SitesServer>>, request: Requ
 
 pub(crate) async fn change(State(server): State<Arc<SitesServer>>, request: Request) -> Response {
     let answer = async {
-        let body = server.guard.admit(request, AuthQuestion::IsRoot).await?;
+        let body = server.guard.admit_root(request).await?;
         let change = serde_json::from_slice(&body)
             .map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
         let changed = match change {

@@ -8,3 +8,4 @@ mod consul;
 mod discovery;
 mod gateway;
 mod origin_guard;
+mod plugin;
