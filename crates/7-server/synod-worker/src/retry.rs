@@ -3,13 +3,15 @@
 use std::future::Future;
 use std::time::Duration;
 
+use synod_base::Backoff;
 use synod_client::{Advice, Answer, ClientError};
 use tokio::time::Instant;
 
 /// How long a cluster may be unresponsive.
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval between cancellation checks, and between retries.
+/// The interval between cancellation checks, and before the first retry.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// Retries a user's request after transient errors. Fails at once if the cluster is unreachable, because the
 /// endpoints may be wrong. The request may be executed more than once.
@@ -17,27 +19,28 @@ pub(super) async fn with_retries<T, F: Future<Output = Answer<T>>>(
     ask: impl FnMut() -> F,
 ) -> Result<T, ClientError> {
     let is_reached = |error: &ClientError| !matches!(error, ClientError::Unreachable { .. });
-    retry_while(ask, |error| is_transient(error) && is_reached(error), RETRY_TIMEOUT).await
+    retry_while(ask, |error| is_transient(error) && is_reached(error), RETRY_TIMEOUT).await.map(|ok| ok.1)
 }
 
 /// Like `with_retries`, but also retries an unreachable cluster, since a worker has reached it before.
 pub(super) async fn with_worker_retries<T, F: Future<Output = Answer<T>>>(
     ask: impl FnMut() -> F,
 ) -> Result<T, ClientError> {
-    retry_while(ask, is_transient, RETRY_TIMEOUT).await
+    retry_while(ask, is_transient, RETRY_TIMEOUT).await.map(|ok| ok.1)
 }
 
-async fn retry_while<T, F: Future<Output = Answer<T>>>(
+pub(super) async fn retry_while<T, F: Future<Output = Answer<T>>>(
     mut ask: impl FnMut() -> F,
     is_transient: impl Fn(&ClientError) -> bool,
     timeout: Duration,
-) -> Result<T, ClientError> {
-    let began = Instant::now();
+) -> Answer<T> {
+let began = Instant::now();
+let mut backoff = Backoff::new(PAUSE, MAX_PAUSE).with_jitter(fastrand::u64(..));
     loop {
         match ask().await {
-            Ok((_, answer)) => return Ok(answer),
+            Ok(answer) => return Ok(answer),
             Err(error) if began.elapsed() >= timeout || !is_transient(&error) => return Err(error),
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(backoff.next_delay()).await,
         }
     }
 }

@@ -16,18 +16,16 @@ use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
-use std::time::Duration;
 
-use synod_base::{Backoff, Revision};
+use synod_base::Revision;
 use synod_client::{Advice, ClientError, Consistency, Header, Kv, Session};
 use synod_jobs::input::{InputFile, InputStore};
 use synod_jobs::{Framing, InputFormat, JobError, Progress};
 use synod_request::RequestError;
 use synod_state::kv::{KeyRange, RangeRequest, RangeResult, Refusal};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
 
-use crate::retry::{RETRY_TIMEOUT, is_transient};
+use crate::retry::{RETRY_TIMEOUT, is_transient, retry_while};
 use name::KeysName;
 pub(crate) use name::{SCHEME, input_range, output_range};
 
@@ -126,18 +124,8 @@ impl<K: Kv> InputStore for KeyRanges<K> {
 
 /// Reads; tries again for a while if that may help.
 async fn read<K: Kv>(kv: &K, request: RangeRequest) -> Result<(Header, RangeResult), ClientError> {
-    let began = Instant::now();
-    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).with_jitter(fastrand::u64(..));
-    loop {
-        let error = match kv.range(request.clone(), Consistency::Linearizable).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
-        if !is_transient(&error) || is_too_large(&error) || began.elapsed() >= RETRY_TIMEOUT {
-            return Err(error);
-        }
-        tokio::time::sleep(backoff.next_delay()).await;
-    }
+    let ask = || kv.range(request.clone(), Consistency::Linearizable);
+retry_while(ask, |error| is_transient(error) && !is_too_large(error), RETRY_TIMEOUT).await
 }
 
 /// Whether the response exceeded the client's size limit, so that fewer keys may succeed.
@@ -171,7 +159,4 @@ fn job_error(name: &Path, error: &ClientError) -> JobError {
     JobError::Store { name: name.to_owned(), what, permanent }
 }
 
-/// The initial backoff, which doubles after each try.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The maximum backoff.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+

@@ -23,7 +23,8 @@ use tokio::time::Instant;
 use super::cutting::behind;
 use super::name::KeysName;
 use super::pairs::{self, Pairs, Position};
-use super::{FIRST_PAUSE, KeyRanges, LONGEST_PAUSE, RETRY_TIMEOUT, job_error, read};
+use super::{KeyRanges, job_error, read};
+use crate::retry::{MAX_PAUSE, PAUSE, RETRY_TIMEOUT, is_transient};
 
 /// Pairs of one transaction: etcd takes 128 operations.
 const MOST_PAIRS: usize = 100;
@@ -297,10 +298,10 @@ impl<K: Kv> Place<'_, K> {
             Ok(_) => return Ok(()),
             Err(error) => error,
         };
-        if !crate::retry::is_transient(&error) || began.elapsed() >= RETRY_TIMEOUT {
+        if !is_transient(&error) || began.elapsed() >= RETRY_TIMEOUT {
             return Err(self.not_written(&error));
         }
-        let pause = (FIRST_PAUSE + began.elapsed() / 4).min(LONGEST_PAUSE);
+        let pause = (PAUSE + began.elapsed() / 4).min(MAX_PAUSE);
         self.runtime.block_on(tokio::time::sleep(pause));
         Ok(())
     }
