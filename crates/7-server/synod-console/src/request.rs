@@ -61,10 +61,11 @@ impl PageRequest {
         let (header, Response::Members { members, .. }) = members else {
             unreachable!("members are what was asked for")
         };
+        let permissions = Permissions(console.users.borrow().readable(&who));
         Ok(PageRequest {
             kv: Embedded::new(node.clone()),
             store: Store::new(node.clone(), header.revision),
-            permissions: Permissions::of(&node, &who, is_current).await?,
+            permissions,
             status: status(&node).await?,
             console,
             fields,
@@ -95,11 +96,11 @@ impl PageRequest {
     }
 
     /// Whether the user may read all of these keys.
-    pub async fn may_read(&self, mut range: KeyRange) -> bool {
+    pub fn may_read(&self, mut range: KeyRange) -> bool {
         if range.is_single() {
             range.range_end = [&range.key[..], &[0]].concat().into();
         }
-        self.permissions.cover(range).await
+        self.permissions.cover(range)
     }
 
     /// Whether to offer an action on these keys. The node judges it again when it is done.

@@ -54,6 +54,7 @@ pub(super) struct Console {
     /// Those that this node advertises.
     pub client_urls: Vec<String>,
     pub tuning: tokio::sync::watch::Receiver<synod_node::TuningStatus>,
+    pub users: tokio::sync::watch::Receiver<synod_net::auth::AuthSnapshot>,
     pub sampler: Arc<Sampler>,
     logins: Logins,
     permits: Arc<Semaphore>,
@@ -104,6 +105,7 @@ pub fn routes(context: &Context) -> io::Result<Router> {
         node: context.node.clone(),
         client_urls: context.client_urls.clone(),
         tuning: context.tuning.clone(),
+        users: context.users.clone(),
         sampler,
         logins: Logins::new(context.passwords.clone()),
         permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),

@@ -28,7 +28,7 @@ async fn list(request: &PageRequest) -> Result<Page, PageError> {
         let parent = directory.rsplit_once('/').map_or("", |(parent, _)| parent);
         body += actions([offer(link_to(parent), "Parent directory")]);
     }
-    if !request.may_read(KeyRange::prefix(format!("{PERMISSION_PREFIX}{prefix}"))).await {
+    if !request.may_read(KeyRange::prefix(format!("{PERMISSION_PREFIX}{prefix}"))) {
         return Err(PageError::denied().offering(body));
     }
     if !request.is_current {

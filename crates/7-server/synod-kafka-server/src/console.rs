@@ -39,8 +39,7 @@ async fn list(request: &PageRequest) -> Result<Page, PageError> {
     }
     let (filter, mut topics) = (request.fields.text("filter"), Vec::new());
     for topic in client(request)?.list_topics().await.map_err(page_error)? {
-        if topic.name.contains(filter) && may_read(request, topic_permission_key(&topic.name)).await
-        {
+        if topic.name.contains(filter) && may_read(request, topic_permission_key(&topic.name)) {
             topics.push(topic);
         }
     }
@@ -55,7 +54,7 @@ async fn list(request: &PageRequest) -> Result<Page, PageError> {
 
 async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let (name, client) = (request.fields.given("name")?, client(request)?);
-    if !may_read(request, topic_permission_key(name)).await {
+    if !may_read(request, topic_permission_key(name)) {
         return Err(PageError::denied());
     }
     let topic = client.find_topic(name).await.map_err(page_error)?;
@@ -87,8 +86,7 @@ async fn list_groups(request: &PageRequest) -> Result<Page, PageError> {
     let (filter, client, mut groups) =
         (request.fields.text("filter"), client(request)?, Vec::new());
     for group in client.list_groups().await.map_err(page_error)? {
-        if group.name.contains(filter) && may_read(request, group_permission_key(&group.name)).await
-        {
+        if group.name.contains(filter) && may_read(request, group_permission_key(&group.name)) {
             groups.push(group);
         }
     }
@@ -106,7 +104,7 @@ async fn list_groups(request: &PageRequest) -> Result<Page, PageError> {
 
 async fn show_group(request: &PageRequest) -> Result<Page, PageError> {
     let (name, client) = (request.fields.text("name"), client(request)?);
-    if !may_read(request, group_permission_key(name)).await {
+    if !may_read(request, group_permission_key(name)) {
         return Err(PageError::denied());
     }
     let mut group = client.describe_group(name).await.map_err(page_error)?;
@@ -180,15 +178,15 @@ fn client(request: &PageRequest) -> Result<TopicClient, PageError> {
 async fn hide_unreadable_topics(request: &PageRequest, group: &mut GroupDescription) {
     let mut readable = BTreeSet::new();
     for topic in group.topics() {
-        if may_read(request, topic_permission_key(topic)).await {
+        if may_read(request, topic_permission_key(topic)) {
             readable.insert(topic.to_owned());
         }
     }
     group.partitions.retain(|(topic, _), _| readable.contains(topic));
 }
 
-async fn may_read(request: &PageRequest, key: String) -> bool {
-    request.may_read(KeyRange::one(key)).await
+fn may_read(request: &PageRequest, key: String) -> bool {
+    request.may_read(KeyRange::one(key))
 }
 
 fn page_error(error: TopicError) -> PageError {

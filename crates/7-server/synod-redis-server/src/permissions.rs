@@ -6,7 +6,7 @@ use synod_node::Identity;
 use synod_redis::Access;
 use synod_resp::partition::{NameRanges, Permissions};
 use synod_state::auth::Access::{Read, Write};
-use synod_state::auth::{Permission, ROOT};
+use synod_state::auth::{Permission, ROOT, RangePermissions};
 use synod_state::kv::KeyRange;
 
 use crate::acl::role_of;
@@ -63,24 +63,9 @@ pub(super) fn granted<'a>(
 
 /// Spans that touch become one.
 pub(super) fn merged(permissions: &[Permission]) -> Permissions {
-    let all_but = |access| {
-        let counted = permissions.iter().filter(|permission| permission.access != access);
-        let mut spans: Vec<Span> = counted.filter_map(|own| span(&own.range)).collect();
-        spans.sort();
-        spans.dedup_by(|(from, to), (_, end)| {
-            let touches = end.as_ref().is_none_or(|end| *from <= *end);
-            if touches {
-                *end = end.take().zip(to.take()).map(|(end, to)| end.max(to));
-            }
-            touches
-        });
-        NameRanges(spans)
-    };
-    Permissions {
-        read: all_but(Write),
-        write: all_but(Read),
-        commands: crate::command_rules::of(permissions),
-    }
+    let ranges = RangePermissions::merged(permissions.iter()).ranges();
+    let [read, write] = ranges.map(|all| NameRanges(all.iter().filter_map(span).collect()));
+    Permissions { read, write, commands: crate::command_rules::of(permissions) }
 }
 
 /// Redis's names in this range of Synod's keys.

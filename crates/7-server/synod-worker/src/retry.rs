@@ -19,7 +19,9 @@ pub(super) async fn with_retries<T, F: Future<Output = Answer<T>>>(
     ask: impl FnMut() -> F,
 ) -> Result<T, ClientError> {
     let is_reached = |error: &ClientError| !matches!(error, ClientError::Unreachable { .. });
-    retry_while(ask, |error| is_transient(error) && is_reached(error), RETRY_TIMEOUT).await.map(|ok| ok.1)
+    retry_while(ask, |error| is_transient(error) && is_reached(error), RETRY_TIMEOUT)
+        .await
+        .map(|ok| ok.1)
 }
 
 /// Like `with_retries`, but also retries an unreachable cluster, since a worker has reached it before.
@@ -34,8 +36,8 @@ pub(super) async fn retry_while<T, F: Future<Output = Answer<T>>>(
     is_transient: impl Fn(&ClientError) -> bool,
     timeout: Duration,
 ) -> Answer<T> {
-let began = Instant::now();
-let mut backoff = Backoff::new(PAUSE, MAX_PAUSE).with_jitter(fastrand::u64(..));
+    let began = Instant::now();
+    let mut backoff = Backoff::new(PAUSE, MAX_PAUSE).with_jitter(fastrand::u64(..));
     loop {
         match ask().await {
             Ok(answer) => return Ok(answer),

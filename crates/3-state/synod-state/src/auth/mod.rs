@@ -15,4 +15,5 @@ mod record;
 
 pub use limits::{MAX_NAME_BYTES, MAX_RECORD_BYTES};
 pub use machine::{Auth, User};
+pub use permissions::RangePermissions;
 pub use synod_request::auth::*;

@@ -44,6 +44,11 @@ impl RangePermissions {
         }
     }
 
+    /// The readable and the writable ranges. Each has an end, and they are sorted and do not touch.
+    pub fn ranges(&self) -> [Vec<KeyRange>; 2] {
+        [&self.read, &self.write].map(|spans| spans.0.iter().filter_map(Span::to_range).collect())
+    }
+
     /// Checks access to every key. It must stay fast for many keys, because each put with a lease checks
     /// all keys of that lease.
     pub fn allow_all(&self, access: Access, keys: &BTreeSet<Bytes>) -> bool {
@@ -77,6 +82,13 @@ impl Span {
     fn one(key: &Bytes) -> Span {
         let behind = [&key[..], &[0]].concat();
         Span { start: key.clone(), end: Some(behind.into()) }
+    }
+
+    /// `None` for the empty key alone, whose end would mean "no end" in a range.
+    fn to_range(&self) -> Option<KeyRange> {
+        let unbounded = Bytes::from_static(&[0]);
+        let range_end = self.end.clone().unwrap_or(unbounded.clone());
+        (self.end != Some(unbounded)).then(|| KeyRange { key: self.start.clone(), range_end })
     }
 
     fn reaches(&self, key: &Bytes) -> bool {

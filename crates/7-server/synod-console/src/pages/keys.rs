@@ -33,7 +33,7 @@ pub(super) fn summary(request: &PageRequest) -> Summary {
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let (prefix, from) = (request.fields.key("prefix")?, request.fields.key("from")?);
     let form = search(Link::to(PATH), input("Prefix", "prefix", &escape(&prefix)));
-    let parts = request.permissions.within(KeyRange::prefix(prefix.clone())).await;
+    let parts = request.permissions.within(KeyRange::prefix(prefix.clone()));
     let parts = parts.map_err(|failure| failure.offering(form.clone()))?;
     let (children, next) = request.store.children(&prefix, &parts, from, ROWS).await?;
     let name = |key: &[u8]| match &key[folder_of(&prefix).len()..] {

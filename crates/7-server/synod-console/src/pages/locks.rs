@@ -28,7 +28,7 @@ pub(crate) const BREAK: &str = "/console/locks/break";
 pub(crate) async fn list(page_request: &PageRequest) -> Result<Page, PageError> {
     let (prefix, from) = (page_request.fields.key("prefix")?, page_request.fields.key("from")?);
     let form = search(Link::to(PATH), input("Prefix", "prefix", &escape(&prefix)));
-    let parts = page_request.permissions.within(KeyRange::prefix(prefix.clone())).await;
+    let parts = page_request.permissions.within(KeyRange::prefix(prefix.clone()));
     let parts = parts.map_err(|failure| failure.offering(form.clone()))?;
     let keys = page_request.store.names(&parts, &from, MAX_SEARCHED).await?;
     let mut next =
@@ -43,7 +43,7 @@ pub(crate) async fn list(page_request: &PageRequest) -> Result<Page, PageError> 
     }
     let mut rows = Vec::new();
     for name in names {
-        if !page_request.permissions.cover(range_of(name)).await {
+        if !page_request.permissions.cover(range_of(name)) {
             continue;
         }
         // Anew: the search may have seen only a part of the line.

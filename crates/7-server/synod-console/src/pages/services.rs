@@ -150,7 +150,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
 
 /// A service, if the visitor may read it.
 pub(super) async fn one(request: &PageRequest, name: &str) -> Result<Arc<Service>, PageError> {
-    if !request.permissions.cover(keys::of_service(name)).await {
+    if !request.permissions.cover(keys::of_service(name)) {
         return Err(PageError::denied());
     }
     Ok(view(request).await?.read(|catalog| catalog.service(name)))
@@ -160,10 +160,10 @@ pub(super) async fn one(request: &PageRequest, name: &str) -> Result<Arc<Service
 async fn readable(
     request: &PageRequest,
 ) -> Result<Vec<(String, Arc<Service>, HealthCounts)>, PageError> {
-    request.permissions.within(keys::all()).await?;
+    request.permissions.within(keys::all())?;
     let mut all = Vec::new();
     for (name, service) in view(request).await?.read(|catalog| catalog.services().clone()) {
-        if request.permissions.cover(keys::of_service(&name)).await {
+        if request.permissions.cover(keys::of_service(&name)) {
             let counts = HealthCounts::of(&service);
             all.push((name, service, counts));
         }

@@ -71,14 +71,14 @@ async fn queues(
     from: Bytes,
     most: usize,
 ) -> Result<(Vec<(String, TaskCounts)>, Option<Bytes>), PageError> {
-    let parts = request.permissions.within(KeyRange::prefix(PREFIX)).await?;
+    let parts = request.permissions.within(KeyRange::prefix(PREFIX))?;
     let (children, next) = request.store.children(PREFIX.as_bytes(), &parts, from, most).await?;
     let mut all = Vec::new();
     for child in children {
         let Child::Folder(folder) = child else { continue };
         let name = escape(&folder[PREFIX.len()..folder.len() - 1]);
         if let Ok(queue) = Queue::new(&request.store, &name)
-            && request.permissions.cover(KeyRange::prefix(folder)).await
+            && request.permissions.cover(KeyRange::prefix(folder))
         {
             all.push((name, queue.counts().await?));
         }

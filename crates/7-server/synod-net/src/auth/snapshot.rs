@@ -9,7 +9,8 @@ use bytes::Bytes;
 use synod_client::embedded::Authorizer;
 use synod_request::Identity;
 use synod_state::auth::{
-    Access, Auth, AuthQuestion, AuthRefusal, AuthRevision, Permission, ROOT, TokenKey, User,
+    Access, Auth, AuthQuestion, AuthRefusal, AuthRevision, Permission, ROOT, RangePermissions,
+    TokenKey, User,
 };
 use synod_state::kv::KeyRange;
 use tokio::sync::watch;
@@ -53,6 +54,17 @@ impl AuthSnapshot {
     pub fn allows(&self, who: &Identity, access: Access, key: &str) -> bool {
         let range = || KeyRange::one(Bytes::copy_from_slice(key.as_bytes()));
         !self.enabled || (self.admits(who) && self.auth.check(who, access, &range()).is_ok())
+    }
+
+    /// The merged ranges that the client may read.
+    pub fn readable(&self, who: &Identity) -> Vec<KeyRange> {
+        if self.auth.check_root(who).is_ok() {
+            return vec![KeyRange::prefix("")];
+        }
+        let roles = self.user(who).into_iter().flat_map(|user| &user.roles);
+        let granted = roles.filter_map(|role| self.roles.get(role)).flatten();
+        let [read, _] = RangePermissions::merged(granted).ranges();
+        read
     }
 
     /// Whether one of the user's roles is root, or grants this access to the key.

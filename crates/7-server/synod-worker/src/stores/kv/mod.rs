@@ -125,7 +125,7 @@ impl<K: Kv> InputStore for KeyRanges<K> {
 /// Reads; tries again for a while if that may help.
 async fn read<K: Kv>(kv: &K, request: RangeRequest) -> Result<(Header, RangeResult), ClientError> {
     let ask = || kv.range(request.clone(), Consistency::Linearizable);
-retry_while(ask, |error| is_transient(error) && !is_too_large(error), RETRY_TIMEOUT).await
+    retry_while(ask, |error| is_transient(error) && !is_too_large(error), RETRY_TIMEOUT).await
 }
 
 /// Whether the response exceeded the client's size limit, so that fewer keys may succeed.
@@ -158,5 +158,3 @@ fn job_error(name: &Path, error: &ClientError) -> JobError {
     };
     JobError::Store { name: name.to_owned(), what, permanent }
 }
-
-
