@@ -10,6 +10,7 @@ mod client;
 mod consensus;
 mod deprecated;
 mod error;
+mod kinds;
 mod overview;
 pub mod placement;
 mod quota;
@@ -27,6 +28,7 @@ pub use consensus::{ConsensusReport, TableConsensus, TableProtocols};
 #[allow(deprecated, reason = "released names")]
 pub use deprecated::{Report, Standing, Survey, keep};
 pub use error::TableError;
+pub use kinds::TableKinds;
 pub use overview::{GroupStatus, Move, Overview};
 pub use quota::QuotaTarget;
 pub use reconciler::{

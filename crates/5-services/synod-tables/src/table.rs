@@ -131,17 +131,11 @@ impl Handover {
 }
 
 impl Table {
-    /// The kind of its partitions.
+    /// The kind that released versions infer from this record, or 0 if it is none of theirs. Replicas are
+    /// created with the kind that the catalog stores.
     #[must_use]
     pub fn kind(&self) -> PartitionKind {
-        match self.settings.scheme {
-            _ if self.name == COORDINATOR_TABLE => PartitionKind::TOPIC_COORDINATOR,
-            _ if self.topic_name().is_some() => PartitionKind::TOPIC,
-            _ if self.name == FILE_INDEX_TABLE => PartitionKind::FILE_INDEX,
-            _ if self.name == FILE_CHUNKS_TABLE => PartitionKind::FILE_CHUNKS,
-            Scheme::Slots(_) => PartitionKind::REDIS,
-            Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
-        }
+        released_kind(&self.name, self.settings.scheme)
     }
 
     /// The name of the topic that it holds.
@@ -153,10 +147,10 @@ impl Table {
     /// Whether it holds a topic, or the topics' coordinator.
     #[must_use]
     pub fn belongs_to_topics(&self) -> bool {
-        belongs_to_topics(&self.name)
+        self.topic_name().is_some() || self.name == COORDINATOR_TABLE
     }
 
-    /// Whether it belongs to topics or files, and so is not accessed as a table.
+    /// Whether it belongs to a service such as topics or files, and so is not accessed as a table.
     #[must_use]
     pub fn is_internal(&self) -> bool {
         is_internal(&self.name)
@@ -239,12 +233,23 @@ impl Table {
 }
 
 pub(crate) fn is_internal(name: &str) -> bool {
-    belongs_to_topics(name) || [FILE_INDEX_TABLE, FILE_CHUNKS_TABLE].contains(&name)
+    name.contains(':')
 }
 
-fn belongs_to_topics(name: &str) -> bool {
-    name.starts_with(TOPIC_PREFIX) || name == COORDINATOR_TABLE
+/// The rule of the versions that stored no kinds. A new kind is not added here.
+pub(crate) fn released_kind(name: &str, scheme: Scheme) -> PartitionKind {
+    match name {
+        COORDINATOR_TABLE => PartitionKind::TOPIC_COORDINATOR,
+        FILE_INDEX_TABLE => PartitionKind::FILE_INDEX,
+        FILE_CHUNKS_TABLE => PartitionKind::FILE_CHUNKS,
+        _ if name.starts_with(TOPIC_PREFIX) => PartitionKind::TOPIC,
+        _ if is_internal(name) => UNKNOWN_KIND,
+        _ if matches!(scheme, Scheme::Slots(_)) => PartitionKind::REDIS,
+        _ => PartitionKind::ROWS,
+    }
 }
+
+pub(crate) const UNKNOWN_KIND: PartitionKind = PartitionKind(0);
 
 /// XXH3 of the stored key. If a text key has a non-empty tag between `{` and the next `}`, only the tag is
 /// hashed, so `7`, `{7}.orders` and `cart{7}` share a partition.

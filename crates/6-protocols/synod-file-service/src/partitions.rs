@@ -3,7 +3,7 @@
 use synod_base::{GroupId, Wire};
 use synod_file_store::{BlockKey, ChunkCommand, ChunkQuery, IndexCommand, IndexQuery};
 use synod_files::FileError;
-use synod_request::groups::LeaderCall;
+use synod_request::groups::{LeaderCall, PartitionKind};
 use synod_tables::{
     Ask, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, NewTopic, Reply, Router, Settings, TableError, Tables,
 };
@@ -25,14 +25,17 @@ impl Partitions {
 
     /// Fails if a member runs a version without files.
     pub async fn create(router: &Router, chunk_partitions: u32) -> Result<(), FileError> {
-        let tables = [(FILE_INDEX_TABLE, 1), (FILE_CHUNKS_TABLE, chunk_partitions)];
-        let tables = tables.map(|(name, partitions)| NewTopic {
+        let new = |name: &str, partitions| NewTopic {
             table: name.into(),
             partitions,
             replicas: Settings::default().replicas,
             config: Default::default(),
-        });
-        router.create_topics(&tables).await.into_iter().try_for_each(|result| match result {
+        };
+        let tables = [
+            (PartitionKind::FILE_INDEX, new(FILE_INDEX_TABLE, 1)),
+            (PartitionKind::FILE_CHUNKS, new(FILE_CHUNKS_TABLE, chunk_partitions)),
+        ];
+        router.create_internal(&tables).await.into_iter().try_for_each(|result| match result {
             Ok(()) | Err(TableError::Exists(_)) => Ok(()),
             Err(error) => Err(to_file_error(error.into_retryable())),
         })

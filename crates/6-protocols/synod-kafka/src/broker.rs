@@ -10,7 +10,7 @@ use synod_base::request_stats::RequestCounters;
 use synod_base::{GroupId, NodeId, Wire};
 use synod_groups::Readers;
 use synod_kafka_wire::ErrorCode;
-use synod_request::groups::LeaderCall;
+use synod_request::groups::{LeaderCall, PartitionKind};
 use synod_tables::{COORDINATOR_TABLE, NewTopic, Router, TableError};
 use synod_topic_coordinator::{Call, GroupCall};
 use synod_topic_log::{Command, CommandResult, MAX_COMMAND_BYTES, Query};
@@ -182,18 +182,19 @@ impl Broker {
             return Err(ErrorCode::GROUP_ID_NOT_FOUND);
         }
         let (table, config) = (COORDINATOR_TABLE.into(), Default::default());
-        self.create(&[NewTopic { table, partitions: 1, replicas: DEFAULT_REPLICAS, config }]).await;
+        let new = NewTopic { table, partitions: 1, replicas: DEFAULT_REPLICAS, config };
+        self.create(&[(PartitionKind::TOPIC_COORDINATOR, new)]).await;
         self.topics.cached().coordinator.ok_or(NO_COORDINATOR)
     }
 
     /// The cached topics include the new ones afterwards, unless the cluster has no leader.
     pub(crate) fn create<'a>(
         &'a self,
-        topics: &'a [NewTopic],
+        topics: &'a [(PartitionKind, NewTopic)],
     ) -> BoxFuture<'a, Vec<Result<(), TableError>>> {
         Box::pin(async move {
             let _changing = self.catalog_change.lock().await;
-            let results = self.router.create_topics(topics).await;
+            let results = self.router.create_internal(topics).await;
             self.topics.latest().await;
             results
         })

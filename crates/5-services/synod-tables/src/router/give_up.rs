@@ -185,7 +185,8 @@ impl GiveUp<'_> {
             // Two commands that run at the same time choose the same node.
             None => (self.overview.responding()[0], Some(self.first_commands())),
         };
-        let reset = Reset { kind: self.table.kind(), protocol, after, first_commands };
+        let reset =
+            Reset { kind: router.read_kind(self.table).await?, protocol, after, first_commands };
         router.complete_on_replica(node, group, RepairCall::Reset(reset)).await.map_err(failed)?;
         Ok(loss)
     }

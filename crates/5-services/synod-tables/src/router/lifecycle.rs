@@ -19,7 +19,7 @@ use super::{RetryContext, Router};
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::restore::RestoredCatalog;
-use crate::table::{Handover, Partition, Settings, Table};
+use crate::table::{Handover, Partition, Scheme, Settings, Table};
 
 impl Router {
     /// Without a protocol, the table gets that of the coordination group.
@@ -37,11 +37,11 @@ impl Router {
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
         let surveys = self.surveys(&roster.members).await;
         let highest = surveys.iter().map(|(_, survey)| survey.highest.0).max().unwrap_or(0);
-        let created = self.edit_with_protocols(|catalog, protocols, members| {
-            catalog.ledger.last_number = catalog.ledger.last_number.max(highest);
-            catalog.create(name, settings, members)?;
-            protocols.set(catalog.table(name)?, protocol);
-            Ok(())
+        let is_redis = matches!(settings.scheme, Scheme::Slots(_));
+        let kind = if is_redis { PartitionKind::REDIS } else { PartitionKind::ROWS };
+        let created = self.edit_records(|records, members| {
+            records.catalog.ledger.last_number = records.catalog.ledger.last_number.max(highest);
+            records.create(name, kind, settings, protocol, members)
         });
         created.await.map(drop)
     }
@@ -49,13 +49,13 @@ impl Router {
     /// Completes the table's pending creation, split or merge.
     pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
         let (table, protocol) = self.read_table_and_protocol(name).await?;
-        let kind = table.kind();
         if !table.is_founded {
             self.start_partitions(&table, protocol).await?;
             return self.update_catalog(|catalog| catalog.mark_bootstrapped(&table)).await;
         }
         let Some(handover) = &table.handover else { return Ok(()) };
         if handover.is_split() {
+            let kind = self.read_kind(&table).await?;
             self.bootstrap(kind, protocol, std::slice::from_ref(&handover.taker)).await;
         }
         let context = self.retry_context(name);
@@ -73,9 +73,10 @@ impl Router {
         table: &Table,
         protocol: ConsensusProtocol,
     ) -> Result<(), TableError> {
+        let kind = self.read_kind(table).await?;
         let first = LeaderCall::Write(RestoredCatalog::first_command(table, 0));
         for some in table.partitions[table.started_count()..].chunks(MAX_CONCURRENT_ASSIGNMENTS) {
-            self.bootstrap(table.kind(), protocol, some).await;
+            self.bootstrap(kind, protocol, some).await;
             let context = self.retry_context(&table.name);
             let calls = some.iter().map(|one| context.call_leader(one.group, first.clone(), false));
             try_join_all(Vec::from_iter(calls)).await?;

@@ -1,5 +1,5 @@
-//! The catalog in the key-value store: one key per table, the ledger, the tables' protocols, and the topics'
-//! configs. Every change compares and writes the ledger, which serializes the changes.
+//! The catalog in the key-value store: one key per table, the ledger, the tables' kinds and protocols, and
+//! the topics' configs. Every change compares and writes the ledger, which serializes the changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,22 +10,24 @@ use futures_util::future::join_all;
 use synod_base::{ConsensusProtocol, NodeId, Revision, Wire};
 use synod_client::{Consistency, Kv};
 use synod_request::Member;
-use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome};
+use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome, PartitionKind};
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest, TxnOp, TxnOpResult, TxnRequest};
 use tokio::time::timeout;
 
 use super::{Router, TopicConfig};
 use crate::catalog::{CATALOG_PREFIX, Catalog, MAX_PARTITIONS, check_table_name};
 use crate::consensus::TableProtocols;
-use crate::error::TableError;
+use crate::error::{TableError, ensure};
+use crate::kinds::TableKinds;
 use crate::overview::Overview;
-use crate::table::Table;
+use crate::table::{Settings, Table, UNKNOWN_KIND, released_kind};
 
 /// All records of the catalog at one revision.
 #[derive(Clone, PartialEq, Default)]
 pub(crate) struct Records {
     pub ledger_revision: Revision,
     pub catalog: Catalog,
+    pub kinds: TableKinds,
     pub protocols: TableProtocols,
     /// By table name, for the topics that have any.
     pub configs: BTreeMap<String, TopicConfig>,
@@ -36,33 +38,54 @@ pub(crate) struct Records {
 impl Records {
     /// Takes the keys under the catalog's prefix, in order.
     pub fn decode(stored: Vec<KeyValue>) -> Result<Self, TableError> {
-        let Records { mut ledger_revision, mut catalog, mut protocols, mut configs, mut quotas } =
-            Records::default();
+        let mut all = Records::default();
         for record in stored {
-            if record.key == LEDGER_KEY {
-                (ledger_revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
-            } else if record.key == PROTOCOLS_KEY {
-                protocols = decode(&record)?;
-            } else if let Some(name) = record.key.strip_prefix(CONFIG_PREFIX.as_bytes()) {
-                configs.insert(String::from_utf8_lossy(name).into(), decode(&record)?);
-            } else if let Some(name) = record.key.strip_prefix(QUOTA_PREFIX.as_bytes()) {
-                quotas.insert(String::from_utf8_lossy(name).into(), decode(&record)?);
+            let key = String::from_utf8_lossy(&record.key);
+            if key == LEDGER_KEY {
+                (all.ledger_revision, all.catalog.ledger) = (record.mod_revision, decode(&record)?);
+            } else if key == PROTOCOLS_KEY {
+                all.protocols = decode(&record)?;
+            } else if let Some(name) = key.strip_prefix(KIND_PREFIX) {
+                all.kinds.0.insert(name.into(), decode(&record)?);
+            } else if let Some(name) = key.strip_prefix(CONFIG_PREFIX) {
+                all.configs.insert(name.into(), decode(&record)?);
+            } else if let Some(name) = key.strip_prefix(QUOTA_PREFIX) {
+                all.quotas.insert(name.into(), decode(&record)?);
             } else {
                 // A stray key is an error for whoever asks for that table, not for all others.
-                catalog.tables.extend(decode_table(&record));
+                all.catalog.tables.extend(decode_table(&record));
             }
         }
-        if !catalog.ledger.retired.is_empty() {
+        if !all.catalog.ledger.retired.is_empty() {
             // Never retire a live group, even if the ledger was edited by hand.
-            let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
-            catalog.ledger.retired.retain(|group| !live.contains(group));
+            let live = BTreeSet::from_iter(all.catalog.claims().iter().map(|claim| claim.group));
+            all.catalog.ledger.retired.retain(|group| !live.contains(group));
         }
-        Ok(Records { ledger_revision, catalog, protocols, configs, quotas })
+        Ok(all)
+    }
+
+    /// Adds a table. Its kind must be the one that released nodes infer, if any.
+    pub fn create(
+        &mut self,
+        name: &str,
+        kind: PartitionKind,
+        settings: Settings,
+        protocol: ConsensusProtocol,
+        members: &[Member],
+    ) -> Result<Table, TableError> {
+        let released = released_kind(name, settings.scheme);
+        let is_valid = kind != UNKNOWN_KIND && [kind, UNKNOWN_KIND].contains(&released);
+        ensure(is_valid, || format!("a table of kind {} cannot be named {name}", kind.0))?;
+        self.catalog.create(name, settings, members)?;
+        let table = self.catalog.table(name)?;
+        self.kinds.0.insert(name.into(), (table.partitions[0].group, kind));
+        self.protocols.set(table, protocol);
+        Ok(table.clone())
     }
 
     fn change_to(
         &self,
-        Records { catalog, mut protocols, mut configs, mut quotas, .. }: Records,
+        Records { catalog, mut kinds, mut protocols, mut configs, mut quotas, .. }: Records,
     ) -> Change {
         let mut change = Change::new().if_unchanged(LEDGER_KEY, self.ledger_revision);
         change = change.put(LEDGER_KEY, encode(&catalog.ledger));
@@ -70,25 +93,17 @@ impl Records {
             change = change.delete(key_of(&gone.name));
             protocols.set(gone, ConsensusProtocol::Raft);
             quotas.remove(&gone.name);
-            if configs.remove(&gone.name).is_some() {
-                change = change.delete(format!("{CONFIG_PREFIX}{}", gone.name));
-            }
+            configs.remove(&gone.name);
+            kinds.0.remove(&gone.name);
         }
-        for name in self.quotas.keys().filter(|name| !quotas.contains_key(*name)) {
-            change = change.delete(format!("{QUOTA_PREFIX}{name}"));
-        }
-        for (name, new) in quotas.iter().filter(|(name, new)| self.quotas.get(*name) != Some(new)) {
-            change = change.put(format!("{QUOTA_PREFIX}{name}"), encode(new));
-        }
+        change = write_difference(change, KIND_PREFIX, &self.kinds.0, &kinds.0);
+        change = write_difference(change, CONFIG_PREFIX, &self.configs, &configs);
+        change = write_difference(change, QUOTA_PREFIX, &self.quotas, &quotas);
         if protocols != self.protocols {
             change = match protocols.is_empty() {
                 true => change.delete(PROTOCOLS_KEY),
                 false => change.put(PROTOCOLS_KEY, encode(&protocols)),
             };
-        }
-        for (name, new) in configs.iter().filter(|(name, new)| self.configs.get(*name) != Some(new))
-        {
-            change = change.put(format!("{CONFIG_PREFIX}{name}"), encode(new));
         }
         let changed = catalog.tables.iter().filter(|new| self.catalog.table(&new.name) != Ok(new));
         for table in changed.take(TABLES_PER_EDIT) {
@@ -99,6 +114,18 @@ impl Records {
 }
 
 #[doc(hidden)]
+fn write_difference<T: Wire + PartialEq>(
+    change: Change,
+    prefix: &str,
+    old: &BTreeMap<String, T>,
+    new: &BTreeMap<String, T>,
+) -> Change {
+    let gone = old.keys().filter(|name| !new.contains_key(*name));
+    let change = gone.fold(change, |change, name| change.delete(format!("{prefix}{name}")));
+    let changed = new.iter().filter(|(name, value)| old.get(*name) != Some(*value));
+    changed.fold(change, |all, (name, value)| all.put(format!("{prefix}{name}"), encode(value)))
+}
+
 impl Router {
     /// The table as it is now, with the revision of its record.
     pub(super) async fn read_table(&self, name: &str) -> Result<(Revision, Table), TableError> {
@@ -131,6 +158,16 @@ impl Router {
         let table = decode_table(table)?;
         let protocol = decode_protocols(protocols.kvs.first())?.of(&table);
         Ok((table, protocol))
+    }
+
+    /// The kind that the table's replicas are created with.
+    pub(super) async fn read_kind(&self, table: &Table) -> Result<PartitionKind, TableError> {
+        let found = self.kv.get(format!("{KIND_PREFIX}{}", table.name)).await;
+        let record = found.map_err(|e| TableError::from(e).into_retryable())?.1;
+        match Records::decode(Vec::from_iter(record))?.kinds.of(table) {
+            UNKNOWN_KIND => Err(TableError::NoSuchTable(table.name.clone())),
+            kind => Ok(kind),
+        }
     }
 
     /// The desired consensus protocols of all tables.
@@ -168,16 +205,8 @@ impl Router {
         &self,
         work: impl Fn(&mut Catalog, &[Member]) -> Result<(), TableError>,
     ) -> Result<Catalog, TableError> {
-        self.edit_with_protocols(|catalog, _, members| work(catalog, members)).await
-    }
-
-    /// Like `edit`, and also updates the tables' protocols.
-    pub(super) async fn edit_with_protocols(
-        &self,
-        work: impl Fn(&mut Catalog, &mut TableProtocols, &[Member]) -> Result<(), TableError>,
-    ) -> Result<Catalog, TableError> {
         let edited = self.edit_records(|new, members| {
-            work(&mut new.catalog, &mut new.protocols, members).map(|()| new.catalog.clone())
+            work(&mut new.catalog, members).map(|()| new.catalog.clone())
         });
         edited.await
     }
@@ -270,6 +299,9 @@ fn unreadable_record(record: &KeyValue) -> TableError {
 /// Exists only while a table uses another protocol than Raft.
 const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 
+/// Followed by the name of a table. Older versions skip these keys.
+const KIND_PREFIX: &str = "synod/tables/.kind/";
+
 /// Followed by the name of a topic's table.
 pub(crate) const CONFIG_PREFIX: &str = "synod/tables/.config/";
 
@@ -284,3 +316,82 @@ const TOPIC_FORMAT: u8 = 2;
 const MAX_TRIES: u32 = 50;
 pub(super) const TABLES_PER_EDIT: usize = 32;
 pub(super) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW_KIND: PartitionKind = PartitionKind(7);
+
+    #[derive(Default)]
+    struct Store(BTreeMap<Bytes, Bytes>);
+
+    impl Store {
+        fn read(&self) -> Records {
+            let record = |(key, value)| KeyValue { key, value, ..KeyValue::default() };
+            Records::decode(self.0.clone().into_iter().map(record).collect()).unwrap()
+        }
+
+        fn edit(&mut self, work: impl FnOnce(&mut Records)) {
+            let mut new = self.read();
+            work(&mut new);
+            for op in self.read().change_to(new).into_txn().success {
+                match op {
+                    TxnOp::Put(put) => self.0.insert(put.key, put.value),
+                    TxnOp::DeleteRange(delete) => self.0.remove(&delete.range.key),
+                    other => panic!("{other:?}"),
+                };
+            }
+        }
+
+        fn kind_of(&self, name: &str) -> PartitionKind {
+            let records = self.read();
+            records.kinds.of(records.catalog.table(name).unwrap())
+        }
+    }
+
+    fn members() -> [Member; 1] {
+        [Member { id: NodeId(1), name: "n1".into(), ..Member::default() }]
+    }
+
+    fn create(records: &mut Records, name: &str, kind: PartitionKind) -> bool {
+        records.create(name, kind, Settings::default(), ConsensusProtocol::Raft, &members()).is_ok()
+    }
+
+    #[test]
+    fn a_kind_that_no_name_implies_is_stored_and_removed_with_its_table() {
+        let mut store = Store::default();
+        store.edit(|records| assert!(create(records, "vectors:a", NEW_KIND)));
+        store.edit(|records| records.catalog.set_replicas("vectors:a", 1, &members()).unwrap());
+        assert_eq!(store.kind_of("vectors:a"), NEW_KIND);
+        store.edit(|records| records.catalog.remove("vectors:a").unwrap());
+        assert_eq!(Vec::from_iter(store.0.into_keys()), [LEDGER_KEY]);
+    }
+
+    #[test]
+    fn released_names_have_their_kinds_without_a_record_and_can_get_no_other() {
+        let mut store = Store::default();
+        for (name, kind) in [
+            ("t", 1),
+            ("topic:t", 3),
+            ("topics:coordinator", 4),
+            ("files:index", 5),
+            ("files:chunks", 6),
+        ] {
+            assert!(!create(&mut store.read(), name, NEW_KIND), "{name}");
+            store.edit(|old| old.catalog.create(name, Settings::default(), &members()).unwrap());
+            assert_eq!(store.kind_of(name), PartitionKind(kind));
+        }
+    }
+
+    #[test]
+    fn the_kind_of_a_table_that_a_released_node_has_replaced_does_not_count() {
+        let mut store = Store::default();
+        store.edit(|records| assert!(create(records, "redis", PartitionKind::ROWS)));
+        store.0.remove(key_of("redis").as_bytes());
+        let slots = crate::Scheme::Slots(1).into();
+        store.edit(|old| old.catalog.create("redis", slots, &members()).unwrap());
+        assert_eq!(store.read().kinds.0["redis"].1, PartitionKind::ROWS);
+        assert_eq!(store.kind_of("redis"), PartitionKind::REDIS);
+    }
+}

@@ -11,7 +11,7 @@ use synod_request::{Member, Request, Response};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Router;
-use super::records::SURVEY_TIMEOUT;
+use super::records::{Records, SURVEY_TIMEOUT};
 use crate::consensus::{ConsensusReport, TableConsensus, TableProtocols};
 use crate::error::{TableError, ensure};
 use crate::overview::Overview;
@@ -38,7 +38,7 @@ impl Router {
                 self.check_support(&table.name, protocol, &self.roster().await?).await?;
             }
         }
-        let edited = self.edit_with_protocols(|catalog, protocols, members| {
+        let edited = self.edit_records(|Records { catalog, protocols, .. }, members| {
             if let Some(replicas) = change.replicas {
                 catalog.set_replicas(name, replicas, members)?;
             }
@@ -50,7 +50,7 @@ impl Router {
             }
             Ok(())
         });
-        edited.await.map(drop)
+        edited.await
     }
 
     /// Refuses a protocol unless every member is known to support it, since any may get a replica.

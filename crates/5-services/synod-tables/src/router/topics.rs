@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{ClusterId, ConsensusProtocol, GroupId, LogIndex, NodeId, Revision, Wire};
 use synod_client::Kv;
-use synod_request::groups::{Call, CallError, LEDGER_KEY, LeaderCall, Outcome};
+use synod_request::groups::{Call, CallError, LEDGER_KEY, LeaderCall, Outcome, PartitionKind};
 use synod_request::{Member, Request};
 
 use super::Router;
@@ -14,7 +14,7 @@ use super::records::{Records, TABLES_PER_EDIT};
 use super::retry::call_result;
 use crate::error::{TableError, ensure};
 use crate::overview::Overview;
-use crate::table::{Scheme, Settings, Table};
+use crate::table::{Scheme, Settings, Table, released_kind};
 
 /// The configs that are set on a topic. The broker interprets them.
 pub type TopicConfig = BTreeMap<String, String>;
@@ -72,6 +72,15 @@ impl Router {
 
     /// Returns a result for each, normally when their partitions serve.
     pub async fn create_topics(&self, topics: &[NewTopic]) -> Vec<Result<(), TableError>> {
+        let with_kind = |new: &NewTopic| (released_kind(&new.table, Scheme::Hash(1)), new.clone());
+        self.create_internal(&Vec::from_iter(topics.iter().map(with_kind))).await
+    }
+
+    /// As `create_topics`, for the tables of any service, which states their kinds.
+    pub async fn create_internal(
+        &self,
+        topics: &[(PartitionKind, NewTopic)],
+    ) -> Vec<Result<(), TableError>> {
         let mut results = Vec::new();
         for some in topics.chunks(TABLES_PER_EDIT) {
             let created = self.create_in_one_edit(some).await;
@@ -82,21 +91,21 @@ impl Router {
 
     async fn create_in_one_edit(
         &self,
-        topics: &[NewTopic],
+        topics: &[(PartitionKind, NewTopic)],
     ) -> Result<Vec<Result<(), TableError>>, TableError> {
         let view = self.roster().await?;
         if !self.read_catalog().await?.catalog.tables.iter().any(Table::is_internal) {
             self.check_topic_support(&view.members).await?;
         }
-        let edited = self.edit_records(|Records { catalog, protocols, configs, .. }, members| {
-            let create = |new: &NewTopic| {
+        let edited = self.edit_records(|records, members| {
+            let create = |&(kind, ref new): &(PartitionKind, NewTopic)| {
                 let settings =
                     Settings { replicas: new.replicas, ..Scheme::Modulo(new.partitions).into() };
-                catalog.create(&new.table, settings, members)?;
+                let table = records.create(&new.table, kind, settings, view.protocol, members)?;
                 if !new.config.is_empty() {
-                    configs.insert(new.table.clone(), new.config.clone());
+                    records.configs.insert(new.table.clone(), new.config.clone());
                 }
-                catalog.table(&new.table).inspect(|own| protocols.set(own, view.protocol)).cloned()
+                Ok(table)
             };
             Ok(Vec::from_iter(topics.iter().map(create)))
         });

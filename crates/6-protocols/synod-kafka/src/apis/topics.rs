@@ -3,6 +3,7 @@
 use synod_base::GroupId;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError};
+use synod_request::groups::PartitionKind;
 use synod_tables::{MAX_PARTITIONS, NewTopic, TOPIC_PREFIX, TableError};
 
 use super::code_and_message;
@@ -23,8 +24,8 @@ impl Session<'_> {
         };
         let mut results = Vec::from_iter(request.topics.iter().map(check));
         if !request.validate_only {
-            let valid = Vec::from_iter(results.iter().flatten().cloned());
-            let created = self.broker.create(&valid).await;
+            let valid = results.iter().flatten().map(|new| (PartitionKind::TOPIC, new.clone()));
+            let created = self.broker.create(&Vec::from_iter(valid)).await;
             for (result, created) in results.iter_mut().filter(|own| own.is_ok()).zip(created) {
                 if let Err(error) = created {
                     *result = Err(from_catalog_error(error));

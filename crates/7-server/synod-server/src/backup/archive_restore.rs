@@ -20,7 +20,7 @@ use synod_storage::engine::{Engine, EngineError};
 use synod_tables::RestoredCatalog;
 use thiserror::Error;
 
-use super::catalog::{groups_on, write_catalog};
+use super::catalog::write_catalog;
 use super::file::SnapshotFile;
 use super::restoring::{RestoreFailure, fill, import};
 use super::topic_retention;
@@ -180,9 +180,9 @@ impl Restore<'_> {
         let capture = &self.backup.manifest.capture;
         let (old, protocols) = (capture.catalog.clone(), capture.protocols.clone());
         let catalog = RestoredCatalog::new(old, protocols, &origin.known);
-        write_catalog(&storage.engine, &catalog)?;
         let node = origin.identity.node;
-        let own = groups_on(node, &catalog, |group| Some(capture.partition(group)?.position));
+        let position_of = |group| Some(capture.partition(group)?.position);
+        let own = write_catalog(&storage.engine, node, &catalog, position_of)?;
         let replicas = ReplicaRestore { storage: storage.clone(), node, first_id: self.first_id };
         while let Some(record) = next {
             let Record::Partition { group, pairs } = record else {

@@ -10,7 +10,7 @@ use synod_groups::{ApplyError, ReplicaRestore, RestoredGroup, Storage};
 use synod_state::Machine;
 use synod_state::kv::{Command, EventKind, FrozenKv, KeyValue, Kv, PutRequest};
 use synod_storage::engine::{Engine, EngineError, EngineRead, WriteBatch};
-use synod_tables::{CATALOG_PREFIX, RestoredCatalog};
+use synod_tables::{CATALOG_PREFIX, RestoredCatalog, TableKinds};
 
 use crate::bootstrap::Origin;
 
@@ -28,13 +28,6 @@ pub(super) fn catalog_records(view: &dyn EngineRead) -> Result<Vec<KeyValue>, En
     Ok(records.into_values().flatten().collect())
 }
 
-pub(super) fn write_catalog(
-    engine: &Arc<dyn Engine>,
-    catalog: &RestoredCatalog,
-) -> Result<(), EngineError> {
-    put_all(engine, catalog.records())
-}
-
 pub(super) fn put_all(
     engine: &Arc<dyn Engine>,
     records: Vec<(String, bytes::Bytes)>,
@@ -47,15 +40,19 @@ pub(super) fn put_all(
     engine.write(batch)
 }
 
-/// The groups that are placed on a node. Those without a position in the backup start empty.
-pub(super) fn groups_on(
+/// Writes the catalog, and returns the node's groups. Those without a position in the backup start empty.
+pub(super) fn write_catalog(
+    engine: &Arc<dyn Engine>,
     node: NodeId,
-    RestoredCatalog { catalog, protocols }: &RestoredCatalog,
+    restored: &RestoredCatalog,
     position_of: impl Fn(GroupId) -> Option<LogStart>,
-) -> BTreeMap<GroupId, RestoredGroup> {
+) -> Result<BTreeMap<GroupId, RestoredGroup>, EngineError> {
+    put_all(engine, restored.records())?;
+    let kinds = TableKinds::decode(catalog_records(&**engine)?)
+        .map_err(|error| EngineError::Damaged(error.to_string()))?;
     let mut groups = BTreeMap::new();
-    for table in &catalog.tables {
-        let (kind, protocol) = (table.kind(), protocols.of(table));
+    for table in &restored.catalog.tables {
+        let (kind, protocol) = (kinds.of(table), restored.protocols.of(table));
         for (index, partition) in table.all_partitions().enumerate() {
             let (group, voters) = (partition.group, partition.nodes.clone());
             let state = match position_of(group) {
@@ -68,7 +65,7 @@ pub(super) fn groups_on(
             groups.insert(group, RestoredGroup { group, kind, protocol, voters, state });
         }
     }
-    groups
+    Ok(groups)
 }
 
 /// Gives the tables that a restored snapshot lists empty partitions, so that they serve.
@@ -85,10 +82,9 @@ pub(super) fn start_tables_empty(storage: &Storage, origin: &Origin) -> Result<(
          backup` includes them",
         names.join(", ")
     );
-    write_catalog(engine, &restored)?;
     let node = origin.identity.node;
     let replicas = ReplicaRestore { storage: storage.clone(), node, first_id: 0 };
-    for group in groups_on(node, &restored, |_| None).into_values() {
+    for group in write_catalog(engine, node, &restored, |_| None)?.into_values() {
         replicas.finish(group).map_err(|error| match error {
             ApplyError::Engine(error) => error,
             ApplyError::Malformed(error) => EngineError::Damaged(error.to_string()),

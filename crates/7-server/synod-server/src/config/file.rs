@@ -19,7 +19,7 @@ pub(super) fn read(path: &Path, protocols: &[Protocol]) -> Result<Settings, Stri
 }
 
 /// An error has its offset in the text.
-fn parse(text: &str, protocols: &[Protocol]) -> Result<Settings, (usize, String)> {
+pub(super) fn parse(text: &str, protocols: &[Protocol]) -> Result<Settings, (usize, String)> {
     let located = |error: Error| (error.span().map_or(0, |at| at.start), error.message().into());
     let mut settings = Settings::default();
     for (key, value) in DeTable::parse(text).map_err(located)?.into_inner() {

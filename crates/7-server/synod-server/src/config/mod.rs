@@ -6,5 +6,7 @@ mod file;
 pub mod flags;
 mod host_name;
 pub mod settings;
+#[cfg(test)]
+mod tests;
 
 pub use builder::{Builder, ConfigError};

@@ -23,3 +23,15 @@ fn deleting_all_keys_keeps_tables_and_tasks() {
     assert_ne!(operator.insist("get synod/tasks/q/ --prefix").out, "");
     assert_eq!(operator.insist("table get users 1").out, "1\nann\n");
 }
+
+#[test]
+fn the_kind_of_a_new_table_is_stored() {
+    let operator = Operator::of(1);
+    for line in ["table create users", "table create redis --slots 1", "topics create orders"] {
+        assert_eq!(operator.insist(line).code, 0, "{line}");
+    }
+    for (table, kind) in [("users", 1), ("redis", 2), ("topic:orders", 3)] {
+        let record = operator.insist(&format!("get synod/tables/.kind/{table} --values-only")).out;
+        assert!(matches!(record.as_bytes(), [1, _, last, b'\n'] if *last == kind), "{record:?}");
+    }
+}
