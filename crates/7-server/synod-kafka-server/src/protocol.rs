@@ -6,8 +6,7 @@ use synod_base::NodeId;
 use synod_kafka::BrokerOptions;
 use synod_node::Readers;
 use synod_protocol::{
-    DefaultPort, Listener, Protocol, Security, Setting, SettingKind, Settings, Transport,
-    declare_settings, setting_type,
+    DefaultPort, Listener, Protocol, Setting, SettingKind, Settings, declare_settings, setting_type,
 };
 
 use crate::server::start;
@@ -17,12 +16,6 @@ pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETT
 
 /// The port for Kafka clients.
 pub const LISTENER: Listener = Listener {
-    name: "Kafka's protocol",
-    listen: Setting::new(
-        "listen-kafka",
-        SettingKind::Addresses,
-        "Addresses to listen on for Kafka clients, such as 127.0.0.1:9092 [default: disabled]",
-    ),
     advertise: Some(Setting::new(
         "advertise-kafka",
         SettingKind::Address,
@@ -34,8 +27,6 @@ pub const LISTENER: Listener = Listener {
         ("ssl", "https"),
         ("sasl_ssl", "https"),
     ],
-    transport: Transport::Tcp,
-    security: Security::ClientTls,
     default_port: Some(DefaultPort {
         flag: "kafka-port",
         help: "Kafka port of the first node, skipped if in use; each further node adds 10; 0 picks \
@@ -43,6 +34,11 @@ pub const LISTENER: Listener = Listener {
         port: 9092,
         on_every_node: true,
     }),
+    ..Listener::new(
+        "Kafka's protocol",
+        "listen-kafka",
+        "Addresses to listen on for Kafka clients, such as 127.0.0.1:9092 [default: disabled]",
+    )
 };
 
 declare_settings! {

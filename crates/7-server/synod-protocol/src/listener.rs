@@ -53,6 +53,19 @@ pub struct DefaultPort {
 }
 
 impl Listener {
+    /// A TCP port that follows the TLS rules of the client port. `flag` takes its addresses.
+    pub const fn new(name: &'static str, flag: &'static str, help: &'static str) -> Self {
+        Listener {
+            name,
+            listen: TypedSetting::new(flag, SettingType::ADDRESSES, help).untyped(),
+            advertise: None,
+            schemes: &[],
+            transport: Transport::Tcp,
+            security: Security::ClientTls,
+            default_port: None,
+        }
+    }
+
     /// Its `listen` setting, with the type.
     pub const fn addresses(&self) -> TypedSetting<Vec<String>> {
         TypedSetting::new(self.listen.name, SettingType::ADDRESSES, self.listen.help)

@@ -1,8 +1,7 @@
 //! Declares the Redis port and settings.
 
 use synod_protocol::{
-    DefaultPort, Listener, Protocol, Security, Setting, SettingKind, Settings, Transport,
-    declare_settings, setting_type,
+    DefaultPort, Listener, Protocol, Setting, SettingKind, Settings, declare_settings, setting_type,
 };
 use synod_redis::RedisMode;
 
@@ -13,20 +12,12 @@ pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETT
 
 /// The port for Redis clients.
 pub const LISTENER: Listener = Listener {
-    name: "Redis's protocol",
-    listen: Setting::new(
-        "listen-redis",
-        SettingKind::Addresses,
-        "Addresses to listen on for Redis clients, such as 127.0.0.1:6379 [default: disabled]",
-    ),
     advertise: Some(Setting::new(
         "advertise-redis",
         SettingKind::Address,
         "Address to advertise to Redis Cluster clients [default: the listen address]",
     )),
     schemes: &[("redis", "http"), ("rediss", "https")],
-    transport: Transport::Tcp,
-    security: Security::ClientTls,
     default_port: Some(DefaultPort {
         flag: "redis-port",
         help: "Redis port of the first node, skipped if in use; each further node adds 10; 0 picks \
@@ -34,6 +25,11 @@ pub const LISTENER: Listener = Listener {
         port: 6379,
         on_every_node: true,
     }),
+    ..Listener::new(
+        "Redis's protocol",
+        "listen-redis",
+        "Addresses to listen on for Redis clients, such as 127.0.0.1:6379 [default: disabled]",
+    )
 };
 
 declare_settings! {

@@ -36,12 +36,6 @@ pub fn signed_size(text: &str) -> Result<i64, String> {
     text.parse().or_else(|_| narrow(text, size(text)?.into()))
 }
 
-/// A size from 1 to `MAX` bytes.
-pub fn size_up_to<const MAX: usize>(text: &str) -> Result<usize, String> {
-    let bytes = usize::try_from(size(text)?).ok().filter(|bytes| (1..=MAX).contains(bytes));
-    bytes.ok_or_else(|| format!("must be a number from 1 to {MAX}"))
-}
-
 fn narrow<T: TryFrom<u128>>(text: &str, number: u128) -> Result<T, String> {
     T::try_from(number).map_err(|_| format!("`{text}` is too large"))
 }
@@ -122,8 +116,7 @@ mod tests {
         assert_eq!(["10", "-1", "2m", "1500ms"].map(seconds::<i64>), [10, -1, 120, 2].map(Ok));
         assert_eq!(["100", "100ms", "1s"].map(milliseconds), [100, 100, 1_000].map(Ok));
         assert_eq!(["-1", "8GiB"].map(signed_size), [-1, 8 << 30].map(Ok));
-        assert_eq!(size_up_to::<1024>("1K"), Ok(1024));
-        assert!(size_up_to::<1024>("2K").is_err() && signed_size("9000000T").is_err());
+        assert!(signed_size("9000000T").is_err());
     }
 
     #[test]

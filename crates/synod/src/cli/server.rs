@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
-use synod::server::{ExtraOptions, InitialState, ReadyInfo, ServerOptions, is_repair_pending};
+use clap::Args;
+use synod::server::{ExtraOptions, ReadyInfo, ServerOptions, is_repair_pending};
 use synod_base::address;
 use synod_server::flags::Flags;
 use synod_server::{Builder, settings};
@@ -34,15 +34,6 @@ pub struct ServerCommand {
     /// Skip the protocols' own ports if their addresses are in use
     #[arg(long, hide = true)]
     skip_taken_ports: bool,
-}
-
-/// Whether the first start founds a cluster or joins one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum ClusterState {
-    /// Create a new cluster; all initial members start together
-    New,
-    /// Join a running cluster
-    Existing,
 }
 
 impl ServerCommand {
@@ -199,14 +190,6 @@ pub fn stop_when_stdin_ends() -> Outcome {
         }
     };
     threads::start(end).map(drop)
-}
-
-/// `new` unless it is said otherwise.
-pub fn initial_state(state: Option<ClusterState>) -> InitialState {
-    match state {
-        Some(ClusterState::Existing) => InitialState::Existing,
-        Some(ClusterState::New) | None => InitialState::New,
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_base::{ConsensusProtocol, GroupId, LogIndex, LogStart, NodeId, Term, Wire};
-use synod_request::groups::{BackupCall, Call, CallError, LeaderCall};
+use synod_request::groups::{BackupCall, Call, CallError, LeaderCall, PartitionKind};
 use synod_request::repair::{LogBounds, Loss, RepairCall, Reset, SalvageCursor, SalvageStep};
 use synod_request::rows::{Command, Step};
 
@@ -34,7 +34,8 @@ impl Router {
         index: usize,
         dry_run: bool,
     ) -> Result<Vec<Loss>, TableError> {
-        let (overview, protocols) = self.collect_overview().await?;
+        let (_, kind, protocol) = self.read_definition(name).await?;
+        let (overview, _) = self.collect_overview().await?;
         let table = overview.catalog.table(name)?;
         let unknown = || TableError::Invalid(format!("table {name} has no partition {index}"));
         let group = table.all_partitions().nth(index).ok_or_else(unknown)?.group;
@@ -42,7 +43,7 @@ impl Router {
         let status = overview.group_statuses().remove(&group);
         let losses = match status.filter(|status| overview.can_serve(status)) {
             Some(leader) => work.give_up_segments(leader).await?,
-            None => vec![work.restart_group(protocols.of(table)).await?],
+            None => vec![work.restart_group(kind, protocol).await?],
         };
         if let Some(handover) = table.handover.as_ref().filter(|_| !dry_run) {
             // This fails while the other partition is lost too, and is repeated when that is given up.
@@ -149,7 +150,11 @@ impl GiveUp<'_> {
         }
     }
 
-    async fn restart_group(&self, protocol: ConsensusProtocol) -> Result<Loss, TableError> {
+    async fn restart_group(
+        &self,
+        kind: PartitionKind,
+        protocol: ConsensusProtocol,
+    ) -> Result<Loss, TableError> {
         // Without a leader, nobody knows which members have a replica.
         self.require_up(|_| true)?;
         let (router, group, logs) = (self.router, self.group, self.inspect().await?);
@@ -185,8 +190,7 @@ impl GiveUp<'_> {
             // Two commands that run at the same time choose the same node.
             None => (self.overview.responding()[0], Some(self.first_commands())),
         };
-        let reset =
-            Reset { kind: router.read_kind(self.table).await?, protocol, after, first_commands };
+        let reset = Reset { kind, protocol, after, first_commands };
         router.complete_on_replica(node, group, RepairCall::Reset(reset)).await.map_err(failed)?;
         Ok(loss)
     }

@@ -48,14 +48,13 @@ impl Router {
 
     /// Completes the table's pending creation, split or merge.
     pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
-        let (table, protocol) = self.read_table_and_protocol(name).await?;
+        let (table, kind, protocol) = self.read_definition(name).await?;
         if !table.is_founded {
-            self.start_partitions(&table, protocol).await?;
+            self.start_partitions(&table, kind, protocol).await?;
             return self.update_catalog(|catalog| catalog.mark_bootstrapped(&table)).await;
         }
         let Some(handover) = &table.handover else { return Ok(()) };
         if handover.is_split() {
-            let kind = self.read_kind(&table).await?;
             self.bootstrap(kind, protocol, std::slice::from_ref(&handover.taker)).await;
         }
         let context = self.retry_context(name);
@@ -71,9 +70,9 @@ impl Router {
     pub(super) async fn start_partitions(
         &self,
         table: &Table,
+        kind: PartitionKind,
         protocol: ConsensusProtocol,
     ) -> Result<(), TableError> {
-        let kind = self.read_kind(table).await?;
         let first = LeaderCall::Write(RestoredCatalog::first_command(table, 0));
         for some in table.partitions[table.started_count()..].chunks(MAX_CONCURRENT_ASSIGNMENTS) {
             self.bootstrap(kind, protocol, some).await;

@@ -139,41 +139,36 @@ impl Router {
         Ok((record.mod_revision, decode_table(&record)?))
     }
 
-    /// A table and its desired protocol, at one revision.
-    pub(super) async fn read_table_and_protocol(
+    /// A table, its kind and its desired protocol, at one revision.
+    pub(super) async fn read_definition(
         &self,
         name: &str,
-    ) -> Result<(Table, ConsensusProtocol), TableError> {
+    ) -> Result<(Table, PartitionKind, ConsensusProtocol), TableError> {
         check_table_name(name)?;
         let read = |key: String| {
             TxnOp::Range(RangeRequest { range: KeyRange::one(key), ..RangeRequest::default() })
         };
-        let success = vec![read(key_of(name)), read(PROTOCOLS_KEY.into())];
+        let success = vec![
+            read(key_of(name)),
+            read(format!("{KIND_PREFIX}{name}")),
+            read(PROTOCOLS_KEY.into()),
+        ];
         let found = self.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await;
         let responses = found.map_err(|e| TableError::from(e).into_retryable())?.1.responses;
-        let [TxnOpResult::Range(table), TxnOpResult::Range(protocols)] = &responses[..] else {
-            return Err(TableError::unexpected());
-        };
-        let table = table.kvs.first().ok_or_else(|| TableError::NoSuchTable(name.into()))?;
-        let table = decode_table(table)?;
-        let protocol = decode_protocols(protocols.kvs.first())?.of(&table);
-        Ok((table, protocol))
-    }
-
-    /// The kind that the table's replicas are created with.
-    pub(super) async fn read_kind(&self, table: &Table) -> Result<PartitionKind, TableError> {
-        let found = self.kv.get(format!("{KIND_PREFIX}{}", table.name)).await;
-        let record = found.map_err(|e| TableError::from(e).into_retryable())?.1;
-        match Records::decode(Vec::from_iter(record))?.kinds.of(table) {
-            UNKNOWN_KIND => Err(TableError::NoSuchTable(table.name.clone())),
-            kind => Ok(kind),
-        }
+        let stored = responses.into_iter().flat_map(|response| match response {
+            TxnOpResult::Range(found) => found.kvs,
+            _ => Vec::new(),
+        });
+        let Records { catalog, kinds, protocols, .. } = Records::decode(stored.collect())?;
+        let table = catalog.table(name)?;
+        Ok((table.clone(), kinds.of(table), protocols.of(table)))
     }
 
     /// The desired consensus protocols of all tables.
     pub async fn table_protocols(&self) -> Result<TableProtocols, TableError> {
         let found = self.kv.get(PROTOCOLS_KEY).await;
-        decode_protocols(found.map_err(|e| TableError::from(e).into_retryable())?.1.as_ref())
+        let record = found.map_err(|e| TableError::from(e).into_retryable())?.1;
+        record.as_ref().map_or_else(|| Ok(TableProtocols::default()), decode)
     }
 
     /// Brings the copy of a table up to date.
@@ -277,10 +272,6 @@ fn decode<T: Wire>(record: &KeyValue) -> Result<T, TableError> {
     let body =
         matches!(record.value[..], [FORMAT | TOPIC_FORMAT, ..]).then(|| record.value.slice(1..));
     body.and_then(|body| T::from_bytes(body).ok()).ok_or_else(|| unreadable_record(record))
-}
-
-fn decode_protocols(record: Option<&KeyValue>) -> Result<TableProtocols, TableError> {
-    record.map_or_else(|| Ok(TableProtocols::default()), decode)
 }
 
 fn decode_table(record: &KeyValue) -> Result<Table, TableError> {

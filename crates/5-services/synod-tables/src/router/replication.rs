@@ -33,7 +33,7 @@ impl Router {
 
     pub(super) async fn alter(&self, name: &str, change: TableChange) -> Result<(), TableError> {
         if let Some(protocol) = change.consensus {
-            let (table, current) = self.read_table_and_protocol(name).await?;
+            let (table, _, current) = self.read_definition(name).await?;
             if protocol != current {
                 self.check_support(&table.name, protocol, &self.roster().await?).await?;
             }

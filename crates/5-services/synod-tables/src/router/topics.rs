@@ -105,18 +105,22 @@ impl Router {
                 if !new.config.is_empty() {
                     records.configs.insert(new.table.clone(), new.config.clone());
                 }
-                Ok(table)
+                Ok((table, kind))
             };
             Ok(Vec::from_iter(topics.iter().map(create)))
         });
         let results = edited.await?;
         let tables = Vec::from_iter(results.iter().flatten());
-        let starts = Vec::from_iter(tables.iter().map(|t| self.start_partitions(t, view.protocol)));
+        let starts = Vec::from_iter(
+            tables.iter().map(|(t, kind)| self.start_partitions(t, *kind, view.protocol)),
+        );
         // If this fails, the reconciler completes it.
         if try_join_all(starts).await.is_ok() {
             drop(
-                self.update_catalog(|all| tables.iter().for_each(|t| all.mark_bootstrapped(t)))
-                    .await,
+                self.update_catalog(|all| {
+                    tables.iter().for_each(|(t, _)| all.mark_bootstrapped(t))
+                })
+                .await,
             );
         }
         Ok(results.into_iter().map(|result| result.map(drop)).collect())

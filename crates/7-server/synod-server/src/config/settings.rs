@@ -166,7 +166,7 @@ fn memory_budget(text: &str) -> Result<u64, String> {
 fn request_size(text: &str) -> Result<usize, String> {
     match usize::try_from(units::size(text).map_err(|error| error.to_string())?) {
         Ok(bytes @ 1..=LARGEST_REQUEST_BYTES) => Ok(bytes),
-        _ => Err(format!("must be from 1 to {LARGEST_REQUEST_BYTES}")),
+        _ => Err(format!("must be a number from 1 to {LARGEST_REQUEST_BYTES}")),
     }
 }
 

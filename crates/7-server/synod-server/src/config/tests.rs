@@ -17,11 +17,7 @@ const OWN: Protocol = Protocol {
     settings: SETTINGS,
     ..Protocol::new(|_, _| Ok(Service::default()))
 };
-const PORT: Listener = Listener {
-    name: "own",
-    listen: TypedSetting::new("listen-own", SettingType::ADDRESSES, "Its port").untyped(),
-    ..synod_mysql_server::LISTENER
-};
+const PORT: Listener = Listener::new("own", "listen-own", "Its port");
 
 declare_settings! {
     const SETTINGS;

@@ -15,7 +15,7 @@ use synod_net::accept::accept;
 use synod_net::auth::pages::authorize;
 use synod_node::{Identity, RequestError};
 use synod_protocol::{
-    Context, DefaultPort, Listener, Protocol, Security, Service, Setting, SettingKind, Sockets,
+    Context, DefaultPort, Listener, Protocol, Security, Service, SettingType, Sockets, TypedSetting,
 };
 use synod_state::auth::{Access, AuthRevision, Permission};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,18 +29,9 @@ use super::directory::Directory;
 pub(super) const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: &[], start };
 
 pub(super) const LISTENER: Listener = Listener {
-    name: "DNS",
-    listen: Setting::new(
-        "listen-dns",
-        SettingKind::Addresses,
-        "Addresses to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600 \
-         [default: disabled]",
-    ),
-    advertise: None,
-    schemes: &[],
     transport: synod_protocol::Transport::TcpAndUdp,
     security: Security::Plaintext {
-        allow_remote: ALLOW_REMOTE,
+        allow_remote: ALLOW_REMOTE.untyped(),
         risk: "DNS reveals service addresses without authentication",
     },
     default_port: Some(DefaultPort {
@@ -50,11 +41,17 @@ pub(super) const LISTENER: Listener = Listener {
         port: 8600,
         on_every_node: false,
     }),
+    ..Listener::new(
+        "DNS",
+        "listen-dns",
+        "Addresses to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600 \
+         [default: disabled]",
+    )
 };
 
-pub(super) const ALLOW_REMOTE: Setting = Setting::new(
+pub(super) const ALLOW_REMOTE: TypedSetting<bool> = TypedSetting::new(
     "open-dns",
-    SettingKind::Switch,
+    SettingType::SWITCH,
     "Allow DNS to listen on non-loopback addresses; anyone who can reach it can look up services",
 );
 

@@ -7,8 +7,7 @@ use synod_client::Embedded;
 use synod_gateway::{Gateway, GatewayError, GatewayOptions, Listeners};
 use synod_net::tls::IdentityFiles;
 use synod_protocol::{
-    Context, Listener, Protocol, Security, Service, Setting, SettingKind, SettingType, Sockets,
-    Transport, declare_settings, setting_type,
+    Context, Listener, Protocol, Service, SettingType, Sockets, declare_settings, setting_type,
 };
 use synod_routing::network::Network;
 use tokio::sync::oneshot;
@@ -65,28 +64,16 @@ fn options(context: &Context) -> io::Result<GatewayOptions> {
     })
 }
 
-const HTTP: Listener = Listener {
-    name: "gateway",
-    listen: Setting::new(
-        "listen-gateway",
-        SettingKind::Addresses,
-        "Addresses of a gateway for HTTP, gRPC and WebSocket, such as 127.0.0.1:8080 [default: disabled]",
-    ),
-    advertise: None,
-    schemes: &[],
-    transport: Transport::Tcp,
-    security: Security::ClientTls,
-    default_port: None,
-};
-const TCP: Listener = Listener {
-    name: "gateway for TCP",
-    listen: Setting::new(
-        "listen-gateway-tcp",
-        SettingKind::Addresses,
-        "Addresses that the gateway forwards by the route with their `tcp_port` [default: disabled]",
-    ),
-    ..HTTP
-};
+const HTTP: Listener = Listener::new(
+    "gateway",
+    "listen-gateway",
+    "Addresses of a gateway for HTTP, gRPC and WebSocket, such as 127.0.0.1:8080 [default: disabled]",
+);
+const TCP: Listener = Listener::new(
+    "gateway for TCP",
+    "listen-gateway-tcp",
+    "Addresses that the gateway forwards by the route with their `tcp_port` [default: disabled]",
+);
 
 declare_settings! {
     const SETTINGS;

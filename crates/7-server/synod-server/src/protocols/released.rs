@@ -50,7 +50,7 @@ impl ServerOptions {
             (advertise_redis, self.advertise_redis.as_slice()),
             (consul::LISTENER.listen, &self.listen_consul[..]),
             (dns::LISTENER.listen, &self.listen_dns[..]),
-            (dns::ALLOW_REMOTE, &[self.open_dns.to_string()][..]),
+            (dns::ALLOW_REMOTE.untyped(), &[self.open_dns.to_string()][..]),
         ] {
             if !values.is_empty() {
                 settings.set(&setting, &values.join(",")).expect("addresses are validated later");

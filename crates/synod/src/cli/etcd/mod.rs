@@ -15,14 +15,17 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
-use synod::server::{API_VERSION, ExtraOptions, KeepHistory, Rules, ServerOptions, Timing};
+use synod::server::{
+    API_VERSION, ExtraOptions, InitialState, KeepHistory, Rules, ServerOptions, Timing,
+};
 
-use synod_base::limits::{LARGEST_REQUEST_BYTES, LARGEST_TXN_OPS, MAX_REQUEST_BYTES, MAX_TXN_OPS};
-use synod_server::settings::MEMORY_BUDGET;
+use synod_base::limits::{LARGEST_TXN_OPS, MAX_REQUEST_BYTES, MAX_TXN_OPS};
+use synod_server::settings::{INITIAL_CLUSTER_STATE, MEMORY_BUDGET};
 
 use super::failure::Failure;
-use super::server::{ClusterState, initial_state, serve_with};
+use super::server::serve_with;
 use super::{Outcome, parse};
 
 /// The line of etcd's log that scripts and tests wait for.
@@ -90,7 +93,9 @@ pub struct Etcd {
     initial_cluster: Option<String>,
     /// Whether to create a new cluster or join an existing one
     #[arg(long, value_name = "STATE", default_value = "new")]
-    initial_cluster_state: ClusterState,
+    #[arg(value_parser = PossibleValuesParser::new(["new", "existing"])
+        .try_map(|word| INITIAL_CLUSTER_STATE.parse(&word)))]
+    initial_cluster_state: InitialState,
     /// Token that distinguishes clusters with the same member names and addresses
     #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
     initial_cluster_token: String,
@@ -122,7 +127,7 @@ pub struct Etcd {
     quota_backend_bytes: i64,
     /// Maximum request size in bytes, up to 10485760 (10 MiB)
     #[arg(long, value_name = "BYTES", default_value_t = MAX_REQUEST_BYTES)]
-    #[arg(value_parser = parse::size_up_to::<LARGEST_REQUEST_BYTES>)]
+    #[arg(value_parser = |text: &str| synod_server::settings::MAX_REQUEST_BYTES.parse(text))]
     max_request_bytes: usize,
     /// Maximum number of operations in each branch of a transaction
     #[arg(long, value_name = "N", default_value_t = MAX_TXN_OPS)]
@@ -204,7 +209,7 @@ impl Etcd {
         options.listen_peer = self.listen_peer_urls;
         options.advertise_client = self.advertise_client_urls;
         options.advertise_peer = self.initial_advertise_peer_urls;
-        options.initial_state = initial_state(Some(self.initial_cluster_state));
+        options.initial_state = self.initial_cluster_state;
         options.cluster_token = self.initial_cluster_token;
         options.keep_history =
             keep_history(self.auto_compaction_mode, &self.auto_compaction_retention)?;

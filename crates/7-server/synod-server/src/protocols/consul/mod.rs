@@ -35,10 +35,7 @@ use synod_net::port::PortOptions;
 use synod_net::preconditions;
 use synod_net::response::respond;
 use synod_node::NodeStatus;
-use synod_protocol::{
-    Context, DefaultPort, Listener, Protocol, Security, Service, Setting, SettingKind, Sockets,
-    Transport,
-};
+use synod_protocol::{Context, DefaultPort, Listener, Protocol, Service, Sockets};
 use tokio::sync::watch;
 
 use super::directory::{Directory, SETTINGS, locked};
@@ -50,17 +47,6 @@ pub(super) const PROTOCOL: Protocol =
     Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
 pub(super) const LISTENER: Listener = Listener {
-    name: "Consul's API",
-    listen: Setting::new(
-        "listen-consul",
-        SettingKind::Addresses,
-        "Addresses that serve only the Consul HTTP API, such as 127.0.0.1:8500; the client port \
-         always serves it too",
-    ),
-    advertise: None,
-    schemes: &[],
-    transport: Transport::Tcp,
-    security: Security::ClientTls,
     default_port: Some(DefaultPort {
         flag: "consul-port",
         help: "Consul HTTP API port of the first node, skipped if in use; 0 picks a free port \
@@ -68,6 +54,12 @@ pub(super) const LISTENER: Listener = Listener {
         port: 8500,
         on_every_node: false,
     }),
+    ..Listener::new(
+        "Consul's API",
+        "listen-consul",
+        "Addresses that serve only the Consul HTTP API, such as 127.0.0.1:8500; the client port \
+         always serves it too",
+    )
 };
 
 /// Serves the same routes on the client port and on its own.
