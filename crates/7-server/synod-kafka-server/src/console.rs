@@ -2,8 +2,6 @@
 //!
 //! The client has all permissions, so every topic and group passes `may_read` before it is shown.
 
-use std::collections::BTreeSet;
-
 use axum::http::StatusCode;
 use synod_base::readable::{count, size};
 use synod_console::widgets::{
@@ -94,7 +92,7 @@ async fn list_groups(request: &PageRequest) -> Result<Page, PageError> {
     let mut shown = shown.to_vec();
     client.load_groups(&mut shown).await.map_err(page_error)?;
     for group in &mut shown {
-        hide_unreadable_topics(request, group).await;
+        hide_unreadable_topics(request, group);
     }
     let mut body = search(Link::to(GROUPS), input("Name contains", "filter", filter));
     body += card("", table(GROUP_HEADINGS, shown.iter().map(group_row), "No groups found."));
@@ -108,7 +106,7 @@ async fn show_group(request: &PageRequest) -> Result<Page, PageError> {
         return Err(PageError::denied());
     }
     let mut group = client.describe_group(name).await.map_err(page_error)?;
-    hide_unreadable_topics(request, &mut group).await;
+    hide_unreadable_topics(request, &mut group);
     let mut partitions = Vec::from_iter(&group.partitions);
     partitions.sort_by_key(|(_, partition)| std::cmp::Reverse(partition.lag()));
     let (partitions, more_partitions) = request.fields.page_of(&partitions)?;
@@ -175,14 +173,8 @@ fn client(request: &PageRequest) -> Result<TopicClient, PageError> {
     request.extension()
 }
 
-async fn hide_unreadable_topics(request: &PageRequest, group: &mut GroupDescription) {
-    let mut readable = BTreeSet::new();
-    for topic in group.topics() {
-        if may_read(request, topic_permission_key(topic)) {
-            readable.insert(topic.to_owned());
-        }
-    }
-    group.partitions.retain(|(topic, _), _| readable.contains(topic));
+fn hide_unreadable_topics(request: &PageRequest, group: &mut GroupDescription) {
+    group.partitions.retain(|(topic, _), _| may_read(request, topic_permission_key(topic)));
 }
 
 fn may_read(request: &PageRequest, key: String) -> bool {

@@ -1,7 +1,7 @@
 //! Accepts Redis connections: socket options, TLS, and the wait for the node to catch up.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
@@ -10,11 +10,10 @@ use synod_net::accept::{AcceptError, accept_on};
 use synod_net::auth::logins::Logins;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_net::listen::Bound;
-use synod_net::log_limit::LogLimit;
 use synod_net::threads::Dispatcher;
 use synod_net::tls::{Acceptor, Stream};
 use synod_protocol::objects::Objects;
-use synod_protocol::{Context, Service, Sockets};
+use synod_protocol::{Context, Service, Sockets, TcpPort};
 use synod_redis::{ConnectionAddrs, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -47,15 +46,14 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         passwords: context.passwords.clone(),
         logins: Logins::new(context.passwords.clone()),
         users: context.users.clone(),
-        is_ready: context.is_ready.clone(),
+        port: TcpPort::new("Redis", context),
         acceptor: context.acceptor.clone(),
         dispatcher: context.port_options.dispatcher.clone(),
         slots: Arc::new(Semaphore::new(slots)),
         started: Instant::now(),
         run_id: std::iter::repeat_with(|| fastrand::digit(16)).take(40).collect(),
-        log_limit: Mutex::new(LogLimit::new()),
     });
-    let listen = |socket| server.clone().listen(socket, context.stop.clone());
+    let listen = |socket| server.clone().listen(socket);
     Ok(sockets.into_iter().map(listen).fold(Service::default(), Service::with_task))
 }
 
@@ -71,38 +69,37 @@ pub(crate) struct RedisServer {
     pub passwords: Arc<Passwords>,
     pub logins: Logins,
     pub users: watch::Receiver<AuthSnapshot>,
-    is_ready: watch::Receiver<bool>,
+    port: TcpPort,
     acceptor: Option<Acceptor>,
     slots: Arc<Semaphore>,
     dispatcher: Dispatcher,
     pub started: Instant,
     pub run_id: String,
-    log_limit: Mutex<LogLimit>,
 }
 
 impl RedisServer {
     /// The socket and its connections belong to the runtime that runs this task.
-    async fn listen(self: Arc<Self>, bound: Bound, stop: watch::Receiver<bool>) {
+    async fn listen(self: Arc<Self>, bound: Bound) {
         let Bound { socket, is_tls } = match bound.into_tokio() {
             Ok(bound) => bound,
             Err(error) => return tracing::error!("Redis port: cannot listen: {error}"),
         };
         let on_refused = |refused| match refused {
             AcceptError::CannotAccept(error) => {
-                self.log_warning(&format!("cannot accept a connection: {error}"))
+                self.port.warn(&format!("cannot accept a connection: {error}"))
             }
             AcceptError::TooMany => {
                 self.service.on_rejected();
-                self.log_warning("too many connections")
+                self.port.warn("too many connections")
             }
         };
         let serve = |socket| self.clone().serve(socket, is_tls);
         let shutdown = async {
-            wait_until_true(&stop).await;
+            self.port.stopped().await;
             self.service.stop();
             sleep(CLOSE_TIMEOUT).await;
         };
-        let (slots, stopped) = (self.slots.clone(), wait_until_true(&stop));
+        let (slots, stopped) = (self.slots.clone(), self.port.stopped());
         tokio::select! {
             biased;
             () = shutdown => {}
@@ -119,13 +116,13 @@ impl RedisServer {
             Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
                 Ok(client) => (client.stream, client.common_name),
                 Err(error) if error.should_log() => {
-                    return self.log_warning(&format!("{} is not served: {error}", ends.remote));
+                    return self.port.warn(&format!("{} is not served: {error}", ends.remote));
                 }
                 Err(_) => return,
             },
         };
         // A node that has not caught up may not know yet that users are asked for.
-        if timeout(READY_TIMEOUT, wait_until_true(&self.is_ready)).await != Ok(true) {
+        if !self.port.wait_until_ready().await {
             let reject = async {
                 stream
                     .write_all(b"-LOADING this node has not caught up with its cluster yet\r\n")
@@ -139,18 +136,6 @@ impl RedisServer {
         let host = Client::new(self.clone(), certified, port);
         self.service.clone().serve(stream, ends, Box::new(host)).await;
     }
-
-    fn log_warning(&self, what: &str) {
-        let passed = self.log_limit.lock().unwrap_or_else(PoisonError::into_inner).pass();
-        if let Some(suppressed) = passed {
-            tracing::warn!(suppressed, "Redis port: {what}");
-        }
-    }
-}
-
-/// False if it never will.
-async fn wait_until_true(flag: &watch::Receiver<bool>) -> bool {
-    flag.clone().wait_for(|flag| *flag).await.is_ok()
 }
 
 /// Its ends, and the port on this side.
@@ -169,7 +154,5 @@ const KEEP_ALIVE: Duration = Duration::from_secs(60);
 const KEEP_ALIVE_PROBES: u32 = 3;
 /// So many above the limit are told that they are too many; the rest is closed without a word.
 const MAX_REJECTING: usize = 64;
-/// How long a client waits for a node that starts.
-const READY_TIMEOUT: Duration = Duration::from_secs(3);
 /// For the last answers of a connection that is closed from here.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
