@@ -96,8 +96,10 @@ impl Router {
         let outdated_survey = {
             let state = self.quota_state();
             let admitted = state.admitted.get(table).copied().unwrap_or(0);
+            // A table that is known to be full needs no survey for each rejected write.
             let is_safe = |used: &u64| {
-                admitted == 0 || admitted + bytes <= limit.saturating_sub(*used) / SHARES
+                (admitted == 0 && used + bytes > limit)
+                    || admitted + bytes <= limit.saturating_sub(*used) / SHARES
             };
             let is_current =
                 is_recent(state.surveyed_at) && state.used.get(table).is_some_and(is_safe);

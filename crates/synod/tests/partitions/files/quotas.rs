@@ -39,6 +39,10 @@ fn every_node_enforces_the_quotas_of_tables_and_topics_until_they_are_deleted() 
     f.run("topics create logs");
     f.run("quota set table users 100000");
     f.run("quota set topic logs 100000");
+    for client in f.cluster.clients() {
+        // The read is linearizable, so this node has applied both quotas afterwards.
+        f.run(&format!("quota list --endpoints {client}"));
+    }
     let writes = [format!("table put users 1 {value}"), format!("topics produce logs {value}")];
     for (write, target) in writes.iter().zip(["table users", "topic logs"]) {
         f.run(write);
