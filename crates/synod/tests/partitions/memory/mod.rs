@@ -47,7 +47,10 @@ fn check_stalled_clients(node: &mut Node, address: &str, request: &[u8]) {
     });
     succeed(&["lock", "--endpoints", &node.client(), "name", "--", "true"]);
     drop(clients);
-    wait_for("the memory to be freed", TIMEOUT, || (metric(node, USED) < 1 << 20).then_some(()));
+    // The node first runs the requests that wait, which produce up to 1.5 GB of replies.
+    wait_for("the memory to be freed", 5 * TIMEOUT, || {
+        (metric(node, USED) < 1 << 20).then_some(())
+    });
 }
 
 #[test]
