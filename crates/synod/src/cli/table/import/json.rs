@@ -2,6 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 use synod::tables::Key;
 
@@ -45,6 +46,11 @@ impl Position {
 
 /// Cuts off the object that `text` starts with. An invalid one ends early, for the JSON parser to explain.
 pub fn object(text: &str, is_last: bool) -> Parsed<String> {
+    let mut valid = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    // This is several times faster than the loop below.
+    if let Some(Ok(_)) = valid.next() {
+        return Ok(Some((text[..valid.byte_offset()].to_owned(), valid.byte_offset())));
+    }
     let (mut depth, mut strings) = (0_usize, Strings::default());
     for (at, &byte) in text.as_bytes().iter().enumerate() {
         let end = match (strings.contains(byte), byte) {

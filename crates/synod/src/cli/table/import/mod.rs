@@ -1,5 +1,5 @@
-//! `synod table import`: CSV records or JSON objects become rows, one batch at a time, while a thread parses
-//! the next. It stops at the first bad row, with all rows before that written.
+//! `synod table import`: CSV records or JSON objects become rows, a few batches at a time, while a thread
+//! parses the next. It stops at the first bad row, with all rows before that written.
 
 mod csv;
 pub mod encoding;
@@ -11,17 +11,18 @@ mod rows;
 mod tests;
 mod text;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::Args;
+use futures_util::future::Either;
 use futures_util::{StreamExt, stream};
 use synod::client::Remote;
 use synod::tables::{Key, MAX_TXN_STEPS, Table, TableError, Tables, Txn};
-use tokio::sync::mpsc;
+use tokio::sync::{RwLock, mpsc};
 
 use super::with_retries;
 use crate::cli::Outcome;
@@ -69,23 +70,13 @@ impl Import {
         let (sender, mut batches) = mpsc::channel(1);
         let format = self.format;
         std::thread::Builder::new().spawn(move || parse(input, &format, &table, &sender))?;
-        let mut written = 0;
+        let (order, mut written) = (RwLock::new(()), 0);
+        let mut writes = stream::poll_fn(|context| batches.poll_recv(context))
+            .map(|parsed| write_batch(&remote, &self.table, parsed, &order))
+            .buffered(BATCHES_AT_ONCE);
         loop {
-            let parsed = batches.recv().await.expect("the parser sends its last batch");
-            let Parsed { batch, has_more, line, warnings } =
-                parsed.map_err(|why| Failure::Failed(format!("{why}; no rows imported")))?;
-            with_retries(|| write_rows(&remote, &self.table, &batch.rows)).await.map_err(
-                |error| {
-                    let cause = match error {
-                        TableError::Unavailable(why) => why,
-                        other => other.to_string(),
-                    };
-                    let first = batch.first_line.unwrap_or(line);
-                    Failure::Failed(format!(
-                        "{cause}; rows from line {first} onward may not have been imported"
-                    ))
-                },
-            )?;
+            let Parsed { batch, has_more, line, warnings, .. } =
+                writes.next().await.expect("the parser sends its last batch")?;
             written += batch.rows.len();
             let done = format!("{} imported", counted(written, "row"));
             let bad = |why| format!("line {line}: {why}; {done} before this line");
@@ -107,8 +98,32 @@ impl Import {
     }
 }
 
+async fn write_batch(
+    remote: &Remote,
+    table: &str,
+    parsed: Result<Parsed, String>,
+    order: &RwLock<()>,
+) -> Result<Parsed, Failure> {
+    let parsed = parsed.map_err(|why| Failure::Failed(format!("{why}; no rows imported")))?;
+    // The lock is granted in order, so the last row with a key wins.
+    let _turn = match parsed.repeats_key {
+        true => Either::Left(order.write().await),
+        false => Either::Right(order.read().await),
+    };
+    let cause = match with_retries(|| write_rows(remote, table, &parsed.batch.rows)).await {
+        Ok(()) => return Ok(parsed),
+        Err(TableError::Unavailable(why)) => why,
+        Err(other) => other.to_string(),
+    };
+    let first = parsed.batch.first_line.unwrap_or(parsed.line);
+    let message = format!("{cause}; rows from line {first} onward may not have been imported");
+    Err(Failure::Failed(message))
+}
+
 struct Parsed {
     batch: Batch,
+    /// An earlier batch that may still be in flight has one of its keys.
+    repeats_key: bool,
     /// An error is that of the row after the batch.
     has_more: Result<bool, String>,
     line: u64,
@@ -125,11 +140,16 @@ fn parse(
         Ok(rows) => rows,
         Err(why) => return drop(batches.blocking_send(Err(why))),
     };
+    let mut recent_keys: VecDeque<HashSet<Bytes>> = VecDeque::new();
     loop {
         let mut batch = Batch::default();
         let has_more = batch.fill(&mut rows, table);
         let (is_last, warnings) = (has_more != Ok(true), rows.warnings());
-        let parsed = Parsed { batch, has_more, line: rows.line(), warnings };
+        let keys = HashSet::from_iter(batch.rows.iter().map(|(key, _)| key.stored().clone()));
+        let repeats_key = recent_keys.iter().any(|earlier| !earlier.is_disjoint(&keys));
+        recent_keys.push_front(keys);
+        recent_keys.truncate(BATCHES_AT_ONCE - 1);
+        let parsed = Parsed { batch, repeats_key, has_more, line: rows.line(), warnings };
         if batches.blocking_send(Ok(parsed)).is_err() || is_last {
             return;
         }
@@ -185,4 +205,5 @@ pub async fn write_rows(
 
 /// A batch ends with the row that brings it to this size.
 const BATCH_BYTES: usize = 1024 * 1024;
+const BATCHES_AT_ONCE: usize = 4;
 const WRITES_AT_ONCE: usize = 32;
