@@ -9,17 +9,17 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use lsm_tree::AbstractTree;
 use lsm_tree::compaction::filter::Context;
 use lsm_tree::compaction::{
     CompactionFilter, CompactionStrategy, Factory, ItemAccessor, Leveled, Verdict,
 };
+use lsm_tree::{AbstractTree, Table};
 
 use super::MIB;
 use super::error::{from_io, from_tree};
 use super::reclaim::ReclaimTimer;
 use super::tree::{NO_SNAPSHOTS, Tree, lock};
-use super::version::Version;
+use super::version::{Version, uncompressed_bytes};
 use crate::engine::{EngineError, MAX_WORKING_BYTES};
 
 #[derive(Default)]
@@ -36,26 +36,30 @@ pub(super) struct Compactions {
 impl Tree {
     pub fn run_compactions(&self) {
         let (mut timer, mut retry_at) = (ReclaimTimer::new(), None);
+        let mut flushed_at = None;
         while let Some(mut state) = self.wait_for_work(|state| state.compactions.is_due) {
             let has_flushed = std::mem::take(&mut state.compactions.is_due);
             drop(state);
             if retry_at.is_some_and(|at| Instant::now() < at) {
                 continue;
             }
-            let is_due = has_flushed || retry_at.is_some();
-            let result = if is_due { self.compact_levels() } else { Ok(()) };
+            flushed_at = has_flushed.then(Instant::now).or(flushed_at);
+            let is_quiet = flushed_at.take_if(|at| at.elapsed() > QUIET_TIME).is_some();
+            let is_due = has_flushed || is_quiet || retry_at.is_some();
+            let result = if is_due { self.compact_levels(has_flushed) } else { Ok(()) };
             let error = result.and_then(|()| timer.reclaim_if_due(self)).err();
             retry_at = error.is_some().then(|| Instant::now() + RETRY_INTERVAL);
             lock(&self.state).compactions.error = error;
         }
     }
 
-    fn compact_levels(&self) -> Result<(), EngineError> {
+    fn compact_levels(&self, expects_flushes: bool) -> Result<(), EngineError> {
         let _compacting = lock(&self.compacting);
         let leveled = Arc::new(Leveled::default().with_table_target_size(TABLE_BYTES));
         let run = || loop {
             let before = self.version().id;
-            if !self.has_room_for(self.compaction_bytes())? {
+            let waits = expects_flushes && is_level_0_too_small(&self.version());
+            if waits || !self.has_room_for(self.compaction_bytes())? {
                 return Ok(());
             }
             self.compact(leveled.clone())?;
@@ -98,6 +102,15 @@ impl Tree {
         let free = rustix::fs::statvfs(&self.path).map(|stat| stat.f_bavail * stat.f_frsize);
         free.unwrap_or(u64::MAX).saturating_sub(self.options.reserve_bytes)
     }
+}
+
+/// Whether a compaction of level 0 is due, but would rewrite the next level for few new keys. That happens
+/// with large values, of which a memtable holds few.
+fn is_level_0_too_small(version: &Version) -> bool {
+    let count = |runs: &Vec<Vec<Table>>| runs.iter().flatten().map(uncompressed_bytes).sum();
+    let next_bytes = version.levels[1..].iter().map(count).find(|bytes: &u64| *bytes > 0);
+    DEFERRED_RUNS.contains(&version.levels[0].len())
+        && next_bytes > Some(2 * count(&version.levels[0]))
 }
 
 /// The blob files that a compaction of the whole tree would rewrite.
@@ -159,5 +172,11 @@ const TABLE_BYTES: u64 = 16 * MIB;
 
 /// A blob's header and a typical key.
 const RECORD_BYTES: u64 = 80;
+
+/// From the strategy's own threshold to well below the count that throttles writes.
+const DEFERRED_RUNS: std::ops::Range<usize> = 4..16;
+
+/// Scans read every run, so no compaction stays deferred for longer than this after the last flush.
+const QUIET_TIME: Duration = Duration::from_secs(5);
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);

@@ -181,6 +181,6 @@ const MIN_BLOB_FILE_BYTES: u64 = 2 * MIB;
 const SMALL_LEVEL_BYTES: u64 = MIB;
 
 /// Limits of the runs in level 0. Each costs a read one filter lookup, and their count is stored in a byte.
-const THROTTLE_AT_RUNS: usize = 20;
-const MERGE_AT_RUNS: usize = 40;
+const THROTTLE_AT_RUNS: usize = 32;
+const MERGE_AT_RUNS: usize = 48;
 const MAX_RUNS: usize = 250;

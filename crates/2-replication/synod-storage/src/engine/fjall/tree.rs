@@ -273,8 +273,8 @@ fn config(path: &Path) -> Config {
     Config::new(path, Default::default(), Default::default())
         .with_kv_separation(Some(separation))
         .data_block_compression_policy(CompressionPolicy::new([Uncompressed, Uncompressed, Lz4]))
-        // A whole filter of many small rows is more than a small cache takes.
-        .filter_block_partitioning_policy(PartitioningPolicy::all(true))
+        // A whole filter of many small rows is more than a small cache takes. Level 0 keeps its own in memory.
+        .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
