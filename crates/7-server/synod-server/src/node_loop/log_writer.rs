@@ -10,6 +10,7 @@ use std::num::NonZeroUsize;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
+use synod_groups::COORDINATION;
 use synod_node::LogBatch;
 use synod_storage::wal::{LogRecord, Wal, WalError};
 use tokio::sync::mpsc;
@@ -108,6 +109,11 @@ impl LogWriter {
         self.wal.is_some() && !self.queue.is_empty() && (!self.is_full || self.is_retry_due)
     }
 
+    /// Whether the next job should leave some batches for a later one.
+    pub(super) fn has_urgent_batches(&self) -> bool {
+        batches_per_job(&self.queue) < self.queue.len()
+    }
+
     /// Whether every batch is durable, and no job runs.
     pub(super) fn is_idle(&self) -> bool {
         self.wal.is_some() && self.queue.is_empty()
@@ -125,7 +131,10 @@ impl LogWriter {
     /// Starts a job. A short one has finished when this returns.
     pub(super) async fn start(&mut self, extras: Extras, takeover: &Takeover) -> io::Result<()> {
         let wal = self.wal.take().expect("one job runs at a time");
-        let batches = std::mem::take(&mut self.queue);
+        // Commit records may refer to the entries of any batch.
+        let count =
+            if extras.commits.is_empty() { batches_per_job(&self.queue) } else { self.queue.len() };
+        let batches = VecDeque::from_iter(self.queue.drain(..count));
         let is_small = batches.iter().map(bytes_of).sum::<usize>() <= MAX_INLINE_BYTES;
         let (writes, bytes) = self.since_prepare;
         let must_prepare =
@@ -200,6 +209,16 @@ impl Job {
         }
         self.written.disk_bytes = self.wal.disk_bytes();
         Ok(self)
+    }
+}
+
+/// All of them, unless entries of the coordination group would wait for bulk data that came after them.
+fn batches_per_job(queue: &VecDeque<LogBatch>) -> usize {
+    let small = queue.iter().take_while(|batch| bytes_of(batch) <= MAX_INLINE_BYTES);
+    let is_urgent = |own: &LogRecord| matches!(own, LogRecord::Entries { group: COORDINATION, .. });
+    match small.clone().any(|batch| batch.records.iter().any(is_urgent)) {
+        true => small.count(),
+        false => queue.len(),
     }
 }
 

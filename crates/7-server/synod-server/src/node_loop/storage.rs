@@ -14,7 +14,7 @@ impl NodeLoop {
     pub(super) async fn write_log(&mut self) -> Result<bool, ServerError> {
         let has_ended = self.collect_log()?;
         if self.log.has_work() {
-            let is_due = self.clock.now() >= self.commits_due;
+            let is_due = self.clock.now() >= self.commits_due && !self.log.has_urgent_batches();
             let commits = if is_due { self.take_commits() } else { Extras::default() };
             self.log.start(commits, &self.tasks.takeover).await.map_err(ServerError::Runtime)?;
         }
