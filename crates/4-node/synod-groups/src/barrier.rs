@@ -3,7 +3,8 @@
 //!
 //! One round is in flight at a time, and requests that arrive meanwhile form the next. A context is never
 //! reused, because that gives stale reads (etcd #20418): an unanswered round is retried under a new
-//! context, and responses to old ones are ignored.
+//! context. A late response confirms only the requests that were in its own round. Ignoring it would
+//! starve all reads while a round takes longer than the retry interval.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,6 +19,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 #[derive(Debug)]
 struct Waiting<T> {
     deadline: Instant,
+    /// The counter of the last round that began before the request arrived.
+    after_round: u64,
     request: T,
 }
 
@@ -56,7 +59,7 @@ impl<T> Barrier<T> {
 
     /// Queues a request for the next round.
     pub fn push(&mut self, deadline: Instant, request: T) {
-        self.queued.push(Waiting { deadline, request });
+        self.queued.push(Waiting { deadline, after_round: self.counter, request });
     }
 
     /// How many requests wait.
@@ -103,12 +106,17 @@ impl<T> Barrier<T> {
         }
     }
 
-    /// Completes the round in flight, if the context matches.
+    /// Confirms the requests that had arrived when this round began.
     pub fn on_answer(&mut self, context: ReadContext, index: LogIndex) {
-        if self.round.as_ref().is_some_and(|round| round.context == context)
-            && let Some(round) = self.round.take()
-        {
+        if let Some(round) = self.round.take_if(|round| round.context == context) {
             self.confirmed.push_back((index, round.requests));
+        } else if let Some(round) = &mut self.round
+            && (context.node, context.start_number) == (self.node, self.start_number)
+            && context.counter < self.counter
+            && let count @ 1.. =
+                round.requests.partition_point(|own| own.after_round < context.counter)
+        {
+            self.confirmed.push_back((index, round.requests.drain(..count).collect()));
         }
     }
 
@@ -153,22 +161,25 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_an_older_round_releases_nothing() {
+    fn an_answer_to_an_older_round_releases_only_its_own_requests() {
         let mut barrier = Barrier::new(NodeId(1), 1);
         let mut asked = Vec::new();
-        barrier.push(at(5000), "read");
+        barrier.push(at(5000), "early");
         barrier.start_round(at(0), |context| {
             asked.push(context);
             true
         });
+        barrier.push(at(5000), "read");
         barrier.start_round(at(301), |context| {
             asked.push(context);
             true
         });
         assert_eq!(asked.len(), 2);
         assert_ne!(asked[0], asked[1]);
-        barrier.on_answer(asked[0], LogIndex(5));
+        barrier.on_answer(ReadContext { start_number: 0, ..asked[0] }, LogIndex(5));
         assert!(barrier.take_ready(LogIndex(9)).is_empty());
+        barrier.on_answer(asked[0], LogIndex(5));
+        assert_eq!(barrier.take_ready(LogIndex(9)), vec!["early"]);
         barrier.on_answer(asked[1], LogIndex(5));
         assert!(barrier.take_ready(LogIndex(4)).is_empty(), "not applied so far yet");
         assert_eq!(barrier.take_ready(LogIndex(5)), vec!["read"]);
