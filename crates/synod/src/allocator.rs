@@ -36,7 +36,9 @@ const HUGE_PAGES_FROM_BYTES: u64 = 256 << 20;
 pub fn fit_to_node_budget(budget_bytes: u64) {
     if budget_bytes <= SMALL_NODE_BYTES {
         #[cfg(feature = "mimalloc")]
-        if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        if budget_bytes < PURGE_EARLY_BELOW_BYTES
+            && std::env::var_os("MIMALLOC_PURGE_DELAY").is_none()
+        {
             mimalloc_option::set(mimalloc_option::PURGE_DELAY, 10);
         }
         #[cfg(target_os = "linux")]
@@ -45,6 +47,10 @@ pub fn fit_to_node_budget(budget_bytes: u64) {
 }
 
 const SMALL_NODE_BYTES: u64 = 1 << 30;
+
+/// Purging early saves about 60 MB, but the event loop then spends most of a bulk load in page faults.
+#[cfg(feature = "mimalloc")]
+const PURGE_EARLY_BELOW_BYTES: u64 = 400 << 20;
 
 /// Has the first failure to get memory say why, if somebody has limited it: the process may end by that with
 /// nothing but a number of bytes.
