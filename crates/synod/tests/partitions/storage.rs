@@ -74,6 +74,24 @@ fn flushall_gives_the_space_back() {
 }
 
 #[test]
+fn the_last_row_with_a_key_wins_although_an_import_overlaps_its_batches() {
+    let nodes = Nodes::start(1);
+    let (node, file) = (&nodes.nodes[0], nodes.folder().join("rows.jsonl"));
+    let mut rows = String::new();
+    // Batches of long rows, each followed by one of short rows that could overtake it.
+    for batch in 0..8 {
+        let value = if batch % 2 == 0 { "old".repeat(300) } else { "new".into() };
+        for key in (0..1000).map(|row| batch / 2 * 1000 + row) {
+            writeln!(rows, r#"{{"key":{key},"value":"{value}"}}"#).unwrap();
+        }
+    }
+    fs::write(&file, rows).unwrap();
+    run(node, "table create t");
+    run(node, &format!("table import t {}", file.display()));
+    assert_eq!(run(node, "table export t").matches("new").count(), 4000);
+}
+
+#[test]
 fn removing_a_table_gives_the_space_back() {
     let nodes = Nodes::start(1);
     let (node, file) = (&nodes.nodes[0], nodes.folder().join("rows.jsonl"));

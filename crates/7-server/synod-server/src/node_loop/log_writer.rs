@@ -254,3 +254,19 @@ const PREPARE_STEP_BYTES: usize = 256 * 1024;
 /// fast as it fills, at most.
 const PREPARE_EVERY_WRITES: u32 = 16;
 const PREPARE_EVERY_BYTES: usize = 128 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use synod_base::GroupId;
+
+    use super::*;
+
+    #[test]
+    fn only_coordination_entries_are_synced_apart_from_later_bulk_data() {
+        let batch = |records| LogBatch { number: 0, records, send_after: Vec::new() };
+        let small = |group| batch(vec![LogRecord::Entries { group, entries: Vec::new() }]);
+        let large = || batch((0..10_000).map(|_| LogRecord::Forget { group: GroupId(2) }).collect());
+        assert_eq!(batches_per_job(&[small(COORDINATION), small(GroupId(2)), large()].into()), 2);
+        assert_eq!(batches_per_job(&[small(GroupId(2)), large(), small(COORDINATION)].into()), 3);
+    }
+}
