@@ -265,7 +265,8 @@ mod tests {
     fn only_coordination_entries_are_synced_apart_from_later_bulk_data() {
         let batch = |records| LogBatch { number: 0, records, send_after: Vec::new() };
         let small = |group| batch(vec![LogRecord::Entries { group, entries: Vec::new() }]);
-        let large = || batch((0..10_000).map(|_| LogRecord::Forget { group: GroupId(2) }).collect());
+        let large =
+            || batch((0..10_000).map(|_| LogRecord::Forget { group: GroupId(2) }).collect());
         assert_eq!(batches_per_job(&[small(COORDINATION), small(GroupId(2)), large()].into()), 2);
         assert_eq!(batches_per_job(&[small(GroupId(2)), large(), small(COORDINATION)].into()), 3);
     }
