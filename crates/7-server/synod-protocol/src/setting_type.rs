@@ -36,13 +36,13 @@ macro_rules! setting_type {
     };
     ($value:ty, $name:literal, $parse:expr, $format:expr) => {{
         const FORMAT_VALUE: fn(&$value) -> String = $format;
-        const PARSE_VALUE: fn(&str) -> ::std::result::Result<$value, $crate::SettingError> = |text| {
+        const PARSE_TEXT: fn(&str) -> ::std::result::Result<$value, $crate::SettingError> = |text| {
             let parse: fn(&str) -> ::std::result::Result<$value, _> = $parse;
-            parse(text).map_err(|why| $crate::SettingError::InvalidText { reason: format!("{why}") })
+            parse(text).map_err(|e| $crate::SettingError::InvalidText { reason: format!("{e}") })
         };
         $crate::SettingType::<$value>::new(
-            $crate::SettingKind::Text { value_name: $name, validate: |t| PARSE_VALUE(t).map(drop) },
-            |text| PARSE_VALUE(&text.to_string_lossy()).ok(),
+            $crate::SettingKind::Text { value_name: $name, validate: |t| PARSE_TEXT(t).map(drop) },
+            |text| PARSE_TEXT(&text.to_string_lossy()).ok(),
             |value| FORMAT_VALUE(value).into(),
         )
     }};
