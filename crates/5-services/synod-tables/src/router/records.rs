@@ -113,7 +113,6 @@ impl Records {
     }
 }
 
-#[doc(hidden)]
 fn write_difference<T: Wire + PartialEq>(
     change: Change,
     prefix: &str,
@@ -126,6 +125,7 @@ fn write_difference<T: Wire + PartialEq>(
     changed.fold(change, |all, (name, value)| all.put(format!("{prefix}{name}"), encode(value)))
 }
 
+#[doc(hidden)]
 impl Router {
     /// The table as it is now, with the revision of its record.
     pub(super) async fn read_table(&self, name: &str) -> Result<(Revision, Table), TableError> {
