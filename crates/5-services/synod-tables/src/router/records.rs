@@ -159,7 +159,10 @@ impl Router {
             TxnOpResult::Range(found) => found.kvs,
             _ => Vec::new(),
         });
-        let Records { catalog, kinds, protocols, .. } = Records::decode(stored.collect())?;
+        let stored = Vec::from_iter(stored);
+        // Otherwise an unreadable record would look like a missing table.
+        stored.iter().find(|record| record.key == key_of(name)).map(decode_table).transpose()?;
+        let Records { catalog, kinds, protocols, .. } = Records::decode(stored)?;
         let table = catalog.table(name)?;
         Ok((table.clone(), kinds.of(table), protocols.of(table)))
     }

@@ -22,10 +22,14 @@ use super::output::{count, plain};
 
 /// Whether the asked node tells of a table. It needs no leader for that, and may be an etcd.
 pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {
-    let range = KeyRange::prefix(CATALOG_PREFIX);
-    let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
-    // One key is the ledger, which outlives the tables. All others exist only with a table.
-    remote.range(request, Consistency::Serializable).await.map(|(_, found)| found.count > 1)
+    let count = |prefix: String| {
+        let range = KeyRange::prefix(prefix);
+        let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
+        remote.range(request, Consistency::Serializable)
+    };
+    // Keys that start with a dot can outlive the tables.
+    let (_, others) = count(format!("{CATALOG_PREFIX}.")).await?;
+    Ok(count(CATALOG_PREFIX.into()).await?.1.count > others.count)
 }
 
 /// Who has a partition; if no replica says so, who should.
