@@ -24,8 +24,9 @@ fn fuzz() {
     target.run(&|input| {
         let Some((&flags, sql)) = input.split_first() else { return String::new() };
         check(sql, flags, &catalogs[usize::from(flags & 1)]).unwrap_or_else(|error| {
-            // Messages quote the statement, but seldom at their end.
-            error.message.chars().rev().take(12).collect()
+            // A quotation of the statement would make every outcome new.
+            let message = error.message.split(" near ").next().unwrap_or_default();
+            message.chars().rev().take(12).collect()
         })
     });
 }
