@@ -21,7 +21,7 @@ pub struct InvalidNetwork(String);
 impl Network {
     /// In IPv6 notation.
     pub fn to_cidr(&self) -> String {
-        format!("{}/{}", std::net::Ipv6Addr::from(self.bits), self.prefix_length)
+        format!("{}/{}", core::net::Ipv6Addr::from(self.bits), self.prefix_length)
     }
 
     pub(crate) fn contains(self, address: IpAddr) -> bool {

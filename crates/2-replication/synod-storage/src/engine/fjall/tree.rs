@@ -273,7 +273,7 @@ fn config(path: &Path) -> Config {
     Config::new(path, Default::default(), Default::default())
         .with_kv_separation(Some(separation))
         .data_block_compression_policy(CompressionPolicy::new([Uncompressed, Uncompressed, Lz4]))
-        // A whole filter of many small rows is more than a small cache takes. Level 0 keeps its own in memory.
+        // A whole filter of many small rows is more than a small cache takes. Those of level 0 are pinned.
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
 }
