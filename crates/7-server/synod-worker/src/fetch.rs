@@ -20,7 +20,7 @@ use synod_jobs::cluster::shuffle::{Fetch, FetchError, MapLocation};
 use synod_jobs::error::is_resource_exhausted;
 use synod_jobs::run::writer::Section;
 
-use super::access::{JOB_TOKEN_HEADER, JobAccess, token_for_worker};
+use super::access::{JOB_TOKEN_HEADER, JobAccess};
 use super::ahead::Ahead;
 use super::serve::path_of;
 
@@ -123,9 +123,8 @@ impl Connections {
         bytes: u64,
         into: &mut dyn Write,
     ) -> Result<(), FetchError> {
-        let token = self.access.blocking_token(job);
+        let token = self.access.blocking_token(job, address);
         let token = token.map_err(|error| FetchError::Local(io::Error::other(error)))?;
-        let token = token_for_worker(&token, address);
         let mut tries = 0;
         loop {
             let idle = lock(&self.idle).remove(address);

@@ -37,9 +37,7 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
-pub use access::{
-    JOB_TOKEN_HEADER, TokenIssuer, has_job_permissions, request_job_token, token_for_worker,
-};
+pub use access::{AccessError, JOB_TOKEN_HEADER, RemoteAccess, TokenIssuer, has_job_permissions};
 pub use memory::half_of_this_machine;
 pub use metrics::JobMetrics;
 pub use options::{JobsOptions, TooLittleMemory};

@@ -229,7 +229,7 @@ impl AttemptTask {
     /// authentication, or if that is unknown, only the log has what the job's code has said.
     fn redact(&self, error: &mut JobError) {
         let (job, texts) = (&self.held.job, program_texts(error));
-        if texts.is_empty() || self.access.blocking_token(job).is_ok_and(|token| token.is_empty()) {
+        if texts.is_empty() || self.access.blocking_is_open(job) {
             return;
         }
         for text in texts {

@@ -8,11 +8,37 @@ mod writers;
 use std::collections::BTreeMap;
 use std::fs;
 
+use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::load::{self, Load, WriteOutcome};
+use synod_testkit::process::Process;
+use synod_testkit::web_client::WebClient;
 use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 use cluster::{Cluster, NODES, Stop};
 use writers::{TABLE, Workload, Writer};
+
+#[test]
+fn a_worker_serves_nothing_while_released_nodes_have_authentication() {
+    let (cluster, folder) = (Cluster::start_released(), tempfile::tempdir().unwrap());
+    let at = cluster.address(0).client;
+    let mut command = synod(&["worker", "--stop-with-stdin", "--user", "root:r"]);
+    command.args(["--endpoints", &at, "--data"]).arg(folder.path().join("w"));
+    let mut worker = Process::start("w", &mut command, folder.path());
+    let ready = worker.wait_for_output(|output| output.ends_with('\n'));
+    let web = WebClient::at(ready.split_whitespace().last().unwrap());
+    let log = "/jobs/v1/0a-1/log/m000000/0";
+    web.get("/jobs").is(200);
+    web.get(log).is(404);
+
+    let etcdctl = Etcdctl::find(&at).unwrap();
+    for line in ["user add root:r", "user grant-role root root", "auth enable"] {
+        etcdctl.run(&Vec::from_iter(line.split(' ')));
+    }
+    wait_for("the worker to refuse", TIMEOUT, || (web.get(log).status != 404).then_some(()));
+    for path in ["/jobs", log] {
+        web.get(path).is(503).assert_contains("upgrade the nodes first");
+    }
+}
 
 #[test]
 fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::certificates::Authority;
 use crate::port::Ports;
 use crate::process::Process;
 use crate::{TIMEOUT, leave_out, wait_for};
@@ -26,14 +27,30 @@ impl Etcd {
             return None;
         }
         let ports = Ports::claim(2);
-        let process = run(&binary, &ports, folder);
+        let process = run(&binary, &ports, folder, &[]);
         Some(Etcd { process, ports, binary, folder: folder.to_owned() })
     }
 
     /// Ends it, and starts it again with what it has on disk.
     pub fn restart(&mut self) {
         self.process.kill();
-        self.process = run(&self.binary, &self.ports, &self.folder);
+        self.process = run(&self.binary, &self.ports, &self.folder, &[]);
+    }
+
+    /// Restarts it with TLS. A client needs a certificate from `authority`, which names its user.
+    pub fn restart_with_tls(&mut self, authority: &Authority) {
+        let own = authority.sign("etcd", &["127.0.0.1"]);
+        let tls = [
+            "--client-cert-auth",
+            "--trusted-ca-file",
+            &authority.file,
+            "--cert-file",
+            &own.certificate,
+            "--key-file",
+            &own.key,
+        ];
+        self.process.kill();
+        self.process = run(&self.binary, &self.ports, &self.folder, &tls);
     }
 
     /// Where clients connect.
@@ -42,11 +59,13 @@ impl Etcd {
     }
 }
 
-fn run(binary: &str, ports: &Ports, folder: &Path) -> Process {
+fn run(binary: &str, ports: &Ports, folder: &Path, tls: &[&str]) -> Process {
+    let scheme = if tls.is_empty() { "http" } else { "https" };
     let (client, peer) =
-        (format!("http://{}", ports.address(0)), format!("http://{}", ports.address(1)));
+        (format!("{scheme}://{}", ports.address(0)), format!("http://{}", ports.address(1)));
     let mut command = Command::new(binary);
     command
+        .args(tls)
         .arg("--data-dir")
         .arg(folder.join("etcd"))
         .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])

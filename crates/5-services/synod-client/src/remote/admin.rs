@@ -2,10 +2,12 @@
 
 use synod_base::{LeaseId, LogIndex, NodeId, Revision, Term};
 use synod_proto::etcdserverpb as pb;
+use synod_proto::etcdserverpb::auth_client::AuthClient;
 use synod_proto::etcdserverpb::cluster_client::ClusterClient;
 use synod_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_request::{Header, Member};
 
+use super::login::{LOGIN_FAILED, NOT_ENABLED};
 use super::{MAX_RESPONSE_BYTES, Remote, RetryPolicy, kv_client, lease_client};
 use crate::error::ClientError;
 use crate::kv::Answer;
@@ -118,6 +120,19 @@ impl Remote {
         };
         let chunks = self.send_once(index, RetryPolicy::Idempotent, call).await?.into_inner();
         Ok(RemoteSnapshot { endpoint: self.endpoint(index).url.clone(), chunks })
+    }
+
+    /// Finds out by logging in without a name, because etcd 3.4 lacks `AuthStatus`.
+    #[doc(hidden)]
+    pub async fn is_auth_enabled(&self) -> Result<bool, ClientError> {
+        let call = |channel| async move {
+            match AuthClient::new(channel).authenticate(pb::AuthenticateRequest::default()).await {
+                Err(status) if status.message() == NOT_ENABLED => Ok(false),
+                Err(status) if status.message() != LOGIN_FAILED => Err(status),
+                _ => Ok(true),
+            }
+        };
+        self.send(RetryPolicy::Idempotent, call).await
     }
 
     /// The status of endpoint number `index`, in the order given to [`Remote::new`].

@@ -95,7 +95,9 @@ pub(super) fn may_be_token_error(reason: &str) -> bool {
     is_token_error(reason) || reason == DENIED
 }
 
-const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
+pub(super) const LOGIN_FAILED: &str =
+    "etcdserver: authentication failed, invalid user ID or password";
+pub(super) const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 const DENIED: &str = "etcdserver: permission denied";
 const STALE_TOKEN_ERRORS: [&str; 3] = [
     "etcdserver: invalid auth token",

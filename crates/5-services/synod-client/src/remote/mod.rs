@@ -134,6 +134,19 @@ impl Remote {
         Ok(Remote { shared: Arc::new(Shared { endpoints, preferred, options, login }) })
     }
 
+    /// A client that logs in as another user, on the same connections.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_credentials(&self, credentials: Credentials) -> Remote {
+        let shared = Shared {
+            endpoints: self.shared.endpoints.clone(),
+            preferred: AtomicUsize::new(self.preferred()),
+            options: self.shared.options.clone(),
+            login: Some(Login::new(credentials)),
+        };
+        Remote { shared: Arc::new(shared) }
+    }
+
     /// The endpoints' URLs, in the order given.
     pub fn endpoints(&self) -> impl Iterator<Item = &str> {
         self.shared.endpoints.iter().map(|endpoint| endpoint.url.as_str())

@@ -3,6 +3,7 @@
 //! ```text
 //! synod/jobs/coordinator/<lease>            who coordinates: an election, etcd's recipe
 //! synod/jobs/worker/<worker>                one worker, with its lease
+//! synod/jobs/signer/<public key>            on etcd: may sign requests to workers, with a lease
 //! synod/jobs/job/<job>/record               spec, state, epoch
 //! synod/jobs/job/<job>/cancel               somebody wants it to end
 //! synod/jobs/job/<job>/plan/<number>        pieces of the plan

@@ -12,9 +12,10 @@ use synod_jobs::cluster::JobId;
 use synod_net::auth::logins::basic;
 use tokio::runtime::Handle;
 
-use super::call::{AccessError, JOB_TOKEN_HEADER, Visitor, token_for_worker};
+use super::call::{AccessError, Visitor};
 use super::issuer::TokenIssuer;
-use super::remote::{self, TokenCache};
+use super::remote::RemoteAccess;
+use super::token::{JOB_TOKEN_HEADER, Protection, token_for_worker};
 
 /// Where a worker's tokens come from, and the runtime that obtains them. Cheap to clone.
 #[derive(Clone, Default)]
@@ -23,7 +24,7 @@ pub(crate) enum JobAccess {
     #[default]
     Open,
     Node(TokenIssuer, Handle),
-    Dedicated(Arc<TokenCache>, Handle),
+    Dedicated(Arc<RemoteAccess>, Handle),
 }
 
 /// A client that may read the records of jobs.
@@ -31,7 +32,7 @@ pub(crate) enum JobAccess {
 pub(crate) enum Viewer {
     Unrestricted,
     User(TokenIssuer, NodeHandle),
-    Visitor(Remote, Visitor),
+    Visitor(Arc<RemoteAccess>, Visitor),
 }
 
 impl JobAccess {
@@ -40,24 +41,35 @@ impl JobAccess {
     }
 
     pub fn dedicated(cluster: Remote) -> Self {
-        JobAccess::Dedicated(Arc::new(TokenCache::new(cluster)), Handle::current())
+        JobAccess::Dedicated(Arc::new(RemoteAccess::new(cluster)), Handle::current())
     }
 
-    /// For a task's thread.
-    pub fn blocking_token(&self, job: &JobId) -> Result<String, AccessError> {
+    /// The token for a request to the worker at `address`. For a task's thread.
+    pub fn blocking_token(&self, job: &JobId, address: &str) -> Result<String, AccessError> {
         match self {
             JobAccess::Open => Ok(String::new()),
+            JobAccess::Node(issuer, runtime) => {
+                Ok(token_for_worker(&runtime.block_on(issuer.token(job))?, address))
+            }
+            JobAccess::Dedicated(remote, runtime) => runtime.block_on(remote.token(job, address)),
+        }
+    }
+
+    /// Whether authentication is known to be disabled. For a task's thread.
+    pub fn blocking_is_open(&self, job: &JobId) -> bool {
+        match self {
+            JobAccess::Open => true,
             JobAccess::Node(_, runtime) | JobAccess::Dedicated(_, runtime) => {
-                runtime.block_on(self.token(job))
+                matches!(runtime.block_on(self.protection(job)), Ok(Protection::Open))
             }
         }
     }
 
-    async fn token(&self, job: &JobId) -> Result<String, AccessError> {
+    async fn protection(&self, job: &JobId) -> Result<Protection, AccessError> {
         match self {
-            JobAccess::Open => Ok(String::new()),
-            JobAccess::Node(issuer, _) => issuer.token(job).await,
-            JobAccess::Dedicated(cache, _) => cache.token(job).await,
+            JobAccess::Open => Ok(Protection::Open),
+            JobAccess::Node(issuer, _) => Ok(issuer.token(job).await?.into()),
+            JobAccess::Dedicated(remote, _) => remote.protection(job).await,
         }
     }
 
@@ -69,14 +81,19 @@ impl JobAccess {
         job: &JobId,
         address: &str,
     ) -> Result<(), AccessError> {
-        let token = self.token(job).await?;
+        let sent = request.headers.get(JOB_TOKEN_HEADER).and_then(|sent| sent.to_str().ok());
+        let sent = sent.unwrap_or_default();
         // The time that it takes to compare hashes says nothing about the token.
-        let hash = |bytes: &[u8]| digest(&SHA256, bytes).as_ref().to_vec();
-        let expected = token_for_worker(&token, address);
-        let sent = request.headers.get(JOB_TOKEN_HEADER);
-        if token.is_empty()
-            || sent.is_some_and(|sent| hash(sent.as_bytes()) == hash(expected.as_bytes()))
-        {
+        let hash = |text: &str| digest(&SHA256, text.as_bytes()).as_ref().to_vec();
+        let is_accepted = match (self.protection(job).await?, self) {
+            (Protection::Open, _) => true,
+            (Protection::Token(token), _) => hash(sent) == hash(&token_for_worker(&token, address)),
+            (Protection::Etcd, JobAccess::Dedicated(remote, _)) => {
+                remote.etcd.accepts(sent, job, address).await?
+            }
+            (Protection::Etcd, _) => false,
+        };
+        if is_accepted {
             return Ok(());
         }
         let permitted = self.viewer(request).await?.permitted(vec![job.clone()]).await?;
@@ -89,15 +106,15 @@ impl JobAccess {
             JobAccess::Node(issuer, _) => {
                 Ok(Viewer::User(issuer.clone(), issuer.identify(request).await?))
             }
-            JobAccess::Dedicated(cache, _) => {
+            JobAccess::Dedicated(remote, _) => {
                 let visitor =
                     match (basic(&request.headers), request.extensions.get::<CommonName>()) {
                         (Some((name, password)), _) => Visitor::Password { name, password },
                         (None, Some(CommonName(name))) => Visitor::Certificate(name.to_string()),
                         (None, None) => Visitor::Anonymous,
                     };
-                remote::request(&cache.cluster, Some(visitor.clone()), &[]).await??;
-                Ok(Viewer::Visitor(cache.cluster.clone(), visitor))
+                remote.permits(&visitor, &[]).await?;
+                Ok(Viewer::Visitor(remote.clone(), visitor))
             }
         }
     }
@@ -106,14 +123,19 @@ impl JobAccess {
 impl Viewer {
     /// Those of the jobs whose permissions it has.
     pub async fn permitted(&self, jobs: Vec<JobId>) -> Result<BTreeSet<JobId>, AccessError> {
-        let tokens = match self {
+        let permits = match self {
             Viewer::Unrestricted => return Ok(jobs.into_iter().collect()),
-            Viewer::User(issuer, user) => issuer.tokens(std::slice::from_ref(user), &jobs).await?,
-            Viewer::Visitor(cluster, visitor) => {
-                remote::request(cluster, Some(visitor.clone()), &jobs).await??
+            Viewer::User(issuer, user) => {
+                let tokens = issuer.tokens(std::slice::from_ref(user), &jobs).await?;
+                tokens.iter().map(Option::is_some).collect()
             }
+            Viewer::Visitor(remote, visitor) => remote.permits(visitor, &jobs).await?,
         };
-        Ok(jobs.into_iter().zip(tokens).filter_map(|(job, token)| token.map(|_| job)).collect())
+        Ok(jobs
+            .into_iter()
+            .zip(permits)
+            .filter_map(|(job, permit)| permit.then_some(job))
+            .collect())
     }
 }
 

@@ -2,15 +2,19 @@
 //!
 //! Nodes decide that (`issuer.rs`), and give such a user the job's *token*. A worker gets a value derived
 //! from it, so no secret goes to the address that a worker has registered. A dedicated worker asks a node
-//! (`remote.rs`). Without authentication, tokens are empty and nothing is checked.
+//! (`remote.rs`). etcd issues no tokens, and has its own rule (`etcd.rs`). Without authentication, tokens are
+//! empty and nothing is checked.
 
+mod cache;
 mod call;
+mod etcd;
 mod issuer;
 mod job_access;
 mod remote;
+mod token;
 
-pub(crate) use call::AccessError;
-pub use call::{JOB_TOKEN_HEADER, token_for_worker};
+pub use call::AccessError;
 pub use issuer::{TokenIssuer, has_job_permissions};
 pub(crate) use job_access::{JobAccess, Viewer};
-pub use remote::request_job_token;
+pub use remote::RemoteAccess;
+pub use token::JOB_TOKEN_HEADER;

@@ -11,7 +11,7 @@ use synod::jobs::cluster::status::{JobDetail, workers};
 use synod::jobs::cluster::{JobId, TaskId, View};
 use synod::server::read_job;
 use synod_net::http_client::HttpClient;
-use synod_worker::{JOB_TOKEN_HEADER, request_job_token, token_for_worker};
+use synod_worker::{JOB_TOKEN_HEADER, RemoteAccess};
 
 use super::{print_json, unknown};
 use crate::cli::connect::Cluster;
@@ -48,7 +48,7 @@ pub async fn logs(
     if attempts.is_empty() {
         return Err(Failure::Failed(format!("no matching attempt found for job {}", wanted.job)));
     }
-    let token = request_job_token(&kv, &wanted.job).await?;
+    let tokens = RemoteAccess::new(kv.clone());
     let addresses = addresses(&kv, &view, &job).await;
     let mut unreachable = BTreeSet::new();
     let mut any = false;
@@ -56,6 +56,8 @@ pub async fn logs(
         let path = format!("/jobs/v1/{}/log/{task}/{attempt}", wanted.job);
         let answer = match addresses.get(node).filter(|address| !address.is_empty()) {
             Some(address) => {
+                let token = tokens.token(&wanted.job, address).await;
+                let token = token.map_err(|error| Failure::Failed(error.to_string()))?;
                 let get = get(address, &path, &access, &token);
                 tokio::time::timeout(cluster.timeout, get).await.ok().flatten()
             }
@@ -91,7 +93,6 @@ async fn get(
     access: &Access,
     token: &str,
 ) -> Option<(StatusCode, Bytes)> {
-    let token = token_for_worker(token, address);
     let request = http::request(address, path, None).header(JOB_TOKEN_HEADER, token);
     let request = request.body(Bytes::new()).ok()?;
     let response = HttpClient::new(access).fetch(address, request, MAX_LOG_BYTES).await.ok()?;
