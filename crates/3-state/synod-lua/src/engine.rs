@@ -8,7 +8,7 @@ use mlua::{
     HookTriggers, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib, Table, Value,
     Variadic, VmState,
 };
-use synod_base::Interrupt;
+use synod_base::{Interrupt, lock};
 use synod_resp::{Protocol, Reply};
 
 use crate::call::Module;
@@ -16,7 +16,7 @@ use crate::chains::UNTRACKED_STRINGS;
 use crate::convert::{self, Converter, TYPE_FIELDS};
 use crate::error::{LuaError, RegisterError};
 use crate::libraries::{self, json};
-use crate::meter::{self, Limits, Meter, locked};
+use crate::meter::{self, Limits, Meter};
 use crate::{Flags, Function, Halt, Host, bytecode, failure, header};
 
 type Result<T, E = mlua::Error> = std::result::Result<T, E>;
@@ -181,7 +181,7 @@ impl Engine {
         host: &mut dyn Host,
         limits: Limits,
     ) -> Result<Reply, Halt> {
-        *locked(&self.json) = json::Settings::default();
+        *lock(&self.json) = json::Settings::default();
         let mut panic = None;
         self.meter.interrupt.begin();
         let outcome = self.metered(limits.steps, || {

@@ -3,11 +3,11 @@
 //! Lua's garbage collector runs only when called from here. Memory therefore only grows between two checks,
 //! which makes every allocation visible, and nothing is freed while the parser runs (CVE-2025-49844).
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mlua::{Error, Lua, MultiValue, Result, Value};
-use synod_base::Interrupt;
+use synod_base::{Interrupt, lock};
 
 use crate::chains::{HashChains, LONG_BYTES};
 use crate::watchdog::Watchdog;
@@ -109,14 +109,14 @@ impl Meter {
         self.steps_left.store(steps, Relaxed);
         self.start_operation();
         self.charged_bytes.store(lua.used_memory(), Relaxed);
-        *locked(&self.halt) = None;
-        *locked(&self.chains) = HashChains::default();
-        *locked(&self.watchdog) = Watchdog::default();
+        *lock(&self.halt) = None;
+        *lock(&self.chains) = HashChains::default();
+        *lock(&self.watchdog) = Watchdog::default();
     }
 
     /// Ends a run, and tells whether it was halted.
     pub fn finish(&self, lua: &Lua) -> Option<Halt> {
-        let halt = *locked(&self.halt);
+        let halt = *lock(&self.halt);
         if matches!(halt, Some(Halt::Exceeded(_))) || self.needs_collection(lua.used_memory()) {
             // If it fails, the garbage waits for the next run.
             let _ = self.sweep(lua);
@@ -163,7 +163,7 @@ impl Meter {
 
     /// Pays for a long string that Lua has just made; the bytes are Lua's own.
     pub fn charge_long_string(&self, text: &[u8]) -> Result<()> {
-        self.charge(text.len() / 8 + locked(&self.chains).record(text))
+        self.charge(text.len() / 8 + lock(&self.chains).record(text))
     }
 
     /// Charges these steps and any new allocations, and collects garbage if due.
@@ -177,7 +177,7 @@ impl Meter {
 
     /// Charges for `count` executed instructions.
     pub fn on_instructions(&self, lua: &Lua, count: usize) -> Result<()> {
-        if locked(&self.watchdog).is_overdue(self.max_steps.load(Relaxed)) {
+        if lock(&self.watchdog).is_overdue(self.max_steps.load(Relaxed)) {
             return Err(self.halt(OUT_OF_TIME));
         } else if self.interrupt.is_requested() {
             return Err(self.halt(KILLED));
@@ -203,7 +203,7 @@ impl Meter {
     /// The error that ends the run. The first reason stands.
     pub fn halt(&self, reason: Halt) -> Error {
         self.steps_left.store(0, Relaxed);
-        locked(&self.halt).get_or_insert(reason);
+        lock(&self.halt).get_or_insert(reason);
         Error::runtime("halted")
     }
 
@@ -221,14 +221,9 @@ impl Meter {
         lua.expire_registry_values();
         let outcome = lua.gc_collect();
         lua.gc_stop();
-        locked(&self.chains).reset();
+        lock(&self.chains).reset();
         self.live_bytes.store(lua.used_memory(), Relaxed);
         self.charged_bytes.store(lua.used_memory(), Relaxed);
         outcome
     }
-}
-
-/// For plain values, which a panic cannot leave half changed.
-pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use synod_base::{Wire, wire};
+use synod_base::{Wire, lock, wire};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::records::decode;
@@ -50,7 +50,7 @@ impl Index {
     pub fn put(&self, list: u64, number: u64, entry: &impl Wire, changes: &mut WriteBatch) {
         let (key, value) = (key(list, number), entry.to_bytes());
         changes.put(Space::Data, key.clone(), value.clone());
-        self.recent().insert(key, value);
+        lock(&self.recent).insert(key, value);
     }
 
     pub fn delete(list: u64, numbers: Range<u64>, changes: &mut WriteBatch) {
@@ -58,20 +58,20 @@ impl Index {
     }
 
     pub fn on_stored(&self, key: &Bytes) {
-        self.recent().remove(key);
+        lock(&self.recent).remove(key);
     }
 
     pub fn get<T: Wire>(&self, list: u64, number: u64) -> Result<T, EngineError> {
         let key = key(list, number);
-        let recent = self.recent().get(&key).cloned();
+        let recent = lock(&self.recent).get(&key).cloned();
         let value = if recent.is_some() { Ok(recent) } else { self.engine.get(Space::Data, &key) };
         value.and_then(|value| decode(value.unwrap_or_default())).inspect_err(|_| {
-            *self.failed.lock().unwrap_or_else(PoisonError::into_inner) = Some((list, number));
+            *lock(&self.failed) = Some((list, number));
         })
     }
 
     pub fn take_failed(&self) -> Option<(u64, u64)> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.failed).take()
     }
 
     /// The first number whose entry fails `is_before`, by binary search.
@@ -91,10 +91,6 @@ impl Index {
             probe = start.midpoint(end);
         }
         Ok(start)
-    }
-
-    fn recent(&self) -> MutexGuard<'_, BTreeMap<Bytes, Bytes>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

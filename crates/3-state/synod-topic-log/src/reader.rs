@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
 use bytes::Bytes;
-use synod_base::wire;
+use synod_base::{lock, wire};
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::{Batch, HEADER_BYTES};
 use synod_kafka_wire::messages::{
@@ -82,12 +82,8 @@ impl LogReader {
         LogReader { index, store, owner, published: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Published> {
-        self.published.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn publish(&self, change: impl FnOnce(&mut Published)) {
-        let mut published = self.lock();
+        let mut published = lock(&self.published);
         let before = published.bounds;
         change(&mut published);
         if published.bounds != before || published.is_closed {
@@ -98,25 +94,25 @@ impl LogReader {
     /// Wakes `waker` at each change of the bounds. `None` ends the watch with this ID.
     pub fn watch(&self, id: u64, waker: Option<Waker>) {
         match waker {
-            Some(waker) => self.lock().watchers.insert(id, waker),
-            None => self.lock().watchers.remove(&id),
+            Some(waker) => lock(&self.published).watchers.insert(id, waker),
+            None => lock(&self.published).watchers.remove(&id),
         };
     }
 
     /// The current offsets.
     pub fn bounds(&self) -> Bounds {
-        self.lock().bounds
+        lock(&self.published).bounds
     }
 
     /// The input for decisions about retention and compaction.
     pub fn segments(&self) -> (Bounds, Vec<Segment>, CleanerState) {
-        let published = self.lock();
+        let published = lock(&self.published);
         (published.bounds, published.segments.clone(), published.cleaner)
     }
 
     /// Whether a fetch continues a recent one near the end of the log, and so is unlikely to wait for a disk.
     pub fn is_near_end(&self, offset: i64) -> bool {
-        let published = self.lock();
+        let published = lock(&self.published);
         let is_near = |last: &Segment| {
             last.size_bytes - published.position(last, offset).unwrap_or(0) < NEAR_END_BYTES
         };
@@ -139,7 +135,9 @@ impl LogReader {
         let wanted = match timestamp {
             EARLIEST_TIMESTAMP => return Ok((bounds.start, -1)),
             LATEST_TIMESTAMP => return Ok((bounds.limit(read_committed), -1)),
-            MAX_TIMESTAMP => self.lock().segments.iter().fold(0, |max, s| max.max(s.max_timestamp)),
+            MAX_TIMESTAMP => {
+                lock(&self.published).segments.iter().fold(0, |max, s| max.max(s.max_timestamp))
+            }
             ..0 => return Err(ErrorCode::UNSUPPORTED_VERSION),
             _ => timestamp,
         };
@@ -148,9 +146,9 @@ impl LogReader {
 
     fn retry<T>(&self, read: impl Fn() -> Result<T, EngineError>) -> Result<T, ErrorCode> {
         loop {
-            let version = self.lock().layout_version;
+            let version = lock(&self.published).layout_version;
             let result = read();
-            let published = self.lock();
+            let published = lock(&self.published);
             let (is_closed, has_changed) =
                 (published.is_closed, published.layout_version != version);
             drop(published);
@@ -180,7 +178,7 @@ impl LogReader {
             ABORTED => self.index.get::<AbortedTxn>(list, number).is_err(),
             _ => self.index.get::<IndexEntry>(list, number).is_err(),
         };
-        let published = self.lock();
+        let published = lock(&self.published);
         is_unreadable
             && match list {
                 ABORTED => published.aborted.contains(&number),
@@ -190,7 +188,7 @@ impl LogReader {
 
     /// `None` if the offset is out of range.
     fn try_fetch(&self, fetch: Fetch) -> Result<Option<Fetched>, EngineError> {
-        let published = self.lock();
+        let published = lock(&self.published);
         let (bounds, aborted) = (published.bounds, published.aborted.clone());
         let first = published.segments.partition_point(|one| one.end_offset <= fetch.offset);
         let segments =
@@ -246,7 +244,7 @@ impl LogReader {
             (end, offsets.start) = (end + header.size_bytes, header.end_offset());
         }
         out.truncate(end);
-        let read_ends = &mut self.lock().read_ends;
+        let read_ends = &mut lock(&self.published).read_ends;
         read_ends.truncate(MAX_READ_ENDS - 1);
         read_ends.push_front(((segment.file, offsets.start), position + (end - start) as u64));
         Ok(offsets.start)
@@ -254,7 +252,7 @@ impl LogReader {
 
     /// The position of the first batch that ends after this offset.
     pub(crate) fn position_of(&self, segment: &Segment, offset: i64) -> Result<u64, EngineError> {
-        if let Some(position) = self.lock().position(segment, offset) {
+        if let Some(position) = lock(&self.published).position(segment, offset) {
             return Ok(position);
         }
         let entry = self.last_entry(segment, |entry| entry.end_offset <= offset)?;

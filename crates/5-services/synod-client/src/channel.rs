@@ -5,10 +5,10 @@
 //! crashes, so use a task queue for work that must be completed.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_request::kv::{DeleteRangeRequest, KeyRange, KeyValue, PutRequest, TxnOp, TxnRequest};
 use synod_request::{Happened, RequestError};
 use thiserror::Error;
@@ -155,14 +155,14 @@ impl<K: Kv> Channel<K> {
 
     /// Receives the next message if there is one now. Cancel-safe.
     pub async fn try_receive(&self) -> Result<Option<Bytes>, ChannelError> {
-        if let Some(message) = self.shared.received().pop_front() {
+        if let Some(message) = lock(&self.shared.received).pop_front() {
             return Ok(Some(message));
         }
         let shared = self.shared.clone();
         // Runs to completion even if the caller is canceled.
         let receiving = async move {
             let message = shared.take_next().await?;
-            shared.received().extend(message);
+            lock(&shared.received).extend(message);
             Ok::<_, ChannelError>(())
         };
         match tokio::runtime::Handle::try_current() {
@@ -172,7 +172,7 @@ impl<K: Kv> Channel<K> {
             }
             Err(_) => receiving.await?,
         }
-        Ok(self.shared.received().pop_front())
+        Ok(lock(&self.shared.received).pop_front())
     }
 
     /// Rejects further sends. Buffered messages can still be received.
@@ -206,10 +206,6 @@ impl<K: Kv> Channel<K> {
 }
 
 impl<K: Kv> Shared<K> {
-    fn received(&self) -> MutexGuard<'_, VecDeque<Bytes>> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn take_next(&self) -> Result<Option<Bytes>, ChannelError> {
         let mut writer = self.writer.lock().await;
         loop {

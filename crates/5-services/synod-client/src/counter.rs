@@ -4,10 +4,10 @@
 //! through clones of one counter are batched into one write.
 
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use synod_base::LeaseId;
+use synod_base::{LeaseId, lock};
 use synod_request::kv::{KeyRange, PutRequest, TxnOp, TxnRequest};
 use synod_request::{Happened, RequestError};
 use tokio::sync::oneshot;
@@ -172,7 +172,7 @@ impl<K: Kv> Counter<K> {
     async fn change(&self, update: Update) -> UpdateResult {
         let (reply, changed) = oneshot::channel();
         let is_busy = {
-            let mut batch = self.shared.batch();
+            let mut batch = lock(&self.shared.batch);
             batch.changes.push(PendingUpdate { update, reply });
             std::mem::replace(&mut batch.is_busy, true)
         };
@@ -197,17 +197,13 @@ impl<K: Kv> Counter<K> {
 }
 
 impl<K: Kv> Shared<K> {
-    fn batch(&self) -> MutexGuard<'_, Batch> {
-        self.batch.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Writes batches until none is queued.
     async fn write_all(self: Arc<Self>) {
         let mut guard = WriterGuard { shared: &self, is_done: false };
         let mut writing = self.writing.lock().await;
         loop {
             let changes = {
-                let mut batch = self.batch();
+                let mut batch = lock(&self.batch);
                 batch.is_busy = !batch.changes.is_empty();
                 std::mem::take(&mut batch.changes)
             };
@@ -282,7 +278,7 @@ struct WriterGuard<'a, K: Kv> {
 impl<K: Kv> Drop for WriterGuard<'_, K> {
     fn drop(&mut self) {
         if !self.is_done {
-            *self.shared.batch() = Batch::default();
+            *lock(&self.shared.batch) = Batch::default();
         }
     }
 }

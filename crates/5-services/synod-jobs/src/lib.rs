@@ -62,7 +62,6 @@ mod buffer;
 mod csv;
 mod deprecated;
 mod fan_in;
-mod lock;
 mod map_buffers;
 mod reserve;
 mod sample;

@@ -5,7 +5,9 @@
 
 use crate::error::JobError;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use synod_base::lock;
 
 /// The step a job is in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,13 +141,13 @@ impl Progress {
 
     /// Replaces the task's human-readable status.
     pub fn set_status(&self, status: &str) {
-        let mut current = self.status.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.status);
         *current = Some(status.into());
     }
 
     /// The last status that a task reported, if any.
     pub fn status(&self) -> Option<Arc<str>> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.status).clone()
     }
 
     /// The counters now.
@@ -190,7 +192,7 @@ impl Progress {
     /// Enters `phase`, clearing the status of the previous one. Called by the job's driver.
     pub fn enter(&self, phase: Phase) {
         if self.phase.load(Relaxed) != phase as u8 {
-            *self.status.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *lock(&self.status) = None;
         }
         self.phase.store(phase as u8, Relaxed);
     }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use fastrand::Rng;
 use hyper::{HeaderMap, Request, Response};
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_client::Kv;
 use synod_registry::{InstanceRecord, Registry, RegistryError, Routes, Service, View};
 use tokio::sync::oneshot;
@@ -22,7 +22,6 @@ use tonic::body::Body;
 use crate::balancer::Balancer;
 use crate::budget::RetryBudget;
 use crate::endpoint::{CallGuard, Endpoint};
-use crate::lock;
 use crate::options::{Balance, ChannelOptions};
 
 /// Balances calls over the instances of one service, for any tonic client. Cheap to clone. While the

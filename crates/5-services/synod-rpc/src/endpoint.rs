@@ -9,12 +9,11 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use synod_base::Backoff;
+use synod_base::{Backoff, lock};
 use synod_client::Access;
 use synod_client::remote::connect_for_http2;
 use tokio::time::{Instant, timeout};
 
-use crate::lock;
 use crate::options::ChannelOptions;
 use crate::replay::ReplayBody;
 

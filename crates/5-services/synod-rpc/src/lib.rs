@@ -24,8 +24,3 @@ pub mod shared {
     pub use crate::endpoint::is_refusal;
     pub use crate::replay::{MAX_BUFFERED_BYTES, ReplayBody, ReplayBuffer};
 }
-
-/// Ignores poisoning: the guarded data is consistent between any two statements.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

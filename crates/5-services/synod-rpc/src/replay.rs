@@ -7,9 +7,8 @@ use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame};
+use synod_base::lock;
 use tonic::Status;
-
-use crate::lock;
 
 /// The request body, shared by all attempts.
 #[derive(Debug)]

@@ -2,8 +2,9 @@
 //!
 //! Waiters wake in the order in which they arrived, which the simulator needs to replay a seed.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use synod_base::lock;
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
@@ -15,7 +16,7 @@ pub(crate) struct Monitor<T> {
 impl<T> Monitor<T> {
     /// Changes made through the guard wake nobody.
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
-        self.value.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.value)
     }
 
     /// Changes the value and wakes the waiters.

@@ -4,10 +4,10 @@
 //! vain. Batches are refused before they are appended then, so that retries do not store them again.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_base::{GroupId, LogIndex, NodeId};
+use synod_base::{GroupId, LogIndex, NodeId, lock};
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_request::groups::CallError;
 use synod_tables::Router;
@@ -37,7 +37,7 @@ impl InSyncReplicas {
     /// How many replicas are in sync before an append.
     pub async fn count(&self, required: Required) -> Result<usize, CallError> {
         let Some((_, progress)) = self.progress(required).await? else { return Ok(required.count) };
-        let mut overdue = self.overdue();
+        let mut overdue = lock(&self.overdue);
         let count =
             progress.iter().filter(|own| Some(*own) >= overdue.get(&required.group)).count();
         if count >= required.count {
@@ -57,7 +57,7 @@ impl InSyncReplicas {
                 return Ok(());
             }
             if progress.len() < required.count || started.elapsed() >= timeout {
-                self.overdue().insert(required.group, index);
+                lock(&self.overdue).insert(required.group, index);
                 break;
             }
             sleep((started.elapsed() / 4).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
@@ -78,10 +78,6 @@ impl InSyncReplicas {
             Err(CallError::OutdatedNode(_)) => Ok(None),
             progress => progress.map(Some),
         }
-    }
-
-    fn overdue(&self) -> MutexGuard<'_, BTreeMap<GroupId, LogIndex>> {
-        self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,11 +2,11 @@
 //! partition refuses writes unless it leads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synod_base::{GroupId, NodeId};
+use synod_base::{GroupId, NodeId, lock};
 use synod_tables::{HostReport, Overview, ReplicaReport, Router};
 use tokio::time::{Instant, sleep_until};
 
@@ -74,18 +74,14 @@ impl PlacementCache {
         PlacementCache { router, last: Mutex::default(), next_survey: Instant::now().into() }
     }
 
-    fn last(&self) -> MutexGuard<'_, (Option<Instant>, Arc<Placement>)> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// `None` if it is older or was invalidated.
     pub fn cached(&self, max_age: Duration) -> Option<Arc<Placement>> {
-        let (started_at, placement) = self.last().clone();
+        let (started_at, placement) = lock(&self.last).clone();
         (started_at?.elapsed() <= max_age).then_some(placement)
     }
 
     pub fn invalidate(&self) {
-        self.last().0 = None;
+        lock(&self.last).0 = None;
     }
 
     /// From a survey that starts after this call. Concurrent callers share one.
@@ -93,15 +89,15 @@ impl PlacementCache {
         Box::pin(async {
             let called_at = Instant::now();
             let mut next_survey = self.next_survey.lock().await;
-            if self.last().0 <= Some(called_at) {
+            if lock(&self.last).0 <= Some(called_at) {
                 sleep_until(*next_survey).await;
                 let started_at = Instant::now();
                 let placement =
                     Placement::new(&self.router.survey_members().await.unwrap_or_default());
                 *next_survey = started_at + INTERVAL_PER_GROUP * placement.groups.len() as u32;
-                *self.last() = (Some(started_at), Arc::new(placement));
+                *lock(&self.last) = (Some(started_at), Arc::new(placement));
             }
-            self.last().1.clone()
+            lock(&self.last).1.clone()
         })
     }
 }

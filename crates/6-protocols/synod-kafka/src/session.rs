@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use synod_base::lock;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{APIS, ErrorCode, MalformedMessage, Request, RequestHeader};
 use thiserror::Error;
@@ -68,7 +69,7 @@ impl<'a> Session<'a> {
     }
 
     pub fn state(&self) -> MutexGuard<'_, SessionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Does what must precede the next request. The response does the rest when it is polled.

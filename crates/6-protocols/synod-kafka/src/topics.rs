@@ -1,11 +1,11 @@
 //! This node's copy of the topics in the catalog.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synod_base::{GroupId, NodeId, Revision};
+use synod_base::{GroupId, NodeId, Revision, lock};
 use synod_kafka_wire::ErrorCode;
 use synod_tables::{Partition, Router, TopicCatalog, TopicConfig};
 use synod_topic_coordinator::{PartitionId, TopicId};
@@ -101,7 +101,7 @@ impl TopicCache {
 
     /// Maintenance refreshes it every second.
     pub fn cached(&self) -> Arc<Topics> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.topics).clone()
     }
 
     /// It includes every change that has completed. `None` if the coordination group does not respond.
@@ -109,7 +109,7 @@ impl TopicCache {
         Box::pin(async {
             let read = timeout(READ_TIMEOUT, self.router.read_topics(self.cached().revision));
             let new = read.await.ok()?.ok()?.map(Topics::new);
-            let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut topics = lock(&self.topics);
             if let Some(new) = new.filter(|new| new.revision > topics.revision) {
                 *topics = Arc::new(new);
             }

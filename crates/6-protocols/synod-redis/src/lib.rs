@@ -19,11 +19,8 @@ mod subscriptions;
 mod topology;
 mod tracking;
 
+use synod_base::lock as locked;
+
 pub use host::{Access, Address, ConnectionAddrs, Host, ProcessStats, RdbFile, ServiceStats};
 pub use mode::RedisMode;
 pub use service::RedisService;
-
-/// Ignores poisoning: no critical section in this crate leaves its data inconsistent.
-fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

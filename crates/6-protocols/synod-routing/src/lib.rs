@@ -20,8 +20,3 @@ pub mod table;
 mod tests;
 mod validation;
 pub mod websocket;
-
-/// Ignores poisoning: the gateway's shared state is usable between any two statements.
-pub fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

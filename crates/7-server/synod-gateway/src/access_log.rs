@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use chrono::DateTime;
 use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
-use synod_routing::lock;
+use synod_base::lock;
 
 pub(crate) struct AccessLog(Arc<Writer>);
 

@@ -11,8 +11,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use synod_base::lock;
 use synod_base::request_stats::RequestCounters;
-use synod_routing::lock;
 use synod_routing::status::{LATENCY_BOUNDS_MICROS, Traffic};
 
 #[derive(Debug, Default)]

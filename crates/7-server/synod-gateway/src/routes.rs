@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use hyper::http::request::Parts;
+use synod_base::lock;
 use synod_registry::Catalog;
 use synod_routing::backend::{Backend, Choice, Outcome};
 use synod_routing::breaker::Unavailable;
-use synod_routing::lock;
 use synod_routing::rate_limit::Limit;
 use synod_routing::route::{OPT_IN_TAG, Route};
 use synod_routing::table::RouteTable;

@@ -3,10 +3,10 @@
 use std::fmt::Arguments;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use synod_base::lock;
 use synod_base::memory::MemoryBudget;
 use synod_net::log_limit::LogLimit;
 use synod_registry::View;
-use synod_routing::lock;
 use synod_routing::rate_limit::Limiter;
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use synod_base::NodeId;
 use synod_base::address::host_and_port;
+use synod_base::{NodeId, lock};
 use synod_client::NodeHandle;
 use synod_kafka::{Address, Addresses};
 use synod_node::{Member, Request, Response};
@@ -69,7 +69,7 @@ impl BrokerAddresses {
         let own =
             || Address { host: reached.ip().to_canonical().to_string(), port: reached.port() };
         let mut all =
-            BTreeMap::from_iter(self.others().iter().map(|(id, own)| (*id, own.0.clone())));
+            BTreeMap::from_iter(lock(&self.others).iter().map(|(id, own)| (*id, own.0.clone())));
         all.insert(self.me, self.advertised.clone().unwrap_or_else(own));
         Arc::new(all)
     }
@@ -87,10 +87,10 @@ impl BrokerAddresses {
         let listed = self.node.request(Request::MemberList { linearizable: false }).await;
         let Ok((_, Response::Members { mut members, .. })) = listed else { return };
         members.retain(|member| member.id != self.me);
-        self.others().retain(|id, _| members.iter().any(|member| member.id == *id));
+        lock(&self.others).retain(|id, _| members.iter().any(|member| member.id == *id));
         join_all(members.iter().map(|member| self.ask(member))).await;
         let mut lines = vec![self.own_line.clone()];
-        for (NodeId(id), (Address { host, port }, _)) in self.others().iter() {
+        for (NodeId(id), (Address { host, port }, _)) in lock(&self.others).iter() {
             lines.push(format!("{id} {host}:{port}"));
         }
         self.peers.publish(Topic::KafkaAddress, lines.join("\n").into());
@@ -99,7 +99,7 @@ impl BrokerAddresses {
     async fn ask(&self, member: &Member) {
         let value = timeout(TIMEOUT, self.peers.fetch(Topic::KafkaAddress, member)).await;
         let text = value.ok().flatten().map(|value| String::from_utf8_lossy(&value).into_owned());
-        let mut others = self.others();
+        let mut others = lock(&self.others);
         // A peer may have died just before this node started. All brokers must still list it.
         if self.started_at.elapsed() < DEAD_BROKER_GRACE {
             for (id, address) in text.iter().flat_map(|text| text.lines()).filter_map(parse_peer) {
@@ -115,10 +115,6 @@ impl BrokerAddresses {
             }),
         };
         others.extend(new.map(|new| (member.id, new)));
-    }
-
-    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Address, Option<Instant>)>> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,9 +1,10 @@
 //! One client's identity and rights. Roles apply to keys, so the topic T is checked as `synod/topics/T`.
 
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use futures_util::future::BoxFuture;
+use synod_base::lock;
 use synod_kafka::{Access, Addresses, Host, Resource};
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_node::{Identity, RequestError};
@@ -30,21 +31,17 @@ impl<'a> Client<'a> {
     pub fn new(server: &'a KafkaServer, who: Identity, ends: Option<Ends>) -> Self {
         Client { server, who: Mutex::new(who), ends }
     }
-
-    fn who(&self) -> MutexGuard<'_, Identity> {
-        self.who.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Host for Client<'_> {
     fn is_admitted(&self) -> bool {
-        self.server.users.borrow().admits(&self.who())
+        self.server.users.borrow().admits(&lock(&self.who))
     }
 
     fn log_in(&self, user: String, password: String) -> BoxFuture<'_, Result<(), KafkaError>> {
         Box::pin(async move {
             match self.server.logins.log_in(user, password).await {
-                Ok(who) => *self.who() = who,
+                Ok(who) => *lock(&self.who) = who,
                 // So clients can get their passwords first. They connect again when it is enabled.
                 Err(RequestError::Forbidden(AuthRefusal::NotEnabled)) => {}
                 Err(RequestError::Forbidden(_)) => {
@@ -67,7 +64,7 @@ impl Host for Client<'_> {
             Resource::Group => group_permission_key(name),
             Resource::TransactionalId => format!("synod/topic-transactions/{name}"),
         };
-        let has = |right| known.allows(&self.who(), right, &key);
+        let has = |right| known.allows(&lock(&self.who), right, &key);
         match access {
             Access::Describe => has(Read) || has(Write),
             Access::Read => has(Read),

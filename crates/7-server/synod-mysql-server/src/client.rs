@@ -1,8 +1,9 @@
 //! One client's identity, and its right to use the port.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use futures_util::future::BoxFuture;
+use synod_base::lock;
 use synod_mysql::Host;
 use synod_mysql_wire::{SqlError, code};
 use synod_node::{Identity, RequestError};
@@ -20,10 +21,6 @@ impl<'a> Client<'a> {
     pub fn new(server: &'a SqlServer) -> Self {
         Client { server, who: Mutex::new(Identity::Nobody) }
     }
-
-    fn who(&self) -> MutexGuard<'_, Identity> {
-        self.who.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Host for Client<'_> {
@@ -34,7 +31,7 @@ impl Host for Client<'_> {
     fn log_in(&self, user: String, password: String) -> BoxFuture<'_, Result<(), SqlError>> {
         Box::pin(async move {
             // A failed change of user must not keep the rights of the previous one.
-            *self.who() = Identity::Nobody;
+            *lock(&self.who) = Identity::Nobody;
             let denied = |why: &str| {
                 SqlError::new(
                     code::ACCESS_DENIED,
@@ -42,7 +39,7 @@ impl Host for Client<'_> {
                 )
             };
             match self.server.logins.log_in(user.clone(), password).await {
-                Ok(who) => *self.who() = who,
+                Ok(who) => *lock(&self.who) = who,
                 Err(RequestError::Forbidden(AuthRefusal::NotEnabled)) => {}
                 Err(RequestError::Forbidden(_)) => {
                     return Err(denied("invalid user name or password"));
@@ -64,6 +61,6 @@ impl Host for Client<'_> {
     }
 
     fn is_admitted(&self) -> bool {
-        self.server.users.borrow().allows(&self.who(), Access::ReadWrite, ACCESS_KEY)
+        self.server.users.borrow().allows(&lock(&self.who), Access::ReadWrite, ACCESS_KEY)
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all};
 use serde::{Deserialize, Serialize};
+use synod_base::lock;
 use synod_client::Embedded;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, ShardId};
@@ -14,7 +15,7 @@ use synod_sql_store::Store;
 use tokio::time::sleep;
 
 use crate::fence::ignore_closed;
-use crate::pool::{Pool, lock};
+use crate::pool::Pool;
 use crate::{Borrower, Connection, Pooled};
 
 /// Replicated values that no client can read.

@@ -9,9 +9,10 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use synod_base::lock;
 use synod_base::memory::MemoryBudget;
 use synod_mysql_wire::{SqlError, code, status};
 use synod_sql::Shard;
@@ -338,10 +339,6 @@ impl Drop for Pooled {
             self.pool.released.notify_one();
         }
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const PRESENT: &str = "the entry is taken only when it is dropped";

@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use synod_base::lock;
 use synod_mysql_wire::{Format, SqlError, capability, code, command};
 use synod_sql::{ShardId, Statement};
 
 use crate::client::Outcome;
 use crate::login::{Host, check_database, denied, log_in};
-use crate::router::lock;
 use crate::session::Session;
 use crate::statement::Request;
 

@@ -1,12 +1,12 @@
 //! Sends queries to shards, and streams their results to the client: unchanged from one shard, or merged.
 
+use synod_base::lock;
 use synod_mysql_shards::Head;
 use synod_mysql_wire::{Column, Format, OkPacket, SqlError, code, status};
 use synod_sql::{Catalog, Kind, Merge, Merger, Query, ShardId, Step};
 
 use crate::client::Outcome;
 use crate::memory::BufferMemory;
-use crate::router::lock;
 use crate::session::Session;
 use crate::statement::Request;
 

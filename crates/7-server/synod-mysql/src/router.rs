@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use synod_base::lock;
 use synod_base::memory::MemoryBudget;
 use synod_base::request_stats::RequestCounters;
 use synod_mysql_shards::Cluster;
@@ -135,10 +136,6 @@ impl Drop for Registration<'_> {
     fn drop(&mut self) {
         lock(&self.router.sessions).remove(&self.handle.id);
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use synod_base::lock;
 use synod_mysql_shards::Row;
 use synod_mysql_wire::{SqlError, capability, code, status};
 
@@ -11,7 +12,7 @@ use crate::Router;
 use crate::client::{Client, Outcome};
 use crate::connections::Connections;
 use crate::prepared::PreparedStatement;
-use crate::router::{SessionHandle, lock};
+use crate::router::SessionHandle;
 use crate::settings::Settings;
 
 pub(crate) struct Session<'a> {

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use synod_base::lock;
 use synod_mysql_shards::{Borrower, Cluster, Connection, Variables};
 use synod_mysql_wire::{ColumnType, Login, SqlError, capability, status};
 use synod_sql::{Catalog, SqlMode, quote_text};
 
 use crate::connections::no_shard;
-use crate::router::lock;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settings {

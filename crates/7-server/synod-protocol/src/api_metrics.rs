@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use axum::Router;
@@ -13,6 +13,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
+use synod_base::lock;
 use synod_base::request_stats::{RequestCounters, RequestStats, bounds_seconds};
 
 /// The counters of all APIs. Clones share them.
@@ -24,12 +25,12 @@ type ByName = BTreeMap<&'static str, Arc<RequestCounters>>;
 impl ApiMetrics {
     /// The counters of an API, which are exported from now on. `api` is one lowercase word.
     pub fn counters(&self, api: &'static str) -> Arc<RequestCounters> {
-        self.lock().entry(api).or_default().clone()
+        lock(&self.0).entry(api).or_default().clone()
     }
 
     /// Exports counters that an API has created itself.
     pub fn register(&self, api: &'static str, counters: Arc<RequestCounters>) {
-        self.lock().insert(api, counters);
+        lock(&self.0).insert(api, counters);
     }
 
     /// Counts the requests to `routes`, with a 5xx status as an error. Those that `may_wait` are not timed.
@@ -53,11 +54,7 @@ impl ApiMetrics {
 
     /// The totals since the node started.
     pub fn read(&self) -> BTreeMap<&'static str, RequestStats> {
-        self.lock().iter().map(|(api, counters)| (*api, counters.read())).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ByName> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).iter().map(|(api, counters)| (*api, counters.read())).collect()
     }
 }
 

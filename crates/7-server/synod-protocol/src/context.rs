@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use axum::Router;
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use synod_alerts::Overview;
-use synod_base::NodeId;
+use synod_base::{NodeId, lock};
 use synod_client::NodeHandle;
 use synod_client::tls::Tls;
 use synod_net::auth::{AuthSnapshot, Passwords};
@@ -123,7 +123,7 @@ impl MetricRegistry {
 
     /// Locks the registry, to register or encode metrics.
     pub fn with<T>(&self, access: impl FnOnce(&mut Registry) -> T) -> T {
-        access(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
+        access(&mut lock(&self.registry))
     }
 }
 

@@ -1,8 +1,9 @@
 //! The accept loops of a protocol that runs directly over TCP, and their connection limit.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synod_base::lock;
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::listen::Bound;
 use synod_net::log_limit::LogLimit;
@@ -86,7 +87,7 @@ impl TcpPort {
 
     /// Logs a warning, at a limited rate.
     pub fn warn(&self, what: &str) {
-        let passed = self.log_limit.lock().unwrap_or_else(PoisonError::into_inner).pass();
+        let passed = lock(&self.log_limit).pass();
         if let Some(suppressed) = passed {
             tracing::warn!(suppressed, "{} port: {what}", self.name);
         }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use synod_base::NodeId;
 use synod_base::address::host_and_port;
+use synod_base::{NodeId, lock};
 use synod_client::NodeHandle;
 use synod_node::{Member, Request, Response};
 use synod_protocol::{Context, PeerExchange, Topic};
@@ -68,28 +68,24 @@ impl Addresses {
             drop(timeout(wait, tokio::spawn(timeout(TIMEOUT, self.clone().fetch_all()))).await);
             *fetched_at = Some(Instant::now());
         }
-        [&self.own].into_iter().chain(self.others().values()).cloned().collect()
+        [&self.own].into_iter().chain(lock(&self.others).values()).cloned().collect()
     }
 
     async fn fetch_all(self: Arc<Self>) {
         let listed = self.node.request(Request::MemberList { linearizable: false }).await;
         let Ok((_, Response::Members { mut members, .. })) = listed else { return };
         members.retain(|member| member.id != self.own.node);
-        self.others().retain(|id, _| members.iter().any(|member| member.id == *id));
+        lock(&self.others).retain(|id, _| members.iter().any(|member| member.id == *id));
         join_all(members.iter().map(|member| self.ask(member))).await;
     }
 
     async fn ask(&self, member: &Member) -> Option<()> {
         let note = self.peers.fetch(Topic::RedisAddress, member).await?;
         match parse(member.id, &String::from_utf8_lossy(&note)) {
-            Some(address) => self.others().insert(member.id, address),
-            None => self.others().remove(&member.id),
+            Some(address) => lock(&self.others).insert(member.id, address),
+            None => lock(&self.others).remove(&member.id),
         };
         Some(())
-    }
-
-    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, Address>> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

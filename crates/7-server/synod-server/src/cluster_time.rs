@@ -2,12 +2,13 @@
 //! alert. `synod-node/src/cluster_time` decides the time.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_alerts::{AlertError, Alerts, keys};
+use synod_base::lock;
 use synod_base::readable::about;
 use synod_client::{ClusterClock, Embedded, Kv};
 use synod_node::ClockStatus;
@@ -29,7 +30,7 @@ impl ClusterTime {
     pub fn publish(&self, status: Option<ClockStatus>) {
         let Some(status) = status else { return };
         self.clock.set(status.time);
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(status);
+        *lock(&self.last) = Some(status);
     }
 
     /// Registers the metrics, and returns the task that reports until the runtime ends.
@@ -48,7 +49,7 @@ impl ClusterTime {
             let (mut bad_checks, mut has_rule) = (0_u64, false);
             loop {
                 sleep(CHECK_INTERVAL).await;
-                let status = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+                let status = *lock(&self.last);
                 offset.set(status.map_or(0.0, |status| status.offset_ms as f64 / 1e3));
                 let problem = status.and_then(describe);
                 disagrees.set(i64::from(problem.is_some()));

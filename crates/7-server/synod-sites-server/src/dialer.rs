@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synod_base::lock;
 use synod_net::log_limit::LogLimit;
 use synod_redis::sites::{LocalSite, Site, SiteError, replicate};
 use synod_resp::sites::{LinkId, SiteRequest};
@@ -88,9 +89,9 @@ impl RunningLink {
 
     /// The first error. `None` if there is none, but not every direction has copied a batch yet.
     fn outcome(&self) -> Option<Result<(), String>> {
-        match self.outcomes.iter().find_map(|last| last.lock().clone()?.err()) {
+        match self.outcomes.iter().find_map(|last| lock(&last.0).clone()?.err()) {
             Some(error) => Some(Err(error.to_string().chars().take(MAX_ERROR_CHARS).collect())),
-            None => self.outcomes.iter().all(|last| last.lock().is_some()).then_some(Ok(())),
+            None => self.outcomes.iter().all(|last| lock(&last.0).is_some()).then_some(Ok(())),
         }
     }
 }
@@ -118,11 +119,7 @@ struct LastOutcome(Arc<Mutex<Option<Result<(), SiteError>>>>);
 
 impl LastOutcome {
     fn set(&self, outcome: Result<(), SiteError>) {
-        *self.lock() = Some(outcome);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Result<(), SiteError>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0) = Some(outcome);
     }
 }
 

@@ -1,11 +1,12 @@
 //! The metrics of links. Only the leader has values, so that a rule fires once for the site.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
+use synod_base::lock;
 use synod_protocol::sites::LinkReport;
 use tokio::time::{Instant, sleep};
 
@@ -19,11 +20,11 @@ impl LinkMetrics {
         let mut updated_at = Instant::now();
         loop {
             if let Ok(report) = server.read_report().await {
-                *self.links() = report.links;
+                *lock(&self.0) = report.links;
             } else {
                 // A partition that cannot report cannot merge either.
                 let elapsed_ms = updated_at.elapsed().as_millis() as u64;
-                self.links().iter_mut().for_each(|link| link.lag_ms += elapsed_ms);
+                lock(&self.0).iter_mut().for_each(|link| link.lag_ms += elapsed_ms);
             }
             updated_at = Instant::now();
             sleep(POLL_INTERVAL).await;
@@ -31,17 +32,13 @@ impl LinkMetrics {
     }
 
     pub fn clear(&self) {
-        self.links().clear();
-    }
-
-    fn links(&self) -> MutexGuard<'_, Vec<LinkReport>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).clear();
     }
 }
 
 impl Collector for LinkMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let links = self.links();
+        let links = lock(&self.0);
         let mut encode = |name: &str, help: &str, value: fn(&LinkReport) -> f64| {
             // Alert rules add up the series of a metric, so they need the maximum as its own metric.
             let (max_name, max) = (format!("synod_site_max_{name}"), links.iter().map(value));

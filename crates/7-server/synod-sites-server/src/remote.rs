@@ -4,8 +4,8 @@
 //! there is no session that could expire.
 
 use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,8 +13,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hyper::{Request, StatusCode, header};
 use serde_json::Value;
-use synod_base::Wire;
 use synod_base::address::host_and_port;
+use synod_base::{Wire, lock};
 use synod_client::Access;
 use synod_redis::sites::{Site, SiteError};
 use synod_resp::sites::{LinkId, SiteRequest, SiteResponse};
@@ -62,7 +62,7 @@ impl RemoteSite {
             let node = &self.nodes[index];
             match self.send_to(node, body.clone()).await {
                 Err(SiteError::Unavailable(why)) => {
-                    node.idle().clear();
+                    lock(&node.idle).clear();
                     failures.push(format!("{}: {why}", node.url));
                 }
                 answer => {
@@ -89,7 +89,7 @@ impl RemoteSite {
         if status != StatusCode::OK {
             return Err(http_error(status, &body));
         }
-        node.idle().push(connection);
+        lock(&node.idle).push(connection);
         Wire::from_bytes(body).map_err(|_| unavailable(UNEXPECTED))?
     }
 }
@@ -121,13 +121,9 @@ impl Site for RemoteSite {
 
 impl RemoteNode {
     fn take_idle(&self) -> Option<Connection> {
-        let mut idle = self.idle();
+        let mut idle = lock(&self.idle);
         idle.retain(Connection::is_reusable);
         idle.pop()
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

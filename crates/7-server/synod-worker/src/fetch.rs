@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use rustls::{ClientConnection, StreamOwned};
 use synod_base::address::{self, Scheme, host_and_port};
+use synod_base::lock;
 use synod_client::tls::{Tls, reason_of_io, server_name};
 use synod_jobs::Progress;
 use synod_jobs::cluster::JobId;
@@ -263,10 +264,6 @@ fn read_head(connection: &mut Connection) -> io::Result<Head> {
             None => return Err(odd("the response headers are too long or incomplete")),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

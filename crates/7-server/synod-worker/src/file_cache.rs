@@ -10,10 +10,11 @@ use std::fs::{self, DirBuilder};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
 use synod_base::disk::BulkFile;
+use synod_base::lock;
 use synod_client::{ClientError, Kv};
 use synod_jobs::cluster::file_pack::{FilePack, PackVerifier, unpack};
 use synod_jobs::{JobError, JobSpec, Progress};
@@ -73,7 +74,7 @@ impl FileCache {
 
     /// The spec with the places of its files on this machine. One thread fetches them, others wait.
     pub(super) fn fill_in(&self, spec: JobSpec, progress: &Progress) -> Result<JobSpec, JobError> {
-        let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = lock(&self.found);
         progress.check_cancelled()?;
         let file_cache = match &*found {
             Some(file_cache) => file_cache.clone(),

@@ -6,8 +6,10 @@
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use synod_base::lock;
 
 /// How long a thread waits for something to do.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +33,7 @@ impl Pool {
     /// Runs `body` on a thread, at once. It must not panic.
     pub(super) fn run(&self, body: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let mut body: Body = Box::new(body);
-        while let Some((_, thread)) = self.shared.idle().pop() {
+        while let Some((_, thread)) = lock(&self.shared.idle).pop() {
             match thread.send(body) {
                 Ok(()) => return Ok(()),
                 // It has just ended.
@@ -47,13 +49,7 @@ impl Pool {
 
 impl Drop for Pool {
     fn drop(&mut self) {
-        self.shared.idle().clear();
-    }
-}
-
-impl Shared {
-    fn idle(&self) -> MutexGuard<'_, Vec<(u64, Sender<Body>)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.idle).clear();
     }
 }
 
@@ -62,7 +58,7 @@ fn serve(shared: &Shared, number: u64, first: Body) {
     loop {
         body();
         let (sender, receiver) = channel();
-        shared.idle().push((number, sender));
+        lock(&shared.idle).push((number, sender));
         match next_body(shared, number, &receiver) {
             Some(next) => body = next,
             None => return,
@@ -76,7 +72,7 @@ fn next_body(shared: &Shared, number: u64, receiver: &Receiver<Body>) -> Option<
         Err(RecvTimeoutError::Disconnected) => return None,
         Err(RecvTimeoutError::Timeout) => {}
     }
-    let mut idle = shared.idle();
+    let mut idle = lock(&shared.idle);
     let before = idle.len();
     idle.retain(|(waiting, _)| *waiting != number);
     let still_waiting = idle.len() < before;
@@ -105,7 +101,7 @@ mod tests {
         }
         let threads = (0..count).map(|_| format!("{:?}", receiver.recv().unwrap())).collect();
         // They have to come to rest before they can be taken again.
-        while pool.shared.idle().len() < all {
+        while lock(&pool.shared.idle).len() < all {
             std::thread::yield_now();
         }
         threads

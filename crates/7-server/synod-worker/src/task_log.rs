@@ -12,8 +12,9 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use synod_base::lock;
 use synod_jobs::TaskLog;
 use synod_jobs::cluster::TaskId;
 
@@ -52,7 +53,7 @@ impl FileLog {
 
 impl TaskLog for FileLog {
     fn line(&self, bytes: &[u8]) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         if !state.broken {
             let written = state.write(bytes).and_then(|()| state.write(b"\n"));
             state.broken = written.is_err();

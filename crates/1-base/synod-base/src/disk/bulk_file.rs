@@ -8,7 +8,9 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
+
+use crate::lock;
 
 /// A file whose writes fail with `StorageFull` before they violate a [`MinFreeSpace`].
 #[derive(Debug)]
@@ -59,7 +61,7 @@ impl MinFreeSpace {
     /// For the file system of `path`. It starts at 0.
     pub fn new(path: &Path) -> io::Result<Self> {
         let (device, bytes) = (path.metadata()?.dev(), Arc::default());
-        let mut limits = LIMITS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut limits = lock(&LIMITS);
         limits.retain(|(_, bytes)| bytes.strong_count() > 0);
         limits.push((device, Arc::downgrade(&bytes)));
         Ok(MinFreeSpace(bytes))
@@ -83,7 +85,7 @@ impl MinFreeSpace {
 }
 
 fn limit_of(device: u64) -> Option<u64> {
-    let limits = LIMITS.lock().unwrap_or_else(PoisonError::into_inner);
+    let limits = lock(&LIMITS);
     let own = limits.iter().filter(|(other, _)| *other == device);
     own.filter_map(|(_, bytes)| Some(bytes.upgrade()?.load(Relaxed))).max().filter(|max| *max > 0)
 }

@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_base::disk::Crash;
+use synod_base::lock;
 
 use super::{Engine, EngineError, EngineRead, Space, Visit, WriteBatch, WriteOp};
 
@@ -30,7 +31,7 @@ impl MemoryEngine {
     /// Stops the machine: all, some random suffix, or none of the batches since the last
     /// [`Engine::persist`] are lost. Snapshots from before must not be used any more.
     pub fn crash(&self, crash: Crash, rng: &mut Rng) {
-        let mut store = self.lock();
+        let mut store = lock(&self.store);
         let unpersisted = store.undo.len();
         let lost = match crash {
             Crash::LoseUnsynced => unpersisted,
@@ -43,20 +44,16 @@ impl MemoryEngine {
 
     /// From now on every write fails for lack of room, or no longer does.
     pub fn set_full(&self, full: bool) {
-        self.lock().full = full;
+        lock(&self.store).full = full;
     }
 
     /// From now on it reports that its background work lags, or no longer does.
     pub fn set_behind(&self, is_behind: bool) {
-        self.lock().is_behind = is_behind;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Store> {
-        self.store.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.store).is_behind = is_behind;
     }
 
     fn get_at(&self, space: Space, key: &[u8], at: u64) -> Option<Bytes> {
-        self.lock().space(space).get(key).and_then(|versions| versions.at(at).cloned())
+        lock(&self.store).space(space).get(key).and_then(|versions| versions.at(at).cloned())
     }
 
     /// Scans in pieces, so that the visitor runs without the lock and may use the engine itself.
@@ -74,8 +71,7 @@ impl MemoryEngine {
             if !is_forward(&from, &to) {
                 return;
             }
-            let chunk: Vec<(Bytes, Option<Bytes>)> = self
-                .lock()
+            let chunk: Vec<(Bytes, Option<Bytes>)> = lock(&self.store)
                 .space(space)
                 .range((from.clone(), to.clone()))
                 .take(SCAN_CHUNK_KEYS)
@@ -116,7 +112,7 @@ impl EngineRead for MemoryEngine {
 impl Engine for MemoryEngine {
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
         batch.check_keys()?;
-        let mut store = self.lock();
+        let mut store = lock(&self.store);
         if store.full {
             return Err(EngineError::NoSpace("the simulated disk is full".to_owned()));
         }
@@ -125,23 +121,23 @@ impl Engine for MemoryEngine {
     }
 
     fn persist(&self) -> Result<(), EngineError> {
-        self.lock().undo.clear();
+        lock(&self.store).undo.clear();
         Ok(())
     }
 
     fn snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError> {
-        let mut store = self.lock();
+        let mut store = lock(&self.store);
         let at = store.sequence;
         *store.snapshots.entry(at).or_insert(0) += 1;
         Ok(Box::new(MemorySnapshot { engine: self.clone(), at }))
     }
 
     fn is_behind(&self, _space: Space) -> bool {
-        self.lock().is_behind
+        lock(&self.store).is_behind
     }
 
     fn disk_bytes(&self) -> u64 {
-        let store = self.lock();
+        let store = lock(&self.store);
         let bytes = |(key, versions): (&Bytes, &Versions)| {
             key.len() + versions.at(NOW).map_or(0, Bytes::len)
         };
@@ -173,7 +169,7 @@ impl EngineRead for MemorySnapshot {
 
 impl Drop for MemorySnapshot {
     fn drop(&mut self) {
-        self.engine.lock().close_snapshot(self.at);
+        lock(&self.engine.store).close_snapshot(self.at);
     }
 }
 

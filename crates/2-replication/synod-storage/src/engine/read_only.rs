@@ -1,8 +1,9 @@
 //! `ReadOnlyEngine`: a snapshot, for code that reads from a whole engine.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use bytes::Bytes;
+use synod_base::lock;
 
 use super::{Engine, EngineError, EngineRead, Space, Visit, WriteBatch};
 
@@ -15,15 +16,11 @@ impl ReadOnlyEngine {
     pub fn new(snapshot: Box<dyn EngineRead + Send>) -> Self {
         ReadOnlyEngine(Mutex::new(snapshot))
     }
-
-    fn lock(&self) -> MutexGuard<'_, Box<dyn EngineRead + Send>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl EngineRead for ReadOnlyEngine {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.lock().get(space, key)
+        lock(&self.0).get(space, key)
     }
 
     fn scan(
@@ -33,7 +30,7 @@ impl EngineRead for ReadOnlyEngine {
         to: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
-        self.lock().scan(space, from, to, visit)
+        lock(&self.0).scan(space, from, to, visit)
     }
 }
 

@@ -3,9 +3,9 @@
 //! A chunk never changes, so any replica that has it may serve it without asking the leader.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use synod_base::wire;
+use synod_base::{lock, wire};
 use synod_request::files::{Chunk, FileError};
 use synod_storage::engine::EngineError;
 use synod_storage::files::{FileId, FileSet, FileStore};
@@ -43,7 +43,7 @@ impl ChunkReader {
     }
 
     pub(super) fn blocks(&self) -> MutexGuard<'_, BTreeMap<BlockKey, Block>> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.blocks)
     }
 
     /// Whether this replica has the chunk.

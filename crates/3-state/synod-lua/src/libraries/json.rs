@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 
 use mlua::{IntoLuaMulti, Result, Value};
+use synod_base::lock;
 
 use super::{MAX_NESTING, json_decode, json_encode};
 use crate::call::{Call, Module};
-use crate::meter::locked;
 
 const MAX_SETTING: i64 = i32::MAX as i64;
 
@@ -61,7 +61,7 @@ impl Json<'_> {
         body: fn(&Call, &mut Settings) -> Result<R>,
     ) -> Result<()> {
         let settings = Arc::clone(&self.1);
-        self.0.add(name, move |call| body(call, &mut locked(&settings)))
+        self.0.add(name, move |call| body(call, &mut lock(&settings)))
     }
 }
 

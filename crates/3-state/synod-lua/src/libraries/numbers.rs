@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use mlua::Result;
+use synod_base::lock;
 
 use crate::call::{Call, Module};
-use crate::meter::locked;
 
 /// The constants of POSIX's `lrand48`.
 const MULTIPLIER: u64 = 0x5_DEEC_E66D;
@@ -49,11 +49,11 @@ pub fn install_random(module: &Module, seed: u64) -> Result<()> {
     let state = Arc::new(Mutex::new(FIRST_STATE ^ (seed ^ seed >> 32).wrapping_mul(MULTIPLIER)));
     let seeded = Arc::clone(&state);
     module.add("randomseed", move |call| {
-        *locked(&seeded) = (call.number(1)? as i64 as u64) << 16 | FIRST_STATE & 0xFFFF;
+        *lock(&seeded) = (call.number(1)? as i64 as u64) << 16 | FIRST_STATE & 0xFFFF;
         Ok(())
     })?;
     module.add("random", move |call| {
-        let mut state = locked(&state);
+        let mut state = lock(&state);
         *state = state.wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) % (1 << 48);
         let fraction = f64::from((*state >> 17) as i32 % i32::MAX) / f64::from(i32::MAX);
         let (low, high) = match call.args.len() {

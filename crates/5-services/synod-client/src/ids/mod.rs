@@ -9,10 +9,11 @@ mod layout;
 mod reservations;
 mod uuid;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use synod_base::lock;
 use synod_request::Happened;
 use thiserror::Error;
 use tokio::time::Instant;
@@ -144,7 +145,7 @@ impl<K: Kv> IdSource<K> {
     /// The machine number currently in use.
     #[must_use]
     pub fn machine(&self) -> u32 {
-        self.state().generator.machine()
+        lock(&self.shared.state).generator.machine()
     }
 
     /// Returns a unique ID that is greater than this source's previous ones.
@@ -166,7 +167,7 @@ impl<K: Kv> IdSource<K> {
     pub async fn close(self) -> Result<(), IdError> {
         let reservation = *self.shared.reservation.lock().await;
         let last_used = {
-            let mut state = self.state();
+            let mut state = lock(&self.shared.state);
             let last_used = state.generator.time();
             // Forces remaining clones to make a new reservation.
             state.generator = Generator::new(
@@ -183,7 +184,7 @@ impl<K: Kv> IdSource<K> {
     fn generate(&self) -> Result<(Generated, u64), IdError> {
         let Shared { settings, .. } = &*self.shared;
         let wall_clock_ms = (settings.clock)();
-        let state = &mut *self.state();
+        let state = &mut *lock(&self.shared.state);
         let now = settings.layout.time(state.clock.now(wall_clock_ms)).ok_or(IdError::Clock)?;
         Ok((state.generator.next(now), state.generator.until()))
     }
@@ -193,7 +194,7 @@ impl<K: Kv> IdSource<K> {
         let Shared { reservations, settings, reservation, .. } = &*self.shared;
         let mut reservation = reservation.lock().await;
         let mut clock = {
-            let state = self.state();
+            let state = lock(&self.shared.state);
             if state.generator.until() != until {
                 return Ok(());
             }
@@ -203,7 +204,7 @@ impl<K: Kv> IdSource<K> {
         match reservations.extend(*reservation, now).await {
             Ok(Some((longer, until))) => {
                 *reservation = longer;
-                self.state().generator.extend(until);
+                lock(&self.shared.state).generator.extend(until);
                 return Ok(());
             }
             // The reservation is lost or in doubt. Abandoning it is safe.
@@ -213,12 +214,8 @@ impl<K: Kv> IdSource<K> {
         }
         let (reserved, generator) = reserve(reservations, settings, clock).await?;
         *reservation = reserved;
-        *self.state() = State::new(generator, clock, settings);
+        *lock(&self.shared.state) = State::new(generator, clock, settings);
         Ok(())
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

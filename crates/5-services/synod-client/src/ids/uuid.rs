@@ -1,9 +1,10 @@
 //! UUIDs of version 7 (RFC 9562): a time in milliseconds, then a counter and 62 random bits. They need no
 //! machine number and no store.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use synod_base::lock;
 use tokio_rustls::rustls::crypto::SecureRandom;
 
 use crate::tls::provider;
@@ -34,7 +35,7 @@ impl Uuids {
     /// The counter has the 12 bits below the timestamp. It keeps counting if the clock goes back, and
     /// carries into the timestamp when it overflows.
     fn step(&self, now: u64) -> u64 {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last);
         *last = (*last + 1).max(now << COUNTER_BITS);
         *last
     }

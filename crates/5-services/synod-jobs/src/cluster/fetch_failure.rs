@@ -10,7 +10,9 @@ use crate::cluster::records::UnreadableRecord;
 use crate::error::JobError;
 use crate::ids::TaskId;
 use crate::run::RunSource;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use synod_base::lock;
 
 /// The source that made a merge fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +40,7 @@ pub(super) struct FirstFault(Arc<Mutex<Option<Unreadable>>>);
 
 impl FirstFault {
     pub(super) fn take(&self) -> Option<Unreadable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        lock(&self.0).take()
     }
 
     /// Wraps a source so that its read errors are attributed.
@@ -53,7 +55,7 @@ impl FirstFault {
 
     fn put(&self, unreadable: Unreadable) {
         // Keep the first error, which may have caused the others.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(unreadable);
+        lock(&self.0).get_or_insert(unreadable);
     }
 }
 

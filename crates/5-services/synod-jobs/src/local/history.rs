@@ -7,13 +7,14 @@ use crate::counters::Counters;
 use crate::error::JobError;
 use crate::failure::{AttemptFailure, Span, shortened};
 use crate::ids::{TaskId, WorkerId};
-use crate::lock::lock;
 use crate::plan::JobPlan;
 use crate::reduce_task::ReduceOutput;
 use crate::report::{FailureRow, JobReport, TaskRow};
 use crate::task::TaskKind;
 use std::sync::Mutex;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use synod_base::lock;
 
 /// What the only node of a local run is called.
 const NODE: &str = "this process";

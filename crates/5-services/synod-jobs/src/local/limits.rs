@@ -3,11 +3,12 @@
 use crate::error::JobError;
 use crate::given_up::is_within_failure_limit;
 use crate::ids::TaskId;
-use crate::lock::lock;
 use crate::task::TaskKind;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use synod_base::lock;
 
 /// The number of records that may still be skipped.
 pub(super) struct SkipLimit {

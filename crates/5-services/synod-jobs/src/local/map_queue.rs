@@ -8,7 +8,6 @@
 use super::limits::{FailureLimit, SkipLimit};
 use crate::counters::Counters;
 use crate::error::JobError;
-use crate::lock::lock;
 use crate::map_task::Skips;
 use crate::quarantine::reason;
 use crate::reduce_task::ReduceOutput;
@@ -18,6 +17,8 @@ use crate::task::MAX_ATTEMPTS;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Condvar, Mutex, PoisonError};
+
+use synod_base::lock;
 
 /// The output of a map attempt.
 #[derive(Default)]

@@ -9,7 +9,6 @@ use crate::error::JobError;
 use crate::fan_in::fan_in;
 use crate::ids::TaskId;
 use crate::job::Job;
-use crate::lock::lock;
 use crate::quarantine::{SkipList, reason};
 use crate::reduce_task::{ReduceContext, ReduceOutput, run_reduce_task};
 use crate::run::store::{MemoryBudget, Run, RunStore};
@@ -18,6 +17,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
+
+use synod_base::lock;
 
 /// What a reduce task has made.
 pub(super) struct Reduced {

@@ -25,7 +25,9 @@ use crate::spec::JobSpec;
 use crate::task::TaskContext;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use synod_base::lock;
 
 /// A job made of programs.
 pub struct Streaming {
@@ -87,7 +89,7 @@ impl Streaming {
 
     /// The job's files on this machine, made when they are first asked for.
     pub(super) fn folder(&self) -> Result<Arc<JobFolder>, JobError> {
-        let mut folder = self.folder.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut folder = lock(&self.folder);
         if let Some(folder) = &*folder {
             return Ok(Arc::clone(folder));
         }

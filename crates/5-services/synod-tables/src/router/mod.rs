@@ -17,9 +17,9 @@ mod rows;
 mod topics;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use synod_base::{GroupId, MemoryBudget, NodeId, Revision};
+use synod_base::{GroupId, MemoryBudget, NodeId, Revision, lock};
 use synod_client::{Embedded, NodeHandle};
 
 use crate::ask::{Ask, Reply};
@@ -76,7 +76,7 @@ impl Router {
     }
 
     fn cache(&self) -> MutexGuard<'_, RouteCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cache)
     }
 
     async fn manage(&self, ask: Ask) -> Result<Reply, TableError> {

@@ -5,10 +5,10 @@
 //! write is rejected on an estimate.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
-use synod_base::GroupId;
+use synod_base::{GroupId, lock};
 use synod_client::{Consistency, Kv};
 use synod_request::files::check_path;
 use synod_request::groups::PartitionKind;
@@ -64,7 +64,7 @@ impl Router {
         });
         edited.await?;
         let _reading = self.quotas.reading.lock().await;
-        self.quota_state().read_at = None;
+        lock(&self.quotas.state).read_at = None;
         Ok(())
     }
 
@@ -94,7 +94,7 @@ impl Router {
     pub async fn check_quota(&self, table: &str, bytes: u64) -> Result<(), TableError> {
         let Some(limit) = self.limit_of(table).await else { return Ok(()) };
         let outdated_survey = {
-            let state = self.quota_state();
+            let state = lock(&self.quotas.state);
             let admitted = state.admitted.get(table).copied().unwrap_or(0);
             // A table that is known to be full needs no survey for each rejected write.
             let is_safe = |used: &u64| {
@@ -108,7 +108,7 @@ impl Router {
         if let Some(count) = outdated_survey {
             Box::pin(self.survey_sizes(count)).await;
         }
-        let mut state = self.quota_state();
+        let mut state = lock(&self.quotas.state);
         if state.used.get(table).copied().unwrap_or(0) + bytes > limit {
             let target = QuotaTarget::from_catalog_name(table);
             return Err(TableError::QuotaExceeded(target.refusal(limit)));
@@ -119,22 +119,22 @@ impl Router {
 
     async fn limit_of(&self, name: &str) -> Option<u64> {
         {
-            let state = self.quota_state();
+            let state = lock(&self.quotas.state);
             if is_recent(state.read_at) {
                 return state.limits.get(name).copied();
             }
         }
         Box::pin(self.read_limits()).await;
-        self.quota_state().limits.get(name).copied()
+        lock(&self.quotas.state).limits.get(name).copied()
     }
 
     async fn read_limits(&self) {
         let _reading = self.quotas.reading.lock().await;
-        if is_recent(self.quota_state().read_at) {
+        if is_recent(lock(&self.quotas.state).read_at) {
             return;
         }
         let records = self.read_locally(QUOTA_PREFIX).await;
-        let mut state = self.quota_state();
+        let mut state = lock(&self.quotas.state);
         state.read_at = Some(Instant::now());
         if let Some(records) = records {
             state.limits = records.quotas;
@@ -144,11 +144,11 @@ impl Router {
     /// Does nothing if a survey has ended since there were `count`. If it fails, the old sizes stay.
     async fn survey_sizes(&self, count: u64) {
         let _surveying = self.quotas.surveying.lock().await;
-        if self.quota_state().survey_count > count {
+        if lock(&self.quotas.state).survey_count > count {
             return;
         }
         let found = self.read_locally(CATALOG_PREFIX).await.zip(self.survey_members().await.ok());
-        let mut state = self.quota_state();
+        let mut state = lock(&self.quotas.state);
         (state.surveyed_at, state.survey_count) = (Some(Instant::now()), count + 1);
         if let Some((Records { catalog, quotas, .. }, overview)) = found {
             let sizes = group_sizes(&overview);
@@ -163,10 +163,6 @@ impl Router {
         let all = RangeRequest { range: KeyRange::prefix(prefix), ..RangeRequest::default() };
         let found = timeout(MAX_AGE, self.kv.range(all, Consistency::Serializable)).await;
         Records::decode(found.ok()?.ok()?.1.kvs).ok()
-    }
-
-    fn quota_state(&self) -> MutexGuard<'_, State> {
-        self.quotas.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_client::{ClientError, Kv};
 use synod_request::kv::{
     Compare, CompareResult, CompareTarget, KeyRange, KeyValue, TxnOp, TxnRequest,
@@ -22,8 +22,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::buckets::{Buckets, Denied};
 use super::shares::Claim;
+use crate::keys;
 use crate::route::RateLimit;
-use crate::{keys, lock};
 
 /// The rate limits of one gateway.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::Version;
-use synod_routing::lock;
+use synod_base::lock;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::exchange::Exchange;

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Mutex;
 
 use futures_util::future::{OptionFuture, try_join};
-use synod_routing::lock;
+use synod_base::lock;
 use synod_routing::websocket::{FrameTracker, GOING_AWAY};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::time::{Instant, sleep_until};

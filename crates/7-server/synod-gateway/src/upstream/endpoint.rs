@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
-use synod_base::LeaseId;
+use synod_base::{LeaseId, lock};
 use synod_net::tls::Stream;
 use synod_registry::{InstanceRecord, Routes};
+use synod_routing::backend;
 use synod_routing::route::Route;
-use synod_routing::{backend, lock};
 use tokio::time::timeout;
 
 use super::{Connector, http1, http2};

@@ -15,7 +15,7 @@ use http_body::Frame;
 use http_body_util::BodyExt;
 use hyper::http::uri::{Parts, Scheme};
 use hyper::{Method, Request, Response, Uri, Version};
-use synod_routing::lock;
+use synod_base::lock;
 use synod_rpc::shared::ReplayBody;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 use hyper::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode, Version};
+use synod_base::lock;
 use synod_net::tls::Stream;
-use synod_routing::lock;
 
 use super::http1::is_silent;
 use crate::downstream::Client;

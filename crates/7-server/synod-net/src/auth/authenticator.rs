@@ -4,13 +4,14 @@
 //! the sender matters. While authentication is disabled, tokens are ignored.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, Request};
 use synod_api::etcd::common_name::CommonName;
 use synod_api::etcd::service::Sender;
+use synod_base::lock;
 use synod_client::ClusterClock;
 use synod_request::Identity;
 use synod_state::auth::{AuthRefusal, AuthRevision, TokenKey};
@@ -78,7 +79,7 @@ impl Authenticator {
     /// Notes in a request who sends it.
     pub fn admit<B>(&self, request: &mut Request<B>) -> Result<(), RevisionAhead> {
         let revision = token(request.headers()).and_then(tokens::revision_of).unwrap_or_default();
-        if revision > self.known.borrow().revision && revision > *self.timed_out_revision() {
+        if revision > self.known.borrow().revision && revision > *lock(&self.timed_out_revision) {
             return Err(RevisionAhead(revision));
         }
         self.attach_sender(request);
@@ -92,15 +93,11 @@ impl Authenticator {
         let reached = known.wait_for(|known| known.revision >= revision);
         if tokio::time::timeout(REVISION_TIMEOUT, reached).await.is_err() {
             // It may be from before a backup was restored: nobody else waits for it.
-            let mut timed_out_revision = self.timed_out_revision();
+            let mut timed_out_revision = lock(&self.timed_out_revision);
             *timed_out_revision = revision.max(*timed_out_revision);
         }
         // Either way what is known now counts.
         self.attach_sender(request);
-    }
-
-    fn timed_out_revision(&self) -> MutexGuard<'_, AuthRevision> {
-        self.timed_out_revision.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn attach_sender<B>(&self, request: &mut Request<B>) {
@@ -150,7 +147,7 @@ impl Authenticator {
     }
 
     fn identity(&self, known: &AuthSnapshot, token: &str) -> Result<Identity, AuthRefusal> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.cache);
         if cache.key != known.token_key {
             *cache = TokenCache { key: known.token_key.clone(), tokens: HashMap::new() };
         }

@@ -2,7 +2,7 @@
 //! a while, because verifying one takes longer than many requests.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::http::header::AUTHORIZATION;
@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest;
 use synod_api::etcd::service::Sender;
+use synod_base::lock;
 use synod_request::{Identity, RequestError};
 use tokio::sync::OnceCell;
 
@@ -53,7 +54,7 @@ impl Logins {
         let hash = digest::digest(&digest::SHA256, written.as_bytes());
         let hash: [u8; 32] = hash.as_ref().try_into().unwrap_or_default();
         let login = {
-            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = lock(&self.known);
             if !known.get(&hash).is_some_and(|login| self.is_reusable(login)) {
                 known.retain(|_, login| self.is_reusable(login));
             }

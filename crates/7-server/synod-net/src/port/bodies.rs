@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use axum::BoxError;
@@ -19,8 +19,8 @@ use hyper::service::Service;
 use hyper::{Method, Request, Response, StatusCode};
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::is_grpc;
-use synod_base::MemoryBudget;
 use synod_base::memory::{MemoryExhausted, Reservation, SMALL_BYTES};
+use synod_base::{MemoryBudget, lock};
 use synod_request::RequestError;
 use tonic::Status;
 
@@ -75,12 +75,12 @@ enum State {
 impl RequestMemory {
     /// For a handler that streams its bodies: stops counting them, and returns the connection's account.
     pub fn into_account(self) -> MemoryBudget {
-        *self.state() = State::Streaming;
+        *lock(&self.0.state) = State::Streaming;
         MemoryBudget::clone(&self.0.account)
     }
 
     fn on_read(&self, bytes: usize) -> Result<(), MemoryExhausted> {
-        let mut state = self.state();
+        let mut state = lock(&self.0.state);
         if matches!(*state, State::Small | State::Counted(_)) {
             self.0.account.admit(|| bytes).inspect_err(|_| *state = State::Refused)?;
             match &mut *state {
@@ -89,10 +89,6 @@ impl RequestMemory {
             }
         }
         Ok(())
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -106,7 +102,7 @@ pub struct RequestBody {
 impl RequestBody {
     fn on_end(&self) {
         if self.read_bytes > SMALL_BYTES
-            && let State::Counted(reservation) = &mut *self.memory.state()
+            && let State::Counted(reservation) = &mut *lock(&self.memory.0.state)
         {
             reservation.set_waits_for_client(false);
         }
@@ -162,7 +158,7 @@ impl Future for CountedAnswer {
         let Ok(response) = ready!(self.answer.as_mut().poll(context));
         let account = self.memory.0.account.clone();
         let length = || response.body().size_hint().lower() as usize;
-        let state = std::mem::replace(&mut *self.memory.state(), State::Answered);
+        let state = std::mem::replace(&mut *lock(&self.memory.0.state), State::Answered);
         let (response, account) = match state {
             State::Streaming if length() == 0 => (response, None),
             State::Refused => (refusal(self.is_grpc), None),

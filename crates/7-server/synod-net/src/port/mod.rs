@@ -11,7 +11,7 @@ mod metered;
 mod needs_leader;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -20,7 +20,7 @@ use hyper_util::server::conn::auto;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_api::etcd::common_name::CommonName;
-use synod_base::MemoryBudget;
+use synod_base::{MemoryBudget, lock};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
@@ -152,7 +152,7 @@ impl Shared {
     }
 
     fn log_warning(&self, what: &str) {
-        let passed = self.log_limit.lock().unwrap_or_else(PoisonError::into_inner).pass();
+        let passed = lock(&self.log_limit).pass();
         if let Some(suppressed) = passed {
             tracing::warn!(suppressed, "{}: {what}", self.options.name);
         }

@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use synod_base::lock;
 use synod_client::tls::PemError;
 
 use super::TlsError;
@@ -46,7 +47,7 @@ impl<T> Reloadable<T> {
     /// moment before the other.
     pub(super) fn current(&self) -> Arc<T> {
         let now = stamps(&self.files);
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = lock(&self.loaded);
         if loaded.stamps != now {
             loaded.stamps = now;
             match (self.make)() {

@@ -1,8 +1,9 @@
 //! A cache of counter handles.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use synod_base::lock;
 use synod_client::Embedded;
 use synod_client::counter::Counter;
 use synod_node::Identity;
@@ -17,7 +18,7 @@ type Cache = HashMap<(Identity, String), Counter<Embedded>>;
 impl Counters {
     /// `kv` acts on behalf of `who`.
     pub fn of(&self, who: &Identity, kv: &Embedded, name: &str) -> Counter<Embedded> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         if known.len() >= MAX_CACHED {
             known.clear();
         }

@@ -1,10 +1,11 @@
 //! What Consul's API and DNS both answer from: the registry, and the cluster as one agent.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_api::consul::Datacenter;
 use synod_api::consul::services::{Agent, CatalogScope, CatalogSnapshot};
+use synod_base::lock;
 use synod_client::{ClientError, NodeHandle};
 use synod_node::{Request, Response};
 use synod_protocol::{Context, declare_settings, setting_type};
@@ -45,7 +46,7 @@ impl Directory {
         let (header, Response::Members { members, .. }) = reply else {
             return Err(ClientError::UnexpectedAnswer { request: "member list" });
         };
-        let mut known = locked(&self.agent);
+        let mut known = lock(&self.agent);
         known.take_if(|agent| !agent.has_members(&members));
         let new = || Arc::new(Agent::new(header, members, self.datacenter.clone()));
         Ok(known.get_or_insert_with(new).clone())
@@ -65,11 +66,6 @@ pub(super) async fn fallen_behind(router: &Router, has_leader: &watch::Receiver<
         }
         tokio::time::sleep(LAG_CHECK_INTERVAL).await;
     }
-}
-
-/// For what is only remembered, and is whole after a panic, too.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(1);

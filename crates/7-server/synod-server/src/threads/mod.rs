@@ -7,7 +7,6 @@ pub(crate) use pool::Pool;
 pub(crate) use takeover::Takeover;
 
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The cores that this process may use, given its CPU affinity and its cgroup's quota.
 pub(crate) fn core_count() -> NonZeroUsize {
@@ -17,11 +16,6 @@ pub(crate) fn core_count() -> NonZeroUsize {
 /// Whether cores are left beside the event loop, the storage engine and the kernel's network work.
 pub(crate) fn has_spare_cores() -> bool {
     core_count().get() >= 4
-}
-
-/// Nothing that can panic runs under these locks.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// As large as a main thread's stack, for deeply nested scripts and replies.

@@ -10,7 +10,9 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::{STACK_BYTES, lock};
+use synod_base::lock;
+
+use super::STACK_BYTES;
 
 /// Dropping it discards the queue and waits for the running jobs.
 pub(crate) struct Pool {

@@ -15,9 +15,10 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
+use synod_base::lock;
 use tokio::runtime::Runtime;
 
-use super::{STACK_BYTES, lock};
+use super::STACK_BYTES;
 
 type Job = Box<dyn FnOnce() + Send>;
 type EventLoop<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -19,9 +19,10 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use synod_base::lock;
 use synod_client::tls::Tls;
 use synod_jobs::Progress;
 use synod_jobs::cluster::shuffle::FetchError;
@@ -117,7 +118,7 @@ impl Ahead {
         job: &JobId,
         outputs: impl Iterator<Item = Output>,
     ) -> Vec<Output> {
-        let state = self.shared.state();
+        let state = lock(&self.shared.state);
         let pieces = state.jobs.get(job).map(|of_job| &of_job.pieces);
         let is_asked = |output: &_| pieces.is_some_and(|pieces| pieces.contains_key(output));
         outputs.filter(|output| !is_asked(output)).collect()
@@ -126,7 +127,7 @@ impl Ahead {
     /// Queues these pieces for download into the job folder. Returns how many more threads the caller must
     /// start on [`work`](Self::work).
     pub(super) fn fetch(&self, job: &JobId, pieces: Vec<Piece>, folder: &Path) -> usize {
-        let mut state = self.shared.state();
+        let mut state = lock(&self.shared.state);
         let State { jobs, queue, threads, .. } = &mut *state;
         let of_job = jobs.entry(job.clone()).or_insert_with(|| JobFetches {
             folder: folder.to_owned(),
@@ -181,7 +182,7 @@ impl Ahead {
 
     /// One of the threads could not be started.
     pub(super) fn lacks_a_thread(&self) {
-        self.shared.state().threads -= 1;
+        lock(&self.shared.state).threads -= 1;
         self.shared.changed.notify_all();
     }
 
@@ -197,7 +198,7 @@ impl Ahead {
         partition: u32,
         progress: &Progress,
     ) -> Option<(PathBuf, u64)> {
-        let mut state = self.shared.state();
+        let mut state = lock(&self.shared.state);
         let mut seen = None;
         loop {
             let of_job = state.jobs.get(job)?;
@@ -248,14 +249,14 @@ impl Ahead {
 
     /// Marks the prefetched piece of a map output as unusable.
     pub(super) fn forget(&self, job: &JobId, output: Output) {
-        if let Some(of_job) = self.shared.state().jobs.get_mut(job) {
+        if let Some(of_job) = lock(&self.shared.state).jobs.get_mut(job) {
             of_job.pieces.insert(output, Found::Missing);
         }
     }
 
     /// Forgets the jobs that are no longer needed, and aborts their downloads.
     pub(super) fn retain(&self, is_needed: impl Fn(&JobId) -> bool) {
-        let mut state = self.shared.state();
+        let mut state = lock(&self.shared.state);
         let State { jobs, queue, .. } = &mut *state;
         if jobs.keys().all(&is_needed) {
             return;
@@ -320,14 +321,10 @@ impl State {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The next order for a worker with no request in flight. On `None` the thread must exit: the remaining
     /// orders are taken by the threads that are fetching from their workers.
     fn next(&self) -> Option<Order> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let State { queue, asked, threads, .. } = &mut *state;
         let next = queue.iter().position(|order| !asked.contains_key(&order.piece.address));
         match next.and_then(|next| queue.remove(next)) {
@@ -346,10 +343,11 @@ impl Shared {
 
     /// Sets room aside for an order, if there is enough.
     fn has_room(&self, order: &Order, room_in: impl Fn(&Path) -> u64) -> bool {
-        let unseen = self.state().jobs.get(&order.job).is_some_and(|job| job.room_bytes.is_none());
+        let unseen =
+            lock(&self.state).jobs.get(&order.job).is_some_and(|job| job.room_bytes.is_none());
         // Query the disk outside the lock, because it may be slow.
         let seen = order.path.parent().filter(|_| unseen).map(room_in);
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let Some(of_job) = state.jobs.get_mut(&order.job) else { return false };
         // Another thread may have set the budget meanwhile, and used part of it.
         let Some(room) = of_job.room_bytes.or(seen) else { return false };
@@ -361,7 +359,7 @@ impl Shared {
     /// Abandons a dequeued order that exceeds the disk budget.
     fn reject(&self, order: &Order) {
         let Order { job, piece, .. } = order;
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.asked.remove(&piece.address);
         if let Some(of_job) = state.jobs.get_mut(job) {
             of_job.pieces.insert((piece.map, piece.attempt), Found::Missing);
@@ -376,7 +374,7 @@ impl Shared {
             // If this fails, the file is removed with the job folder.
             let _ = fs::remove_file(order.coming());
         }
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.asked.remove(&piece.address);
         let mut is_needed = false;
         let mut exclude_worker = false;

@@ -15,7 +15,7 @@
 mod html;
 mod status_view;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -28,6 +28,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use bytes::Bytes;
+use synod_base::lock;
 use synod_client::Kv;
 use synod_jobs::cluster::JobId;
 use synod_net::html::Html;
@@ -163,8 +164,7 @@ impl JobsPage {
 
     /// Sends a request to the view, starting one if none is running.
     fn send(&self, question: Question) -> Result<(), Busy> {
-        let mut status_view =
-            self.shared.status_view.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut status_view = lock(&self.shared.status_view);
         let question = match status_view.as_ref().map(|status_view| status_view.try_reserve()) {
             Some(Ok(place)) => {
                 place.send(question);

@@ -2,14 +2,15 @@
 //! there until the process ends.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
+use synod_base::lock;
 use tokio::runtime::{Builder, Handle};
 
 static RUNNING: Mutex<Option<Handle>> = Mutex::new(None);
 
 pub(super) fn runtime() -> io::Result<Handle> {
-    let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut running = lock(&RUNNING);
     if let Some(handle) = &*running {
         return Ok(handle.clone());
     }

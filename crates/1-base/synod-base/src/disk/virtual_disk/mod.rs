@@ -16,7 +16,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use fastrand::Rng;
 use rustix::io::Errno;
@@ -25,6 +25,7 @@ use self::directory::{Directory, InodeId, split};
 pub use self::fault::{DiskFault, FaultCounts};
 use self::inode::Inode;
 use super::{Disk, DiskFile, OpenMode};
+use crate::lock;
 
 /// What survives of un-synced work when the machine stops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,7 +129,7 @@ impl VirtualDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -14,11 +14,12 @@ use lsm_tree::compaction::{
     CompactionFilter, CompactionStrategy, Factory, ItemAccessor, Leveled, Verdict,
 };
 use lsm_tree::{AbstractTree, Table};
+use synod_base::lock;
 
 use super::MIB;
 use super::error::{from_io, from_tree};
 use super::reclaim::ReclaimTimer;
-use super::tree::{NO_SNAPSHOTS, Tree, lock};
+use super::tree::{NO_SNAPSHOTS, Tree};
 use super::version::{Version, uncompressed_bytes};
 use crate::engine::{EngineError, MAX_WORKING_BYTES};
 

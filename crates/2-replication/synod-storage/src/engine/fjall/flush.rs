@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use lsm_tree::compaction::PullDown;
 use lsm_tree::{AbstractTree, Memtable, SeqNo};
+use synod_base::lock;
 
 use super::MIB;
-use super::tree::{MIN_BLOB_BYTES, NO_SNAPSHOTS, State, Tree, lock};
+use super::tree::{MIN_BLOB_BYTES, NO_SNAPSHOTS, State, Tree};
 use super::version::uncompressed_bytes;
 use crate::engine::EngineError;
 

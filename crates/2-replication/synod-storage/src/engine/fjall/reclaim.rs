@@ -16,11 +16,12 @@ use std::time::{Duration, Instant};
 
 use lsm_tree::compaction::PullDown;
 use lsm_tree::{AbstractTree, KeyRange};
+use synod_base::lock;
 
 use super::MIB;
 use super::compaction::next_rewrite;
 use super::error::from_tree;
-use super::tree::{NO_SNAPSHOTS, Tree, lock};
+use super::tree::{NO_SNAPSHOTS, Tree};
 use super::view::View;
 use crate::engine::{EngineError, MAX_WORKING_BYTES};
 

@@ -19,6 +19,7 @@ use lsm_tree::{
     AbstractTree, AnyTree, BlobTree, Cache, CompressionType, Config, DescriptorTable,
     InternalValue, KvSeparationOptions, Memtable, SeqNo, ValueType,
 };
+use synod_base::lock;
 
 use super::FjallOptions;
 use super::compaction::{Compactions, StopOnClose};
@@ -276,10 +277,6 @@ fn config(path: &Path) -> Config {
         // A whole filter of many small rows is more than a small cache takes. Those of level 0 are pinned.
         .filter_block_partitioning_policy(PartitioningPolicy::new([false, true]))
         .index_block_partitioning_policy(PartitioningPolicy::all(true))
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Values of this size go to blob files, which compactions do not rewrite.

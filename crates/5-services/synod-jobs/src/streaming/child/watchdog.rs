@@ -10,7 +10,8 @@ use rustix::process::Pid;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{ChildStdin, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+use synod_base::lock;
 
 /// Tracks the group IDs and kills them all at end of input, ignoring groups that have exited.
 const SCRIPT: &str = "groups=' '
@@ -35,7 +36,7 @@ enum Watchdog {
 /// Starts the watchdog, if nobody has yet. To be called before a command is started, so that little time
 /// passes before its group can be watched.
 pub fn prepare() {
-    WATCHDOG.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(start);
+    lock(&WATCHDOG).get_or_insert_with(start);
 }
 
 /// From now on the group ends when this process does.
@@ -49,7 +50,7 @@ pub fn forget(group: Pid) {
 }
 
 fn send(sign: char, group: Pid) {
-    let mut watchdog = WATCHDOG.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut watchdog = lock(&WATCHDOG);
     let watchdog = watchdog.get_or_insert_with(start);
     if let Watchdog::Running(pipe) = watchdog {
         let line = format!("{sign}{}\n", group.as_raw_nonzero());

@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use synod_base::lock;
 use synod_net::tls::Stream;
-use synod_routing::lock;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Instant;
 

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use synod_api::consul::{ApiError, Query, WatchTarget};
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_client::mirror::Mirror;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
-
-use crate::protocols::directory::locked;
 
 /// Those who wait for something in one mirror.
 pub(super) struct BlockingQueries<T: WatchTarget> {
@@ -44,7 +42,7 @@ impl<T: WatchTarget> BlockingQueries<T> {
     pub(super) async fn run(&self) {
         let mut since = Revision(0);
         let wake = |records: &T::Records| {
-            for (topic, moved) in locked(&self.topics).iter() {
+            for (topic, moved) in lock(&self.topics).iter() {
                 if topic.has_changed(records, since) {
                     moved.send_replace(());
                 }
@@ -86,7 +84,7 @@ impl<T: WatchTarget> BlockingQueries<T> {
         let _permit = self.permits.try_acquire().map_err(full)?;
         // Those who began together are not to come back together.
         let deadline = Instant::now() + query.wait()?.mul_f64(1.0 + fastrand::f64() / 16.0);
-        let moved = locked(&self.topics).entry(topic.clone()).or_default().subscribe();
+        let moved = lock(&self.topics).entry(topic.clone()).or_default().subscribe();
         Ok(Wait { waiting: self, topic, moved, seen: self.index(topic), deadline, _permit })
     }
 }
@@ -112,7 +110,7 @@ impl<T: WatchTarget> Wait<'_, T> {
 
 impl<T: WatchTarget> Drop for Wait<'_, T> {
     fn drop(&mut self) {
-        let mut topics = locked(&self.waiting.topics);
+        let mut topics = lock(&self.waiting.topics);
         if topics.get(self.topic).is_some_and(|moved| moved.receiver_count() == 1) {
             topics.remove(self.topic);
         }

@@ -10,14 +10,13 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use synod_api::consul::services::{AGENT, DefinedCheck};
 use synod_api::consul::{ApiError, ConsistencyMode};
-use synod_base::LeaseId;
+use synod_base::{LeaseId, lock};
 use synod_client::{Kv, lock};
 use synod_registry::{Instance, keys};
 use synod_state::auth::Access;
 
 use super::Consul;
 use super::call::Call;
-use crate::protocols::directory::locked;
 
 impl Consul {
     /// Does what gives these checks to their owner, unless another has one of their ids.
@@ -64,8 +63,7 @@ impl Consul {
         let mut new = BTreeSet::new();
         for defined in checks.iter().filter(|one| one.check.probe.is_reported()) {
             let id = defined.check.id.as_str();
-            let found =
-                self.directory.services.read(|all| locked(&self.checks).find(all, AGENT, id));
+            let found = self.directory.services.read(|all| lock(&self.checks).find(all, AGENT, id));
             if found.as_ref().is_some_and(|twin| twin.id != owner.id) {
                 let why =
                     "the whole cluster acts as one agent, so give each instance a unique check ID";

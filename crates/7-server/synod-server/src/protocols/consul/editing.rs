@@ -7,6 +7,7 @@ use synod_api::consul::services::{
     NODES, ServiceDefinition, inherits_address, instance_on, is_consul_instance, node_of,
 };
 use synod_api::consul::{ApiError, CatalogWrite, ConsistencyMode, Reply, decode};
+use synod_base::lock;
 use synod_client::Embedded;
 use synod_net::port::ClientIp;
 use synod_registry::{Catalog, CheckResult, Instance, InstanceRecord, Registry, Status, keys};
@@ -14,7 +15,6 @@ use synod_state::auth::Access;
 
 use super::Consul;
 use super::call::Call;
-use crate::protocols::directory::locked;
 
 type Done = Result<(), ApiError>;
 
@@ -244,7 +244,7 @@ impl Editor<'_> {
     }
 
     fn check(&self, node: &str, id: &str) -> Result<CheckLocation, ApiError> {
-        let found = self.look(|catalog| locked(&self.consul.checks).find(catalog, node, id));
+        let found = self.look(|catalog| lock(&self.consul.checks).find(catalog, node, id));
         found.ok_or_else(|| ApiError::unknown("check", id))
     }
 

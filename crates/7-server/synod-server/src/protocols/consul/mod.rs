@@ -26,7 +26,7 @@ use axum::routing::any;
 use synod_api::consul::services::{CatalogScope, CheckFinder};
 use synod_api::consul::store::{KvScope, KvState, keys};
 use synod_api::consul::{ApiError, Endpoint, Reply, clean_path};
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_client::Embedded;
 use synod_client::mirror::Mirror;
 use synod_net::auth::Passwords;
@@ -38,7 +38,7 @@ use synod_node::NodeStatus;
 use synod_protocol::{Context, DefaultPort, Listener, Protocol, Service, Sockets};
 use tokio::sync::watch;
 
-use super::directory::{Directory, SETTINGS, locked};
+use super::directory::{Directory, SETTINGS};
 use blocking::BlockingQueries;
 use call::Call;
 use response_cache::ResponseCache;
@@ -182,7 +182,7 @@ impl Consul {
         let mut has_leader = self.has_leader.clone();
         has_leader.mark_changed();
         while has_leader.changed().await.is_ok() {
-            *locked(&self.leader_lost_at) = (!*has_leader.borrow_and_update()).then(Instant::now);
+            *lock(&self.leader_lost_at) = (!*has_leader.borrow_and_update()).then(Instant::now);
         }
     }
 
@@ -190,7 +190,7 @@ impl Consul {
     fn read_response(&self, reply: Reply, index: Revision, freshness: Freshness) -> Response {
         let has_leader = freshness != Freshness::LastKnown && *self.has_leader.borrow();
         let is_fresh = has_leader && freshness == Freshness::Fresh;
-        let alone_ms = locked(&self.leader_lost_at).map_or(0, |at| at.elapsed().as_millis());
+        let alone_ms = lock(&self.leader_lost_at).map_or(0, |at| at.elapsed().as_millis());
         let headers = [
             ("x-consul-knownleader", if has_leader { "true" } else { "false" }),
             ("x-consul-lastcontact", &alone_ms.to_string()),

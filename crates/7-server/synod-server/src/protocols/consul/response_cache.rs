@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use synod_api::consul::services::Agent;
 use synod_api::consul::{ApiError, Reply};
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use tokio::sync::{OnceCell, Semaphore};
 
 use super::call::Call;
-use crate::protocols::directory::locked;
 
 type Answer = Result<Reply, ApiError>;
 
@@ -46,10 +45,10 @@ impl ResponseCache {
         index: Revision,
         make: impl Future<Output = Answer>,
     ) -> Answer {
-        let shared = locked(&self.kept).place(call, index);
+        let shared = lock(&self.kept).place(call, index);
         let counted = || async {
             let reply = make.await?;
-            locked(&self.kept).bytes += reply.body.len();
+            lock(&self.kept).bytes += reply.body.len();
             Ok(reply)
         };
         shared.reply.get_or_try_init(counted).await.cloned()

@@ -11,7 +11,7 @@ use synod_api::consul::store::{KvScope, KvState, Session, SessionDefinition, key
 use synod_api::consul::{
     ApiError, ConsistencyMode, Reply, SessionCall, WatchTarget, decode_ignoring_unknown, uuid,
 };
-use synod_base::LeaseId;
+use synod_base::{LeaseId, lock};
 use synod_client::Kv;
 use synod_client::single_node::while_leader;
 use synod_registry::Catalog;
@@ -20,7 +20,6 @@ use tokio::time::sleep;
 
 use super::call::Call;
 use super::{Consul, to_response};
-use crate::protocols::directory::locked;
 
 impl Consul {
     pub(super) async fn session(
@@ -73,7 +72,7 @@ impl Consul {
             ApiError::new(500, "Cannot get random numbers from the operating system")
         })?;
         let id = uuid(u128::from_be_bytes(bits.expose()));
-        let define = |all: &Catalog| definition.session(id, all, &mut locked(&self.checks));
+        let define = |all: &Catalog| definition.session(id, all, &mut lock(&self.checks));
         let session = self.directory.services.read(define)?;
         let lease = self.lease(session.lease_seconds()).await?;
         self.kv.txn(session.create_txn(lease.unwrap_or(LeaseId::NONE))).await?;

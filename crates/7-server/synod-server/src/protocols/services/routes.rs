@@ -3,11 +3,11 @@
 //! act, and DNS and Consul clients never do.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_api::xds::{Resources, Stream};
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_registry::{InstanceRecord, Routes, View};
 use tokio::sync::Notify;
 
@@ -43,7 +43,7 @@ impl NodeRoutes {
     }
 
     pub(super) fn open(self: &Arc<Self>, stream: Stream) -> OpenStream {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.opened += 1;
         let number = state.opened;
         state.streams.insert(number, stream);
@@ -52,7 +52,7 @@ impl NodeRoutes {
     }
 
     pub(super) fn on_not_served(&self, service: &'static str) {
-        self.state().not_served.insert(service, Instant::now());
+        lock(&self.state).not_served.insert(service, Instant::now());
         self.has_client.notify_one();
     }
 
@@ -63,15 +63,11 @@ impl NodeRoutes {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Routes for NodeRoutes {
     fn uses(&self, listed: &InstanceRecord) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let which = (listed.instance.service.clone(), listed.instance.id.clone(), listed.modified);
         if !state.unused.contains_key(&which) && state.streams.values().any(|one| one.uses(listed))
         {
@@ -82,7 +78,7 @@ impl Routes for NodeRoutes {
 
     fn complaints(&self) -> Vec<String> {
         self.view.read(|all| {
-            let state = &mut *self.state();
+            let state = &mut *lock(&self.state);
             if state.polled_at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
                 state.polled_at = Some(Instant::now());
                 state.unused.retain(|(service, id, revision), _| {
@@ -110,14 +106,14 @@ impl Routes for NodeRoutes {
 
 impl OpenStream {
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut Stream, &mut Resources) -> T) -> T {
-        let State { streams, resources, .. } = &mut *self.routes.state();
+        let State { streams, resources, .. } = &mut *lock(&self.routes.state);
         work(streams.entry(self.number).or_default(), resources)
     }
 }
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
-        self.routes.state().streams.remove(&self.number);
+        lock(&self.routes.state).streams.remove(&self.number);
     }
 }
 

@@ -5,12 +5,12 @@
 //! dead job's output can be claimed again once its keys are deleted. Every claim writes one shared key, which
 //! serializes concurrent claims.
 
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_client::{Kv, Session};
 use synod_jobs::JobError;
 use synod_jobs::cluster::records::decode;
@@ -38,7 +38,7 @@ const MARKS_PER_PAGE: i64 = 500;
 
 impl<K: Kv> KeyRanges<K> {
     pub(super) fn lock_claims(&self) -> MutexGuard<'_, BTreeMap<String, Session<K>>> {
-        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.claims)
     }
 
     /// Releases the lease of a local job that has finished writing.

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_client::{Advice, ClientError, Consistency, Header, Kv, Session};
 use synod_jobs::input::{InputFile, InputStore};
 use synod_jobs::{Framing, InputFormat, JobError, Progress};
@@ -88,7 +88,7 @@ impl<K: Kv> InputStore for KeyRanges<K> {
     ) -> Result<Vec<InputFile>, JobError> {
         let KeysName { range, revision } = self.parse_input(name)?;
         let (kv, runtime) = self.store(name)?;
-        let mut frozen = self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut frozen = lock(&self.frozen);
         let per_piece = cutting::Most::of(format);
         let cut = cutting::cut(&kv, range, revision.or(*frozen), per_piece, progress);
         let (at, pieces) = runtime.block_on(cut).map_err(|error| job_error(name, &error))?;

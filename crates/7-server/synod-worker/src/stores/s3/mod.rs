@@ -24,10 +24,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use object_store::{BackoffConfig, RetryConfig};
+use synod_base::lock;
 use synod_jobs::input::{InputFile, InputStore};
 use synod_jobs::{InputFormat, JobError, Progress};
 use tokio::runtime::Handle;
@@ -81,7 +82,7 @@ impl Buckets {
     /// The bucket that a name is in.
     fn bucket(&self, name: &Path, object: &ObjectName) -> Result<(Arc<Bucket>, Handle), JobError> {
         let runtime = (self.runtime)().map_err(|error| JobError::io("read", name, error))?;
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         if let Some(found) = open.get(&object.bucket) {
             return Ok((found.clone(), runtime));
         }
