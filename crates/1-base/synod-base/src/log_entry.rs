@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::{DecodeError, Decoder, Encoder, LogIndex, NodeId, Term};
+use crate::{LogIndex, NodeId, Term, wire};
 
 /// What an entry is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,28 +25,8 @@ pub struct Entry {
     pub payload: Bytes,
 }
 
-impl Entry {
-    /// Appends index, term, kind and payload.
-    pub fn encode(&self, out: &mut Encoder) {
-        out.var(self.index.0).var(self.term.0).u8(match self.kind {
-            EntryKind::Normal => 0,
-            EntryKind::Membership => 1,
-        });
-        out.bytes(&self.payload);
-    }
-
-    /// Reads what [`Entry::encode`] wrote.
-    pub fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
-        let index = LogIndex(input.var("entry index")?);
-        let term = Term(input.var("entry term")?);
-        let kind = match input.u8("entry kind")? {
-            0 => EntryKind::Normal,
-            1 => EntryKind::Membership,
-            v => return Err(DecodeError::Invalid { what: "entry kind", value: u64::from(v) }),
-        };
-        Ok(Entry { index, term, kind, payload: input.bytes("entry payload")? })
-    }
-}
+wire!(enum EntryKind { 0 => Normal, 1 => Membership });
+wire!(struct Entry { index, term, kind, payload });
 
 /// What a replica must never forget: the term it is in and whom it voted for there (Raft paper,
 /// figure 2, persistent state). `NodeId::NONE` is no vote.

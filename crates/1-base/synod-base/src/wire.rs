@@ -5,11 +5,13 @@
 //! [`wire!`](crate::wire!). That list defines the format.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::{
-    DecodeError, Decoder, Encoder, GroupId, HardState, LogIndex, LogStart, NodeId, ProposalId, Term,
+    DecodeError, Decoder, Encoder, GroupId, HardState, LeaseId, LogIndex, LogStart, NodeId,
+    ProposalId, Revision, Term,
 };
 
 /// A type with a single binary encoding, which is at least one byte long.
@@ -51,15 +53,15 @@ macro_rules! wire {
         }
     };
     (enum $name:ident {
-        $($tag:literal => $variant:ident $({ $($field:ident),* })? $(($one:ident))?),* $(,)?
+        $($tag:literal => $variant:ident $({ $($field:ident),* })? $(($($item:ident),+))?),* $(,)?
     }) => {
         impl $crate::Wire for $name {
             fn put(&self, out: &mut $crate::Encoder) {
                 match self {
-                    $(Self::$variant $({ $($field),* })? $(($one))? => {
+                    $(Self::$variant $({ $($field),* })? $(($($item),+))? => {
                         out.u8($tag);
                         $($($crate::Wire::put($field, out);)*)?
-                        $($crate::Wire::put($one, out);)?
+                        $($($crate::Wire::put($item, out);)+)?
                     })*
                 }
             }
@@ -69,8 +71,8 @@ macro_rules! wire {
                 match input.u8(what)? {
                     $($tag => {
                         $($(let $field = $crate::Wire::take(input)?;)*)?
-                        $(let $one = $crate::Wire::take(input)?;)?
-                        Ok(Self::$variant $({ $($field),* })? $(($one))?)
+                        $($(let $item = $crate::Wire::take(input)?;)+)?
+                        Ok(Self::$variant $({ $($field),* })? $(($($item),+))?)
                     })*
                     tag => Err($crate::DecodeError::Invalid { what, value: u64::from(tag) }),
                 }
@@ -105,6 +107,7 @@ plain!(i32, |out, number| out.var_i64(i64::from(*number)), narrow);
 plain!(i64, |out, number| out.var_i64(*number), |input| input.var_i64("number"));
 plain!(Bytes, |out, bytes| out.bytes(bytes), |input| input.bytes("bytes"));
 plain!(String, |out, text| out.str(text), |input| input.str("text"));
+plain!(Arc<str>, |out, text| out.str(text), |input| input.str("text").map(Arc::from));
 plain!(NodeId, |out, node| out.u64(node.0), |input| input.u64("node").map(NodeId));
 
 fn narrow<T: TryFrom<i64>>(input: &mut Decoder) -> Result<T, DecodeError> {
@@ -114,6 +117,8 @@ fn narrow<T: TryFrom<i64>>(input: &mut Decoder) -> Result<T, DecodeError> {
 
 wire!(struct GroupId { 0 });
 wire!(struct Term { 0 });
+wire!(struct Revision { 0 });
+wire!(struct LeaseId { 0 });
 wire!(struct LogIndex { 0 });
 wire!(struct LogStart { index, term });
 wire!(struct HardState { term, voted_for });

@@ -1,7 +1,7 @@
 //! A member of the cluster, as the replicated member table knows it.
 
 pub use synod_base::address::host_and_port;
-use synod_base::{DecodeError, Decoder, Encoder, NodeId};
+use synod_base::{DecodeError, Decoder, Encoder, NodeId, Wire};
 
 /// One member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -20,28 +20,12 @@ pub struct Member {
 impl Member {
     /// Appends all fields.
     pub fn encode(&self, out: &mut Encoder) {
-        out.u64(self.id.0).str(&self.name).bool(self.is_learner);
-        for urls in [&self.peer_urls, &self.client_urls] {
-            out.var(urls.len() as u64);
-            for url in urls {
-                out.str(url);
-            }
-        }
+        self.put(out);
     }
 
     /// Reads what [`Member::encode`] wrote.
     pub fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
-        let id = NodeId(input.u64("member id")?);
-        let name = input.str("member name")?;
-        let is_learner = input.bool("member is learner")?;
-        let mut lists: [Vec<String>; 2] = Default::default();
-        for urls in &mut lists {
-            for _ in 0..input.count("member url count")? {
-                urls.push(input.str("member url")?);
-            }
-        }
-        let [peer_urls, client_urls] = lists;
-        Ok(Member { id, name, peer_urls, client_urls, is_learner })
+        Self::take(input)
     }
 
     /// The `host:port` of the first peer URL.

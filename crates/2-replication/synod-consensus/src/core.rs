@@ -95,10 +95,7 @@ impl Membership {
     /// Appends the lists, a byte of flags, and the epoch unless it is the original one.
     pub fn encode(&self, out: &mut Encoder) {
         for list in [&self.voters, &self.voters_outgoing, &self.learners, &self.learners_next] {
-            out.var(list.len() as u64);
-            for node in list {
-                out.u64(node.0);
-            }
+            list.put(out);
         }
         let flags = if self.auto_leave { AUTO_LEAVE } else { 0 };
         if self.epoch.is_original() {
@@ -110,13 +107,8 @@ impl Membership {
 
     /// Reads what [`Membership::encode`] wrote.
     pub fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
-        let mut lists: [Vec<NodeId>; 4] = Default::default();
-        for list in &mut lists {
-            for _ in 0..input.count("membership size")? {
-                list.push(NodeId(input.u64("member id")?));
-            }
-        }
-        let [voters, voters_outgoing, learners, learners_next] = lists;
+        let (voters, voters_outgoing) = Wire::take(input)?;
+        let (learners, learners_next) = Wire::take(input)?;
         let flags = input.u8("membership flags")?;
         if flags & !(AUTO_LEAVE | HAS_EPOCH) != 0 {
             return Err(DecodeError::Invalid { what: "membership flags", value: u64::from(flags) });

@@ -4,7 +4,7 @@
 //! snapshot) is skipped. A payload that does not decode stops the replica, because no other replica could
 //! apply it either.
 
-use synod_base::{Entry, EntryKind, Instant, LogStart, ProposalId};
+use synod_base::{Entry, EntryKind, Instant, LogStart, ProposalId, Wire};
 use synod_state::Machine;
 use synod_state::auth::{AuthCommand, AuthRefusal, Identity};
 use synod_state::kv::Command;
@@ -42,7 +42,7 @@ impl Node {
             Err(error) => return self.stop_on_entry(entry, &error),
         };
         for (id, item) in items {
-            match Item::decode(item) {
+            match Item::from_bytes(item) {
                 Ok(Item::Kv(command)) => {
                     self.apply_if_allowed(now, id, &Identity::Nobody, &command)
                 }

@@ -2,7 +2,7 @@
 //! identifies the sender.
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, LeaseId, NodeId, ProposalId, Term};
+use synod_base::{DecodeError, Decoder, Encoder, LeaseId, NodeId, ProposalId, Term, Wire, wire};
 pub use synod_consensus::Heartbeat;
 
 use crate::request::RequestError;
@@ -17,6 +17,8 @@ pub enum LeaseOp {
     /// Reads the remaining TTL.
     Remaining(LeaseId),
 }
+
+wire!(enum LeaseOp { 0 => KeepAlive(id), 1 => Remaining(id) });
 
 /// The leader's answer: the granted and the remaining whole seconds; `None` if there is no such lease.
 pub type LeaseAnswer = Option<(i64, i64)>;
@@ -109,25 +111,15 @@ impl Frame {
         match self {
             Frame::Consensus(body) => out.u8(0).raw(body),
             Frame::Propose { term, items } => {
-                out.u8(1).var(term.0).var(items.len() as u64);
-                for (id, item) in items {
-                    encode_proposal_id(*id, &mut out);
-                    out.bytes(item);
-                }
+                items.put(out.u8(1).var(term.0));
                 &mut out
             }
             Frame::LeaseRequest { query, op } => {
-                let (kind, id) = match op {
-                    LeaseOp::KeepAlive(id) => (0, id),
-                    LeaseOp::Remaining(id) => (1, id),
-                };
-                out.u8(2).var(*query).u8(kind).var_i64(id.0)
+                op.put(out.u8(2).var(*query));
+                &mut out
             }
             Frame::LeaseResponse { query, answer } => {
-                out.u8(3).var(*query).bool(answer.is_some());
-                if let Some((granted, remaining)) = answer {
-                    out.var_i64(*granted).var_i64(*remaining);
-                }
+                answer.put(out.u8(3).var(*query));
                 &mut out
             }
             Frame::SnapshotChunk { transfer, sequence, body } => {
@@ -141,7 +133,7 @@ impl Frame {
             Frame::Refuse { items } => {
                 out.u8(8).var(items.len() as u64);
                 for (id, error) in items {
-                    encode_proposal_id(*id, &mut out);
+                    id.put(&mut out);
                     let number = REFUSALS.iter().position(|refusal| refusal == error);
                     out.u8(number.unwrap_or_default() as u8);
                 }
@@ -160,39 +152,10 @@ impl Frame {
         }
         let frame = match input.u8("frame kind")? {
             0 => Frame::Consensus(input.rest()),
-            1 => {
-                let term = Term(input.var("proposal term")?);
-                let count = input.count("proposal count")?;
-                let mut items = Vec::with_capacity(count.min(1024));
-                for _ in 0..count {
-                    items.push((decode_proposal_id(&mut input)?, input.bytes("proposal")?));
-                }
-                Frame::Propose { term, items }
-            }
-            2 => {
-                let query = input.var("question")?;
-                let kind = input.u8("lease question")?;
-                let id = LeaseId(input.var_i64("lease id")?);
-                let op = match kind {
-                    0 => LeaseOp::KeepAlive(id),
-                    1 => LeaseOp::Remaining(id),
-                    v => {
-                        return Err(DecodeError::Invalid {
-                            what: "lease question",
-                            value: u64::from(v),
-                        });
-                    }
-                };
-                Frame::LeaseRequest { query, op }
-            }
+            1 => Frame::Propose { term: Wire::take(&mut input)?, items: Wire::take(&mut input)? },
+            2 => Frame::LeaseRequest { query: input.var("query")?, op: Wire::take(&mut input)? },
             3 => {
-                let query = input.var("question")?;
-                let answer = if input.bool("lease found")? {
-                    Some((input.var_i64("granted")?, input.var_i64("remaining")?))
-                } else {
-                    None
-                };
-                Frame::LeaseResponse { query, answer }
+                Frame::LeaseResponse { query: input.var("query")?, answer: Wire::take(&mut input)? }
             }
             4 => Frame::SnapshotChunk {
                 transfer: input.var("transfer")?,
@@ -228,7 +191,7 @@ fn decode_refusals(input: &mut Decoder) -> Result<Vec<(ProposalId, RequestError)
     let count = input.count("refusal count")?;
     let mut items = Vec::with_capacity(count.min(1024));
     for _ in 0..count {
-        let id = decode_proposal_id(input)?;
+        let id = ProposalId::take(input)?;
         let number = input.u8("refusal")?;
         let Some(error) = REFUSALS.get(usize::from(number)) else {
             return Err(DecodeError::Invalid { what: "refusal", value: u64::from(number) });
@@ -236,20 +199,6 @@ fn decode_refusals(input: &mut Decoder) -> Result<Vec<(ProposalId, RequestError)
         items.push((id, error.clone()));
     }
     Ok(items)
-}
-
-/// Appends a proposal's id.
-pub fn encode_proposal_id(id: ProposalId, out: &mut Encoder) {
-    out.u64(id.node.0).var(u64::from(id.start_number)).var(id.counter);
-}
-
-/// Reads what [`encode_proposal_id`] wrote.
-pub fn decode_proposal_id(input: &mut Decoder) -> Result<ProposalId, DecodeError> {
-    Ok(ProposalId {
-        node: NodeId(input.u64("proposal node")?),
-        start_number: input.var_u32("proposal start number")?,
-        counter: input.var("proposal counter")?,
-    })
 }
 
 #[cfg(test)]

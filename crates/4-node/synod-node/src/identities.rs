@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_base::Instant;
+use synod_base::{Instant, Wire};
 use synod_state::auth::{Access, AuthCommand, AuthRefusal, Identity};
 use synod_state::kv::{Command, KeyRange};
 
@@ -165,7 +165,7 @@ impl Node {
         if !self.state.auth.is_within_limits(&command) {
             return Err(RequestError::TooLarge);
         }
-        let item = Item::Auth(self.identities.of(token).clone(), command).encode();
+        let item = Item::Auth(self.identities.of(token).clone(), command).to_bytes();
         self.propose_item(deadline, token, item, None)
     }
 

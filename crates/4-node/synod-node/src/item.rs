@@ -5,11 +5,12 @@
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
-use synod_base::{ConsensusProtocol, DecodeError, Decoder, Encoder, NodeId, ProposalId, Wire};
+use synod_base::{
+    ConsensusProtocol, DecodeError, Decoder, Encoder, NodeId, ProposalId, Wire, wire,
+};
 use synod_state::auth::{AuthCommand, Identity};
 use synod_state::kv::Command;
 
-use crate::frame::{decode_proposal_id, encode_proposal_id};
 use crate::member::Member;
 use crate::queue::ITEM_OVERHEAD_BYTES;
 
@@ -43,105 +44,17 @@ pub enum ChangeOp {
     SetProtocol(ConsensusProtocol),
 }
 
-impl ChangeOp {
-    /// Appends the operation.
-    pub fn encode(&self, out: &mut Encoder) {
-        match self {
-            ChangeOp::Add(member) => {
-                out.u8(0);
-                member.encode(out);
-            }
-            ChangeOp::Remove(node) => {
-                out.u8(1).u64(node.0);
-            }
-            ChangeOp::Promote(node) => {
-                out.u8(2).u64(node.0);
-            }
-            ChangeOp::SetProtocol(protocol) => protocol.put(out.u8(3)),
-        }
-    }
-
-    /// Reads what [`ChangeOp::encode`] wrote.
-    pub fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
-        Ok(match input.u8("change kind")? {
-            0 => ChangeOp::Add(Member::decode(input)?),
-            1 => ChangeOp::Remove(NodeId(input.u64("member")?)),
-            2 => ChangeOp::Promote(NodeId(input.u64("member")?)),
-            3 => ChangeOp::SetProtocol(Wire::take(input)?),
-            v => return Err(DecodeError::Invalid { what: "change kind", value: u64::from(v) }),
-        })
-    }
-}
-
-impl Item {
-    /// The item as bytes.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let mut out = Encoder::new();
-        match self {
-            Item::Kv(command) => {
-                out.u8(0);
-                command.encode(&mut out);
-            }
-            Item::Attributes { member, name, client_urls } => {
-                out.u8(1).u64(member.0).str(name);
-                encode_urls(client_urls, &mut out);
-            }
-            Item::PeerUrls { member, peer_urls } => {
-                out.u8(2).u64(member.0);
-                encode_urls(peer_urls, &mut out);
-            }
-            Item::Change(op) => {
-                out.u8(3);
-                op.encode(&mut out);
-            }
-            Item::KvBy(who, command) => {
-                who.encode(out.u8(4));
-                command.encode(&mut out);
-            }
-            Item::Auth(who, command) => {
-                who.encode(out.u8(5));
-                command.encode(&mut out);
-            }
-        }
-        out.into_bytes()
-    }
-
-    /// Reads what [`Item::encode`] wrote.
-    pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
-        let mut input = Decoder::new(bytes);
-        let item = match input.u8("item kind")? {
-            0 => Item::Kv(Command::decode(&mut input)?),
-            1 => Item::Attributes {
-                member: NodeId(input.u64("member")?),
-                name: input.str("name")?,
-                client_urls: decode_urls(&mut input)?,
-            },
-            2 => Item::PeerUrls {
-                member: NodeId(input.u64("member")?),
-                peer_urls: decode_urls(&mut input)?,
-            },
-            3 => Item::Change(ChangeOp::decode(&mut input)?),
-            4 => Item::KvBy(Identity::decode(&mut input)?, Command::decode(&mut input)?),
-            5 => Item::Auth(Identity::decode(&mut input)?, AuthCommand::decode(&mut input)?),
-            v => return Err(DecodeError::Invalid { what: "item kind", value: u64::from(v) }),
-        };
-        input.finish()?;
-        Ok(item)
-    }
-}
-
-fn encode_urls(urls: &[String], out: &mut Encoder) {
-    out.var(urls.len() as u64);
-    for url in urls {
-        out.str(url);
-    }
-}
-
-fn decode_urls(input: &mut Decoder) -> Result<Vec<String>, DecodeError> {
-    let count = input.count("url count")?;
-    (0..count).map(|_| input.str("url")).collect()
-}
+wire!(enum Item {
+    0 => Kv(command),
+    1 => Attributes { member, name, client_urls },
+    2 => PeerUrls { member, peer_urls },
+    3 => Change(op),
+    4 => KvBy(who, command),
+    5 => Auth(who, command),
+});
+wire!(enum ChangeOp {
+    0 => Add(member), 1 => Remove(node), 2 => Promote(node), 3 => SetProtocol(protocol),
+});
 
 /// Packs encoded items into as few entry payloads as the entry limit allows, in order.
 #[must_use]
@@ -152,7 +65,7 @@ pub fn pack(items: &[(ProposalId, Bytes)]) -> Vec<Bytes> {
         if !out.is_empty() && out.len() + item.len() + ITEM_OVERHEAD_BYTES > MAX_ENTRY_BYTES {
             payloads.push(std::mem::take(&mut out).into_bytes());
         }
-        encode_proposal_id(*id, &mut out);
+        id.put(&mut out);
         out.bytes(item);
     }
     if !out.is_empty() {
@@ -166,7 +79,7 @@ pub fn unpack(payload: Bytes) -> Result<Vec<(ProposalId, Bytes)>, DecodeError> {
     let mut input = Decoder::new(payload);
     let mut items = Vec::new();
     while input.remaining() > 0 {
-        items.push((decode_proposal_id(&mut input)?, input.bytes("item")?));
+        items.push((ProposalId::take(&mut input)?, input.bytes("item")?));
     }
     Ok(items)
 }
@@ -209,7 +122,7 @@ mod tests {
             Item::KvBy(Identity::Node, Command::LeaseRevoke { id: synod_base::LeaseId(4) }),
             Item::Auth(Identity::Nobody, AuthCommand::Disable),
         ] {
-            assert_eq!(Item::decode(item.encode()), Ok(item));
+            assert_eq!(Item::from_bytes(item.to_bytes()), Ok(item));
         }
     }
 }

@@ -4,13 +4,12 @@
 //! gets a precise error, and by the leader when it creates the entry. The leader proposes one change at a
 //! time, so what it validated is what every replica applies.
 
-use bytes::Bytes;
 use synod_base::address::{self, host_and_port};
-use synod_base::{Decoder, Encoder, Entry, Instant, NodeId, ProposalId};
+use synod_base::{Decoder, Encoder, Entry, Instant, NodeId, ProposalId, Wire};
 use synod_consensus::{MemberChange, MembershipChange, Role};
 
 use crate::effects::StopReason;
-use crate::frame::{Frame, decode_proposal_id, encode_proposal_id};
+use crate::frame::Frame;
 use crate::item::{ChangeOp, Item};
 use crate::member::Member;
 use crate::node::Node;
@@ -60,7 +59,7 @@ impl Node {
                 check_urls(&peer_urls)?;
                 self.check_urls_fit(&peer_urls, id)?;
                 self.check_urls_free(&peer_urls, id)?;
-                let item = Item::PeerUrls { member: id, peer_urls }.encode();
+                let item = Item::PeerUrls { member: id, peer_urls }.to_bytes();
                 return self.consensus.proposals.push(token, deadline, item, None);
             }
             Request::MoveLeader { to } => return self.move_leader(deadline, token, to),
@@ -94,7 +93,7 @@ impl Node {
                 return Err(error);
             }
         } else {
-            let item = Item::Change(op).encode();
+            let item = Item::Change(op).to_bytes();
             self.forward(self.consensus.view.leader, self.consensus.view.term, vec![(id, item)]);
         }
         Ok(())
@@ -122,8 +121,8 @@ impl Node {
             ChangeOp::SetProtocol(protocol) => MemberChange::SetProtocol(*protocol),
         };
         let mut context = Encoder::new();
-        encode_proposal_id(id, &mut context);
-        op.encode(&mut context);
+        id.put(&mut context);
+        op.put(&mut context);
         let change = MembershipChange { changes: vec![change], context: context.into_bytes() };
         match self.consensus.core.propose_change(&change) {
             Ok(()) => {
@@ -158,7 +157,7 @@ impl Node {
                 self.consensus.core.transfer_leader(transferee.node);
             }
         } else if self.consensus.view.leader != NodeId::NONE {
-            let items = vec![(*id, Item::Change(op.clone()).encode())];
+            let items = vec![(*id, Item::Change(op.clone()).to_bytes())];
             self.consensus.own_removal = None;
             self.forward(self.consensus.view.leader, self.consensus.view.term, items);
         }
@@ -222,7 +221,7 @@ impl Node {
         let mut finished = None;
         // An empty context: consensus itself leaves a joint configuration.
         if !change.context.is_empty() {
-            match decode_context(change.context) {
+            match <(ProposalId, ChangeOp)>::from_bytes(change.context) {
                 Ok((id, op)) => {
                     let subject = self.record_change(op);
                     finished = Some((id, subject));
@@ -293,7 +292,7 @@ impl Node {
         let (name, client_urls) = (self.config.name.clone(), self.config.client_urls.clone());
         if known.name != name || known.client_urls != client_urls {
             let item = Item::Attributes { member: me, name, client_urls };
-            self.consensus.proposals.push_own(item.encode());
+            self.consensus.proposals.push_own(item.to_bytes());
         }
     }
 
@@ -478,14 +477,6 @@ impl Node {
             .map(|m| m.token)
             .collect()
     }
-}
-
-fn decode_context(context: Bytes) -> Result<(ProposalId, ChangeOp), synod_base::DecodeError> {
-    let mut input = Decoder::new(context);
-    let id = decode_proposal_id(&mut input)?;
-    let op = ChangeOp::decode(&mut input)?;
-    input.finish()?;
-    Ok((id, op))
 }
 
 fn check_urls(urls: &[String]) -> Result<(), RequestError> {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, LogIndex, LogStart, NodeId, Term};
+use synod_base::{DecodeError, Decoder, LogStart, NodeId, Wire};
 use synod_consensus::Membership;
 use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 use thiserror::Error;
@@ -71,20 +71,13 @@ impl Applied {
 
     /// Adds the position to a batch.
     pub fn save_position(&self, batch: &mut WriteBatch) {
-        batch.put(Space::Meta, APPLIED, encode_position(self.position));
+        batch.put(Space::Meta, APPLIED, self.position.to_bytes());
     }
 
     /// Adds membership and member table to a batch.
     pub fn save_members(&self, batch: &mut WriteBatch) {
-        let mut out = Encoder::new();
-        self.membership.encode(&mut out);
-        batch.put(Space::Meta, MEMBERSHIP, out.into_bytes());
-        let mut out = Encoder::new();
-        out.var(self.members.len() as u64);
-        for member in self.members.values() {
-            member.encode(&mut out);
-        }
-        batch.put(Space::Meta, MEMBERS, out.into_bytes());
+        batch.put(Space::Meta, MEMBERSHIP, self.membership.to_bytes());
+        batch.put(Space::Meta, MEMBERS, Vec::from_iter(self.members.values().cloned()).to_bytes());
     }
 }
 
@@ -103,7 +96,7 @@ impl RecoveryMarkers {
         let positions = [(INSTALLING, self.installing), (INSTALLED, self.installed)];
         for (key, position) in positions {
             match position {
-                Some(position) => batch.put(Space::Local, key, encode_position(position)),
+                Some(position) => batch.put(Space::Local, key, position.to_bytes()),
                 None => batch.delete(Space::Local, key),
             }
         }
@@ -115,12 +108,6 @@ impl RecoveryMarkers {
     }
 }
 
-fn encode_position(position: LogStart) -> Bytes {
-    let mut out = Encoder::new();
-    out.var(position.index.0).var(position.term.0);
-    out.into_bytes()
-}
-
 /// Reads a position that [`Applied`] or [`RecoveryMarkers`] wrote.
 pub fn load_position(
     engine: &dyn EngineRead,
@@ -130,20 +117,10 @@ pub fn load_position(
 ) -> Result<Option<LogStart>, MetaError> {
     let Some(bytes) = engine.get(space, key)? else { return Ok(None) };
     let mut input = Decoder::new(bytes);
-    let mut read = || {
-        let index = LogIndex(input.var("index")?);
-        Ok(LogStart { index, term: Term(input.var("term")?) })
-    };
-    read().map(Some).map_err(|source| MetaError::Damaged { record, source })
+    LogStart::take(&mut input).map(Some).map_err(|source| MetaError::Damaged { record, source })
 }
 
 fn decode_members(bytes: Bytes) -> Result<BTreeMap<NodeId, Member>, DecodeError> {
-    let mut input = Decoder::new(bytes);
-    let mut members = BTreeMap::new();
-    for _ in 0..input.count("member count")? {
-        let member = Member::decode(&mut input)?;
-        members.insert(member.id, member);
-    }
-    input.finish()?;
-    Ok(members)
+    let members = Vec::<Member>::from_bytes(bytes)?;
+    Ok(members.into_iter().map(|member| (member.id, member)).collect())
 }

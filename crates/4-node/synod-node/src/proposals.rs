@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_base::limits::{MAX_ENTRY_BYTES, MAX_WAITING_PROPOSALS};
-use synod_base::{Instant, LeaseId, NodeId, ProposalId, Term};
+use synod_base::{Instant, LeaseId, NodeId, ProposalId, Term, Wire};
 use synod_consensus::{ProposeError, Role};
 use synod_state::Machine;
 use synod_state::kv::{Command, Kv};
@@ -221,7 +221,7 @@ impl Node {
         let mut refused = Vec::new();
         for (id, bytes) in items {
             // What does not decode must never become an entry: every replica would stop on it.
-            let Ok(item) = Item::decode(bytes.clone()) else { continue };
+            let Ok(item) = Item::from_bytes(bytes.clone()) else { continue };
             if !self.consensus.duplicates.first_time(id) {
                 continue;
             }

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
-use synod_base::{Instant, LeaseId, NodeId};
+use synod_base::{Instant, LeaseId, NodeId, Wire};
 use synod_consensus::Role;
 use synod_state::Machine;
 use synod_state::auth::{AuthQuestion, AuthRefusal, Identity};
@@ -201,7 +201,7 @@ impl Node {
             }
         }
         let grants = granted_lease(&command);
-        let item = self.item_by(self.identities.of(token), command).encode();
+        let item = self.item_by(self.identities.of(token), command).to_bytes();
         self.propose_item(deadline, token, item, grants)
     }
 

@@ -5,20 +5,17 @@
 //! refuses what it does not know: a replica that cannot read a command must stop, not skip it.
 
 use synod_base::limits::{LARGEST_TXN_OPS, MAX_TXN_DEPTH};
-use synod_base::{DecodeError, Decoder, Encoder, LeaseId, Revision};
+use synod_base::{DecodeError, Decoder, Encoder, LeaseId, Revision, Wire, wire};
 
 use super::{
     Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyRange, PutRequest,
     RangeRequest, SortOrder, SortTarget, TxnOp, TxnRequest,
 };
 
+// The tags of a transaction's operations. Writes have the same tag as a command.
 const PUT: u8 = 1;
 const DELETE_RANGE: u8 = 2;
 const TXN: u8 = 3;
-const COMPACT: u8 = 4;
-const LEASE_GRANT: u8 = 5;
-const LEASE_REVOKE: u8 = 6;
-/// Only inside a transaction.
 const RANGE: u8 = 7;
 
 const PREV_KV: u8 = 1;
@@ -28,39 +25,30 @@ const IGNORE_LEASE: u8 = 4;
 const KEYS_ONLY: u8 = 1;
 const COUNT_ONLY: u8 = 2;
 
+wire!(struct KeyRange { key, range_end });
+wire!(struct DeleteRangeRequest { range, prev_kv });
+wire!(enum SortOrder { 0 => None, 1 => Ascend, 2 => Descend });
+wire!(enum SortTarget { 0 => Key, 1 => Version, 2 => Create, 3 => Mod, 4 => Value });
+wire!(struct Compare { range, result, target });
+wire!(enum CompareResult { 0 => Equal, 1 => Greater, 2 => Less, 3 => NotEqual });
+wire!(enum CompareTarget {
+    0 => Version(version), 1 => Create(revision), 2 => Mod(revision), 3 => Value(value),
+    4 => Lease(lease),
+});
+wire!(enum Command {
+    1 => Put(put), 2 => DeleteRange(delete), 3 => Txn(txn), 4 => Compact { revision },
+    5 => LeaseGrant { id, ttl_seconds }, 6 => LeaseRevoke { id },
+});
+
 impl Command {
     /// Writes the command.
     pub fn encode(&self, e: &mut Encoder) {
-        match self {
-            Command::Put(put) => encode_put(put, e.u8(PUT)),
-            Command::DeleteRange(delete) => encode_delete(delete, e.u8(DELETE_RANGE)),
-            Command::Txn(txn) => encode_txn(txn, e.u8(TXN)),
-            Command::Compact { revision } => {
-                e.u8(COMPACT).var_i64(revision.0);
-            }
-            Command::LeaseGrant { id, ttl_seconds } => {
-                e.u8(LEASE_GRANT).var_i64(id.0).var_i64(*ttl_seconds);
-            }
-            Command::LeaseRevoke { id } => {
-                e.u8(LEASE_REVOKE).var_i64(id.0);
-            }
-        }
+        self.put(e);
     }
 
     /// Reads a command; what follows it is left in the decoder.
     pub fn decode(d: &mut Decoder) -> Result<Self, DecodeError> {
-        Ok(match d.u8("command")? {
-            PUT => Command::Put(decode_put(d)?),
-            DELETE_RANGE => Command::DeleteRange(decode_delete(d)?),
-            TXN => Command::Txn(decode_txn(d, 1)?),
-            COMPACT => Command::Compact { revision: Revision(d.var_i64("revision")?) },
-            LEASE_GRANT => Command::LeaseGrant {
-                id: LeaseId(d.var_i64("lease")?),
-                ttl_seconds: d.var_i64("ttl")?,
-            },
-            LEASE_REVOKE => Command::LeaseRevoke { id: LeaseId(d.var_i64("lease")?) },
-            other => return Err(invalid("command", other)),
-        })
+        Self::take(d)
     }
 
     /// How many bytes `encode` will write, roughly but never fewer, for a write that is not a
@@ -79,61 +67,36 @@ impl Command {
     }
 }
 
-fn encode_put(put: &PutRequest, e: &mut Encoder) {
-    let flag = |set: bool, bit: u8| if set { bit } else { 0 };
-    let flags = flag(put.prev_kv, PREV_KV)
-        | flag(put.ignore_value, IGNORE_VALUE)
-        | flag(put.ignore_lease, IGNORE_LEASE);
-    e.u8(flags).bytes(&put.key).bytes(&put.value).var_i64(put.lease.0);
-}
-
-fn decode_put(d: &mut Decoder) -> Result<PutRequest, DecodeError> {
-    let flags = d.u8("put flags")?;
-    if flags & !(PREV_KV | IGNORE_VALUE | IGNORE_LEASE) != 0 {
-        return Err(invalid("put flags", flags));
+impl Wire for PutRequest {
+    fn put(&self, e: &mut Encoder) {
+        let flag = |set: bool, bit: u8| if set { bit } else { 0 };
+        let flags = flag(self.prev_kv, PREV_KV)
+            | flag(self.ignore_value, IGNORE_VALUE)
+            | flag(self.ignore_lease, IGNORE_LEASE);
+        e.u8(flags).bytes(&self.key).bytes(&self.value).var_i64(self.lease.0);
     }
-    Ok(PutRequest {
-        key: d.bytes("key")?,
-        value: d.bytes("value")?,
-        lease: LeaseId(d.var_i64("lease")?),
-        prev_kv: flags & PREV_KV != 0,
-        ignore_value: flags & IGNORE_VALUE != 0,
-        ignore_lease: flags & IGNORE_LEASE != 0,
-    })
-}
 
-fn encode_delete(delete: &DeleteRangeRequest, e: &mut Encoder) {
-    encode_key_range(&delete.range, e);
-    e.bool(delete.prev_kv);
-}
-
-fn decode_delete(d: &mut Decoder) -> Result<DeleteRangeRequest, DecodeError> {
-    Ok(DeleteRangeRequest { range: decode_key_range(d)?, prev_kv: d.bool("prev_kv")? })
-}
-
-fn encode_key_range(range: &KeyRange, e: &mut Encoder) {
-    e.bytes(&range.key).bytes(&range.range_end);
-}
-
-fn decode_key_range(d: &mut Decoder) -> Result<KeyRange, DecodeError> {
-    Ok(KeyRange { key: d.bytes("key")?, range_end: d.bytes("range end")? })
+    fn take(d: &mut Decoder) -> Result<PutRequest, DecodeError> {
+        let flags = d.u8("put flags")?;
+        if flags & !(PREV_KV | IGNORE_VALUE | IGNORE_LEASE) != 0 {
+            return Err(invalid("put flags", flags));
+        }
+        Ok(PutRequest {
+            key: d.bytes("key")?,
+            value: d.bytes("value")?,
+            lease: LeaseId(d.var_i64("lease")?),
+            prev_kv: flags & PREV_KV != 0,
+            ignore_value: flags & IGNORE_VALUE != 0,
+            ignore_lease: flags & IGNORE_LEASE != 0,
+        })
+    }
 }
 
 fn encode_range(range: &RangeRequest, e: &mut Encoder) {
-    encode_key_range(&range.range, e);
+    range.range.put(e);
     e.var_i64(range.limit).var_i64(range.revision.0);
-    e.u8(match range.sort_order {
-        SortOrder::None => 0,
-        SortOrder::Ascend => 1,
-        SortOrder::Descend => 2,
-    });
-    e.u8(match range.sort_target {
-        SortTarget::Key => 0,
-        SortTarget::Version => 1,
-        SortTarget::Create => 2,
-        SortTarget::Mod => 3,
-        SortTarget::Value => 4,
-    });
+    range.sort_order.put(e);
+    range.sort_target.put(e);
     let keys_only = if range.keys_only { KEYS_ONLY } else { 0 };
     let count_only = if range.count_only { COUNT_ONLY } else { 0 };
     e.u8(keys_only | count_only);
@@ -142,23 +105,11 @@ fn encode_range(range: &RangeRequest, e: &mut Encoder) {
 }
 
 fn decode_range(d: &mut Decoder) -> Result<RangeRequest, DecodeError> {
-    let range = decode_key_range(d)?;
+    let range = KeyRange::take(d)?;
     let limit = d.var_i64("limit")?;
     let revision = Revision(d.var_i64("revision")?);
-    let sort_order = match d.u8("sort order")? {
-        0 => SortOrder::None,
-        1 => SortOrder::Ascend,
-        2 => SortOrder::Descend,
-        other => return Err(invalid("sort order", other)),
-    };
-    let sort_target = match d.u8("sort target")? {
-        0 => SortTarget::Key,
-        1 => SortTarget::Version,
-        2 => SortTarget::Create,
-        3 => SortTarget::Mod,
-        4 => SortTarget::Value,
-        other => return Err(invalid("sort target", other)),
-    };
+    let sort_order = SortOrder::take(d)?;
+    let sort_target = SortTarget::take(d)?;
     let flags = d.u8("range flags")?;
     if flags & !(KEYS_ONLY | COUNT_ONLY) != 0 {
         return Err(invalid("range flags", flags));
@@ -178,12 +129,17 @@ fn decode_range(d: &mut Decoder) -> Result<RangeRequest, DecodeError> {
     })
 }
 
-fn encode_txn(txn: &TxnRequest, e: &mut Encoder) {
-    e.var(txn.compare.len() as u64);
-    txn.compare.iter().for_each(|compare| encode_compare(compare, e));
-    for ops in [&txn.success, &txn.failure] {
-        e.var(ops.len() as u64);
-        ops.iter().for_each(|op| encode_op(op, e));
+impl Wire for TxnRequest {
+    fn put(&self, e: &mut Encoder) {
+        self.compare.put(e);
+        for ops in [&self.success, &self.failure] {
+            e.var(ops.len() as u64);
+            ops.iter().for_each(|op| encode_op(op, e));
+        }
+    }
+
+    fn take(d: &mut Decoder) -> Result<Self, DecodeError> {
+        decode_txn(d, 1)
     }
 }
 
@@ -191,7 +147,7 @@ fn decode_txn(d: &mut Decoder, depth: usize) -> Result<TxnRequest, DecodeError> 
     if depth > MAX_TXN_DEPTH {
         return Err(DecodeError::Invalid { what: "txn depth", value: depth as u64 });
     }
-    let compare = decode_list(d, "compares", decode_compare)?;
+    let compare = decode_list(d, "compares", Compare::take)?;
     let success = decode_list(d, "success ops", |d| decode_op(d, depth))?;
     let failure = decode_list(d, "failure ops", |d| decode_op(d, depth))?;
     Ok(TxnRequest { compare, success, failure })
@@ -212,57 +168,20 @@ fn decode_list<T>(
 fn encode_op(op: &TxnOp, e: &mut Encoder) {
     match op {
         TxnOp::Range(range) => encode_range(range, e.u8(RANGE)),
-        TxnOp::Put(put) => encode_put(put, e.u8(PUT)),
-        TxnOp::DeleteRange(delete) => encode_delete(delete, e.u8(DELETE_RANGE)),
-        TxnOp::Txn(txn) => encode_txn(txn, e.u8(TXN)),
+        TxnOp::Put(put) => put.put(e.u8(PUT)),
+        TxnOp::DeleteRange(delete) => delete.put(e.u8(DELETE_RANGE)),
+        TxnOp::Txn(txn) => txn.put(e.u8(TXN)),
     }
 }
 
 fn decode_op(d: &mut Decoder, depth: usize) -> Result<TxnOp, DecodeError> {
     Ok(match d.u8("txn op")? {
         RANGE => TxnOp::Range(decode_range(d)?),
-        PUT => TxnOp::Put(decode_put(d)?),
-        DELETE_RANGE => TxnOp::DeleteRange(decode_delete(d)?),
+        PUT => TxnOp::Put(PutRequest::take(d)?),
+        DELETE_RANGE => TxnOp::DeleteRange(DeleteRangeRequest::take(d)?),
         TXN => TxnOp::Txn(decode_txn(d, depth + 1)?),
         other => return Err(invalid("txn op", other)),
     })
-}
-
-fn encode_compare(compare: &Compare, e: &mut Encoder) {
-    encode_key_range(&compare.range, e);
-    e.u8(match compare.result {
-        CompareResult::Equal => 0,
-        CompareResult::Greater => 1,
-        CompareResult::Less => 2,
-        CompareResult::NotEqual => 3,
-    });
-    match &compare.target {
-        CompareTarget::Version(version) => e.u8(0).var_i64(*version),
-        CompareTarget::Create(revision) => e.u8(1).var_i64(revision.0),
-        CompareTarget::Mod(revision) => e.u8(2).var_i64(revision.0),
-        CompareTarget::Value(value) => e.u8(3).bytes(value),
-        CompareTarget::Lease(lease) => e.u8(4).var_i64(lease.0),
-    };
-}
-
-fn decode_compare(d: &mut Decoder) -> Result<Compare, DecodeError> {
-    let range = decode_key_range(d)?;
-    let result = match d.u8("compare result")? {
-        0 => CompareResult::Equal,
-        1 => CompareResult::Greater,
-        2 => CompareResult::Less,
-        3 => CompareResult::NotEqual,
-        other => return Err(invalid("compare result", other)),
-    };
-    let target = match d.u8("compare target")? {
-        0 => CompareTarget::Version(d.var_i64("version")?),
-        1 => CompareTarget::Create(Revision(d.var_i64("create revision")?)),
-        2 => CompareTarget::Mod(Revision(d.var_i64("mod revision")?)),
-        3 => CompareTarget::Value(d.bytes("value")?),
-        4 => CompareTarget::Lease(LeaseId(d.var_i64("lease")?)),
-        other => return Err(invalid("compare target", other)),
-    };
-    Ok(Compare { range, result, target })
 }
 
 fn invalid(what: &'static str, value: u8) -> DecodeError {

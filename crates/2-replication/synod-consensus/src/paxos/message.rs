@@ -3,9 +3,7 @@
 //! Entry payloads are copied once when encoded, and are slices of the received frame when decoded.
 
 use bytes::Bytes;
-use synod_base::{
-    DecodeError, Decoder, Encoder, Entry, LogIndex, LogStart, NodeId, Term, Wire, wire,
-};
+use synod_base::{Entry, LogIndex, LogStart, NodeId, Term, Wire, wire};
 
 use crate::core::{Membership, Message, MessageKind, ReadContext, StepError};
 use crate::describe::{Description, Heartbeat};
@@ -105,6 +103,7 @@ wire!(enum Body {
     13 => ReadIndex(context), 14 => ReadIndexResponse { context, index },
     15 => InstallSnapshot { at, membership }, 16 => TakeOver,
 });
+wire!(struct Segment { after, entries });
 wire!(struct LogSummary { start, decided, last });
 wire!(struct ReadContext { node, start_number, counter });
 
@@ -176,20 +175,6 @@ impl Segment {
             (fits && entry.term.0 > 0).then(|| id_of(entry))
         };
         self.entries.iter().try_fold(self.after, follow).is_some()
-    }
-}
-
-impl Wire for Segment {
-    fn put(&self, out: &mut Encoder) {
-        self.after.put(out);
-        out.var(self.entries.len() as u64);
-        self.entries.iter().for_each(|entry| entry.encode(out));
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
-        let after = EntryId::take(input)?;
-        let entries = (0..input.count("entries")?).map(|_| Entry::decode(input));
-        Ok(Segment { after, entries: entries.collect::<Result<_, _>>()? })
     }
 }
 

@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 use raft::eraftpb::{self as pb, MessageType};
-use synod_base::{DecodeError, Decoder, Encoder, Entry, LogIndex, LogStart, NodeId, Term};
+use synod_base::{DecodeError, Decoder, Encoder, Entry, LogIndex, LogStart, NodeId, Term, Wire};
 
 use super::convert;
 use crate::core::{Membership, Message, MessageKind, ReadContext, StepError};
@@ -78,7 +78,7 @@ fn encode_rest(message: &pb::Message, body: &mut Encoder) {
             body.var(message.log_term).var(message.index).var(message.commit);
             body.var(message.entries.len() as u64);
             for entry in &message.entries {
-                convert::entry_from_raft(entry).encode(body);
+                convert::entry_from_raft(entry).put(body);
             }
         }
         M::MsgAppendResponse => {
@@ -232,7 +232,7 @@ fn decode_append(input: &mut Decoder, message: &mut pb::Message) -> Result<(), S
     let (mut index, mut term) = (message.index, message.log_term);
     let mut entries = Vec::new();
     for _ in 0..input.count("entries")? {
-        let entry = Entry::decode(input)?;
+        let entry = Entry::take(input)?;
         if entry.index.0 != index + 1 || entry.index.0 > MAX_POSITION {
             return Err(StepError::Forbidden("the entries are not consecutive"));
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_base::{
     DecodeError, Decoder, Encoder, Entry, GroupId, HardState, LogIndex, LogStart, NodeId, Term,
+    Wire,
 };
 
 /// One record. All records of one loop turn go out as one frame: one write, one sync.
@@ -74,10 +75,7 @@ pub(super) fn encode(record: &LogRecord, keeps_entries: bool, out: &mut Encoder)
             out.u8(TAG_NODE_START).var(u64::from(*start_number));
         }
         LogRecord::Entries { group, entries } => {
-            out.u8(TAG_ENTRIES).var(u64::from(group.0)).var(entries.len() as u64);
-            for entry in entries {
-                entry.encode(out);
-            }
+            entries.put(out.u8(TAG_ENTRIES).var(u64::from(group.0)));
         }
         LogRecord::HardState { group, state } => {
             out.u8(TAG_HARD_STATE).var(u64::from(group.0));
@@ -91,7 +89,7 @@ pub(super) fn encode(record: &LogRecord, keeps_entries: bool, out: &mut Encoder)
         }
         LogRecord::Start { group, start } => {
             out.u8(TAG_START).var(u64::from(group.0));
-            encode_start(*start, out);
+            start.put(out);
             out.bool(keeps_entries);
         }
     }
@@ -103,7 +101,7 @@ pub(super) fn encode_checkpoint(checkpoint: &Checkpoint, out: &mut Encoder) {
     for (group, state) in &checkpoint.groups {
         out.var(u64::from(group.0));
         encode_hard_state(state.hard_state, out);
-        encode_start(state.start, out);
+        state.start.put(out);
         out.var(state.last.0);
     }
 }
@@ -126,7 +124,7 @@ fn decode(input: &mut Decoder) -> Result<StoredRecord, DecodeError> {
             let count = input.count("entries")?;
             let mut entries: Vec<Entry> = Vec::new();
             for _ in 0..count {
-                let entry = Entry::decode(input)?;
+                let entry = Entry::take(input)?;
                 if entries.last().is_some_and(|last| last.index.next() != entry.index) {
                     return Err(DecodeError::Invalid { what: "entry index", value: entry.index.0 });
                 }
@@ -143,7 +141,7 @@ fn decode(input: &mut Decoder) -> Result<StoredRecord, DecodeError> {
         }
         TAG_START => {
             let group = GroupId(input.var_u32("group")?);
-            StoredRecord::Start(group, decode_start(input)?, input.bool("keeps entries")?)
+            StoredRecord::Start(group, LogStart::take(input)?, input.bool("keeps entries")?)
         }
         TAG_FORGET => StoredRecord::Forget(GroupId(input.var_u32("group")?)),
         TAG_CHECKPOINT => StoredRecord::Checkpoint(decode_checkpoint(input)?),
@@ -157,7 +155,7 @@ fn decode_checkpoint(input: &mut Decoder) -> Result<Checkpoint, DecodeError> {
     for _ in 0..input.count("groups")? {
         let group = GroupId(input.var_u32("group")?);
         let hard_state = decode_hard_state(input)?;
-        let start = decode_start(input)?;
+        let start = LogStart::take(input)?;
         let last = LogIndex(input.var("last index")?);
         groups.insert(group, GroupCheckpoint { hard_state, start, last });
     }
@@ -171,15 +169,6 @@ fn encode_hard_state(state: HardState, out: &mut Encoder) {
 fn decode_hard_state(input: &mut Decoder) -> Result<HardState, DecodeError> {
     let term = Term(input.var("term")?);
     Ok(HardState { term, voted_for: NodeId(input.var("vote")?) })
-}
-
-fn encode_start(start: LogStart, out: &mut Encoder) {
-    out.var(start.index.0).var(start.term.0);
-}
-
-fn decode_start(input: &mut Decoder) -> Result<LogStart, DecodeError> {
-    let index = LogIndex(input.var("start index")?);
-    Ok(LogStart { index, term: Term(input.var("start term")?) })
 }
 
 const TAG_NODE_START: u8 = 1;

@@ -6,6 +6,7 @@
 //! Applying rejects only what no release can replicate: names that cannot be stored
 //! ([`is_storable`]), and records that outgrow a snapshot's frame ([`MAX_SENDABLE_RECORD_BYTES`]).
 
+use synod_base::Wire;
 use synod_base::limits::{MAX_PEER_FRAME_BYTES, SNAPSHOT_CHUNK_BYTES};
 use synod_storage::engine::Space;
 
@@ -46,13 +47,13 @@ impl Auth {
     pub(super) fn record_fits(&self, command: &AuthCommand, max_bytes: usize) -> bool {
         match command {
             AuthCommand::UserGrantRole { name, role } => self.user(name).is_none_or(|user| {
-                user.roles.contains(role) || record::user(user).len() + role.len() <= max_bytes
+                user.roles.contains(role) || user.to_bytes().len() + role.len() <= max_bytes
             }),
             AuthCommand::RoleGrantPermission { role, permission } => {
                 let granted = self.roles().get(role).map_or(&[][..], Vec::as_slice);
                 let added = permission.range.key.len() + permission.range.range_end.len();
                 granted.iter().any(|old| old.range == permission.range)
-                    || record::role(granted).len() + added <= max_bytes
+                    || granted.to_vec().to_bytes().len() + added <= max_bytes
             }
             AuthCommand::Enable { .. }
             | AuthCommand::Disable

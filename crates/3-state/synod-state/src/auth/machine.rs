@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
+use synod_base::Wire;
 use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 
 use super::limits::{MAX_SENDABLE_RECORD_BYTES, is_storable};
@@ -294,7 +295,7 @@ impl Auth {
         let mut had_it = Vec::new();
         for (name, user) in &mut self.users {
             if user.roles.remove(role) {
-                batch.put(Space::Meta, record::user_key(name), record::user(user));
+                batch.put(Space::Meta, record::user_key(name), user.to_bytes());
                 had_it.push(name.clone());
             }
         }
@@ -365,7 +366,7 @@ impl Auth {
             | AuthCommand::UserChangePassword { name, .. }
             | AuthCommand::UserGrantRole { name, .. }
             | AuthCommand::UserRevokeRole { name, .. } => match self.users.get(name) {
-                Some(user) => batch.put(Space::Meta, record::user_key(name), record::user(user)),
+                Some(user) => batch.put(Space::Meta, record::user_key(name), user.to_bytes()),
                 None => batch.delete(Space::Meta, record::user_key(name)),
             },
             AuthCommand::RoleAdd { role }
@@ -373,7 +374,7 @@ impl Auth {
             | AuthCommand::RoleGrantPermission { role, .. }
             | AuthCommand::RoleRevokePermission { role, .. } => match self.roles.get(role) {
                 Some(granted) => {
-                    batch.put(Space::Meta, record::role_key(role), record::role(granted));
+                    batch.put(Space::Meta, record::role_key(role), granted.to_bytes());
                 }
                 None => batch.delete(Space::Meta, record::role_key(role)),
             },

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_base::{Instant, NodeId};
+use synod_base::{Instant, NodeId, Wire};
 use synod_consensus::{MessageKind, Role};
 use synod_state::auth::Identity;
 use synod_state::kv::Command;
@@ -123,7 +123,7 @@ impl Node {
         if self.state.leading.is_some() && !self.io.log_stuck {
             for id in self.state.lease_clock.expired(now) {
                 let revoke = self.item_by(&Identity::Node, Command::LeaseRevoke { id });
-                self.consensus.proposals.push_expiry(revoke.encode());
+                self.consensus.proposals.push_expiry(revoke.to_bytes());
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_base::disk::Crash;
-use synod_base::{NodeId, ProposalId};
+use synod_base::{NodeId, ProposalId, Wire};
 use synod_state::auth::{
     Access, AuthAnswer, AuthCommand, AuthQuestion, Identity, MAX_NAME_BYTES, MAX_RECORD_BYTES,
     Permission,
@@ -64,7 +64,7 @@ fn every_replica_skips_the_logged_names_that_crashed_older_releases_and_keeps_th
     let leader = world.leader().unwrap();
     // As a leader of an older release does, which checks nothing.
     for command in [65_524, 65_525, 70_000].into_iter().flat_map(additions) {
-        let item = Item::Auth(Identity::Nobody, command).encode();
+        let item = Item::Auth(Identity::Nobody, command).to_bytes();
         world.node_mut(leader).consensus.proposals.push_own(item);
     }
     world.write(leader, "k", "v");
@@ -90,7 +90,7 @@ fn a_leader_does_not_propose_what_an_older_follower_forwards_over_the_limits() {
     let mut items = Vec::from(additions(70_000).map(|add| Item::Auth(Identity::Nobody, add)));
     items.push(Item::PeerUrls { member: follower, peer_urls: peer_urls(1, 5_000) });
     let items = items.iter().zip(1_000..).map(|(item, counter)| {
-        (ProposalId { node: follower, start_number: 1, counter }, item.encode())
+        (ProposalId { node: follower, start_number: 1, counter }, item.to_bytes())
     });
     let frame = Frame::Propose { term: world.node(leader).status().term, items: items.collect() };
     let before = world.applied(leader);

@@ -52,7 +52,7 @@ fn begin(ahead: &Ahead, room_bytes: u64) -> Order {
 }
 
 fn is_coming(ahead: &Ahead, map: u32) -> bool {
-    let state = ahead.shared.state();
+    let state = synod_base::lock(&ahead.shared.state);
     matches!(state.jobs[&job()].pieces[&(TaskId::map(map), 0)], Found::Coming { .. })
 }
 
@@ -110,7 +110,7 @@ fn an_attempt_that_is_cancelled_waits_no_longer_nor_one_whose_job_is_over() {
     });
     sender.send("hello").unwrap();
     let began = Instant::now();
-    while ahead.shared.state().threads > 0 {
+    while synod_base::lock(&ahead.shared.state).threads > 0 {
         assert!(began.elapsed() < Duration::from_secs(60));
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -141,7 +141,7 @@ fn no_more_of_the_disk_is_taken_than_is_given_and_a_disk_in_trouble_gets_no_more
 
 /// Maps whose pieces are in the queue, in its order.
 fn queued(ahead: &Ahead) -> Vec<u32> {
-    ahead.shared.state().queue.iter().map(|order| order.piece.map.number).collect()
+    synod_base::lock(&ahead.shared.state).queue.iter().map(|order| order.piece.map.number).collect()
 }
 
 #[test]
