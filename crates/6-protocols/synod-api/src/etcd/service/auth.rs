@@ -40,11 +40,6 @@ impl AuthService {
     pub fn new(node: NodeHandle, credentials: Arc<dyn Credentials>) -> Self {
         AuthService { node, credentials }
     }
-
-    /// Hashes a password for storage.
-    async fn hash(&self, password: String) -> Result<PasswordHash, Rejection> {
-        self.credentials.hash(password).await
-    }
 }
 
 /// Generates the methods that return only a header (`changes`) or a list of names (`lists`).
@@ -155,7 +150,7 @@ calls! {
         let pb::AuthUserAddRequest { name, password, options, .. } = request.into_inner();
         let password = match options.is_some_and(|options| options.no_password) {
             true => None,
-            false => Some(self.hash(password).await?),
+            false => Some(self.credentials.hash(password).await?),
         };
         let add = NodeRequest::ChangeAuth(AuthCommand::UserAdd { name, password });
         let from = auth::done(node.request(add).await)?;
@@ -168,7 +163,7 @@ calls! {
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
         let node = node_for(&self.node, request.extensions())?;
         let pb::AuthUserChangePasswordRequest { name, password, .. } = request.into_inner();
-        let password = self.hash(password).await?;
+        let password = self.credentials.hash(password).await?;
         let change = NodeRequest::ChangeAuth(AuthCommand::UserChangePassword { name, password });
         let from = auth::done(node.request(change).await)?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header: header(&from) }))

@@ -4,32 +4,19 @@ use std::pin::Pin;
 
 use futures_util::stream::{self, Stream};
 use synod_base::{LeaseId, Revision};
+use synod_client::Embedded;
 use synod_client::election::{self, Leadership, Observer};
-use synod_client::{Embedded, NodeHandle};
 use synod_proto::v3electionpb as pb;
 use synod_proto::v3electionpb::election_server::Election;
 use synod_request::Header;
 use tonic::{Request, Response, Status};
 
+use super::EtcdService;
 use super::identity::node_for;
 use super::lock::session;
 use crate::etcd::Rejection;
 use crate::etcd::header::header;
 use crate::etcd::kv::{check_size, key_value};
-
-/// The gRPC service for leader elections.
-#[derive(Clone, Debug)]
-pub struct ElectionService {
-    node: NodeHandle,
-}
-
-impl ElectionService {
-    /// Creates a service that sends its requests to `node`.
-    #[must_use]
-    pub fn new(node: NodeHandle) -> Self {
-        ElectionService { node }
-    }
-}
 
 fn leadership(key: Option<pb::LeaderKey>) -> Result<Leadership, Rejection> {
     let pb::LeaderKey { name, key, rev, lease } = key.ok_or(Rejection::LeaderKeyMissing)?;
@@ -55,7 +42,7 @@ fn leaders(
 }
 
 #[tonic::async_trait]
-impl Election for ElectionService {
+impl Election for EtcdService {
     async fn campaign(
         &self,
         request: Request<pb::CampaignRequest>,

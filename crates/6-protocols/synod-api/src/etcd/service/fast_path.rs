@@ -1,7 +1,7 @@
 //! The fast path for Put, Range and Txn, which are nearly all of a store's load.
 //!
 //! A message that arrives in one frame is decoded in place, and its response gets an exactly sized buffer.
-//! This skips the router, the codec's buffers and streams, but calls the same [`KvService`]. Any other
+//! This skips the router, the codec's buffers and streams, but calls the same `EtcdService`. Any other
 //! request (fragmented, compressed, too large or malformed) is passed to tonic unchanged.
 
 use std::future::poll_fn;
@@ -22,7 +22,7 @@ use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
 use tonic::{Request, Response, Status};
 
 use super::message_limit::MessageLimit;
-use super::{KvService, MESSAGE_OVERHEAD_BYTES, is_grpc, large_range};
+use super::{EtcdService, MESSAGE_OVERHEAD_BYTES, is_grpc, large_range};
 
 /// A method that has a fast path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,8 +53,8 @@ impl FastCall {
 /// Serves [`FastCall`]s with the same responses as [`routes_for`](super::routes_for).
 #[derive(Debug)]
 pub struct FastPath {
-    kv: KvService,
-    slow_path: MessageLimit<KvServer<KvService>>,
+    kv: EtcdService,
+    slow_path: MessageLimit<KvServer<EtcdService>>,
 }
 
 /// Frames already read from a body, which must be replayed on the slow path.
@@ -65,7 +65,7 @@ impl FastPath {
     #[must_use]
     pub fn new(node: &NodeHandle, max_request_bytes: usize) -> Self {
         let max_bytes = max_request_bytes + MESSAGE_OVERHEAD_BYTES;
-        let kv = KvService::new(node.clone());
+        let kv = EtcdService { node: node.clone() };
         let service = KvServer::new(kv.clone()).max_decoding_message_size(max_bytes);
         FastPath { kv, slow_path: MessageLimit { service, max_bytes } }
     }

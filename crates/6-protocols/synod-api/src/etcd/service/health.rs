@@ -4,12 +4,12 @@
 //! as healthy.
 
 use futures_util::stream;
-use synod_client::NodeHandle;
 use synod_proto::grpc::health::v1 as pb;
 use synod_proto::grpc::health::v1::health_check_response::ServingStatus;
 use synod_proto::grpc::health::v1::health_server::Health;
 use tonic::{Request, Response, Status};
 
+use super::EtcdService;
 use crate::etcd::Rejection;
 use crate::etcd::maintenance::{is_serving, status_request};
 
@@ -29,22 +29,8 @@ const SERVICES: [&str; 9] = [
 const WATCH_UNSUPPORTED: Rejection =
     Rejection::Unsupported("synod: Health.Watch is not supported; use Health.Check");
 
-/// gRPC's standard health check.
-#[derive(Clone, Debug)]
-pub struct HealthService {
-    node: NodeHandle,
-}
-
-impl HealthService {
-    /// Creates a service that sends its requests to `node`.
-    #[must_use]
-    pub fn new(node: NodeHandle) -> Self {
-        HealthService { node }
-    }
-}
-
 #[tonic::async_trait]
-impl Health for HealthService {
+impl Health for EtcdService {
     async fn check(
         &self,
         request: Request<pb::HealthCheckRequest>,

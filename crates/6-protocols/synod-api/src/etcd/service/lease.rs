@@ -8,22 +8,10 @@ use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::lease_server::Lease;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::EtcdService;
 use super::identity::node_for;
+use super::unary::unary_calls;
 use crate::etcd::lease;
-
-/// The gRPC service for leases.
-#[derive(Clone, Debug)]
-pub struct LeaseService {
-    node: NodeHandle,
-}
-
-impl LeaseService {
-    /// Creates a service that sends its requests to `node`.
-    #[must_use]
-    pub fn new(node: NodeHandle) -> Self {
-        LeaseService { node }
-    }
-}
 
 /// One answer per request, in order; an error ends the stream, as does the end of the requests.
 pub(super) fn keep_alives<S>(
@@ -51,23 +39,14 @@ where
 }
 
 #[tonic::async_trait]
-impl Lease for LeaseService {
-    async fn lease_grant(
-        &self,
-        request: Request<pb::LeaseGrantRequest>,
-    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
-        let request = lease::grant_request(request.get_ref());
-        Ok(Response::new(lease::grant_response(node.request(request).await)?))
-    }
-
-    async fn lease_revoke(
-        &self,
-        request: Request<pb::LeaseRevokeRequest>,
-    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
-        let request = lease::revoke_request(request.get_ref());
-        Ok(Response::new(lease::revoke_response(node.request(request).await)?))
+impl Lease for EtcdService {
+    unary_calls! {
+        lease_grant(LeaseGrantRequest) -> LeaseGrantResponse:
+            |message| lease::grant_request(&message), lease::grant_response;
+        lease_revoke(LeaseRevokeRequest) -> LeaseRevokeResponse:
+            |message| lease::revoke_request(&message), lease::revoke_response;
+        lease_leases(LeaseLeasesRequest) -> LeaseLeasesResponse:
+            |_| lease::leases_request(), lease::leases_response;
     }
 
     type LeaseKeepAliveStream =
@@ -90,14 +69,5 @@ impl Lease for LeaseService {
         let request = request.get_ref();
         let reply = node.request(lease::time_to_live_request(request)).await;
         Ok(Response::new(lease::time_to_live_response(request, reply)?))
-    }
-
-    async fn lease_leases(
-        &self,
-        request: Request<pb::LeaseLeasesRequest>,
-    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
-        let reply = node.request(lease::leases_request()).await;
-        Ok(Response::new(lease::leases_response(reply)?))
     }
 }

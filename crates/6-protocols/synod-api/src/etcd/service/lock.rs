@@ -1,11 +1,12 @@
 //! `v3lockpb.Lock`: runs `synod-client`'s lock on the server. A canceled call leaves the queue.
 
 use synod_base::LeaseId;
-use synod_client::{Embedded, Kv, NodeHandle, lock};
+use synod_client::{Embedded, Kv, lock};
 use synod_proto::v3lockpb as pb;
 use synod_proto::v3lockpb::lock_server::Lock;
 use tonic::{Request, Response, Status};
 
+use super::EtcdService;
 use super::identity::node_for;
 use crate::etcd::Rejection;
 use crate::etcd::header::header;
@@ -13,20 +14,6 @@ use crate::etcd::kv;
 
 /// Time to live of a lease granted to a caller that brings none, in seconds: etcd's default.
 const DEFAULT_SESSION_TTL_SECONDS: i64 = 60;
-
-/// The gRPC service for locks.
-#[derive(Clone, Debug)]
-pub struct LockService {
-    node: NodeHandle,
-}
-
-impl LockService {
-    /// Creates a service that sends its requests to `node`.
-    #[must_use]
-    pub fn new(node: NodeHandle) -> Self {
-        LockService { node }
-    }
-}
 
 /// The caller's lease, or a new one, which nobody keeps alive.
 pub(super) async fn session(kv: &Embedded, lease: i64) -> Result<LeaseId, Rejection> {
@@ -38,7 +25,7 @@ pub(super) async fn session(kv: &Embedded, lease: i64) -> Result<LeaseId, Reject
 }
 
 #[tonic::async_trait]
-impl Lock for LockService {
+impl Lock for EtcdService {
     async fn lock(
         &self,
         request: Request<pb::LockRequest>,

@@ -3,32 +3,27 @@
 use std::pin::Pin;
 
 use futures_util::{Stream, stream};
-use synod_client::NodeHandle;
 use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::alarm_request::AlarmAction;
 use synod_proto::etcdserverpb::maintenance_server::Maintenance;
 use tonic::{Request, Response, Status};
 
+use super::EtcdService;
 use super::identity::{node_for, require_root};
+use super::unary::unary_calls;
 use crate::etcd::Rejection;
 use crate::etcd::maintenance::{self, status_request};
 
-/// The gRPC service for status, alarms, hashes, snapshots and leader transfer.
-#[derive(Clone, Debug)]
-pub struct MaintenanceService {
-    node: NodeHandle,
-}
-
-impl MaintenanceService {
-    /// Creates a service that sends its requests to `node`.
-    #[must_use]
-    pub fn new(node: NodeHandle) -> Self {
-        MaintenanceService { node }
-    }
-}
-
 #[tonic::async_trait]
-impl Maintenance for MaintenanceService {
+impl Maintenance for EtcdService {
+    unary_calls! {
+        status(StatusRequest) -> StatusResponse: |_| status_request(), maintenance::status_response;
+        hash_kv(HashKvRequest) -> HashKvResponse:
+            |message| maintenance::hash_kv_request(&message), maintenance::hash_kv_response;
+        move_leader(MoveLeaderRequest) -> MoveLeaderResponse:
+            |message| maintenance::move_leader_request(&message), maintenance::move_leader_response;
+    }
+
     async fn alarm(
         &self,
         request: Request<pb::AlarmRequest>,
@@ -40,15 +35,6 @@ impl Maintenance for MaintenanceService {
         }
         let reply = node.request(maintenance::alarm_request(request)?).await;
         Ok(Response::new(maintenance::alarm_response(request, reply)?))
-    }
-
-    async fn status(
-        &self,
-        request: Request<pb::StatusRequest>,
-    ) -> Result<Response<pb::StatusResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
-        let reply = node.request(status_request()).await;
-        Ok(Response::new(maintenance::status_response(reply)?))
     }
 
     async fn defragment(
@@ -70,15 +56,6 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(maintenance::hash_response(self.node.request(everything).await)?))
     }
 
-    async fn hash_kv(
-        &self,
-        request: Request<pb::HashKvRequest>,
-    ) -> Result<Response<pb::HashKvResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
-        let request = maintenance::hash_kv_request(request.get_ref());
-        Ok(Response::new(maintenance::hash_kv_response(node.request(request).await)?))
-    }
-
     type SnapshotStream = Pin<Box<dyn Stream<Item = Result<pb::SnapshotResponse, Status>> + Send>>;
 
     async fn snapshot(
@@ -94,15 +71,6 @@ impl Maintenance for MaintenanceService {
             Ok(answer.map(|answer| (answer, chunks)))
         });
         Ok(Response::new(Box::pin(answers)))
-    }
-
-    async fn move_leader(
-        &self,
-        request: Request<pb::MoveLeaderRequest>,
-    ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
-        let request = maintenance::move_leader_request(request.get_ref());
-        Ok(Response::new(maintenance::move_leader_response(node.request(request).await)?))
     }
 
     async fn downgrade(

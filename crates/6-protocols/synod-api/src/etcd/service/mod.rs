@@ -16,6 +16,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod message_limit;
+mod unary;
 mod watch;
 
 use std::sync::Arc;
@@ -34,19 +35,17 @@ use synod_proto::v3lockpb::lock_server::LockServer;
 use tonic::service::Routes;
 
 pub use auth::{AuthService, Credentials};
-pub use cluster::ClusterService;
-pub use election::ElectionService;
 pub use fast_path::{FastCall, FastPath};
-pub use health::HealthService;
 pub use identity::{Sender, sender};
-pub use kv::KvService;
-pub use lease::LeaseService;
-pub use lock::LockService;
-pub use maintenance::MaintenanceService;
 pub use message_limit::is_grpc;
-pub use watch::WatchService;
 
 use message_limit::MessageLimit;
+
+/// Implements every service except Auth, each in its own file.
+#[derive(Clone, Debug)]
+struct EtcdService {
+    node: NodeHandle,
+}
 
 /// The margin above the request limit, as in etcd, within which a message is still decoded and gets the
 /// "request is too large" error. Larger messages are rejected unread.
@@ -84,23 +83,23 @@ pub fn routes_with_users(
 fn services(node: &NodeHandle, max_request_bytes: usize) -> Routes {
     let max_bytes = max_request_bytes + MESSAGE_OVERHEAD_BYTES;
     macro_rules! limited {
-        ($server:ident, $service:ident) => {
+        ($server:ident) => {
             MessageLimit {
-                service: $server::new($service::new(node.clone()))
+                service: $server::new(EtcdService { node: node.clone() })
                     .max_decoding_message_size(max_bytes)
                     .max_encoding_message_size(usize::MAX),
                 max_bytes,
             }
         };
     }
-    Routes::new(limited!(KvServer, KvService))
-        .add_service(limited!(WatchServer, WatchService))
-        .add_service(limited!(LeaseServer, LeaseService))
-        .add_service(limited!(ClusterServer, ClusterService))
-        .add_service(limited!(MaintenanceServer, MaintenanceService))
-        .add_service(limited!(LockServer, LockService))
-        .add_service(limited!(ElectionServer, ElectionService))
-        .add_service(limited!(HealthServer, HealthService))
+    Routes::new(limited!(KvServer))
+        .add_service(limited!(WatchServer))
+        .add_service(limited!(LeaseServer))
+        .add_service(limited!(ClusterServer))
+        .add_service(limited!(MaintenanceServer))
+        .add_service(limited!(LockServer))
+        .add_service(limited!(ElectionServer))
+        .add_service(limited!(HealthServer))
 }
 
 #[cfg(test)]

@@ -15,28 +15,15 @@ use synod_request::auth::AuthRefusal;
 use synod_request::{Identity, RequestError};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::EtcdService;
 use super::identity::{Sender, sender};
 use crate::etcd::Rejection;
 use crate::etcd::watch::{
     CreateRefused, forbidden_response, refused_response, watch_request, watch_response,
 };
 
-/// The gRPC service for watches.
-#[derive(Clone, Debug)]
-pub struct WatchService {
-    node: NodeHandle,
-}
-
-impl WatchService {
-    /// Creates a service that sends its requests to `node`.
-    #[must_use]
-    pub fn new(node: NodeHandle) -> Self {
-        WatchService { node }
-    }
-}
-
 #[tonic::async_trait]
-impl Watch for WatchService {
+impl Watch for EtcdService {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::WatchResponse, Status>> + Send>>;
 
     async fn watch(

@@ -1,0 +1,21 @@
+//! Generates the gRPC methods that send one request to the node on behalf of the caller.
+
+/// Each entry has the method's signature, the conversion of its message (which may use `?`), and the
+/// function that converts the reply. `async_trait` does not look into macros, so this writes its signature.
+macro_rules! unary_calls {
+    ($($name:ident($in:ident) -> $out:ident: |$message:pat_param| $ask:expr, $reply:path;)+) => {$(
+        fn $name<'s: 'f, 'f>(
+            &'s self,
+            request: tonic::Request<pb::$in>,
+        ) -> futures_util::future::BoxFuture<'f, tonic::Result<tonic::Response<pb::$out>>> {
+            Box::pin(async move {
+                let node = super::identity::node_for(&self.node, request.extensions())?;
+                let $message = request.into_inner();
+                let request = $ask;
+                Ok(tonic::Response::new($reply(node.request(request).await)?))
+            })
+        }
+    )+};
+}
+
+pub(super) use unary_calls;
