@@ -1,4 +1,4 @@
-//! Human-readable formatting of sizes, counts and durations.
+//! Human-readable formatting of sizes, counts, bytes and durations.
 
 use std::time::Duration;
 
@@ -29,6 +29,16 @@ pub fn count(number: u64) -> String {
         text.push(digit);
     }
     text
+}
+
+/// Two lowercase digits for each byte.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A number and a noun with a regular plural: `1 file`, `1,200 files`.
+pub fn counted(number: usize, noun: &str) -> String {
+    format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
 }
 
 /// How long something took: `340 ms`, `1.2 s`, `4 min 10 s`, `2 h 05 min`.

@@ -5,6 +5,7 @@ use crate::ids::JobId;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
+use synod_base::readable::hex;
 
 #[doc(hidden)]
 pub use crate::deprecated::own_files::*;
@@ -43,7 +44,7 @@ impl FilePack {
             // A pack is far below 2^32 pieces.
             pieces: pack.chunks(PIECE_BYTES).len() as u32,
             bytes: pack.len() as u64,
-            sha256: hexadecimal(&Sha256::digest(pack)),
+            sha256: hex(&Sha256::digest(pack)),
         }
     }
 
@@ -69,10 +70,6 @@ impl PackVerifier {
 
     /// Whether the pieces so far are exactly this pack.
     pub fn is(self, sent: &FilePack) -> bool {
-        self.bytes == sent.bytes && hexadecimal(&self.hash.finalize()) == sent.sha256
+        self.bytes == sent.bytes && hex(&self.hash.finalize()) == sent.sha256
     }
-}
-
-pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

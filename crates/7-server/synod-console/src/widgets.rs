@@ -160,11 +160,6 @@ pub fn cut(text: &str, most_chars: usize) -> String {
     }
 }
 
-/// `1 queue`, `2,000 queues`.
-pub(super) fn several(number: usize, noun: &str) -> String {
-    format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
-}
-
 pub(super) fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

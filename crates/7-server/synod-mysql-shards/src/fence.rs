@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use ring::digest::{SHA256, digest};
+use synod_base::readable::hex;
 use synod_mysql_wire::{Format, SqlError, code, command};
 use synod_sql::ShardId;
 use tokio::time::sleep;
@@ -15,10 +16,7 @@ use crate::{Cluster, Connection};
 
 /// Identifies a database in lock names and XA IDs, which are short and shared by the whole server.
 pub(crate) fn tag(database: &str) -> String {
-    digest(&SHA256, database.as_bytes()).as_ref()[..8]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex(&digest(&SHA256, database.as_bytes()).as_ref()[..8])
 }
 
 /// Creates the shard's fence, or resets it for a new catalog.

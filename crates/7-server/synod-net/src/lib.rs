@@ -15,5 +15,6 @@ pub mod origin;
 pub mod port;
 pub mod preconditions;
 pub mod response;
+pub mod signals;
 pub mod threads;
 pub mod tls;

@@ -12,6 +12,7 @@ use synod_base::{ClusterId, NodeId};
 use synod_client::NodeHandle;
 use synod_net::auth::max_concurrent_hashes;
 use synod_net::blocking::client_thread_count;
+use synod_net::signals::StopSignals;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -201,21 +202,13 @@ pub(crate) fn make_runtime() -> std::io::Result<Runtime> {
 }
 
 fn stop_on_signals(stop: watch::Sender<bool>) -> std::io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let mut signals = StopSignals::listen()?;
     tokio::spawn(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
+        signals.next().await;
         tracing::info!("stopping");
         stop.send_replace(true);
         // A second signal does not wait for anything.
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
+        signals.next().await;
         std::process::exit(1);
     });
     Ok(())

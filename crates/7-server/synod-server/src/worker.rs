@@ -11,6 +11,7 @@ use std::time::Duration;
 use synod_base::address;
 use synod_client::{Access, Remote, RemoteOptions};
 use synod_net::listen::{Bound, Protection, are_loopback, bind_all};
+use synod_net::signals::StopSignals;
 use synod_net::tls::{Port, PortTls, TlsOptions, TlsRules};
 use synod_worker::{FIRST_REQUEST_TIMEOUT, JobsOptions, Worker};
 use tokio::sync::{oneshot, watch};
@@ -164,25 +165,17 @@ fn port_tls(options: &WorkerOptions, folder: &DataFolder) -> Result<Option<PortT
 fn stop_on_signals(
     limit: Duration,
 ) -> std::io::Result<(watch::Receiver<bool>, watch::Receiver<bool>)> {
-    use tokio::signal::unix::{SignalKind, signal};
     let (drain, draining) = watch::channel(false);
     let (stop, stopped) = watch::channel(false);
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let mut signals = StopSignals::listen()?;
     tokio::spawn(async move {
-        let mut next = async || {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
-        };
-        next().await;
+        signals.next().await;
         tracing::info!("draining: this worker will exit when its outputs are no longer needed");
         drain.send_replace(true);
         // Either way it is time to go.
-        drop(tokio::time::timeout(limit, next()).await);
+        drop(tokio::time::timeout(limit, signals.next()).await);
         stop.send_replace(true);
-        next().await;
+        signals.next().await;
         std::process::exit(1);
     });
     Ok((draining, stopped))

@@ -7,11 +7,12 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use synod::ConsensusProtocol;
 use synod::tables::{ConsensusReport, TableChange, TableConsensus, Tables};
+use synod_base::readable::counted;
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::output::print_table;
-use super::partitions::{Wait, counted, heading};
+use super::partitions::{Wait, heading};
 use super::table::{alter, with_retries};
 
 /// Show or change the consensus protocol, Raft or Paxos, of a running cluster

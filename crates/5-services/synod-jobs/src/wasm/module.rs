@@ -12,7 +12,6 @@ use super::error::ModuleError;
 use super::host::{Host, IMPORTS_FROM, linker};
 use super::limits;
 use crate::error::JobError;
-use crate::own_files::hexadecimal;
 use crate::progress::Progress;
 use sha2::{Digest, Sha256};
 use std::fs::File;
@@ -20,6 +19,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
+use synod_base::readable::hex;
 use wasmtime::{
     Config, Engine, ExternType, FuncType, InstancePre, Module, OptLevel, RegallocAlgorithm,
     Strategy, ValType,
@@ -92,7 +92,7 @@ impl Compiled {
 
     /// The SHA-256 of its file, in hexadecimal.
     pub fn hash(&self) -> String {
-        hexadecimal(&self.hash)
+        hex(&self.hash)
     }
 }
 
@@ -105,7 +105,7 @@ pub(super) fn load(
 ) -> Result<Arc<Compiled>, JobError> {
     let bytes = read(path)?;
     let hash: [u8; 32] = Sha256::digest(&bytes).into();
-    let is = hexadecimal(&hash);
+    let is = hex(&hash);
     if let Some(wanted) = wanted
         && !wanted.eq_ignore_ascii_case(&is)
     {

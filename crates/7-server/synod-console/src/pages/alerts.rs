@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synod_alerts::{Alert, AlertError, Alerts, Overview, Rule, RuleStatus, State, keys};
+use synod_base::readable::counted;
 use synod_net::html;
 use synod_net::html::Html;
 
@@ -10,7 +11,7 @@ use super::instance;
 use super::summary::{Finding, Summary};
 use crate::widgets::{
     Severity, actions, aside, button, card, code, confirmation, cut, input, link, next_page, offer,
-    select, several, table, text, when,
+    select, table, text, when,
 };
 use crate::{Link, Page, PageError, PageRequest};
 
@@ -29,7 +30,7 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
     let all = firing.chain(faults(&board).map(|fault| (Severity::Warn, fault)));
     Ok(Summary {
         figure: format!("{} firing", board.firing().count()),
-        detail: several(board.rules.len(), "rule"),
+        detail: counted(board.rules.len(), "rule"),
         findings: all
             .map(|(severity, what)| Finding { severity, what, page: Link::to(PATH) })
             .collect(),

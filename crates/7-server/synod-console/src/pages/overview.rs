@@ -3,12 +3,13 @@
 use std::cmp::Reverse;
 
 use axum::http::StatusCode;
+use synod_base::readable::counted;
 use synod_net::html;
 use synod_net::html::Html;
 
 use super::summary::{Finding, Summary};
 use super::{alerts, jobs, keys, nodes, services, tables, tasks};
-use crate::widgets::{Severity, aside, card, cut, link, several};
+use crate::widgets::{Severity, aside, card, cut, link};
 use crate::{Link, Page, PageError, PageRequest};
 
 pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
@@ -51,7 +52,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
         0 if sees_all => "No problems found".to_owned(),
         0 => "No problems found in the data you can access".to_owned(),
         1 => "1 problem needs attention".to_owned(),
-        many => format!("{} need attention", several(many, "problem")),
+        many => format!("{} need attention", counted(many, "problem")),
     };
     Ok(Page::new(title, html!("{}<div class='tiles'>{}</div>", worst_first(findings), tiles)))
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use synod_base::NodeId;
+use synod_base::readable::counted;
 use synod_net::html;
 use synod_net::html::Html;
 use synod_tables::{GroupId, GroupStatus, Overview, Partition, Table};
 
 use super::tables;
-use crate::widgets::{aside, card, link, next_page, several, table};
+use crate::widgets::{aside, card, link, next_page, table};
 use crate::{Link, Page, PageError, PageRequest};
 
 pub(crate) const PATH: &str = "/console/placement";
@@ -71,9 +72,9 @@ impl Placement<'_> {
                 roles.len(),
                 leaders,
             );
-            let state = if is_down { "unreachable".into() } else { several(leaders, "leader") };
+            let state = if is_down { "unreachable".into() } else { counted(leaders, "leader") };
             let note = aside("leads the key-value store").only_if(*node == coordination_leader);
-            [html!("{}{}", name, note), html!("{}, {}{}", several(roles.len(), "replica"), state, bar)]
+            [html!("{}{}", name, note), html!("{}, {}{}", counted(roles.len(), "replica"), state, bar)]
         });
         table(["Node", "Holds"], rows, "")
     }

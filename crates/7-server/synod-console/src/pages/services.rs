@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use synod_base::readable::counted;
 use synod_client::Embedded;
 use synod_net::html;
 use synod_net::html::Html;
@@ -12,7 +13,7 @@ use synod_registry::{InstanceRecord, Registry, Service, Status, View, keys};
 use super::instance;
 use super::summary::{Finding, Summary};
 use crate::widgets::{
-    ROWS, Severity, card, code, cut, hidden, input, link, next_page, search, several, table, text,
+    ROWS, Severity, card, code, cut, hidden, input, link, next_page, search, table, text,
 };
 use crate::{Link, Page, PageError, PageRequest};
 
@@ -54,8 +55,8 @@ impl HealthCounts {
         match (self.routable(), self.critical, self.warning) {
             (0, ..) => Some((Severity::Bad, "no available instances".into())),
             (_, 0, 0) => None,
-            (_, 0, some) => Some((Severity::Warn, several(some, "instance") + " with a warning")),
-            (_, some, _) => Some((Severity::Warn, several(some, "critical instance"))),
+            (_, 0, some) => Some((Severity::Warn, counted(some, "instance") + " with a warning")),
+            (_, some, _) => Some((Severity::Warn, counted(some, "critical instance"))),
         }
     }
 
@@ -87,8 +88,8 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
         let what = format!("{router}: {message}");
         findings.push(Finding { severity: Severity::Warn, what, page: Link::to(PATH) });
     }
-    let detail = format!("{}, {taking} available", several(instances, "instance"));
-    Ok(Summary { figure: several(all.len(), "service"), detail, findings })
+    let detail = format!("{}, {taking} available", counted(instances, "instance"));
+    Ok(Summary { figure: counted(all.len(), "service"), detail, findings })
 }
 
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {

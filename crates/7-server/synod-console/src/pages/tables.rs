@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_base::NodeId;
-use synod_base::readable::{count, size};
+use synod_base::readable::{count, counted, size};
 use synod_net::auth::pages::authorize;
 use synod_net::html;
 use synod_net::html::Html;
@@ -16,7 +16,7 @@ use synod_tables::{
 
 use super::summary::{Finding, Summary};
 use crate::widgets::{
-    Severity, actions, aside, card, code, facts, link, next_page, offer, several, table, text,
+    Severity, actions, aside, card, code, facts, link, next_page, offer, table, text,
 };
 use crate::{Link, Page, PageError, PageRequest};
 
@@ -34,16 +34,16 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
         let states: Vec<_> = own.partitions.iter().map(|one| look.state(own, one)).collect();
         let worst = *states.iter().max().filter(|(severity, _)| *severity >= Severity::Warn)?;
         let partitions =
-            several(states.iter().filter(|state| **state == worst).count(), "partition");
+            counted(states.iter().filter(|state| **state == worst).count(), "partition");
         let what = format!("Table {}: {partitions} {}", own.name, worst.1);
         Some(Finding { severity: worst.0, what, page: Link::to(VIEW).with("name", &own.name) })
     };
-    let mut detail = several(tables.iter().map(|own| own.partitions.len()).sum(), "partition");
+    let mut detail = counted(tables.iter().map(|own| own.partitions.len()).sum(), "partition");
     if let topics @ 1.. = tables.iter().filter_map(Table::topic_name).count() {
-        detail = format!("{detail}, including those of {}", several(topics, "topic"));
+        detail = format!("{detail}, including those of {}", counted(topics, "topic"));
     }
     Ok(Summary {
-        figure: several(listed_tables(&overview).len(), "table"),
+        figure: counted(listed_tables(&overview).len(), "table"),
         detail,
         findings: tables.iter().filter_map(finding).collect(),
     })
@@ -77,7 +77,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let report = request.console.tables.consensus().await?;
     let consensus = report.table(&own.name).map(|own| {
         let pending = own.pending().count();
-        let note = aside(format!("{} pending", several(pending, "partition")));
+        let note = aside(format!("{} pending", counted(pending, "partition")));
         html!("{}{}", own.desired.name(), note.only_if(pending > 0))
     });
     let about = facts([
@@ -108,7 +108,7 @@ pub(super) async fn problems(request: &PageRequest, member: &Member) -> Option<P
     let reason = format!(
         "{} still holds replicas of {}. Drain it first to move them to other nodes.",
         member.name,
-        several(held, "partition")
+        counted(held, "partition")
     );
     let mut way = html!("<p><code>synod member drain {}</code></p>", member.name);
     way += actions([offer(Link::to(PATH), "Show tables")]);

@@ -1,7 +1,7 @@
 //! Task queues: counts by state and dead letters; retrying and cancelling.
 
 use bytes::Bytes;
-use synod_base::readable::count;
+use synod_base::readable::{count, counted};
 use synod_net::html;
 use synod_net::html::Html;
 use synod_state::kv::KeyRange;
@@ -12,7 +12,7 @@ use crate::key_text::escape;
 use crate::store::Child;
 use crate::widgets::{
     ROWS, Severity, actions, aside, button, card, code, confirmation, cut, link, next_page, offer,
-    several, table, text, when,
+    table, text, when,
 };
 use crate::{Link, Page, PageError, PageRequest};
 
@@ -29,7 +29,7 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
     let with_dead = all.iter().filter(|(_, counts)| counts.dead > 0);
     let findings = with_dead.map(|(name, counts)| Finding {
         severity: Severity::Warn,
-        what: format!("Queue {name} has {}", several(counts.dead as usize, "dead task")),
+        what: format!("Queue {name} has {}", counted(counts.dead as usize, "dead task")),
         page: page_of(name),
     });
     let sum = |of: fn(&TaskCounts) -> u64| count(all.iter().map(|(_, counts)| of(counts)).sum());
@@ -39,7 +39,7 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
         detail: format!(
             "{} running, in {first}{}",
             sum(|counts| counts.running),
-            several(all.len(), "queue")
+            counted(all.len(), "queue")
         ),
         findings: findings.collect(),
     })
@@ -117,7 +117,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let body = html!(
         "<p class='quiet'>{} running, {}</p><nav class='tabs' aria-label='State'>{}</nav>{}",
         count(counts.running),
-        several(counts.workers as usize, "worker"),
+        counted(counts.workers as usize, "worker"),
         Html::from_iter(tabs),
         card("", list),
     );

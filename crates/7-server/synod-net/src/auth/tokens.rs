@@ -2,6 +2,7 @@
 //! issue. Every node can verify them, so issuing one needs no write.
 
 use ring::hmac;
+use synod_base::readable::hex;
 use synod_state::auth::{AuthRevision, TokenKey};
 
 /// What a token says.
@@ -47,10 +48,6 @@ pub(super) fn revision_of(token: &str) -> Option<AuthRevision> {
 
 fn hmac_key(key: &TokenKey) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &key.0)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn unhex(text: &str) -> Option<Vec<u8>> {

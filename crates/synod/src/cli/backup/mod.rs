@@ -14,13 +14,14 @@ use synod_archive::{
     BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Manifest,
     PARTIAL_BACKUP_KEY, Reader, Trigger,
 };
+use synod_base::readable::counted;
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::dates::Date;
 use super::failure::Failure;
 use super::output::{plain, print_table, size};
-use super::partitions::{counted, heading};
+use super::partitions::heading;
 use bar::Bar;
 
 /// Back up a whole cluster, and list, verify or restore backups

@@ -8,6 +8,7 @@ use synod::backup::TableRows;
 use synod::client::Remote;
 use synod::server::{BackupRestore, BackupRestoreError, ServerOptions, restore_backup};
 use synod::tables::{Key, MAX_TXN_STEPS, Tables};
+use synod_base::readable::counted;
 use tokio::runtime::Handle;
 
 use super::bar::Bar;
@@ -16,7 +17,6 @@ use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
 use crate::cli::dates::Date;
 use crate::cli::failure::Failure;
-use crate::cli::partitions::counted;
 use crate::cli::restore::MemberFlags;
 use crate::cli::server::start_log;
 use crate::cli::table::{with_retries, write_rows};

@@ -16,6 +16,7 @@ use synod::NodeId;
 use synod::client::{ClientError, Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
 use synod::tables::{CATALOG_PREFIX, GroupStatus, Overview, Partition, Scheme, Table};
+use synod_base::readable::counted;
 
 use super::failure::Failure;
 use super::output::{count, plain};
@@ -86,11 +87,6 @@ pub fn names(overview: &Overview, nodes: &[NodeId]) -> String {
     let mut names: Vec<String> = nodes.iter().map(|node| overview.name(*node)).collect();
     names.sort();
     cell(&names.join(","))
-}
-
-/// `1 row`, `2 rows`.
-pub fn counted(number: usize, noun: &str) -> String {
-    format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
 }
 
 /// The lines of a table that has only its heading yet.

@@ -7,9 +7,10 @@ use synod::NodeId;
 use synod::client::Member;
 use synod::tables::placement::{bound, shares};
 use synod::tables::{Overview, Tables};
+use synod_base::readable::counted;
 
 use super::wait::Wait;
-use super::{cell, counted, heading, matching_partitions, member_called, names, percent};
+use super::{cell, heading, matching_partitions, member_called, names, percent};
 use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
 use crate::cli::failure::Failure;

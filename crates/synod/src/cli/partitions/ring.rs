@@ -6,8 +6,9 @@ use std::io::{self, Write};
 use clap::{Args, value_parser};
 use synod::tables::ring::{POINTS_PER_WEIGHT, Ring};
 use synod::tables::{Key, hash_of};
+use synod_base::readable::counted;
 
-use super::{counted, heading, percent};
+use super::{heading, percent};
 use crate::cli::Outcome;
 use crate::cli::output::{count, print_table};
 

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use synod::client::Remote;
 use synod::tables::{Overview, TableError, Tables};
+use synod_base::readable::counted;
 
-use super::{counted, names};
+use super::names;
 use crate::cli::failure::Failure;
 use crate::cli::parse;
 

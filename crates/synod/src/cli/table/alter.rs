@@ -6,12 +6,13 @@ use clap::{ArgGroup, Args};
 use synod::ConsensusProtocol;
 use synod::client::Remote;
 use synod::tables::{Overview, TableChange, Tables};
+use synod_base::readable::counted;
 
 use super::{Named, with_retries};
 use crate::cli::Outcome;
 use crate::cli::consensus::protocol_parser;
 use crate::cli::failure::Failure;
-use crate::cli::partitions::{Wait, counted};
+use crate::cli::partitions::Wait;
 
 /// Change a table's number of replicas or consensus protocol while it serves
 #[derive(Args, Debug)]

@@ -7,13 +7,14 @@ use serde_json::json;
 use synod::ConsensusProtocol;
 use synod::client::Remote;
 use synod::tables::{ConsensusReport, GroupStatus, Scheme, Settings, Summary, Table, Tables};
+use synod_base::readable::counted;
 
 use super::Named;
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
 use crate::cli::consensus::describe;
 use crate::cli::output::{count, print_table, size};
-use crate::cli::partitions::{counted, heading, keys_of, names, voters};
+use crate::cli::partitions::{heading, keys_of, names, voters};
 
 /// List the tables
 #[derive(Args, Debug)]

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use clap::{Args, value_parser};
 use synod::topics::{ErrorCode, TopicClient, TopicError, TopicSettings};
+use synod_base::readable::counted;
 
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
-use crate::cli::partitions::counted;
 use crate::cli::{Outcome, parse};
 
 /// Create a topic

@@ -5,11 +5,12 @@ use std::io::Write;
 use clap::Args;
 use serde_json::{Value, json};
 use synod::topics::TopicClient;
+use synod_base::readable::counted;
 
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
 use crate::cli::output::{cut, plain, print_table, size};
-use crate::cli::partitions::{counted, heading};
+use crate::cli::partitions::heading;
 
 /// List the topics
 #[derive(Args, Debug)]

@@ -5,12 +5,12 @@ use std::io::{self, BufRead, BufReader, Write};
 use bytes::Bytes;
 use clap::{Args, value_parser};
 use synod::topics::{Producer, Record, TopicClient, TopicError};
+use synod_base::readable::counted;
 use tokio::sync::mpsc;
 
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
-use crate::cli::partitions::counted;
 use crate::cli::table::import::encoding::{Decoder, Encoding};
 
 /// Append records to a topic, and create the topic if it does not exist

@@ -7,9 +7,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_client::Embedded;
 use synod_client::counter::Counter;
+use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 
-use super::{CoordinationApi, ParsedRequest, to_response};
+use super::{CoordinationApi, ParsedRequest};
 
 /// What to do with one.
 #[derive(Deserialize)]
@@ -32,7 +33,7 @@ pub(super) async fn value(State(api): State<CoordinationApi>, request: Request) 
         let parsed: ParsedRequest<Nothing> = api.read(request).await?;
         Ok(json!({ "value": counter(&parsed).value().await? }))
     };
-    to_response(value.await)
+    json_response(value.await)
 }
 
 pub(super) async fn change(State(api): State<CoordinationApi>, request: Request) -> Response {
@@ -40,7 +41,7 @@ pub(super) async fn change(State(api): State<CoordinationApi>, request: Request)
         let parsed: ParsedRequest<Change> = api.read(request).await?;
         make(&api.objects.counters.of(&parsed.who, &parsed.kv, parsed.name()), parsed.body).await
     };
-    to_response(changed.await)
+    json_response(changed.await)
 }
 
 async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, ObjectError> {

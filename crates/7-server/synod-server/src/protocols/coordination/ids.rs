@@ -4,9 +4,10 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
+use synod_protocol::json_response;
 use synod_protocol::objects::IdKind;
 
-use super::{CoordinationApi, ParsedRequest, to_response};
+use super::{CoordinationApi, ParsedRequest};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -29,5 +30,5 @@ pub(super) async fn next(State(api): State<CoordinationApi>, request: Request) -
         // 64 bits are more than JavaScript's numbers have.
         Ok(json!({ "ids": ids }))
     };
-    to_response(ids.await)
+    json_response(ids.await)
 }

@@ -8,10 +8,11 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use synod_base::{LeaseId, Revision};
 use synod_client::{Kv, OwnershipError, Session};
+use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::objects::locks::{Wish, hold, unlock_and_revoke};
 
-use super::{CoordinationApi, ParsedRequest, to_response};
+use super::{CoordinationApi, ParsedRequest};
 
 /// Clients may send back all that was answered when it was taken.
 #[derive(Deserialize)]
@@ -41,7 +42,7 @@ pub(super) async fn take(State(api): State<CoordinationApi>, request: Request) -
         let token = held.revision.0;
         Ok(json!({ "key": key, "token": token, "lease": lease.to_string(), "ttl": ttl }))
     };
-    to_response(taken.await)
+    json_response(taken.await)
 }
 
 pub(super) async fn keep(State(api): State<CoordinationApi>, request: Request) -> Response {
@@ -59,7 +60,7 @@ pub(super) async fn keep(State(api): State<CoordinationApi>, request: Request) -
             _ => Err(OwnershipError::SessionLost.into()),
         }
     };
-    to_response(kept.await)
+    json_response(kept.await)
 }
 
 pub(super) async fn release(State(api): State<CoordinationApi>, request: Request) -> Response {
@@ -72,5 +73,5 @@ pub(super) async fn release(State(api): State<CoordinationApi>, request: Request
         unlock_and_revoke(&parsed.kv, &key, Revision(token), lease).await?;
         Ok::<Value, ObjectError>(json!({}))
     };
-    to_response(released.await)
+    json_response(released.await)
 }

@@ -15,15 +15,12 @@ use axum::body::to_bytes;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path, Request};
 use axum::http::StatusCode;
-use axum::response::Response;
 use axum::routing::{get, post, put};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use synod_api::etcd::service::Sender;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_client::{Embedded, NodeHandle, RequestError};
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::response::{JSON, respond};
 use synod_node::Identity;
 use synod_protocol::objects::{ObjectError, Objects};
 use synod_protocol::{Context, Protocol, Service, Sockets};
@@ -107,12 +104,5 @@ impl CoordinationApi {
 impl<B> ParsedRequest<B> {
     fn name(&self) -> &str {
         self.names.first().map_or("", String::as_str)
-    }
-}
-
-fn to_response(answer: Result<Value, ObjectError>) -> Response {
-    match answer {
-        Ok(answer) => respond(StatusCode::OK, JSON, format!("{answer}\n")),
-        Err(error) => error.into_response(),
     }
 }

@@ -8,10 +8,11 @@ use serde::Deserialize;
 use serde_json::json;
 use synod_base::LeaseId;
 use synod_client::Embedded;
+use synod_protocol::json_response;
 use synod_protocol::objects::ObjectError;
 use synod_tasks::{NewTask, Queue, TaskError};
 
-use super::{CoordinationApi, ParsedRequest, to_response};
+use super::{CoordinationApi, ParsedRequest};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,7 +54,7 @@ pub(super) async fn counts(State(api): State<CoordinationApi>, request: Request)
         let parsed: ParsedRequest<Nothing> = api.read(request).await?;
         Ok(json!(queue(&parsed)?.counts().await?))
     };
-    to_response(counts.await)
+    json_response(counts.await)
 }
 
 pub(super) async fn submit(State(api): State<CoordinationApi>, request: Request) -> Response {
@@ -72,7 +73,7 @@ pub(super) async fn submit(State(api): State<CoordinationApi>, request: Request)
         };
         Ok(json!({ "id": queue.submit(task).await? }))
     };
-    to_response(submitted.await)
+    json_response(submitted.await)
 }
 
 pub(super) async fn take(State(api): State<CoordinationApi>, request: Request) -> Response {
@@ -87,7 +88,7 @@ pub(super) async fn take(State(api): State<CoordinationApi>, request: Request) -
             None => json!({}),
         })
     };
-    to_response(taken.await)
+    json_response(taken.await)
 }
 
 pub(super) async fn end(State(api): State<CoordinationApi>, request: Request) -> Response {
@@ -101,7 +102,7 @@ pub(super) async fn end(State(api): State<CoordinationApi>, request: Request) ->
             false => Err(ObjectError::conflict("the task is no longer held by this lease")),
         }
     };
-    to_response(ended.await)
+    json_response(ended.await)
 }
 
 fn queue<B>(parsed: &ParsedRequest<B>) -> Result<Queue<Embedded>, TaskError> {

@@ -16,6 +16,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use percent_encoding::percent_decode_str;
 use synod_base::Revision;
 use synod_jobs::JobError;
 use synod_state::kv::KeyRange;
@@ -132,20 +133,9 @@ fn escaped(bytes: &[u8]) -> String {
 }
 
 fn unescape(text: &str) -> Option<Bytes> {
-    let digit = |byte: Option<&u8>| char::from(*byte?).to_digit(16);
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, behind)) = rest.split_first() {
-        rest = behind;
-        if byte == b'%' {
-            let value = digit(rest.first())? * 16 + digit(rest.get(1))?;
-            bytes.push(u8::try_from(value).expect("two digits of 16 fit a byte"));
-            rest = &rest[2..];
-        } else {
-            bytes.push(byte);
-        }
-    }
-    Some(bytes.into())
+    // The library would pass a malformed escape through.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    text.split('%').skip(1).all(is_escape).then(|| percent_decode_str(text).collect())
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use object_store::aws::AwsCredential;
 use object_store::client::HttpRequest;
 use ring::{digest, hmac};
+use synod_base::readable::hex;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 static DATE: HeaderName = HeaderName::from_static("x-amz-date");
@@ -66,10 +67,6 @@ pub(super) fn sign_again(
 
 fn sign(key: &[u8], text: &str) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn text(request: &HttpRequest, name: &HeaderName) -> String {

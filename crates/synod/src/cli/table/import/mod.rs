@@ -22,13 +22,13 @@ use futures_util::future::Either;
 use futures_util::{StreamExt, stream};
 use synod::client::Remote;
 use synod::tables::{Key, MAX_TXN_STEPS, Table, TableError, Tables, Txn};
+use synod_base::readable::counted;
 use tokio::sync::{RwLock, mpsc};
 
 use super::with_retries;
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
-use crate::cli::partitions::counted;
 pub use key_flag::resolve_key_flag;
 use rows::{Format, Row, Rows};
 

@@ -5,6 +5,7 @@ use std::io::Read;
 use bytes::Bytes;
 use clap::Args;
 use synod::tables::{Key, MAX_VALUE_BYTES};
+use synod_base::readable::counted;
 
 use super::csv;
 use super::encoding::Encoding;
