@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{GroupId, NodeId};
+use synod_client::Consistency;
 use synod_request::groups::{Call, CallError, ConsensusProtocol, LeaderCall, PartitionKind};
 use synod_request::rows::{
     Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, RowChunk, Span, Step,
@@ -22,7 +23,7 @@ use crate::restore::RestoredCatalog;
 use crate::table::{Handover, Partition, Scheme, Settings, Table};
 
 impl Router {
-    /// Without a protocol, the table gets that of the coordination group.
+    /// Its partitions start in the background. Without a protocol, it gets that of the coordination group.
     pub(super) async fn create(
         &self,
         name: &str,
@@ -31,7 +32,8 @@ impl Router {
     ) -> Result<(), TableError> {
         let roster = self.roster().await?;
         // Validate with a dry run first, because the survey starts group traffic between the nodes.
-        self.read_catalog().await?.catalog.create(name, settings, &roster.members)?;
+        let known = self.read_catalog().await?;
+        known.catalog.clone().create(name, settings, &roster.members)?;
         let protocol = protocol.unwrap_or(roster.protocol);
         self.check_support(name, protocol, &roster).await?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
@@ -39,19 +41,31 @@ impl Router {
         let highest = surveys.iter().map(|(_, survey)| survey.highest.0).max().unwrap_or(0);
         let is_redis = matches!(settings.scheme, Scheme::Slots(_));
         let kind = if is_redis { PartitionKind::REDIS } else { PartitionKind::ROWS };
-        let created = self.edit_records(|records, members| {
+        let created = self.edit_records_from(Some(known), |records, members| {
             records.catalog.ledger.last_number = records.catalog.ledger.last_number.max(highest);
             records.create(name, kind, settings, protocol, members)
         });
-        created.await.map(drop)
+        let (router, table) = (self.clone(), created.await?);
+        // If this fails, the reconciler completes it.
+        tokio::spawn(async move { router.finish_creation(&table, kind, protocol).await });
+        Ok(())
+    }
+
+    async fn finish_creation(
+        &self,
+        table: &Table,
+        kind: PartitionKind,
+        protocol: ConsensusProtocol,
+    ) -> Result<(), TableError> {
+        self.start_partitions(table, kind, protocol).await?;
+        self.update_catalog(|catalog| catalog.mark_bootstrapped(table)).await
     }
 
     /// Completes the table's pending creation, split or merge.
     pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
         let (table, kind, protocol) = self.read_definition(name).await?;
         if !table.is_founded {
-            self.start_partitions(&table, kind, protocol).await?;
-            return self.update_catalog(|catalog| catalog.mark_bootstrapped(&table)).await;
+            return self.finish_creation(&table, kind, protocol).await;
         }
         let Some(handover) = &table.handover else { return Ok(()) };
         if handover.is_split() {
@@ -105,15 +119,17 @@ impl Router {
         }
     }
 
+    /// Records the end of an operation that this node has seen in the catalog, so a local read is enough.
     pub(super) async fn update_catalog(
         &self,
         change: impl Fn(&mut Catalog),
     ) -> Result<(), TableError> {
-        let updated = self.edit(|catalog, _| {
-            change(catalog);
+        let known = self.read_records(Consistency::Serializable).await.ok();
+        let updated = self.edit_records_from(known, |records, _| {
+            change(&mut records.catalog);
             Ok(())
         });
-        updated.await.map(drop)
+        updated.await
     }
 
     /// Creates the initial replicas. An unreachable node later gets its replica from the leader.

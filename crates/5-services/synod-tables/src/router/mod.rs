@@ -111,12 +111,10 @@ impl Router {
                 return Ok(Reply::Done);
             }
             Ask::Create { table, settings } => {
-                self.create(&table, settings, None).await?;
-                table
+                return self.create(&table, settings, None).await.map(|()| Reply::Done);
             }
             Ask::CreateWith { table, settings, consensus } => {
-                self.create(&table, settings, Some(consensus)).await?;
-                table
+                return self.create(&table, settings, Some(consensus)).await.map(|()| Reply::Done);
             }
             Ask::Split { table, at } => {
                 self.edit(|catalog, _| catalog.split(&table, &at, true)).await?;

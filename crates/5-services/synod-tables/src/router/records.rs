@@ -191,9 +191,13 @@ impl Router {
     }
 
     pub(super) async fn read_catalog(&self) -> Result<Records, TableError> {
+        self.read_records(Consistency::Linearizable).await
+    }
+
+    pub(super) async fn read_records(&self, consistency: Consistency) -> Result<Records, TableError> {
         let all =
             RangeRequest { range: KeyRange::prefix(CATALOG_PREFIX), ..RangeRequest::default() };
-        let found = self.kv.range(all, Consistency::Linearizable).await;
+        let found = self.kv.range(all, consistency).await;
         Records::decode(found.map_err(|error| TableError::from(error).into_retryable())?.1.kvs)
     }
 
@@ -214,8 +218,21 @@ impl Router {
         &self,
         work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
+        self.edit_records_from(None, work).await
+    }
+
+    /// The first attempt uses `known`. That saves a linearizable read, which under load waits for the
+    /// followers' syncs. They must be recent enough to justify an error, or a result without a change.
+    pub(super) async fn edit_records_from<T>(
+        &self,
+        mut known: Option<Records>,
+        work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
+    ) -> Result<T, TableError> {
         for _ in 0..MAX_TRIES {
-            let old = self.read_catalog().await?;
+            let old = match known.take() {
+                Some(known) => known,
+                None => self.read_catalog().await?,
+            };
             let mut new = old.clone();
             let result = work(&mut new, &self.roster().await?.members)?;
             if new == old || self.kv.txn(old.change_to(new).into_txn()).await?.1.succeeded {

@@ -94,10 +94,11 @@ impl Router {
         topics: &[(PartitionKind, NewTopic)],
     ) -> Result<Vec<Result<(), TableError>>, TableError> {
         let view = self.roster().await?;
-        if !self.read_catalog().await?.catalog.tables.iter().any(Table::is_internal) {
+        let known = self.read_catalog().await?;
+        if !known.catalog.tables.iter().any(Table::is_internal) {
             self.check_topic_support(&view.members).await?;
         }
-        let edited = self.edit_records(|records, members| {
+        let edited = self.edit_records_from(Some(known), |records, members| {
             let create = |&(kind, ref new): &(PartitionKind, NewTopic)| {
                 let settings =
                     Settings { replicas: new.replicas, ..Scheme::Modulo(new.partitions).into() };
