@@ -40,7 +40,7 @@ pub(crate) struct FullDiskTransfer {
 impl Node {
     /// Whether the disk or the engine refuses writes now.
     pub(crate) fn is_full(&self) -> bool {
-        self.io.disk_full || self.state.engine_retry.is_some() || self.is_installing()
+        self.io.disk_full || self.state.engine_retry.is_some() || self.install_lacks_space()
     }
 
     /// What the quota counts: the key-value store, and this node's replicas of partitions.

@@ -332,12 +332,14 @@ impl Node {
         }
         self.groups.detector.on_frame(from);
         self.io.last_contact.insert(from, now);
-        if self.is_installing() {
+        if self.is_installing() && !matches!(frame, Frame::LeaseResponse { .. }) {
             return Ok(());
         }
         match frame {
             // The leader sends these again.
-            Frame::Consensus(body) | Frame::SnapshotChunk { body, .. }
+            Frame::SnapshotChunk { body, .. }
+                if body.len() > BYTES_WHILE_BEHIND && self.is_engine_behind() => {}
+            Frame::Consensus(body)
                 if body.len() > BYTES_WHILE_BEHIND
                     && from == self.consensus.view.leader
                     && self.is_engine_behind() => {}
@@ -355,7 +357,7 @@ impl Node {
                 self.on_snapshot_chunk(from, transfer, sequence, body);
             }
             Frame::SnapshotEnd { transfer, sequence, message } => {
-                self.on_snapshot_end(from, transfer, sequence, message)?;
+                self.on_snapshot_end(from, transfer, sequence, message);
             }
             Frame::SnapshotAck { transfer, next } => {
                 self.on_snapshot_ack(now, from, transfer, next);
@@ -426,14 +428,11 @@ impl Node {
         if self.io.stopped.is_none() {
             self.compare_clocks(now);
         }
-        if self.io.stopped.is_none() && self.is_installing() {
-            self.io.now = now;
-            self.groups.detector.forget_peers();
-            self.retry_install(now);
-            self.answer_overdue(now);
-        }
-        if self.io.stopped.is_none() && !self.is_installing() {
-            self.run(now, effects);
+        if self.io.stopped.is_none() {
+            match self.is_installing() {
+                true => self.run_while_installing(now),
+                false => self.run(now, effects),
+            }
             self.hold_until_membership_durable(now, effects);
         }
         if self.groups.is_in_use {
@@ -469,10 +468,10 @@ impl Node {
     /// When the node wants its next turn, if nothing happens before.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
-        if let Some(retry_at) = self.next_install_retry() {
-            return retry_at;
-        }
         let mut next = self.io.next_tick;
+        if self.is_installing() && !self.groups.is_busy() {
+            return self.groups.next_deadline().map_or(next, |deadline| deadline.min(next));
+        }
         let scrubs = self.state.kv.needs_scrub() && self.state.engine_retry.is_none();
         let reads = self.state.ranges.is_busy() || !self.state.hashes.is_empty();
         if self.state.hub.is_busy() || scrubs || reads || self.groups.is_busy() {
@@ -619,6 +618,7 @@ impl Node {
         let tokens = tokens.chain(self.take_overdue_hashes(end_of_time));
         let tokens = tokens.chain(self.take_overdue_ranges(end_of_time));
         let tokens = tokens.chain(self.take_held_tokens());
+        let tokens = tokens.chain(self.take_overdue_install_waiters(end_of_time));
         let tokens = tokens.chain(self.consensus.leader_transfers.drain(..).map(|m| m.token));
         for token in tokens.collect::<Vec<_>>() {
             self.reply(token, Err(RequestError::Stopped));

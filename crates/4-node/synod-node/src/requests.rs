@@ -86,10 +86,7 @@ impl Node {
             return self.reply(token, Err(RequestError::Stopped));
         }
         if self.is_installing() && request != Request::Status {
-            // Another member may have space and be able to serve it.
-            let is_write = matches!(request, Request::Write(_));
-            let error = if is_write { RequestError::DiskFull } else { RequestError::NoLeader };
-            return self.reply(token, Err(error));
+            return self.wait_for_install(now, token, request);
         }
         let deadline = now + self.config.timing.request_timeout;
         if let Err(error) = self.take_request(deadline, token, request) {
@@ -389,6 +386,9 @@ impl Node {
             if let Some(token) = read.token() {
                 self.reply(token, Err(self.no_quorum()));
             }
+        }
+        for token in self.take_overdue_install_waiters(now) {
+            self.reply(token, Err(RequestError::NoLeader));
         }
         for token in self.take_overdue_hashes(now) {
             self.reply(token, Err(RequestError::ReadTimedOut));

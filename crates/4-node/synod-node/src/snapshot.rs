@@ -188,13 +188,17 @@ pub fn stage(engine: &dyn Engine, body: Bytes) -> Result<(), StageError> {
         let value = input.bytes("snapshot value")?;
         batch.put(Space::Staging, staged_key(space, &key), value);
     }
-    engine.write(batch)?;
-    Ok(())
+    Ok(engine.write_without_waiting(batch)?)
 }
 
-/// Empties staging: a new transfer begins, or an old one is over.
+/// Deletes what an aborted transfer has staged. Unlike `Engine::clear`, it never waits for a flush.
 pub fn clear_staging(engine: &dyn Engine) -> Result<(), EngineError> {
-    engine.clear(Space::Staging)
+    let mut batch = WriteBatch::default();
+    engine.scan_keys(Space::Staging, &[], None, &mut |key| {
+        batch.delete(Space::Staging, Bytes::copy_from_slice(key));
+        ControlFlow::Continue(())
+    })?;
+    if batch.is_empty() { Ok(()) } else { engine.write_without_waiting(batch) }
 }
 
 /// The position of the staged state; `None` if it names none.
@@ -243,7 +247,7 @@ impl Installation {
             engine,
             RecoveryMarkers { installed: Some(self.position), ..RecoveryMarkers::default() },
         )?;
-        match clear_staging(engine) {
+        match engine.clear(Space::Staging) {
             // Installed all the same; the next transfer, or the next start, clears it.
             Err(EngineError::NoSpace(_)) => Ok(()),
             other => other,

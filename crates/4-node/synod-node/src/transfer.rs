@@ -4,14 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::{Instant, NodeId};
-use synod_state::auth::Auth;
-use synod_state::kv::Kv;
 use synod_storage::engine::EngineError;
 
 use crate::effects::StopReason;
 use crate::frame::Frame;
-use crate::meta::Applied;
-use crate::node::{FrameError, Node};
+use crate::node::Node;
 use crate::snapshot::{self, Incoming, Outgoing, StageError, Step};
 
 /// How long the log is retained for a follower that is installing a snapshot.
@@ -144,14 +141,14 @@ impl Node {
         self.send_frame(from, &Frame::SnapshotRefused { transfer });
     }
 
-    /// Installs a complete snapshot, then passes its message to consensus.
+    /// Starts to install a complete snapshot.
     pub(crate) fn on_snapshot_end(
         &mut self,
         from: NodeId,
         transfer: u64,
         sequence: u64,
         message: Bytes,
-    ) -> Result<(), FrameError> {
+    ) {
         let complete = self
             .consensus
             .incoming
@@ -161,50 +158,19 @@ impl Node {
             && self.io.free_bytes.is_some_and(|room| room < incoming.bytes)
         {
             // Check now: once the old state is cleared, the installation cannot be undone.
-            self.refuse_for_space(from, transfer);
-            return Ok(());
+            return self.refuse_for_space(from, transfer);
         }
         if complete.is_none() || !self.state.batch.is_empty() {
-            self.send_frame(from, &Frame::SnapshotRefused { transfer });
-            return Ok(());
+            return self.send_frame(from, &Frame::SnapshotRefused { transfer });
         }
         self.consensus.incoming = None;
-        let position = match snapshot::staged_position(&*self.state.engine) {
+        match snapshot::staged_position(&*self.state.engine) {
             Ok(Some(position)) if position.index > self.consensus.core.status().commit_index => {
-                position
+                self.install_snapshot(from, position, message);
             }
-            Ok(_) => {
-                self.send_frame(from, &Frame::SnapshotRefused { transfer });
-                return Ok(());
-            }
-            Err(error) => {
-                self.stop(StopReason::Storage(error.to_string()));
-                return Ok(());
-            }
-        };
-        self.install_snapshot(from, position, message)
-    }
-
-    /// Reloads the in-memory state from the engine.
-    pub(crate) fn reopen(&mut self) {
-        match Applied::load(&*self.state.engine) {
-            Ok(applied) => self.state.applied = applied,
-            Err(error) => return self.stop(StopReason::Storage(error.to_string())),
+            Ok(_) => self.send_frame(from, &Frame::SnapshotRefused { transfer }),
+            Err(error) => self.stop(StopReason::Storage(error.to_string())),
         }
-        match Kv::open(self.state.engine.clone()) {
-            Ok(kv) => {
-                self.state.kv = kv;
-                self.state.ranges.on_store_replaced();
-            }
-            Err(error) => return self.stop(StopReason::Storage(error.to_string())),
-        }
-        match Auth::open(&*self.state.engine) {
-            Ok(auth) => self.state.auth = auth,
-            Err(error) => return self.stop_on(error),
-        }
-        self.state.hub.on_store_replaced(self.state.kv.revision());
-        self.on_auth_changed();
-        self.consensus.members_changed = true;
     }
 
     fn take_step(&mut self, now: Instant, to: NodeId, step: Step) {

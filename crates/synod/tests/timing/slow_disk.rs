@@ -47,10 +47,16 @@ fn check_reads(count: usize) {
     let puts = Load::start(4, &endpoints);
     assert_fast_reads(&endpoints, "writes", || (0..6).for_each(|_| set()));
     assert!(puts.acknowledged(0) > 0);
-    assert_fast_reads(&endpoints, "the creation of a table", || {
+    assert_fast_reads(&endpoints, "the creation and removal of a table", || {
         run("table create users --partitions 2");
         run("table put users 1 Ann");
         set();
+        run("table remove users");
+    });
+    assert_fast_reads(&endpoints, "the creation and deletion of a topic", || {
+        run("topics create orders --partitions 2");
+        run("topics produce orders first");
+        run("topics delete orders");
     });
 }
 

@@ -30,6 +30,8 @@ pub struct FileId {
 /// Any thread may use it, but each owner has one writer. The executor calls [`FileStore::sync`].
 pub struct FileStore {
     pub(super) disk: Arc<dyn Disk>,
+    /// Held for a step of a repair, which updates a mark after its IO. Taken before `state`.
+    pub(super) repairing: Mutex<()>,
     state: Mutex<State>,
     /// Syncs are numbered from 1. The first counter changes only while `state` is locked.
     pub(super) started_sync: AtomicU64,
@@ -70,7 +72,8 @@ impl FileStore {
             state.damage.files.insert(id, Mark::default());
         }
         let state = Mutex::new(state);
-        Ok(Arc::new(FileStore { disk, state, started_sync: 0.into(), completed_sync: 0.into() }))
+        let (repairing, started_sync, completed_sync) = Default::default();
+        Ok(Arc::new(FileStore { disk, repairing, state, started_sync, completed_sync }))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -293,6 +296,11 @@ impl FileStore {
     /// Whether an owner has any.
     pub fn has_files(&self, owner: u64) -> bool {
         self.lock().files.range(ids_of(owner)).next().is_some()
+    }
+
+    /// Whether any of an owner's files waits for [`FileStore::sync`].
+    pub fn has_unsynced_files(&self, owner: u64) -> bool {
+        self.lock().unsynced.range(ids_of(owner)).next().is_some()
     }
 
     /// What an owner has written.

@@ -400,7 +400,7 @@ impl PartitionHost {
             Err(EngineError::Damaged(_)) => None,
             next => next?,
         };
-        if had_space(self.storage.engine.write(batch))? {
+        if had_space(self.storage.engine.write_without_waiting(batch))? {
             match next {
                 Some(next) => *from = next,
                 None => drop(self.garbage.pop_front()),

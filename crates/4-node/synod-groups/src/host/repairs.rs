@@ -7,7 +7,7 @@ use synod_consensus::new_core;
 use synod_request::groups::{CallError, CallResult, Outcome};
 use synod_request::repair::{FilePrefix, LogBounds, REPAIR_CHUNK_BYTES, RepairCall, Reset};
 use synod_storage::engine::{EngineError, WriteBatch};
-use synod_storage::files::{Contents, FileId};
+use synod_storage::files::{Contents, FileId, FileStore};
 use synod_storage::wal::LogRecord;
 
 use super::{PartitionHost, had_space};
@@ -15,44 +15,42 @@ use crate::effects::StopReason;
 use crate::partition::ApplyError;
 use crate::record::{StatePrefix, Tombstone};
 use crate::restore::{ReplicaRestore, RestoredGroup, first_id_at};
+use crate::work::Task;
 
 impl PartitionHost {
-    /// `None`: the answer follows the replica's next task.
+    /// `None`: the answer follows a task.
     pub(super) fn serve_repair(
         &mut self,
         id: ProposalId,
         group: GroupId,
         call: RepairCall,
     ) -> Result<Option<CallResult>, StopReason> {
-        let (files, prefix) = (self.storage.files.clone(), self.prefix_of(group));
-        let locate =
-            |number| prefix.map(|own| FileId { owner: own.0, number }).ok_or(CallError::NoReplica);
-        let read = |number, position, length: u32| {
-            let mut bytes = vec![0; length.min(REPAIR_CHUNK_BYTES) as usize];
-            files.read(locate(number)?, position, &mut bytes).map_err(call_error)?;
-            Ok::<_, CallError>(Bytes::from(bytes))
-        };
         Ok(Some(match call {
             RepairCall::Checksum { file, from: (position, checksum), length } => {
-                read(file, position, length).map(|bytes| {
-                    answer(&(position + bytes.len() as u64, crc32c_append(checksum, &bytes)))
-                })
+                return Ok(self.start_file_task(id, group, file, move |files, file| {
+                    let bytes = read(files, file, position, length)?;
+                    Ok(answer(&(position + bytes.len() as u64, crc32c_append(checksum, &bytes))))
+                }));
             }
             RepairCall::Read { file, position, length } => {
-                read(file, position, length).map(|bytes| answer(&bytes))
+                return Ok(self.start_file_task(id, group, file, move |files, file| {
+                    Ok(answer(&read(files, file, position, length)?))
+                }));
             }
             // A repair must not use up the disk's reserve.
             RepairCall::Patch { ref bytes, .. } if self.lacks_room() && !bytes.is_empty() => {
                 Err(CallError::DiskFull)
             }
-            RepairCall::Patch { file, from, to, bytes } => locate(file).and_then(|id| {
-                let matched = files.patch(id, (contents(from), contents(to)), &bytes);
-                Ok(answer(&matched.map_err(call_error)?))
-            }),
-            RepairCall::Finish { file } => locate(file).and_then(|id| {
-                let is_done = files.finish_repair(id).map_err(call_error)?;
-                Ok(if is_done { Outcome::Done } else { Outcome::InProgress })
-            }),
+            RepairCall::Patch { file, from, to, bytes } => {
+                return Ok(self.start_file_task(id, group, file, move |files, file| {
+                    Ok(answer(&files.patch(file, (contents(from), contents(to)), &bytes)?))
+                }));
+            }
+            RepairCall::Finish { file } => {
+                return Ok(self.start_file_task(id, group, file, |files, file| {
+                    Ok(if files.finish_repair(file)? { Outcome::Done } else { Outcome::InProgress })
+                }));
+            }
             RepairCall::Salvage(cursor) => match self.replicas.get_mut(&group) {
                 Some(replica) => {
                     replica.read_locally(id, cursor.to_query());
@@ -61,7 +59,7 @@ impl PartitionHost {
                 }
                 None => Err(CallError::NoReplica),
             },
-            RepairCall::Inspect => match (prefix, self.tombstones.get(&group)) {
+            RepairCall::Inspect => match (self.prefix_of(group), self.tombstones.get(&group)) {
                 (Some(_), _) => Ok(answer(&self.log_bounds(group))),
                 (None, Some(&Tombstone { index, vote })) => {
                     let (start, last) = (LogIndex(u64::MAX), LogStart { index, term: vote.term });
@@ -72,6 +70,27 @@ impl PartitionHost {
             RepairCall::CommitLog => self.commit_log(group),
             RepairCall::Reset(reset) => self.reset(group, reset)?,
         }))
+    }
+
+    /// Has a task run a step on one of the replica's files. Returns the answer only if there is no replica.
+    fn start_file_task(
+        &mut self,
+        id: ProposalId,
+        group: GroupId,
+        number: u64,
+        step: impl FnOnce(&FileStore, FileId) -> Result<Outcome, EngineError> + Send + 'static,
+    ) -> Option<CallResult> {
+        let Some(prefix) = self.prefix_of(group) else { return Some(Err(CallError::NoReplica)) };
+        let files = self.storage.files.clone();
+        let run = move || step(&files, FileId { owner: prefix.0, number }).map_err(call_error);
+        self.tasks.chunks.push(Task::of_chunk(group, run, move |host, _, result| {
+            // The files of a replaced replica say nothing about those of the new one.
+            let is_current = host.prefix_of(group) == Some(prefix);
+            host.answer_when_durable(id, if is_current { result } else { Err(CallError::Unknown) });
+            host.ready.insert(group);
+            Ok(())
+        }));
+        None
     }
 
     pub(super) fn log_bounds(&self, group: GroupId) -> LogBounds {
@@ -111,6 +130,10 @@ impl PartitionHost {
             (Some(old), None) if old.has_partition_work() || !self.is_log_durable(group) => {
                 return Ok(Ok(Outcome::InProgress));
             }
+            // `adapt` would sync them on the event loop.
+            (Some(old), None) if self.storage.files.has_unsynced_files(old.prefix.0) => {
+                return Ok(Ok(Outcome::InProgress));
+            }
             (Some(old), None) => (old.prefix, Ok(position)),
             (None, Some(commands)) => (StatePrefix(self.next_number()), Err(commands)),
             _ => return Ok(Err(CallError::Malformed)),
@@ -143,6 +166,12 @@ impl PartitionHost {
 
 pub(super) fn answer(result: &impl Wire) -> Outcome {
     Outcome::Answer(result.to_bytes())
+}
+
+fn read(files: &FileStore, file: FileId, position: u64, length: u32) -> Result<Bytes, EngineError> {
+    let mut bytes = vec![0; length.min(REPAIR_CHUNK_BYTES) as usize];
+    files.read(file, position, &mut bytes)?;
+    Ok(bytes.into())
 }
 
 fn contents((length, checksum): FilePrefix) -> Contents {

@@ -74,6 +74,7 @@ impl PartitionHost {
         let mut task = match task.0 {
             Work::Replica(task) => task,
             Work::Chunk { finish, .. } => return finish.expect("it has run")(self, now),
+            Work::Coordination { .. } => unreachable!("the node takes back its own tasks"),
         };
         let (group, prefix) = (task.0.group, task.0.record.prefix);
         match task.0.output.error.take() {

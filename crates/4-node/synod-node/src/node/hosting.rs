@@ -42,17 +42,23 @@ impl Node {
         self.groups.unwritten_bytes()
     }
 
-    /// Appends the partitions' tasks that are ready. Call it after a turn, pass the tasks to
+    /// Appends the tasks that are ready. Call it after a turn, pass the tasks to
     /// [`run_tasks`](crate::run_tasks) on any thread, and return each with [`Node::on_task_done`].
     pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
-        if self.groups.is_in_use && self.io.stopped.is_none() {
+        if self.io.stopped.is_some() {
+            return;
+        }
+        tasks.extend(self.take_install_task(now));
+        if self.groups.is_in_use {
             self.groups.take_tasks(now, tasks);
         }
     }
 
     /// Takes back a task that has run. Its results leave with the next turn.
-    pub fn on_task_done(&mut self, now: Instant, task: Task) {
-        if let Err(reason) = self.groups.on_task_done(now, task) {
+    pub fn on_task_done(&mut self, now: Instant, mut task: Task) {
+        if let Some(attempt) = task.take_coordination_result() {
+            self.on_install_attempt(now, attempt);
+        } else if let Err(reason) = self.groups.on_task_done(now, task) {
             self.stop(reason);
         }
     }

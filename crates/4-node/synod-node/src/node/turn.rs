@@ -62,6 +62,16 @@ impl Node {
         }
     }
 
+    /// Consensus gets no ticks, but their times still wake the partitions and the installation's retries.
+    pub(super) fn run_while_installing(&mut self, now: Instant) {
+        self.io.now = now;
+        if self.io.next_tick <= now {
+            self.io.next_tick = now + self.config.timing.tick;
+        }
+        self.groups.detector.forget_peers();
+        self.answer_overdue(now);
+    }
+
     fn tick(&mut self, now: Instant) {
         let mut ticks = 0;
         while self.io.next_tick <= now {

@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use crate::RequestError;
 use crate::frame::Frame;
+use crate::{RequestError, Response};
 use bytes::Bytes;
 use synod_base::NodeId;
 use synod_base::disk::Crash;
 use synod_base::limits::{LARGEST_REQUEST_BYTES, MAX_REQUEST_BYTES};
 use synod_storage::engine::{Engine, EngineRead, Space, WriteBatch};
 
+use crate::tests::groups::ALL;
 use crate::tests::world::World;
 use crate::tests::{get, put, seconds};
 
@@ -74,6 +75,32 @@ fn a_follower_that_needs_forgotten_entries_gets_the_state() {
     };
     assert_eq!(world.sent.iter().filter(ends).count(), 1);
     assert_eq!(keys_in(&world.hosts[&behind].engine, Space::Staging), 0);
+}
+
+#[test]
+fn a_slow_installation_delays_requests_for_keys_but_not_the_partitions() {
+    let (world, behind) = with_one_behind();
+    let mut world = world.with_groups(1);
+    let before = world.applied(behind);
+    world.hosts.get_mut(&behind).unwrap().tasks_stuck = true;
+    world.cut.clear();
+    world.until("the installation", |world| world.node(behind).is_installing());
+    assert_eq!(world.ask(behind, get("k0", false)), Err(RequestError::NoLeader));
+    assert_eq!(world.applied(behind), before);
+    assert!(!world.node(behind).status().disk_full);
+    // The partitions' heartbeats continue, and the node asks for the turns that send them.
+    assert!(ALL.iter().all(|peer| world.node(*peer).groups.has_replicas_on(behind)));
+    assert!(world.node(behind).next_deadline() <= world.now + Duration::from_millis(100));
+
+    let [read, write] = [get("k0", false), put("k1", "new")].map(|one| world.request(behind, one));
+    world.advance(seconds(1));
+    assert_eq!((world.reply(read), world.reply(write)), (None, None));
+    world.hosts.get_mut(&behind).unwrap().tasks_stuck = false;
+    assert!(
+        matches!(world.wait_for(read), Ok((_, Response::Range(found))) if found.kvs.len() == 1)
+    );
+    world.wait_for(write).unwrap();
+    catch_up(&mut world, behind);
 }
 
 #[test]

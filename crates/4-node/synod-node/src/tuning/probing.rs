@@ -91,7 +91,10 @@ impl Node {
     }
 
     fn takes_part_in_placement(&self) -> bool {
-        self.tuner.rules.leader_placement && !self.is_full() && !self.io.log_stuck
+        self.tuner.rules.leader_placement
+            && !self.is_full()
+            && !self.is_installing()
+            && !self.io.log_stuck
     }
 
     fn probe_frame(&self, sent_at: Instant, is_response: bool) -> Frame {

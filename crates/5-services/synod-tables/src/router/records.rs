@@ -194,7 +194,10 @@ impl Router {
         self.read_records(Consistency::Linearizable).await
     }
 
-    pub(super) async fn read_records(&self, consistency: Consistency) -> Result<Records, TableError> {
+    pub(super) async fn read_records(
+        &self,
+        consistency: Consistency,
+    ) -> Result<Records, TableError> {
         let all =
             RangeRequest { range: KeyRange::prefix(CATALOG_PREFIX), ..RangeRequest::default() };
         let found = self.kv.range(all, consistency).await;
