@@ -5,15 +5,15 @@ use std::ops::ControlFlow;
 use synod_base::disk::Crash;
 use synod_base::{GroupId, NodeId, Wire};
 use synod_request::groups::ConsensusProtocol::Raft;
-use synod_request::groups::{Call, Outcome, PartitionKind};
-use synod_request::repair::Quarantine;
+use synod_request::groups::{Call, CallError, Outcome, PartitionKind};
+use synod_request::repair::{Quarantine, RepairCall};
 use synod_request::rows::{Command, Span, Summary, Txn};
 use synod_storage::engine::{Engine, EngineRead, Space, WriteBatch};
 
-use crate::Request;
 use crate::tests::groups::{ALL, FIRST, write};
 use crate::tests::seconds;
 use crate::tests::world::World;
+use crate::{Request, Response};
 
 fn put(group: GroupId, key: u64) -> Call {
     write(group, &Command::Txn(Txn::default().put(key, vec![7; 10_000])))
@@ -49,6 +49,21 @@ fn quarantined(world: &mut World, node: NodeId) -> usize {
 
 fn rows(world: &mut World, node: NodeId) -> u64 {
     Summary::from_bytes(world.replicas(node)[0].summary.clone()).unwrap().rows
+}
+
+#[test]
+fn a_repair_reads_in_a_task_whose_result_does_not_count_once_the_replica_is_gone() {
+    let (mut world, node) = (with_one_row(), ALL[0]);
+    let call = RepairCall::Read { file: 1, position: 0, length: 1 };
+    let call = Call::Repair { group: FIRST, call };
+    assert_eq!(world.call(node, call.clone()), Err(CallError::UnreadableFile));
+    world.hosts.get_mut(&node).unwrap().tasks_stuck = true;
+    let read = world.request(node, Request::Groups { node, call });
+    world.call(node, Call::Remove(vec![(FIRST, None)])).unwrap();
+    assert_eq!(world.reply(read), None);
+    world.hosts.get_mut(&node).unwrap().tasks_stuck = false;
+    world.settle();
+    assert!(matches!(world.reply(read), Some(Ok((_, Response::Groups(Err(CallError::Unknown)))))));
 }
 
 #[test]
