@@ -90,7 +90,7 @@ impl Default for MemoryBudget {
     }
 }
 
-/// What has a share of the budget. The remaining 15 % are headroom for everything else.
+/// What has a share of the budget. The remaining 5 % are headroom for everything else.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemoryUse {
     BlockCache,
@@ -102,16 +102,19 @@ pub enum MemoryUse {
     RetainedLog,
     /// Requests that are being read, and responses that are not yet sent.
     Connections,
+    /// Frames that wait for a peer's socket, or for the node's loop.
+    Peers,
 }
 
 impl MemoryUse {
     /// In the order of declaration.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::BlockCache,
         Self::CellCache,
         Self::WriteBuffers,
         Self::RetainedLog,
         Self::Connections,
+        Self::Peers,
     ];
 
     /// The label in metrics.
@@ -122,6 +125,7 @@ impl MemoryUse {
             Self::WriteBuffers => "write_buffers",
             Self::RetainedLog => "retained_log",
             Self::Connections => "connections",
+            Self::Peers => "peers",
         }
     }
 
@@ -129,7 +133,7 @@ impl MemoryUse {
         let percent = match self {
             Self::BlockCache | Self::WriteBuffers => 15,
             Self::CellCache => 25,
-            Self::RetainedLog => 10,
+            Self::RetainedLog | Self::Peers => 10,
             Self::Connections => 20,
         };
         total_bytes / 100 * percent

@@ -24,7 +24,7 @@ fn poll(reserve: &mut Reserve) -> Option<Reservation> {
 #[test]
 fn the_shares_leave_headroom() {
     let megabytes = MemoryUse::ALL.map(|of| budget().limit_bytes(of) / 1_000_000);
-    assert_eq!(megabytes, [15, 25, 15, 10, 20]);
+    assert_eq!(megabytes, [15, 25, 15, 10, 20, 10]);
 }
 
 #[test]

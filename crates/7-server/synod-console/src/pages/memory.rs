@@ -16,6 +16,7 @@ pub(super) fn usage(memory: &MemoryBudget) -> Html {
         ("Write buffers", share(MemoryUse::WriteBuffers)),
         ("Retained log", share(MemoryUse::RetainedLog)),
         ("Connections", share(MemoryUse::Connections)),
+        ("Peers", share(MemoryUse::Peers)),
         ("Waiting requests", text(memory.waiting_count())),
         ("Refused requests", text(count(memory.refusal_count()))),
         ("Evicted connections", text(count(memory.eviction_count()))),

@@ -71,6 +71,7 @@ fn build() -> (NodeLoop, NodeHandle, VirtualDisk, watch::Sender<bool>) {
             Dialer::default(),
             Default::default(),
             peer_event,
+            Default::default(),
         ),
         inbox,
         peer_events,

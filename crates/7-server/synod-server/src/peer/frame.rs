@@ -30,11 +30,16 @@ pub(super) enum FrameReadError {
 
 /// Appends a frame with this body.
 pub(super) fn put_frame(out: &mut BytesMut, body: &[u8]) {
-    let length = u32::try_from(body.len()).expect("a frame's body is within its limit");
     out.reserve(FRAME_HEADER_BYTES + body.len());
+    put_header(out, body);
+    out.extend_from_slice(body);
+}
+
+/// Appends what precedes this body in its frame.
+pub(super) fn put_header(out: &mut BytesMut, body: &[u8]) {
+    let length = u32::try_from(body.len()).expect("a frame's body is within its limit");
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(&crc32c(body).to_le_bytes());
-    out.extend_from_slice(body);
 }
 
 /// Reads frames off a stream.
@@ -58,10 +63,7 @@ impl<S: AsyncRead + Unpin> FrameReader<S> {
             if let Some(body) = self.take_buffered()? {
                 return Ok(Some(body));
             }
-            // Room for what this read may bring, never for what a header declares.
-            if self.buffer.capacity() - self.buffer.len() < MIN_READ_BYTES {
-                self.buffer.reserve(READ_BYTES);
-            }
+            self.make_room();
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(FrameReadError::Torn) };
             }
@@ -81,6 +83,21 @@ impl<S: AsyncRead + Unpin> FrameReader<S> {
     /// The stream, to write to.
     pub(super) fn stream_mut(&mut self) -> &mut S {
         &mut self.stream
+    }
+
+    /// A long frame gets its whole buffer at once, so that it is not copied as it grows. A header alone
+    /// reserves nothing. `take_buffered` has checked the length.
+    fn make_room(&mut self) {
+        let held = self.buffer.len();
+        let spare = self.buffer.capacity() - held;
+        if held >= MIN_READ_BYTES {
+            let missing = FRAME_HEADER_BYTES + (&self.buffer[..]).get_u32_le() as usize - held;
+            if missing > spare {
+                self.buffer.reserve(READ_BYTES.max(missing + MIN_READ_BYTES));
+            }
+        } else if spare < MIN_READ_BYTES {
+            self.buffer.reserve(READ_BYTES);
+        }
     }
 
     fn take_buffered(&mut self) -> Result<Option<Bytes>, FrameReadError> {
@@ -143,6 +160,18 @@ mod tests {
         assert!(matches!(reader.next().await, Err(FrameReadError::Torn)));
         let mut reader = FrameReader::new(&good[..], 3);
         assert!(matches!(reader.next().await, Err(FrameReadError::TooLong { declared: 4, .. })));
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_long_frame_is_not_moved_while_it_arrives() {
+        let mut bytes = BytesMut::new();
+        put_frame(&mut bytes, &vec![7; 1 << 20]);
+        let (start, rest) = bytes.split_at(MIN_READ_BYTES);
+        let mut reader = FrameReader::new(start, 1 << 20);
+        assert!(matches!(reader.next().await, Err(FrameReadError::Torn)));
+        let address = reader.buffer[FRAME_HEADER_BYTES..].as_ptr();
+        *reader.stream_mut() = rest;
+        assert_eq!(reader.next().await.unwrap().unwrap().as_ptr(), address);
     }
 
     #[tokio::test(flavor = "current_thread")]

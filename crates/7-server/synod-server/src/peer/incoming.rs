@@ -5,14 +5,15 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use synod_base::NodeId;
+use synod_base::memory::MemoryGauge;
+use synod_base::{MemoryBudget, MemoryUse, NodeId};
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
 use synod_net::accept::{AcceptError, accept_peers};
 use synod_net::log_limit::LogLimit;
 use synod_net::tls::{Acceptor, Stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::PeerEvent;
@@ -39,6 +40,20 @@ impl Connection {
     }
 }
 
+/// Counts a received frame in its connection's window and in the memory budget, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct FramePermit {
+    _window: OwnedSemaphorePermit,
+    used: MemoryGauge,
+    bytes: u64,
+}
+
+impl Drop for FramePermit {
+    fn drop(&mut self) {
+        self.used.sub(self.bytes);
+    }
+}
+
 /// The peer port of one node. Cheap to clone; one `run` per socket.
 #[derive(Clone, Debug)]
 pub(crate) struct Listener {
@@ -53,6 +68,7 @@ struct Shared {
     /// The newest connection from each peer. It replaces an older one, which may be half-open.
     newest: Mutex<BTreeMap<NodeId, Arc<Connection>>>,
     slots: Arc<Semaphore>,
+    memory: MemoryBudget,
     alert_gossip: Arc<Gossip>,
     redis_gossip: Arc<Gossip>,
     kafka_gossip: Arc<Gossip>,
@@ -75,8 +91,9 @@ impl Listener {
         local: Local,
         directories: Arc<Directories>,
         events: mpsc::Sender<PeerEvent>,
+        memory: MemoryBudget,
     ) -> Self {
-        Self::with_hello_timeout(local, directories, events, HELLO_TIMEOUT)
+        Self::with_hello_timeout(local, directories, events, memory, HELLO_TIMEOUT)
     }
 
     /// Like [`Listener::new`], with a custom handshake timeout.
@@ -84,6 +101,7 @@ impl Listener {
         local: Local,
         directories: Arc<Directories>,
         events: mpsc::Sender<PeerEvent>,
+        memory: MemoryBudget,
         hello_timeout: Duration,
     ) -> Self {
         Listener {
@@ -91,6 +109,7 @@ impl Listener {
                 local,
                 directories,
                 events,
+                memory,
                 newest: Mutex::default(),
                 alert_gossip: Arc::default(),
                 redis_gossip: Arc::default(),
@@ -262,7 +281,8 @@ impl Shared {
         mut reader: FrameReader<Stream>,
         connection: &Arc<Connection>,
     ) -> Result<(), FrameReadError> {
-        let window = Arc::new(Semaphore::new(WINDOW_BYTES));
+        let window_bytes = (self.memory.limit_bytes(MemoryUse::Peers) / 8).min(MAX_WINDOW_BYTES);
+        let window = Arc::new(Semaphore::new(window_bytes as usize));
         loop {
             let body = tokio::select! {
                 () = connection.closed.notified() => return Ok(()),
@@ -271,13 +291,15 @@ impl Shared {
                     None => return Ok(()),
                 },
             };
-            let bytes = u32::try_from(body.len().max(MIN_FRAME_COST_BYTES))
-                .expect("a frame is within its limit");
+            let bytes = body.len().max(MIN_FRAME_COST_BYTES) as u64;
             let permit = tokio::select! {
                 () = connection.closed.notified() => return Ok(()),
-                permit = window.clone().acquire_many_owned(bytes) => permit,
+                permit = window.clone().acquire_many_owned(bytes.min(window_bytes) as u32) => permit,
             };
             let Ok(permit) = permit else { return Ok(()) };
+            let used = self.memory.gauge(MemoryUse::Peers).clone();
+            used.add(bytes);
+            let permit = FramePermit { _window: permit, used, bytes };
             let event = PeerEvent::Frame {
                 from: connection.from,
                 body,
@@ -336,7 +358,7 @@ pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_CONNECTIONS: usize = 128;
 
 /// Frames of one connection that wait for the node's loop, in bytes; then TCP slows the sender down.
-const WINDOW_BYTES: usize = 2 * MAX_PEER_FRAME_BYTES;
+const MAX_WINDOW_BYTES: u64 = 2 * MAX_PEER_FRAME_BYTES as u64;
 
 /// What a frame costs of the window at least.
 const MIN_FRAME_COST_BYTES: usize = 256;

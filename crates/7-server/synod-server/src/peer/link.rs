@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
-use synod_base::{Backoff, NodeId};
+use synod_base::{Backoff, MemoryBudget, NodeId};
 use synod_client::tls::reason_of_io;
 use synod_net::log_limit::LogLimit;
 use synod_net::tls::Stream;
@@ -32,6 +32,7 @@ use super::hello::{
     ExpectedDirectories, Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_ANSWER_BYTES,
 };
 use super::incoming::HELLO_TIMEOUT;
+use super::send_queue::SendQueue;
 use super::wire::{ReadState, Wire};
 
 /// Shared by the node's loop and the connection task.
@@ -59,8 +60,8 @@ struct LinkState {
     wire: Option<Wire>,
     /// Since when there is this connection.
     since: Option<std::time::Instant>,
-    /// Encoded frames that the socket has not taken. Starts within a frame only while connected.
-    unsent: BytesMut,
+    /// Starts within a frame only while connected.
+    unsent: SendQueue,
 }
 
 /// What became of a frame.
@@ -79,6 +80,7 @@ impl Link {
         own_url: &str,
         dialer: Dialer,
         directories: Arc<Directories>,
+        memory: MemoryBudget,
     ) -> Arc<Self> {
         Arc::new(Link {
             peer,
@@ -88,7 +90,7 @@ impl Link {
                 own_url: own_url.to_owned(),
                 wire: None,
                 since: None,
-                unsent: BytesMut::new(),
+                unsent: SendQueue::new(memory),
             }),
             stalled: Notify::new(),
             address_changed: Notify::new(),
@@ -131,14 +133,13 @@ impl Link {
     }
 
     /// Adds a frame; `flush` sends it.
-    pub(super) fn queue(&self, body: &Bytes) -> Queued {
+    pub(super) fn queue(&self, body: Bytes) -> Queued {
         let mut state = self.state();
-        let limit = if state.wire.is_some() { MAX_UNSENT_BYTES } else { MAX_EARLY_BYTES };
-        if body.len() > MAX_PEER_FRAME_BYTES || state.unsent.len() + body.len() > limit {
-            return Queued::Dropped;
-        }
-        put_frame(&mut state.unsent, body);
-        Queued::Yes
+        let limit = match state.wire {
+            Some(_) => MAX_PEER_FRAME_BYTES,
+            None => MAX_EARLY_BYTES.saturating_sub(state.unsent.size_bytes()),
+        };
+        if body.len() <= limit && state.unsent.push(body) { Queued::Yes } else { Queued::Dropped }
     }
 
     /// Hands the socket as much as it takes, without waiting.
@@ -152,10 +153,6 @@ impl Link {
             }
             drop(guard);
             self.stalled.notify_one();
-            return;
-        }
-        if state.unsent.capacity() > IDLE_BUFFER_BYTES {
-            state.unsent = BytesMut::new();
         }
     }
 
@@ -300,7 +297,7 @@ impl Link {
     fn detach(&self) {
         let mut state = self.state();
         state.wire = None;
-        state.unsent = BytesMut::new();
+        state.unsent.clear();
     }
 
     fn state(&self) -> MutexGuard<'_, LinkState> {
@@ -353,14 +350,8 @@ fn set_user_timeout(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Bytes that may wait for a slow connection: a few of the largest frames. More is dropped.
-const MAX_UNSENT_BYTES: usize = 4 * MAX_PEER_FRAME_BYTES;
-
 /// Bytes that may wait for the first connection, so that the first election need not be repeated.
 const MAX_EARLY_BYTES: usize = 256 * 1024;
-
-/// A larger buffer is given back when it is empty.
-const IDLE_BUFFER_BYTES: usize = 1024 * 1024;
 
 /// A connection that lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@
 //! which node it is.
 //!
 //! A frame's body belongs to `synod-node`. Nothing here trusts the other side: a length is checked
-//! before anything is allocated for it, memory grows with the bytes that came, a connection that does
+//! before anything is allocated for it, a header alone reserves no memory, a connection that does
 //! not say who it is in time is closed, and one bad frame ends its connection, never the node.
 
 mod auto_join;
@@ -25,6 +25,7 @@ mod join;
 mod link;
 mod probe;
 mod replace;
+mod send_queue;
 mod starting;
 mod transport;
 mod wire;
@@ -34,7 +35,7 @@ pub(crate) use dialer::Dialer;
 pub(crate) use directories::Directories;
 pub(crate) use gossip::{Gossip, GossipClient};
 pub(crate) use hello::{JoinAnswer, Local, Topic};
-pub(crate) use incoming::{Connection, HELLO_TIMEOUT, Listener};
+pub(crate) use incoming::{Connection, FramePermit, HELLO_TIMEOUT, Listener};
 pub(crate) use join::{check_founder, join_cluster, wait_for_founders};
 pub(crate) use probe::is_healthy;
 pub(crate) use replace::{Replacer, request_replacement};
@@ -45,13 +46,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::NodeId;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 
 /// What the peer port has for the node's loop.
 #[derive(Debug)]
 pub(crate) enum PeerEvent {
     /// A frame arrived. `permit` frees its connection's window when it is dropped.
-    Frame { from: NodeId, body: Bytes, connection: Arc<Connection>, permit: OwnedSemaphorePermit },
+    Frame { from: NodeId, body: Bytes, connection: Arc<Connection>, permit: FramePermit },
     /// A peer said hello and where it can be reached.
     Connected { from: NodeId, peer_url: String },
     /// Frames to this peer were lost, or cannot be sent.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use synod_base::ClusterId;
+use synod_base::{ClusterId, MemoryBudget, MemoryUse};
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
 use synod_node::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,6 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Port {
     address: String,
+    memory: MemoryBudget,
     events: mpsc::Receiver<PeerEvent>,
 }
 
@@ -33,8 +34,15 @@ async fn open_port(node: u64) -> Port {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap().to_string();
     let (sender, events) = mpsc::channel(64);
-    tokio::spawn(Listener::new(local(node), Default::default(), sender).run(socket, None));
-    Port { address, events }
+    let memory = MemoryBudget::default();
+    let listener = Listener::new(local(node), Default::default(), sender, memory.clone());
+    tokio::spawn(listener.run(socket, None));
+    Port { address, memory, events }
+}
+
+fn new_transport(events: mpsc::Sender<PeerEvent>) -> Transport {
+    let (dialer, directories, memory) = Default::default();
+    Transport::new(local(1), OWN_URL.into(), dialer, directories, events, memory)
 }
 
 impl Port {
@@ -44,10 +52,13 @@ impl Port {
 
     async fn expect_frames(&mut self, bodies: &[&[u8]]) {
         for expected in bodies {
-            let PeerEvent::Frame { from, body, .. } = self.event().await else { panic!() };
+            let PeerEvent::Frame { from, body, permit, .. } = self.event().await else { panic!() };
             assert_eq!(from, NodeId(1));
             assert!(body == *expected);
+            assert!(self.memory.used_bytes(MemoryUse::Peers) >= body.len() as u64);
+            drop(permit);
         }
+        assert_eq!(self.memory.used_bytes(MemoryUse::Peers), 0);
     }
 }
 
@@ -113,7 +124,7 @@ async fn a_connection_that_never_says_who_it_is_is_closed() {
     let (sender, _events) = mpsc::channel(64);
     let impatient = Duration::from_millis(20);
     tokio::spawn(
-        Listener::with_hello_timeout(local(2), Default::default(), sender, impatient)
+        Listener::with_hello_timeout(local(2), Default::default(), sender, Default::default(), impatient)
             .run(socket, None),
     );
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -169,7 +180,7 @@ async fn frames_sent_before_and_after_connecting_arrive_in_order() {
     let mut port = open_port(2).await;
     let (sender, mut events) = mpsc::channel(64);
     let mut transport =
-        Transport::new(local(1), OWN_URL.into(), Dialer::default(), Default::default(), sender);
+        new_transport(sender);
     let frame = |text: &'static str| (NodeId(2), Bytes::from_static(text.as_bytes()));
     assert_eq!(transport.send([frame("nowhere")].into_iter()), [NodeId(2)]);
     transport.learn(NodeId(2), &port.address);
@@ -187,7 +198,7 @@ async fn a_peer_that_is_gone_is_reported_and_dialled_again() {
     let mut port = open_port(2).await;
     let (sender, mut events) = mpsc::channel(64);
     let mut transport =
-        Transport::new(local(1), OWN_URL.into(), Dialer::default(), Default::default(), sender);
+        new_transport(sender);
     // Nobody listens at the discard port; then the member table says where the peer is.
     transport.learn(NodeId(2), "127.0.0.1:9");
     let event = timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
@@ -210,7 +221,7 @@ async fn a_peer_that_does_not_read_costs_a_bounded_buffer() {
     let address = socket.local_addr().unwrap().to_string();
     let (sender, _events) = mpsc::channel(64);
     let mut transport =
-        Transport::new(local(1), OWN_URL.into(), Dialer::default(), Default::default(), sender);
+        new_transport(sender);
     transport.learn(NodeId(2), &address);
     let (stream, _) = socket.accept().await.unwrap();
     let mut reader = FrameReader::new(stream, MAX_PEER_FRAME_BYTES);
@@ -371,7 +382,7 @@ async fn a_member_that_has_moved_is_found_where_it_says_it_is() {
         let (table, greeting) = (table.replace("h:", NOBODY), greeting.replace("h:", NOBODY));
         let (sender, mut events) = mpsc::channel(64);
         let mut transport =
-            Transport::new(local(1), OWN_URL.into(), Dialer::default(), Default::default(), sender);
+            new_transport(sender);
         let moved = Member { id: NodeId(2), peer_urls: vec![table], ..Member::default() };
         transport.add_members(std::slice::from_ref(&moved));
         transport.learn(NodeId(2), &greeting);
@@ -388,7 +399,7 @@ async fn a_node_that_has_moved_says_so_to_those_it_is_connected_to() {
     let mut port = open_port(2).await;
     let (sender, _events) = mpsc::channel(64);
     let mut transport =
-        Transport::new(local(1), OWN_URL.into(), Dialer::default(), Default::default(), sender);
+        new_transport(sender);
     transport.learn(NodeId(2), &port.address);
     let greeted_with = async |port: &mut Port| match port.event().await {
         PeerEvent::Connected { from: NodeId(1), peer_url } => peer_url,

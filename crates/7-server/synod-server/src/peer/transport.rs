@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::NodeId;
+use synod_base::{MemoryBudget, NodeId};
 use synod_node::Member;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -24,6 +24,7 @@ pub(crate) struct Transport {
     dialer: Dialer,
     directories: Arc<Directories>,
     events: mpsc::Sender<PeerEvent>,
+    memory: MemoryBudget,
     peers: BTreeMap<NodeId, Peer>,
     /// Peers with frames queued since the last flush.
     queued: Vec<NodeId>,
@@ -45,9 +46,10 @@ impl Transport {
         dialer: Dialer,
         directories: Arc<Directories>,
         events: mpsc::Sender<PeerEvent>,
+        memory: MemoryBudget,
     ) -> Self {
         let (peers, queued) = (BTreeMap::new(), Vec::new());
-        Transport { local, own_url, dialer, directories, events, peers, queued }
+        Transport { local, own_url, dialer, directories, events, memory, peers, queued }
     }
 
     /// Follows the member table: new members are dialled, moved ones redialled; all are told where this
@@ -96,7 +98,7 @@ impl Transport {
     pub(crate) fn send(&mut self, frames: impl Iterator<Item = (NodeId, Bytes)>) -> Vec<NodeId> {
         let mut lost = Vec::new();
         for (to, body) in frames {
-            let queued = self.peers.get(&to).map_or(Queued::Dropped, |p| p.link.queue(&body));
+            let queued = self.peers.get(&to).map_or(Queued::Dropped, |p| p.link.queue(body));
             let list = if queued == Queued::Yes { &mut self.queued } else { &mut lost };
             if !list.contains(&to) {
                 list.push(to);
@@ -126,7 +128,8 @@ impl Transport {
             peer.is_member |= is_member;
             return;
         }
-        let link = Link::new(id, url, &self.own_url, self.dialer.clone(), self.directories.clone());
+        let (dialer, directories) = (self.dialer.clone(), self.directories.clone());
+        let link = Link::new(id, url, &self.own_url, dialer, directories, self.memory.clone());
         let task = tokio::spawn(link.clone().run(self.local, self.events.clone()));
         self.peers.insert(id, Peer { link, task, is_member });
     }

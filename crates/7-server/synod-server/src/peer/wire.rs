@@ -3,10 +3,11 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
-use bytes::{Buf, BytesMut};
 use rustls::ClientConnection;
 use synod_net::tls::Stream;
 use tokio::net::TcpStream;
+
+use super::send_queue::SendQueue;
 
 /// A send-only connection to a peer.
 #[derive(Debug)]
@@ -45,10 +46,10 @@ impl Wire {
     }
 
     /// Takes as much of these bytes as the socket takes now; `WouldBlock` if some are left.
-    pub(super) fn send(&mut self, unsent: &mut BytesMut) -> io::Result<()> {
+    pub(super) fn send(&mut self, unsent: &mut SendQueue) -> io::Result<()> {
         let Some(tls) = &mut self.tls else {
-            while !unsent.is_empty() {
-                let written = self.socket.try_write(unsent)?;
+            while let Some(parts) = unsent.front() {
+                let written = self.socket.try_write_vectored(&parts)?;
                 unsent.advance(written);
             }
             return Ok(());
@@ -57,11 +58,9 @@ impl Wire {
             while tls.wants_write() {
                 tls.write_tls(&mut Socket(&self.socket))?;
             }
-            if unsent.is_empty() {
-                return Ok(());
-            }
+            let Some(parts) = unsent.front() else { return Ok(()) };
             // It takes a bounded piece at a time.
-            let taken = tls.writer().write(unsent)?;
+            let taken = tls.writer().write_vectored(&parts)?;
             unsent.advance(taken);
         }
     }
