@@ -28,7 +28,9 @@ pub trait Records: Default + Send + Sync + 'static {
 /// Follows a range until its last clone is dropped.
 #[derive(Debug)]
 pub struct Mirror<R> {
-    records: watch::Receiver<R>,
+    records: watch::Sender<R>,
+    /// The records already contain the events up to this revision (`skip_to`).
+    skipped_to: watch::Sender<Revision>,
     /// Separate from `records`: it advances with every write to the store, which must not wake readers.
     reached: watch::Receiver<Revision>,
     sync: Arc<SyncHandle>,
@@ -60,12 +62,15 @@ impl<R: Records> Mirror<R> {
             range: range.clone(),
             records: watch::Sender::new(records),
             reached: watch::Sender::new(revision),
+            skipped_to: watch::Sender::new(NOT_LOADED),
             progress_wanted: Arc::default(),
         };
-        let (records, reached) = (syncer.records.subscribe(), syncer.reached.subscribe());
+        let (records, reached) = (syncer.records.clone(), syncer.reached.subscribe());
         let progress_wanted = syncer.progress_wanted.clone();
+        let skipped_to = syncer.skipped_to.clone();
         let task = tokio::spawn(syncer.run());
-        Mirror { records, reached, sync: Arc::new(SyncHandle { range, progress_wanted, task }) }
+        let sync = Arc::new(SyncHandle { range, progress_wanted, task });
+        Mirror { records, skipped_to, reached, sync }
     }
 
     /// Calls `inspect` on the records. This blocks updates, so copy what is needed and return quickly.
@@ -75,15 +80,12 @@ impl<R: Records> Mirror<R> {
 
     /// Calls `inspect` now and after every change, until it returns `Some`. Cancel-safe.
     pub async fn wait_for<T>(&self, mut inspect: impl FnMut(&R) -> Option<T>) -> T {
-        let mut records = self.records.clone();
+        let mut records = self.records.subscribe();
         loop {
             if let Some(found) = inspect(&records.borrow_and_update()) {
                 return found;
             }
-            if records.changed().await.is_err() {
-                // Its runtime has ended: nothing changes any more.
-                return std::future::pending().await;
-            }
+            records.changed().await.expect("the mirror has a sender");
         }
     }
 
@@ -97,6 +99,17 @@ impl<R: Records> Mirror<R> {
     pub async fn catch_up<K: Kv>(&self, kv: &K) -> Result<(), ClientError> {
         let (header, _) = kv.get(self.sync.range.key.clone()).await?;
         self.reach(header.revision).await
+    }
+
+    /// Takes the state at `revision` from another source, if the watch has not got that far. `keys` must
+    /// include the whole range. Call it on the single-threaded runtime that opened the mirror.
+    #[doc(hidden)]
+    pub fn skip_to(&self, revision: Revision, keys: &[KeyValue]) {
+        if revision > *self.reached.borrow() && revision > *self.skipped_to.borrow() {
+            let own = keys.iter().filter(|kv| self.sync.range.contains(&kv.key));
+            self.records.send_replace(R::load(revision, own.cloned().collect()));
+            self.skipped_to.send_replace(revision);
+        }
     }
 
     async fn reach(&self, revision: Revision) -> Result<(), ClientError> {
@@ -114,8 +127,8 @@ impl<R: Records> Mirror<R> {
 
 impl<R> Clone for Mirror<R> {
     fn clone(&self) -> Self {
-        let Mirror { records, reached, sync } = self;
-        Mirror { records: records.clone(), reached: reached.clone(), sync: sync.clone() }
+        let Mirror { records, skipped_to, reached, sync } = self;
+        Mirror { records: records.clone(), skipped_to: skipped_to.clone(), reached: reached.clone(), sync: sync.clone() }
     }
 }
 
@@ -130,6 +143,7 @@ struct Syncer<K, R> {
     range: KeyRange,
     records: watch::Sender<R>,
     reached: watch::Sender<Revision>,
+    skipped_to: watch::Sender<Revision>,
     progress_wanted: Arc<Notify>,
 }
 
@@ -151,6 +165,7 @@ impl<K: Kv, R: Records> Syncer<K, R> {
             if let Ok((revision, keys)) = read(&self.kv, &self.range, consistency).await {
                 self.records.send_replace(R::load(revision, keys));
                 self.reached.send_replace(revision);
+                self.skipped_to.send_replace(NOT_LOADED);
                 return;
             }
             sleep(RETRY_DELAY).await;
@@ -162,7 +177,7 @@ impl<K: Kv, R: Records> Syncer<K, R> {
         let spec = WatchSpec { range: self.range.clone(), start_revision, ..WatchSpec::default() };
         let mut watcher = self.kv.watch(spec).await?;
         loop {
-            let batch = tokio::select! {
+            let mut batch = tokio::select! {
                 biased;
                 () = self.progress_wanted.notified() => {
                     watcher.request_progress().await;
@@ -170,6 +185,11 @@ impl<K: Kv, R: Records> Syncer<K, R> {
                 }
                 batch = watcher.next() => batch?,
             };
+            let skipped_to = *self.skipped_to.borrow();
+            if batch.events.last().is_some_and(|last| last.event.kv.mod_revision <= skipped_to) {
+                continue;
+            }
+            batch.events.retain(|one| one.event.kv.mod_revision > skipped_to);
             let last = batch.events.last().map(|last| last.event.kv.mod_revision);
             if last.is_some() {
                 self.records.send_modify(|records| {

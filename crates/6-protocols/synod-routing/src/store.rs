@@ -93,7 +93,7 @@ impl<K: Kv> RouteStore<K> {
 
     /// Follows the current version.
     pub async fn mirror(&self) -> Result<Mirror<CurrentRoutes>, ClientError> {
-        Mirror::open(&self.0, KeyRange::one(keys::ROUTES)).await
+        Mirror::open(&self.0, CurrentRoutes::range()).await
     }
 }
 
@@ -102,6 +102,11 @@ impl<K: Kv> RouteStore<K> {
 pub struct CurrentRoutes(Option<KeyValue>);
 
 impl CurrentRoutes {
+    /// The key of the record.
+    pub fn range() -> KeyRange {
+        KeyRange::one(keys::ROUTES)
+    }
+
     /// Decodes the record.
     pub fn version(&self) -> Result<Version, StoreError> {
         self.0.as_ref().map_or_else(|| Ok(Version::default()), decode)

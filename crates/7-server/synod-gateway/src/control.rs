@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
+use synod_base::Revision;
 use synod_client::mirror::Mirror;
 use synod_client::{Advice, ClientError, Kv, Session};
 use synod_registry::{Registry, RegistryError, Router, View};
+use synod_request::kv::KeyValue;
 use synod_routing::status::GatewayStatus;
 use synod_routing::store::{CurrentRoutes, RouteStore};
 use synod_routing::table::RouteTable;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use crate::state::State;
@@ -42,6 +45,24 @@ impl<K: Kv> Subscriptions<K> {
         let router = registry.router(None, &format!("gateway {name}")).await?;
         Ok(Subscriptions { router, services: registry.view().await?, routes })
     }
+}
+
+/// All keys of the registry and of the current routes, each time with their revision.
+pub type Snapshots = mpsc::Receiver<(Revision, Vec<KeyValue>)>;
+
+/// Never returns.
+pub(crate) async fn follow_snapshots(
+    state: &State,
+    routes: &Mirror<CurrentRoutes>,
+    snapshots: Option<Snapshots>,
+) {
+    if let Some(mut snapshots) = snapshots {
+        while let Some((revision, keys)) = snapshots.recv().await {
+            state.services.skip_to(revision, &keys);
+            routes.skip_to(revision, &keys);
+        }
+    }
+    std::future::pending().await
 }
 
 pub(crate) async fn follow_routes(

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::access_log::AccessLog;
 use crate::admin;
-use crate::control::{self, Subscriptions};
+use crate::control::{self, Snapshots, Subscriptions};
 use crate::downstream::{self, PortKind};
 use crate::metrics::Metrics;
 use crate::options::{GatewayOptions, Listeners};
@@ -40,6 +40,7 @@ pub struct Gateway {
     access_log: Option<AccessLog>,
     metrics: Arc<Metrics>,
     memory: Option<MemoryBudget>,
+    snapshots: Option<Snapshots>,
 }
 
 /// Why a gateway cannot start.
@@ -75,6 +76,7 @@ impl Gateway {
         Ok(Gateway {
             connector: Connector::new(&options)?,
             memory: None,
+            snapshots: None,
             options,
             listeners,
             access_log,
@@ -86,6 +88,13 @@ impl Gateway {
     #[must_use]
     pub fn with_memory(self, budget: &MemoryBudget) -> Gateway {
         Gateway { memory: Some(budget.new_account()), ..self }
+    }
+
+    /// Adds a source of instances and routes, which counts whenever it is ahead of the store. The gateway
+    /// must then run on a single-threaded runtime.
+    #[must_use]
+    pub fn with_snapshots(self, snapshots: Snapshots) -> Gateway {
+        Gateway { snapshots: Some(snapshots), ..self }
     }
 
     /// The requests of all routes together.
@@ -106,7 +115,7 @@ impl Gateway {
         on_ready: impl FnOnce(),
         stop: impl Future<Output = ()>,
     ) -> Result<(), GatewayError> {
-        let Gateway { options, listeners, connector, access_log, metrics, memory } = self;
+        let Gateway { options, listeners, connector, access_log, metrics, memory, snapshots } = self;
         let mut stop = pin!(stop);
         let Subscriptions { router, services, routes } = tokio::select! {
             opened = Box::pin(Subscriptions::open(&kv, &options.name)) => opened?,
@@ -136,6 +145,7 @@ impl Gateway {
                 served = Box::pin(serve(&state, listeners, stop)) => outcome = served,
                 () = control::follow_routes(&state, &routes, first) => {}
                 () = Box::pin(control::publish_status(&state, &kv, own_urls, &mut session)) => {}
+                () = control::follow_snapshots(&state, &routes, snapshots) => {}
                 () = control::release_unused(&state) => {}
             }
         };

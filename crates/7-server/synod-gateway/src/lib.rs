@@ -17,5 +17,6 @@ mod routes;
 mod state;
 mod upstream;
 
+pub use control::Snapshots;
 pub use gateway::{Gateway, GatewayError};
 pub use options::{GatewayOptions, Listeners};

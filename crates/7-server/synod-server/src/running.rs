@@ -316,6 +316,7 @@ impl Startup<'_> {
         let alerts =
             AlertState::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
         let shared = self.context(node, alerts.clone())?;
+        shared.extensions().insert(node.peers.clone());
         shared.extensions().insert(shared.broker.clone());
         shared.extensions().insert(shared.topics.clone());
         shared.extensions().insert(shared.file_service.clone());

@@ -6,4 +6,5 @@ mod replicas;
 mod stop_check;
 
 pub(crate) use node::{NodeHealth, Unhealthy};
+pub(crate) use replicas::cluster_view;
 pub(crate) use stop_check::StopCheck;

@@ -122,7 +122,7 @@ impl Replicas {
     }
 }
 
-pub(super) async fn cluster_view(handle: &NodeHandle) -> Option<ClusterView> {
+pub(crate) async fn cluster_view(handle: &NodeHandle) -> Option<ClusterView> {
     match call(handle, NodeId::NONE, Call::ClusterView).await.ok()? {
         Outcome::ClusterView(view) => Some(view),
         _ => None,

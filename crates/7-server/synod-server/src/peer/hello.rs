@@ -56,6 +56,8 @@ pub(super) enum Hello {
     Add { cluster_token: String, peer_urls: Vec<String> },
     /// Asks whether the node is healthy (`probe.rs`). If it is not, it closes the connection.
     Probe { cluster: ClusterId, to: NodeId },
+    /// Asks for the current services and routes (`registry.rs`).
+    Registry { cluster: ClusterId, to: NodeId },
 }
 
 /// What the dialled node answers.
@@ -128,6 +130,9 @@ impl Hello {
             Hello::Probe { cluster, to } => {
                 out.u8(55).u64(cluster.0).u64(to.0);
             }
+            Hello::Registry { cluster, to } => {
+                out.u8(56).u64(cluster.0).u64(to.0);
+            }
             Hello::Join => {
                 out.u8(1);
             }
@@ -168,6 +173,10 @@ impl Hello {
                 cluster: ClusterId(input.u64("cluster")?),
                 to: NodeId(input.u64("to")?),
             },
+            56 => Hello::Registry {
+                cluster: ClusterId(input.u64("cluster")?),
+                to: NodeId(input.u64("to")?),
+            },
             5 => Hello::Replace {
                 cluster: ClusterId(input.u64("cluster")?),
                 member: NodeId(input.u64("member")?),
@@ -199,6 +208,7 @@ impl Hello {
             Hello::Peer { cluster, .. }
             | Hello::Gossip { cluster, .. }
             | Hello::Probe { cluster, .. }
+            | Hello::Registry { cluster, .. }
             | Hello::Replace { cluster, .. }
                 if *cluster != local.cluster =>
             {
@@ -209,7 +219,7 @@ impl Hello {
             {
                 Err(HelloRefusal::OtherNode(local.node))
             }
-            Hello::Probe { to, .. } if *to != local.node => {
+            Hello::Probe { to, .. } | Hello::Registry { to, .. } if *to != local.node => {
                 Err(HelloRefusal::OtherNode(local.node))
             }
             _ => Ok(()),

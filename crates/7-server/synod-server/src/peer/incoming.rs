@@ -23,6 +23,7 @@ use super::error::ServeError;
 use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::gossip::Gossip;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
+use super::registry::encode_registry;
 use super::replace::Replacer;
 use crate::health::NodeHealth;
 
@@ -261,6 +262,15 @@ impl Shared {
                     && health.check_current().await.is_ok()
                 {
                     answer(reader, &HelloAnswer::Welcome).await?;
+                }
+                Ok(Session::Done)
+            }
+            Ok(Hello::Registry { .. }) => {
+                let kv = &self.replacer.get().ok_or(ServeError::NodeStopped)?.kv;
+                if let Some(frames) = Box::pin(encode_registry(kv)).await {
+                    answer(reader, &HelloAnswer::Welcome).await?;
+                    reader.stream_mut().write_all(&frames).await?;
+                    reader.stream_mut().flush().await?;
                 }
                 Ok(Session::Done)
             }

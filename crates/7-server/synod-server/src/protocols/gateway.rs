@@ -1,16 +1,24 @@
 //! A gateway inside a node. It runs on threads of its own, so its traffic does not delay consensus.
 
+use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use synod_client::Embedded;
-use synod_gateway::{Gateway, GatewayError, GatewayOptions, Listeners};
+use synod_gateway::{Gateway, GatewayError, GatewayOptions, Listeners, Snapshots};
 use synod_net::tls::IdentityFiles;
 use synod_protocol::{
     Context, Listener, Protocol, Service, SettingType, Sockets, declare_settings, setting_type,
 };
 use synod_routing::network::Network;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
+
+use super::PeerPort;
+use super::directory::fallen_behind;
+use crate::health::cluster_view;
+use crate::peer::fetch_registry;
 
 pub(super) const PROTOCOL: Protocol =
     Protocol { listeners: &[HTTP, TCP], settings: SETTINGS, start };
@@ -23,7 +31,8 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     }
     let listeners = Listeners { http, tcp, admin: Vec::new(), acceptor: context.acceptor.clone() };
     let gateway = Gateway::new(options(context)?, listeners).map_err(io::Error::other)?;
-    let gateway = gateway.with_memory(context.node.memory());
+    let (snapshots, polling) = poll_peers_while_behind(context)?;
+    let gateway = gateway.with_memory(context.node.memory()).with_snapshots(snapshots);
     context.apis.register("gateway", gateway.request_counters());
     context.metrics.with(|registry| gateway.register_metrics(registry));
     let (kv, mut stop) = (Embedded::new(context.node.clone()), context.stop.clone());
@@ -35,10 +44,40 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let (on_end, ended) = oneshot::channel();
     std::thread::Builder::new().name("gateway".into()).spawn(move || drop(on_end.send(run())))?;
     Ok(Service::default().with_task(async {
-        if let Ok(Err(error)) = ended.await {
+        let ended = tokio::select! {
+            ended = ended => ended,
+            never = polling => match never {},
+        };
+        if let Ok(Err(error)) = ended {
             tracing::error!("the gateway has stopped: {error}");
         }
     }))
+}
+
+/// Unlike the clients of DNS or xDS, those of a gateway cannot be sent to another node.
+fn poll_peers_while_behind(
+    context: &Context,
+) -> io::Result<(Snapshots, BoxFuture<'static, Infallible>)> {
+    let PeerPort { local, dialer, .. } = context.extensions().get::<PeerPort>()?;
+    let (node, router) = (context.node.clone(), context.tables.clone());
+    let (has_leader, (sender, snapshots)) = (context.has_leader.clone(), mpsc::channel(1));
+    let polling = async move {
+        let mut failures = 0;
+        loop {
+            fallen_behind(&router, &has_leader).await;
+            let mut peers = cluster_view(&node).await.map(|view| view.members).unwrap_or_default();
+            peers.retain(|member| member.id != local.node);
+            if let Some(peer) = peers.get(failures % peers.len().max(1)) {
+                match fetch_registry(&dialer, local, peer).await {
+                    // If the gateway is not reading yet, it gets a later one.
+                    Some(snapshot) => drop(sender.try_send(snapshot)),
+                    None => failures += 1,
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    Ok((snapshots, Box::pin(polling)))
 }
 
 fn options(context: &Context) -> io::Result<GatewayOptions> {
@@ -63,6 +102,8 @@ fn options(context: &Context) -> io::Result<GatewayOptions> {
         ..defaults
     })
 }
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const HTTP: Listener = Listener::new(
     "gateway",

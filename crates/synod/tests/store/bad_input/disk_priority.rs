@@ -86,10 +86,11 @@ fn a_full_follower_keeps_its_reserve_and_recovers_when_files_are_removed() {
 
 #[test]
 fn a_node_that_cannot_write_does_not_serve_its_outdated_state() {
-    let ports = Ports::claim(1);
-    let kafka = ports.address(0);
+    let ports = Ports::claim(2);
+    let (kafka, gateway) = (ports.address(0), ports.address(1));
     let own =
         ["--disk-reserve-bytes", "0", "--listen-dns", "127.0.0.1:0", "--listen-kafka", &kafka];
+    let own = [&own[..], &["--listen-gateway", &gateway]].concat();
     let nodes = [("n1", 900, &own[..0]), ("n2", 900, &own[..0]), ("n3", 160, &own[..])];
     let mounted = nodes.map(|(name, size, flags)| SmallDisk::mount_for(name, size, flags));
     let Some(mut disks) = Option::<Vec<_>>::from_iter(mounted) else { return };
@@ -103,6 +104,9 @@ fn a_node_that_cannot_write_does_not_serve_its_outdated_state() {
     let status = |path| http::get(&stuck.node.client(), path).map(|(status, _)| status);
     let serves = || [dns_code(&dns) == 0, has_metadata(&kafka), status(CATALOG) == Some(200)];
     assert_eq!(serves(), [true; 3]);
+    // The client port of a node stands in for an instance.
+    let register = format!("services register localhost {} --id a --tag gateway", stuck.node.client());
+    wait_for_gateway(&gateway, 404);
 
     let kv = runtime.block_on(async { remote(&[disks[0].node.client()]) });
     // Enough to use up the preallocated WAL.
@@ -118,8 +122,24 @@ fn a_node_that_cannot_write_does_not_serve_its_outdated_state() {
     assert_eq!((serves(), status(CATALOG)), ([false; 3], Some(503)));
     assert_eq!(status("/v1/catalog/service/web?stale"), Some(200));
     assert_eq!(status("/health?serializable=true&exclude=NOSPACE"), Some(200));
+    run(&disks[0], &register);
+    wait_for_gateway(&gateway, 200);
+    assert_eq!(serves(), [false; 3]);
     stuck.make_room();
     wait_for("the node to catch up", TIMEOUT, || (serves() == [true; 3]).then_some(()));
+    wait_for_gateway(&gateway, 200);
+    run(&disks[0], "services drain a --wait");
+    wait_for_gateway(&gateway, 503);
+}
+
+fn wait_for_gateway(address: &str, status: u16) {
+    wait_for(&format!("status {status} from the gateway"), TIMEOUT, || {
+        let (mut stream, mut start) = (TcpStream::connect(address).unwrap(), [0; 12]);
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        stream.read_exact(&mut start).unwrap();
+        start.ends_with(status.to_string().as_bytes()).then_some(())
+    });
 }
 
 fn run(disk: &SmallDisk, line: &str) {
