@@ -255,7 +255,7 @@ impl Cells {
     /// An upper estimate of the size of the cells that the engine has yet to get.
     #[must_use]
     pub fn unwritten_bytes(&self) -> usize {
-        self.buffered_bytes + self.flushing_bytes
+        self.fragments.len() + self.buffered_bytes + self.flushing_bytes
     }
 
     /// The number of patches that are completely in the engine.

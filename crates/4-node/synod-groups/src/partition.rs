@@ -238,6 +238,8 @@ pub struct LeaderInput {
     pub wall_clock_ms: u64,
     /// Calls that add data must fail.
     pub is_disk_full: bool,
+    /// A large call that adds data must fail if the entries of its batch would exceed this size.
+    pub room_bytes: u64,
     /// The same throughout a term.
     pub interrupt: Interrupt,
 }

@@ -91,6 +91,10 @@ impl Engine for TimedEngine {
         self.engine.verify(pace)
     }
 
+    fn set_coordination_reserve(&self, bytes: u64) {
+        self.engine.set_coordination_reserve(bytes);
+    }
+
     fn reclaim(&self, control: &ReclaimControl) -> Result<(), EngineError> {
         self.engine.reclaim(control)
     }

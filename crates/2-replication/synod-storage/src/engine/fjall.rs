@@ -154,7 +154,12 @@ impl Engine for FjallEngine {
     }
 
     fn working_bytes(&self) -> u64 {
-        self.trees().iter().map(|tree| tree.working_bytes()).sum::<u64>().min(MAX_WORKING_BYTES)
+        let usual: u64 = self.trees().iter().map(|tree| tree.working_bytes()).sum();
+        usual.min(MAX_WORKING_BYTES) + self.partitions.extra_working_bytes()
+    }
+
+    fn set_coordination_reserve(&self, bytes: u64) {
+        self.partitions.set_kept_bytes(bytes);
     }
 
     fn is_behind(&self, space: Space) -> bool {

@@ -213,7 +213,7 @@ pub trait Engine: EngineRead + Send + Sync {
     fn disk_bytes(&self) -> u64;
 
     /// The free disk space that its background work may need for the data that it already has. At
-    /// most [`MAX_WORKING_BYTES`].
+    /// most [`MAX_WORKING_BYTES`], except while a compaction rewrites more to free deleted data.
     fn working_bytes(&self) -> u64 {
         0
     }
@@ -222,6 +222,9 @@ pub trait Engine: EngineRead + Send + Sync {
     fn coordination_working_bytes(&self) -> u64 {
         0
     }
+
+    /// Compactions of partitions that start from now on leave this much of the disk free.
+    fn set_coordination_reserve(&self, _bytes: u64) {}
 
     /// Returns the space of deleted keys to the file system, as far as the free space allows. This
     /// may take long and may run beside all other calls. It is quick if nothing was deleted since

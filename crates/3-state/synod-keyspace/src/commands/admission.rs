@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_resp::commands::{self, GROWS, WRITE};
 
 use crate::db::Db;
-use crate::error::{DISK_FULL, Result, ensure};
+use crate::error::{DISK_FULL, Halt, Result, ensure};
 
 /// Checks all commands up front, so that a transaction does not run out of space halfway.
 pub(crate) fn admit_transaction(db: &mut Db, all: &[Vec<Bytes>]) -> Result<()> {
@@ -24,3 +24,18 @@ pub(super) fn check_writable(db: &Db, flags: u16) -> Result<()> {
     let is_safe = flags & WRITE == 0 || db.synced_replicas >= db.header.min_replicas;
     ensure(is_safe, "NOREPLICAS Not enough good replicas to write.")
 }
+
+/// The size of a change is known only after it has run. This fails the whole script or transaction, which
+/// is then rolled back.
+pub(super) fn check_change_fits(db: &Db) -> Result<()> {
+    if db.changed_bytes() + db.published_bytes > SMALL_CHANGE_BYTES
+        && (db.patch_bytes() + db.published_bytes) as u64 > db.room_bytes
+    {
+        let message = "OOM not enough disk space for this command; nothing was changed";
+        return Err(Halt::Exceeded(message.into()).into());
+    }
+    Ok(())
+}
+
+/// Such changes run until the disk counts as full. The headroom above the reserve covers a turn of them.
+pub(super) const SMALL_CHANGE_BYTES: usize = 1024 * 1024;

@@ -4,9 +4,9 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::commands::{self, ALL_PARTITIONS, READ, SCRIPT, Spec};
+use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, READ, SCRIPT, Spec};
 
-use super::admission::check_writable;
+use super::admission::{SMALL_CHANGE_BYTES, check_change_fits, check_writable};
 use super::args::{Args, Family, Handler};
 use super::{
     bitmaps, databases, dump, expiry, geo, hash_ttl, hashes, hyperloglog, keys, lcs, lists,
@@ -71,10 +71,13 @@ pub(super) fn run_spec(
             NEEDS_ALL_PARTITIONS,
         )?;
         merging::check_command(db, spec, words)?;
-        let reported = db.merging_writes.len();
+        let (reported, stored_bytes) = (db.merging_writes.len(), db.header.bytes);
         let reply = handler(db, &mut Args::new(spec, words))?;
         if db.merging_writes.len() > reported {
             merging::record_writes(db, reported)?;
+        }
+        if spec.is(GROWS) || db.header.bytes > stored_bytes + SMALL_CHANGE_BYTES as u64 {
+            check_change_fits(db)?;
         }
         if db.tracks_usage() && is_access(spec) {
             spec.keys_in(words).try_for_each(|name| db.record_access(name))?;

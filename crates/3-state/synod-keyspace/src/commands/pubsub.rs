@@ -7,6 +7,7 @@ use synod_resp::limits::{MAX_KEY_BYTES, MAX_MESSAGE_BYTES};
 use synod_resp::partition::Topic;
 use synod_resp::{Reply, glob};
 
+use super::admission::check_change_fits;
 use super::args::{Args, Family};
 use crate::db::Db;
 use crate::error::Result;
@@ -43,6 +44,10 @@ fn publish(db: &mut Db, args: &mut Args<'_>, is_shard: bool) -> Result<Reply> {
     db.renew_access_limit();
     let publication = Publication { is_shard, channel, text };
     let receivers = db.pubsub.receivers(&publication);
+    if receivers > 0 {
+        db.published_bytes += publication.channel.len() + publication.text.len();
+        check_change_fits(db)?;
+    }
     db.published.push(publication);
     Ok(receivers.into())
 }

@@ -51,6 +51,8 @@ pub(crate) struct Db {
     pub partition: u32,
     pub partitions: u32,
     pub is_full: bool,
+    /// The size of a patch that still fits on the disks.
+    pub room_bytes: u64,
     /// The number of followers guaranteed to have every acknowledged write.
     pub synced_replicas: u64,
     pub lent: BTreeMap<DbKey, TxnId>,
@@ -66,6 +68,8 @@ pub(crate) struct Db {
     /// The effects of the current command, announced when it ends.
     pub written: Vec<DbKey>,
     pub published: Vec<Publication>,
+    /// The size of those messages that have receivers, and so go into the log.
+    pub published_bytes: usize,
     /// Any key may have changed.
     pub all_keys_touched: bool,
     /// A database was flushed or swapped.
@@ -123,6 +127,7 @@ impl Db {
             partition: 0,
             partitions: 1,
             is_full: false,
+            room_bytes: u64::MAX,
             synced_replicas: 0,
             stats: CommandStats::default(),
             lent: BTreeMap::new(),
@@ -134,6 +139,7 @@ impl Db {
             lua: None,
             written: Vec::new(),
             published: Vec::new(),
+            published_bytes: 0,
             all_keys_touched: false,
             is_flushed: false,
             eviction: Eviction::default(),

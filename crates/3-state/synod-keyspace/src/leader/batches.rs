@@ -157,7 +157,7 @@ impl Leader {
     pub(super) fn publish_effects(&mut self) {
         let db = &mut self.db;
         db.end_command();
-        db.script_steps = 0;
+        (db.script_steps, db.published_bytes) = (0, 0);
         // A client that ignores its own writes must still be told about an expiry.
         let has_expired =
             std::mem::replace(&mut self.announced_expirations, db.expirations) != db.expirations;

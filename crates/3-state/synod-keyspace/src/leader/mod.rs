@@ -262,6 +262,11 @@ impl Leader {
         self.db.on_stored(patches);
     }
 
+    /// Large commands that add data fail if they would take the next patch beyond this size.
+    pub fn limit_patch(&mut self, bytes: u64) {
+        self.db.room_bytes = bytes;
+    }
+
     /// Sets how much memory the cached cells may take.
     pub fn limit_cache(&mut self, bytes: usize) {
         self.db.cache.budget_bytes = bytes.max(MIN_CACHE_BYTES);

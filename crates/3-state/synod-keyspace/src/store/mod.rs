@@ -86,7 +86,7 @@ impl Store {
     }
 
     fn edit(&mut self, key: &[u8], edit: Edit<'_>) -> Result<()> {
-        if self.patch.len() - self.command_start.1 > self.settings.change_bytes && self.has_limits {
+        if self.changed_bytes() > self.settings.change_bytes && self.has_limits {
             let limit = format!("{} MiB (max-change-bytes)", self.settings.change_bytes >> 20);
             return Err(exceeded(&format!(
                 "a command, script or transaction may change at most {limit}"
@@ -173,6 +173,11 @@ impl Store {
     /// Forces a patch when only the header has changed.
     pub fn mark_header_changed(&mut self) {
         Edit::Put(&self.header.to_bytes()).write(&[HEADER], &mut self.patch);
+    }
+
+    /// The part of the patch that the current command, script or transaction has written.
+    pub fn changed_bytes(&self) -> usize {
+        self.patch.len() - self.command_start.1
     }
 
     pub fn patch_bytes(&self) -> usize {

@@ -19,6 +19,7 @@ impl PartitionHost {
             cached_bytes += replica.status.cache_bytes;
             transfer_bytes += replica.status.transfer_bytes;
         }
+        self.space.executing_replicas = replicas;
         self.memory.gauge(MemoryUse::CellCache).set(cached_bytes);
         let connections = self.memory.gauge(MemoryUse::Connections);
         connections.add(transfer_bytes);

@@ -4,6 +4,7 @@
 //! against it, so that no burst can overrun it. Members with little room tell each other.
 //!
 //! - A leader rejects commands that add data unless it and a majority of its voters have room.
+//! - A Redis command is rolled back if its effect turns out to be larger than the room.
 //! - A follower stores entries a little longer, and then drops them. It keeps voting.
 //! - A group without room writes only deletions and needs its full followers for them, so they store those.
 //!
@@ -60,15 +61,25 @@ struct Budget {
     room_bytes: u64,
     /// Of commands and entries that the measurement did not include.
     accepted_bytes: u64,
+    /// The same without the calls since then, but with the entries that executing them has produced.
+    executed_bytes: u64,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Budget { room_bytes: u64::MAX, accepted_bytes: 0 }
+        Budget::new(u64::MAX, 0)
     }
 }
 
 impl Budget {
+    fn new(room_bytes: u64, accepted_bytes: u64) -> Self {
+        Budget { room_bytes, accepted_bytes, executed_bytes: accepted_bytes }
+    }
+
+    fn execution_room(self) -> u64 {
+        (self.room_bytes / DISK_COPIES).saturating_sub(self.executed_bytes)
+    }
+
     fn admission(self) -> Admission {
         match self.room_bytes {
             0 => Admission::Full,
@@ -86,16 +97,28 @@ pub(super) struct Space {
     peers: BTreeMap<NodeId, (Budget, Instant)>,
     /// The groups whose snapshot did not fit, and when another may be tried.
     failed_snapshots: BTreeMap<GroupId, Instant>,
+    /// The replicas whose leaders execute calls. They run in parallel, so each gets a part of the room.
+    pub executing_replicas: u64,
     next_report: Instant,
     next_truncation: Instant,
 }
 
 impl Space {
     pub fn charge(&mut self, bytes: usize) {
-        let peers = self.peers.values_mut().map(|(budget, _)| budget);
-        for budget in peers.chain([&mut self.writes, &mut self.replication]) {
-            budget.accepted_bytes += bytes as u64;
+        self.budgets().for_each(|budget| budget.accepted_bytes += bytes as u64);
+    }
+
+    /// Calls have produced entries of this size. Large calls were already charged.
+    pub fn on_executed(&mut self, bytes: u64) {
+        for budget in self.budgets() {
+            budget.executed_bytes += bytes;
+            budget.accepted_bytes = budget.accepted_bytes.max(budget.executed_bytes);
         }
+    }
+
+    fn budgets(&mut self) -> impl Iterator<Item = &mut Budget> {
+        let peers = self.peers.values_mut().map(|(budget, _)| budget);
+        peers.chain([&mut self.writes, &mut self.replication])
     }
 
     /// Whether a call adds data shows only when it is executed, so all large ones count.
@@ -119,8 +142,8 @@ impl PartitionHost {
     pub fn on_bulk_room(&mut self, room: BulkRoom) -> bool {
         let was_in_use = self.space.writes.accepted_bytes > 0;
         let accepted_bytes = self.accepted_bytes();
-        self.space.writes = Budget { room_bytes: room.write_bytes, accepted_bytes };
-        self.space.replication = Budget { room_bytes: room.replication_bytes, accepted_bytes };
+        self.space.writes = Budget::new(room.write_bytes, accepted_bytes);
+        self.space.replication = Budget::new(room.replication_bytes, accepted_bytes);
         self.space.next_report = Instant::ZERO;
         was_in_use || accepted_bytes > 0
     }
@@ -132,7 +155,7 @@ impl PartitionHost {
     }
 
     pub(super) fn on_peer_room(&mut self, now: Instant, from: NodeId, room_bytes: u64) {
-        let budget = Budget { room_bytes, accepted_bytes: self.accepted_bytes() };
+        let budget = Budget::new(room_bytes, self.accepted_bytes());
         self.space.peers.insert(from, (budget, now + self.config.timing.election_timeout()));
     }
 
@@ -173,6 +196,24 @@ impl PartitionHost {
             Some(replica) => self.admission_under(self.config.node, replica),
             None => Admission::Open,
         }
+    }
+
+    /// The size of the entries that fit on this node and on a majority of the group's voters.
+    pub(super) fn execution_room(&self, group: GroupId) -> u64 {
+        let mut room = self.space.replication.execution_room();
+        if !self.space.peers.is_empty()
+            && let Some(replica) = self.replicas.get(&group).filter(|own| own.is_leader())
+        {
+            let room_on = |node: &NodeId| match self.space.peers.get(node) {
+                Some((budget, _)) => budget.execution_room(),
+                None if self.peers.is_alive(*node) => u64::MAX,
+                None => 0,
+            };
+            let mut rooms = Vec::from_iter(replica.membership.voters.iter().map(room_on));
+            rooms.sort_unstable_by(|a, b| b.cmp(a));
+            room = room.min(rooms.get(rooms.len() / 2).copied().unwrap_or(0));
+        }
+        room / self.space.executing_replicas.max(1)
     }
 
     /// Whether a consensus message may be processed. If not, it counts as lost.
@@ -245,8 +286,8 @@ impl PartitionHost {
 /// A byte may be on disk this many times: in the WAL, a table and a compaction's output, with overhead.
 const DISK_COPIES: u64 = 4;
 
-/// More room than this outlasts what leaders have in flight.
-const REPORT_BELOW_BYTES: u64 = 1024 * 1024 * 1024;
+/// More room than this outlasts what leaders have in flight, and the largest Redis command.
+const REPORT_BELOW_BYTES: u64 = DISK_COPIES * 1024 * 1024 * 1024;
 
 const SMALL_CALL_BYTES: usize = 4096;
 

@@ -60,10 +60,11 @@ impl PartitionHost {
         let mut runnable = std::mem::take(&mut self.tasks.runnable);
         runnable.retain(|group| {
             let is_full = self.admission(*group) == Admission::Full;
+            let room_bytes = self.execution_room(*group);
             let Some(replica) = self.replicas.get_mut(group) else { return false };
             replica.limit_memory(self.memory_limits);
             let time_ms = (!self.awaits_time).then_some(self.wall_clock_ms);
-            tasks.extend(replica.start_task(now, time_ms, is_full).map(Task::of_replica));
+            tasks.extend(replica.start_task(now, time_ms, is_full, room_bytes).map(Task::of_replica));
             replica.wants_task() && !self.awaits_time
         });
         self.tasks.runnable = runnable;
@@ -94,6 +95,9 @@ impl PartitionHost {
             }
             None => self.tasks.without_space.remove(&prefix),
         };
+        if let Some(execution) = &task.0.output.execution {
+            self.space.on_executed(execution.entries.iter().map(|entry| entry.len() as u64).sum());
+        }
         self.out.answers.append(&mut task.0.output.answers);
         if let Some(capture) = task.0.input.capture.take() {
             self.keep_view(now, capture, group, &task.0.record)?;

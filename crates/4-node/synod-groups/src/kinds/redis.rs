@@ -84,6 +84,7 @@ impl Partition for RedisPartition {
         };
         let mut execution = Execution::default();
         leader.on_voters(voter_count);
+        leader.limit_patch(input.room_bytes);
         input.lost_nodes.into_iter().for_each(|node| leader.on_node_lost(node));
         for (id, call) in input.calls {
             if !leader.take(id, call) {

@@ -199,6 +199,10 @@ impl LeaderState {
         self.unproposed.front().map_or(0, Bytes::len)
     }
 
+    pub fn unproposed_bytes(&self) -> usize {
+        self.unproposed.iter().map(Bytes::len).sum()
+    }
+
     pub fn can_propose(&self, core: &dyn Core) -> bool {
         self.is_proposing() && core.proposal_room() >= MAX_ENTRY_BYTES
     }

@@ -63,11 +63,12 @@ impl Replica {
         now: Instant,
         wall_clock_ms: Option<u64>,
         is_full: bool,
+        room_bytes: u64,
     ) -> Option<ReplicaTask> {
         let needs_apply = self.needs_apply();
         let limit = self.apply_limit();
         self.apply_queue.fill(&mut self.machine.as_mut()?.input, limit);
-        let leader = wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full));
+        let leader = wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full, room_bytes));
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
         self.unapplied.on_task_started(&machine.input.entries);
@@ -145,6 +146,7 @@ impl Replica {
         now: Instant,
         wall_clock_ms: u64,
         is_disk_full: bool,
+        room_bytes: u64,
     ) -> Option<LeaderInput> {
         if !self.apply_queue.is_empty() || !self.wants_execution() {
             return None;
@@ -161,6 +163,7 @@ impl Replica {
             voter_count: self.membership.voters.len(),
             wall_clock_ms,
             is_disk_full,
+            room_bytes,
         })
     }
 

@@ -38,7 +38,8 @@ impl Replica {
     /// The size of the commands and entries that were accepted, and have not reached the partition.
     pub fn accepted_bytes(&self) -> u64 {
         let logged: u64 = self.unapplied.entries.iter().map(|(_, bytes)| bytes).sum();
-        logged + self.writes.queued_bytes as u64
+        let executed = self.leader.as_ref().map_or(0, |leader| leader.unproposed_bytes());
+        logged + (self.writes.queued_bytes + executed) as u64
     }
 
     /// Consumer groups are coordination: consumers must be able to commit offsets while topics are full.

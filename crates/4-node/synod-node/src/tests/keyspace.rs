@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Request, RequestToken, Response};
+use crate::{BulkRoom, Request, RequestToken, Response};
 use bytes::Bytes;
 use synod_base::NodeId;
 use synod_base::Wire;
@@ -247,4 +247,28 @@ fn a_replica_is_removed_after_its_running_task_and_stays_removed() {
     client.world.crash(ALL[0], Crash::KeepEverything);
     client.world.start(ALL[0]);
     assert_eq!(client.world.replicas(ALL[0]), []);
+}
+
+#[test]
+fn a_change_that_does_not_fit_on_the_leader_or_a_majority_is_rolled_back() {
+    let room = BulkRoom { write_bytes: 4_000_000, replication_bytes: 6_000_000 };
+    for short in [&ALL[..1], &ALL[1..]] {
+        let mut client = Client::new();
+        client.world.node_mut(ALL[2]).on_bulk_room(room);
+        client.world.advance(seconds(1));
+        assert_eq!(client.ask("eval return(redis.call('set','a',('x'):rep(2e6))) 0"), "+OK");
+        for node in short {
+            client.world.node_mut(*node).on_bulk_room(room);
+        }
+        client.world.advance(seconds(1));
+        for command in [
+            "copy a b",
+            "bitop not b a",
+            "eval for\ti=1,20\tdo\tredis.pcall('set','b',('x'):rep(1e5+i))end 0",
+        ] {
+            assert!(client.ask(command).starts_with("-OOM not enough disk space"), "{command}");
+            assert_eq!(client.ask("exists b"), ":0");
+        }
+        assert_eq!([client.ask("set b 1"), client.ask("del a")], ["+OK", ":1"]);
+    }
 }

@@ -147,6 +147,9 @@ impl DiskMonitor {
                 0 => self.below_reserve = false,
                 _ => self.set_levels(keys, bulk, wal),
             }
+            // Once keys are refused anyway, freeing deleted data is the way to let them resume.
+            let is_kept = self.reserve_bytes > 0 && !self.below_reserve;
+            engine.set_coordination_reserve(if is_kept { keys.kept_bytes } else { 0 });
         }
         self.changed()
     }

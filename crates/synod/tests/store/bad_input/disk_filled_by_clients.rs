@@ -89,6 +89,18 @@ fn redis_keys_fill_a_disk_and_flushall_frees_it() {
 }
 
 #[test]
+fn one_redis_command_does_not_enter_the_reserve() {
+    let Some((disks, ports)) = start(&[DISK_MIB]) else { return };
+    let mut redis = Client::connect(ports.number(0));
+    let mut set = |mib| redis.call(&[b"SET".to_vec(), b"k".to_vec(), vec![1; mib << 20]]);
+    assert_eq!(set(8), Reply::OK);
+    let refused = set(60);
+    assert!(matches!(&refused, Reply::Error(error) if error.starts_with(b"OOM")), "{refused:?}");
+    assert_eq!(redis.ask("STRLEN k"), Reply::Int(8 << 20));
+    assert!(disks[0].free_bytes() > RESERVE_BYTES && http::is_healthy(&disks[0].node.client()));
+}
+
+#[test]
 fn a_leader_with_a_large_disk_does_not_fill_the_disks_of_its_majority() {
     fill_with_redis_keys(&[DISK_MIB, DISK_MIB, 4 * DISK_MIB]);
 }

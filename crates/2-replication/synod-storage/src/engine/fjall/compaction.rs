@@ -60,7 +60,7 @@ impl Tree {
         let run = || loop {
             let before = self.version().id;
             let waits = expects_flushes && is_level_0_too_small(&self.version());
-            if waits || !self.has_room_for(self.compaction_bytes())? {
+            if waits || !self.claim_room(self.compaction_bytes())? {
                 return Ok(());
             }
             self.compact(leveled.clone())?;
@@ -75,7 +75,9 @@ impl Tree {
     }
 
     pub fn compact(&self, strategy: Arc<dyn CompactionStrategy>) -> Result<(), EngineError> {
-        self.run_job(|| self.lsm.compact(strategy, NO_SNAPSHOTS))?;
+        let result = self.run_job(|| self.lsm.compact(strategy, NO_SNAPSHOTS));
+        self.claimed_bytes.store(0, Relaxed);
+        result?;
         self.drop_unused_versions();
         Ok(())
     }
@@ -86,22 +88,44 @@ impl Tree {
         self.compaction_bytes() + 2 * self.version().memtable_bytes()
     }
 
+    /// What the running compaction may write beyond the working space.
+    pub fn extra_working_bytes(&self) -> u64 {
+        self.claimed_bytes.load(Relaxed).saturating_sub(self.compaction_bytes())
+    }
+
     /// The most that one leveled compaction writes in tables.
     fn compaction_bytes(&self) -> u64 {
         self.version().table_bytes().min(MAX_WORKING_BYTES / 2)
     }
 
     /// Whether tables of this size fit on the disk, with the blob files that their compaction may rewrite.
-    pub fn has_room_for(&self, table_bytes: u64) -> Result<bool, EngineError> {
+    /// If so, the space counts as taken until the next compaction ends.
+    pub fn claim_room(&self, table_bytes: u64) -> Result<bool, EngineError> {
         let Some(room) = self.room_bytes().checked_sub(table_bytes) else { return Ok(false) };
         let version = self.version();
-        Ok(version.stale_blob_bytes <= room || next_rewrite(&version)?.live_bytes <= room)
+        let blob_bytes = match version.stale_blob_bytes {
+            upper_bound if upper_bound <= room / 8 => upper_bound,
+            _ => next_rewrite(&version)?.live_bytes,
+        };
+        if blob_bytes <= room {
+            self.claimed_bytes.store(table_bytes + blob_bytes, Relaxed);
+        }
+        Ok(blob_bytes <= room)
     }
 
-    /// The free space above the reserve. If it is unknown, a failed write still detects a full disk.
+    pub fn set_kept_bytes(&self, bytes: u64) {
+        self.kept_bytes.store(bytes, Relaxed);
+    }
+
+    /// The free space that compactions may use.
     pub fn room_bytes(&self) -> u64 {
+        self.room_above(self.kept_bytes.load(Relaxed))
+    }
+
+    /// The free space above both this and the reserve. If it is unknown, a failed write detects a full disk.
+    pub fn room_above(&self, bytes: u64) -> u64 {
         let free = rustix::fs::statvfs(&self.path).map(|stat| stat.f_bavail * stat.f_frsize);
-        free.unwrap_or(u64::MAX).saturating_sub(self.options.reserve_bytes)
+        free.unwrap_or(u64::MAX).saturating_sub(self.options.reserve_bytes.max(bytes))
     }
 }
 

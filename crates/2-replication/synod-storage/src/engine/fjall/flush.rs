@@ -144,7 +144,7 @@ impl Tree {
         let (count, bytes) = (runs.iter().flatten())
             .fold((0, 0), |(count, bytes), table| (count + 1, bytes + uncompressed_bytes(table)));
         if (count >= 4 && bytes <= SMALL_LEVEL_BYTES)
-            || (runs.len() >= MERGE_AT_RUNS && bytes <= self.room_bytes())
+            || (runs.len() >= MERGE_AT_RUNS && bytes <= self.room_above(0))
         {
             // The next compaction meets the same error, and reports it.
             drop(self.run_job(|| self.lsm.compact(Arc::new(PullDown(0, 0)), NO_SNAPSHOTS)));

@@ -102,7 +102,7 @@ impl Tree {
             output_bytes = with_margin(self.live_table_bytes()?);
         }
         let may_continue =
-            || self.has_room_for(output_bytes).map(|fits| fits && !cancelled.load(Relaxed));
+            || self.claim_room(output_bytes).map(|fits| fits && !cancelled.load(Relaxed));
         // One level at a time, so that level 0 is soon free for new flushes.
         let is_used = |level: &u8| !self.version().levels[usize::from(*level)].is_empty();
         let mut levels = Vec::from_iter((0..LAST_LEVEL).filter(is_used).chain([LAST_LEVEL]));

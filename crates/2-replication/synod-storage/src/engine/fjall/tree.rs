@@ -55,6 +55,10 @@ pub(super) struct Tree {
     pub changed: Condvar,
     /// Since the last reclaim pass.
     pub deletes: AtomicU64,
+    /// Free space that compactions leave to the other tree.
+    pub kept_bytes: AtomicU64,
+    /// The most that the running compaction writes.
+    pub claimed_bytes: AtomicU64,
     /// A failed job may have left files behind.
     needs_cleanup: AtomicBool,
     is_closing: Arc<AtomicBool>,
@@ -87,6 +91,8 @@ impl OpenTree {
         let tree = Arc::new(Tree {
             current: Mutex::new((Arc::new(Version::newest(&lsm, None, descriptors)), seqno)),
             deletes: AtomicU64::new(lsm.tombstone_count()),
+            kept_bytes: AtomicU64::new(0),
+            claimed_bytes: AtomicU64::new(0),
             state: Mutex::new(State { flushes: Flushes::new(seqno), ..State::default() }),
             lsm,
             options,

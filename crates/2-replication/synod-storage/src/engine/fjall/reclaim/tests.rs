@@ -161,3 +161,31 @@ fn blob_files_with_few_live_values_are_rewritten_without_a_request() {
         assert!(stored == (key % 10 == 0).then(|| value(key).into()), "{key}");
     }
 }
+
+#[test]
+fn only_the_coordination_group_compacts_in_its_reserve() {
+    let folder = TempDir::new().unwrap();
+    let engine = open(&folder);
+    engine.set_coordination_reserve(u64::MAX);
+    for space in [Space::Data, Space::History] {
+        fill(&engine, space);
+        delete(&engine, space, |key| key % 4 != 0);
+    }
+    reclaim(&engine);
+    assert!(file_bytes(&engine, Space::History) < ALL_BYTES / 3);
+    assert!(file_bytes(&engine, Space::Data) > ALL_BYTES);
+    engine.set_coordination_reserve(0);
+    reclaim(&engine);
+    assert!(file_bytes(&engine, Space::Data) < ALL_BYTES / 3);
+}
+
+#[test]
+fn the_working_space_includes_a_large_compaction_until_it_ends() {
+    let folder = TempDir::new().unwrap();
+    let engine = open(&folder);
+    let _compacting = lock(&engine.partitions.compacting);
+    assert!(engine.partitions.claim_room(ALL_BYTES).unwrap());
+    assert_eq!(engine.working_bytes(), ALL_BYTES);
+    engine.partitions.compact(drop_dead_blob_files()).unwrap();
+    assert_eq!(engine.working_bytes(), 0);
+}
