@@ -44,6 +44,8 @@ const CATCH_UP_WATCHERS: usize = 16;
 /// How often quiet watches are looked for, at most.
 const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+const BURST_TIME: Duration = Duration::from_millis(100);
+
 type WatcherKey = (StreamId, i64);
 
 #[derive(Debug)]
@@ -52,7 +54,7 @@ struct Watcher {
     /// The cursor. Earlier events were delivered or not requested.
     next: Revision,
     next_progress: Instant,
-    /// Its next events are large, so it waits while the budget is overdrawn.
+    /// Its next events are large, so it waits while those are delayed.
     has_large_events: bool,
 }
 
@@ -86,6 +88,10 @@ pub struct WatchHub {
     memory: MemoryBudget,
     /// The sum over all streams.
     outstanding_bytes: usize,
+    /// Large deliveries that connections have yet to take. They count their copies only from then on. It
+    /// is reset at `burst_ends`, so that a stream that is never read does not block the others.
+    burst_bytes: usize,
+    burst_ends: Instant,
 }
 
 impl WatchHub {
@@ -187,6 +193,9 @@ impl WatchHub {
         kv: &Kv,
         out: &mut Vec<WatchDelivery>,
     ) -> Result<(), EngineError> {
+        if now >= self.burst_ends {
+            (self.burst_bytes, self.burst_ends) = (0, now + BURST_TIME);
+        }
         self.notify_synced(header, kv, out)?;
         self.catch_up(header, kv, out)?;
         self.report_progress(now, header, out);
@@ -301,11 +310,17 @@ impl WatchHub {
         let bytes = bytes.min(stream.outstanding_bytes);
         stream.outstanding_bytes -= bytes;
         self.outstanding_bytes -= bytes;
+        self.burst_bytes = self.burst_bytes.saturating_sub(bytes);
         self.memory.gauge(MemoryUse::Connections).sub(bytes as u64);
     }
 
     fn is_memory_short(&self) -> bool {
         self.outstanding_bytes as u64 > self.memory.limit_bytes(MemoryUse::Connections) / 4
+            || self.memory.is_overdrawn()
+    }
+
+    fn delays_large_events(&self) -> bool {
+        self.burst_bytes as u64 > self.memory.limit_bytes(MemoryUse::Connections) / 8
             || self.memory.is_overdrawn()
     }
 
@@ -318,7 +333,7 @@ impl WatchHub {
 
     fn can_catch_up(&self, key: WatcherKey) -> bool {
         self.has_room(key.0)
-            && !(self.memory.is_overdrawn() && self.watchers[&key].has_large_events)
+            && !(self.delays_large_events() && self.watchers[&key].has_large_events)
     }
 
     fn notify_synced(
@@ -380,7 +395,7 @@ impl WatchHub {
         kv: &Kv,
         out: &mut Vec<WatchDelivery>,
     ) -> Result<(), EngineError> {
-        let start = self.unsynced_cursor.take();
+        let start = self.unsynced_cursor;
         let after = self.unsynced.iter().filter(|key| start.is_none_or(|start| **key > start));
         let before = self.unsynced.iter().filter(|key| start.is_some_and(|start| **key <= start));
         let chosen: Vec<WatcherKey> = after
@@ -390,8 +405,8 @@ impl WatchHub {
             .copied()
             .collect();
         for key in chosen {
-            self.unsynced_cursor = Some(key);
-            if self.has_room(key.0) {
+            if self.can_catch_up(key) {
+                self.unsynced_cursor = Some(key);
                 self.catch_up_one(header, key, kv, out)?;
             }
         }
@@ -433,8 +448,9 @@ impl WatchHub {
                 }
             }
         };
+        let must_wait = self.delays_large_events() && are_large(&events);
         if let Some(watcher) = self.watchers.get_mut(&key) {
-            watcher.has_large_events = self.memory.is_overdrawn() && are_large(&events);
+            watcher.has_large_events = must_wait;
             if watcher.has_large_events {
                 return Ok(());
             }
@@ -522,6 +538,7 @@ impl WatchHub {
         if let Some(state) = self.streams.get_mut(&stream) {
             state.outstanding_bytes += bytes;
             self.outstanding_bytes += bytes;
+            self.burst_bytes += if bytes > LARGE_BYTES { bytes } else { 0 };
             self.memory.gauge(MemoryUse::Connections).add(bytes as u64);
         }
         out.push(WatchDelivery { stream, watch_id, header, kind, bytes });

@@ -390,3 +390,18 @@ fn large_events_wait_while_the_budget_is_overdrawn_and_small_ones_pass() {
     fixture.ask(WatchRequest::Close { stream: STREAM });
     assert_eq!(memory.used_bytes(MemoryUse::Connections), 0);
 }
+
+#[test]
+fn a_burst_of_large_events_waits_for_its_connections_but_not_for_ever() {
+    let mut fixture = Fixture::new();
+    fixture.hub.set_memory(MemoryBudget::new(100_000_000));
+    let written = fixture.put("a", vec![0; 1_000_000]).0;
+    for id in 1..=20 {
+        fixture.ask(WatchRequest::Create { stream: StreamId(id), spec: from(written, of("a")) });
+    }
+    assert_eq!(revisions(&fixture.run_until_idle(), 0).len(), 3);
+    fixture.ask(WatchRequest::Drained { stream: STREAM, bytes: 1_000_000 });
+    assert_eq!(revisions(&fixture.run_until_idle(), 0).len(), 1);
+    fixture.now = Instant::ZERO + BURST_TIME;
+    assert_eq!(revisions(&fixture.run_until_idle(), 0).len(), 3);
+}

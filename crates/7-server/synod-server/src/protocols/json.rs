@@ -183,6 +183,7 @@ impl Answers {
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             let frame = frame.map_err(|error| Status::unavailable(error.to_string()))?;
             match frame.into_data() {
+                Ok(data) if self.held.is_empty() => self.held = data.into(),
                 Ok(data) => self.held.extend_from_slice(&data),
                 Err(frame) => {
                     let trailers = frame.into_trailers().unwrap_or_default();

@@ -84,3 +84,22 @@ fn large_read_transactions_are_refused_at_the_limit() {
         (metric(node, "synod_memory_refusals_total") > 50).then_some(())
     });
 }
+
+#[test]
+fn a_burst_of_stalled_json_watchers_stays_within_the_budget() {
+    let mut cluster = Cluster::start_with(1, BUDGET);
+    let (address, node) = (cluster.endpoints(), &mut cluster.nodes[0]);
+    (0..8).for_each(|_| assert_eq!(put(&address, 'h'), Some(200)));
+    let body = r#"{"create_request":{"key":"YWFh","start_revision":1}}"#;
+    let request = format!(
+        "POST /v3/watch HTTP/1.1\r\nHost: {address}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let before = node.process().resident_bytes();
+    let _clients = [(); CLIENTS].map(|()| stalled_client(&address, request.as_bytes()));
+    wait_for("an eviction", 2 * TIMEOUT, || {
+        let grown_mib = node.process().resident_bytes().saturating_sub(before) >> 20;
+        assert!(grown_mib < 100, "the node has grown by {grown_mib} MiB");
+        (metric(node, "synod_memory_evictions_total") > 0).then_some(())
+    });
+}

@@ -20,7 +20,7 @@ use tonic::codegen::{Service, StdError, http};
 use tonic::server::NamedService;
 use tonic::{Code, Status};
 
-use super::large_range;
+use super::{large_range, watch_body};
 use crate::etcd::Rejection;
 
 /// Applies these checks to the requests of a service.
@@ -78,7 +78,7 @@ fn not_found() -> Response {
 }
 
 fn finish(response: Response) -> Response {
-    map_recursion_error(large_range::stream(response))
+    map_recursion_error(watch_body::stream(large_range::stream(response)))
 }
 
 /// Replaces the decoder's recursion error, which has another code and a long list of field names.

@@ -18,6 +18,7 @@ mod maintenance;
 mod message_limit;
 mod unary;
 mod watch;
+mod watch_body;
 
 use std::sync::Arc;
 

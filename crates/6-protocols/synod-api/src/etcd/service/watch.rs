@@ -4,8 +4,6 @@
 //! read from either, and the node's flow control window bounds its backlog. As in etcd, watches survive a
 //! client's half-close, and end with the stream.
 
-use std::pin::Pin;
-
 use futures_util::stream::{self, Stream, StreamExt};
 use synod_client::{NodeHandle, WatchStream};
 use synod_proto::etcdserverpb as pb;
@@ -17,6 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::EtcdService;
 use super::identity::{Sender, sender};
+use super::watch_body::WatchBody;
 use crate::etcd::Rejection;
 use crate::etcd::watch::{
     CreateRefused, forbidden_response, refused_response, watch_request, watch_response,
@@ -24,7 +23,7 @@ use crate::etcd::watch::{
 
 #[tonic::async_trait]
 impl Watch for EtcdService {
-    type WatchStream = Pin<Box<dyn Stream<Item = Result<pb::WatchResponse, Status>> + Send>>;
+    type WatchStream = stream::Empty<Result<pb::WatchResponse, Status>>;
 
     async fn watch(
         &self,
@@ -32,7 +31,9 @@ impl Watch for EtcdService {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let sender = sender(request.extensions());
         let responses = responses(self.node.clone(), sender, request.into_inner()).await?;
-        Ok(Response::new(Box::pin(responses)))
+        let mut response = Response::new(stream::empty());
+        response.extensions_mut().insert(WatchBody::new(responses.boxed()));
+        Ok(response)
     }
 }
 
