@@ -113,8 +113,8 @@ wire!(struct SnapshotChunk {
     group, transfer, sequence, term, applied, membership, pairs, is_last
 });
 
-pub(crate) fn start_frame(header: FrameHeader) -> Encoder {
-    let mut out = Encoder::with_capacity(256);
+pub(crate) fn start_frame(header: FrameHeader, message_bytes: usize) -> Encoder {
+    let mut out = Encoder::with_capacity(256 + message_bytes);
     header.put(out.u8(HOST_FRAME_TAG));
     Message::ChunkAck { transfer: VERSION_TRANSFER, next: Some(VERSION) }.put(&mut out);
     out
@@ -126,15 +126,32 @@ pub(crate) fn encode(
     messages: &mut Vec<(NodeId, Message)>,
 ) -> Vec<(NodeId, Bytes)> {
     let mut frames: Vec<(NodeId, Encoder)> = Vec::new();
-    for (to, message) in messages.drain(..) {
+    let mut rest = messages.drain(..);
+    while let Some((to, message)) = rest.next() {
         let open = frames.iter().position(|(peer, out)| *peer == to && out.len() < MAX_ENTRY_BYTES);
         let open = open.unwrap_or_else(|| {
-            frames.push((to, start_frame(header)));
+            let later = rest.as_slice().iter().filter(|one| one.0 == to).map(|one| &one.1);
+            let bytes = estimate_frame(std::iter::once(&message).chain(later));
+            frames.push((to, start_frame(header, bytes)));
             frames.len() - 1
         });
         message.put(&mut frames[open].1);
     }
     frames.into_iter().map(|(to, out)| (to, out.into_bytes())).collect()
+}
+
+/// The size of the messages that will share a frame, so that entries are not copied again as it grows.
+fn estimate_frame<'a>(mut messages: impl Iterator<Item = &'a Message>) -> usize {
+    let mut bytes = 0;
+    while bytes < MAX_ENTRY_BYTES
+        && let Some(message) = messages.next()
+    {
+        bytes += match message {
+            Message::Consensus { body, .. } => 16 + body.len(),
+            _ => 64,
+        };
+    }
+    bytes
 }
 
 pub(crate) fn decode(frame: Bytes) -> Result<Frame, DecodeError> {

@@ -318,7 +318,7 @@ impl PartitionHost {
         if self.next_heartbeat <= now {
             self.next_heartbeat = now + timing.tick * timing.heartbeat_ticks;
             let others = members.filter(|id| *id != me && frames.iter().all(|(to, _)| to != id));
-            send.extend(others.map(|to| (to, message::start_frame(header).into_bytes())));
+            send.extend(others.map(|to| (to, message::start_frame(header, 0).into_bytes())));
         }
         send.extend(frames);
         let is_pending = |group| self.pending_records.contains(group);
