@@ -128,7 +128,12 @@ impl<R: Records> Mirror<R> {
 impl<R> Clone for Mirror<R> {
     fn clone(&self) -> Self {
         let Mirror { records, skipped_to, reached, sync } = self;
-        Mirror { records: records.clone(), skipped_to: skipped_to.clone(), reached: reached.clone(), sync: sync.clone() }
+        Mirror {
+            records: records.clone(),
+            skipped_to: skipped_to.clone(),
+            reached: reached.clone(),
+            sync: sync.clone(),
+        }
     }
 }
 

@@ -115,7 +115,8 @@ impl Gateway {
         on_ready: impl FnOnce(),
         stop: impl Future<Output = ()>,
     ) -> Result<(), GatewayError> {
-        let Gateway { options, listeners, connector, access_log, metrics, memory, snapshots } = self;
+        let Gateway { options, listeners, connector, access_log, metrics, memory, snapshots } =
+            self;
         let mut stop = pin!(stop);
         let Subscriptions { router, services, routes } = tokio::select! {
             opened = Box::pin(Subscriptions::open(&kv, &options.name)) => opened?,

@@ -261,9 +261,16 @@ impl Startup<'_> {
         let (peer_event, peer_events) = mpsc::channel(PEER_EVENTS_WAITING);
         let peer_url = identity.peer_urls.first().cloned().unwrap_or_default();
         let local = Local { cluster: identity.cluster, node: identity.node };
-        let peers = Listener::new(local, directories.clone(), peer_event.clone(), self.memory.clone());
-        let mut transport =
-            Transport::new(local, peer_url, dialer.clone(), directories.clone(), peer_event, self.memory.clone());
+        let peers =
+            Listener::new(local, directories.clone(), peer_event.clone(), self.memory.clone());
+        let mut transport = Transport::new(
+            local,
+            peer_url,
+            dialer.clone(),
+            directories.clone(),
+            peer_event,
+            self.memory.clone(),
+        );
         for member in origin.known.iter().filter(|m| m.id != identity.node) {
             transport.learn(member.id, member.peer_urls.first().map_or("", String::as_str));
         }

@@ -64,7 +64,9 @@ impl PartitionHost {
             let Some(replica) = self.replicas.get_mut(group) else { return false };
             replica.limit_memory(self.memory_limits);
             let time_ms = (!self.awaits_time).then_some(self.wall_clock_ms);
-            tasks.extend(replica.start_task(now, time_ms, is_full, room_bytes).map(Task::of_replica));
+            tasks.extend(
+                replica.start_task(now, time_ms, is_full, room_bytes).map(Task::of_replica),
+            );
             replica.wants_task() && !self.awaits_time
         });
         self.tasks.runnable = runnable;

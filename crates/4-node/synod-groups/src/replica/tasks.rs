@@ -68,7 +68,8 @@ impl Replica {
         let needs_apply = self.needs_apply();
         let limit = self.apply_limit();
         self.apply_queue.fill(&mut self.machine.as_mut()?.input, limit);
-        let leader = wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full, room_bytes));
+        let leader =
+            wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full, room_bytes));
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
         self.unapplied.on_task_started(&machine.input.entries);

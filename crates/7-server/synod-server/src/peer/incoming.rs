@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use synod_base::limits::MAX_PEER_FRAME_BYTES;
 use synod_base::memory::MemoryGauge;
 use synod_base::{MemoryBudget, MemoryUse, NodeId};
-use synod_base::limits::MAX_PEER_FRAME_BYTES;
 use synod_net::accept::{AcceptError, accept_peers};
 use synod_net::log_limit::LogLimit;
 use synod_net::tls::{Acceptor, Stream};

@@ -169,7 +169,8 @@ mod tests {
 
     #[test]
     fn a_slow_peer_fills_the_share_and_blocks_neither_coordination_nor_another_peer() {
-        let (memory, frame) = (MemoryBudget::new(200_000_000), bulk(1_000_000 - FRAME_HEADER_BYTES));
+        let (memory, frame) =
+            (MemoryBudget::new(200_000_000), bulk(1_000_000 - FRAME_HEADER_BYTES));
         let _clients = memory.charge(200_000_000);
         let [mut slow, mut other] = [(); 2].map(|()| SendQueue::new(memory.clone()));
         while slow.push(frame.clone()) {}

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use synod_base::{ClusterId, MemoryBudget, MemoryUse};
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
+use synod_base::{ClusterId, MemoryBudget, MemoryUse};
 use synod_node::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -124,8 +124,14 @@ async fn a_connection_that_never_says_who_it_is_is_closed() {
     let (sender, _events) = mpsc::channel(64);
     let impatient = Duration::from_millis(20);
     tokio::spawn(
-        Listener::with_hello_timeout(local(2), Default::default(), sender, Default::default(), impatient)
-            .run(socket, None),
+        Listener::with_hello_timeout(
+            local(2),
+            Default::default(),
+            sender,
+            Default::default(),
+            impatient,
+        )
+        .run(socket, None),
     );
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(&[9, 0]).await.unwrap();
@@ -179,8 +185,7 @@ async fn a_newer_connection_of_a_peer_replaces_the_older() {
 async fn frames_sent_before_and_after_connecting_arrive_in_order() {
     let mut port = open_port(2).await;
     let (sender, mut events) = mpsc::channel(64);
-    let mut transport =
-        new_transport(sender);
+    let mut transport = new_transport(sender);
     let frame = |text: &'static str| (NodeId(2), Bytes::from_static(text.as_bytes()));
     assert_eq!(transport.send([frame("nowhere")].into_iter()), [NodeId(2)]);
     transport.learn(NodeId(2), &port.address);
@@ -197,8 +202,7 @@ async fn frames_sent_before_and_after_connecting_arrive_in_order() {
 async fn a_peer_that_is_gone_is_reported_and_dialled_again() {
     let mut port = open_port(2).await;
     let (sender, mut events) = mpsc::channel(64);
-    let mut transport =
-        new_transport(sender);
+    let mut transport = new_transport(sender);
     // Nobody listens at the discard port; then the member table says where the peer is.
     transport.learn(NodeId(2), "127.0.0.1:9");
     let event = timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
@@ -220,8 +224,7 @@ async fn a_peer_that_does_not_read_costs_a_bounded_buffer() {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap().to_string();
     let (sender, _events) = mpsc::channel(64);
-    let mut transport =
-        new_transport(sender);
+    let mut transport = new_transport(sender);
     transport.learn(NodeId(2), &address);
     let (stream, _) = socket.accept().await.unwrap();
     let mut reader = FrameReader::new(stream, MAX_PEER_FRAME_BYTES);
@@ -381,8 +384,7 @@ async fn a_member_that_has_moved_is_found_where_it_says_it_is() {
     for (table, greeting) in [("h:9", at_port.as_str()), (at_port.as_str(), "h:9")] {
         let (table, greeting) = (table.replace("h:", NOBODY), greeting.replace("h:", NOBODY));
         let (sender, mut events) = mpsc::channel(64);
-        let mut transport =
-            new_transport(sender);
+        let mut transport = new_transport(sender);
         let moved = Member { id: NodeId(2), peer_urls: vec![table], ..Member::default() };
         transport.add_members(std::slice::from_ref(&moved));
         transport.learn(NodeId(2), &greeting);
@@ -398,8 +400,7 @@ async fn a_member_that_has_moved_is_found_where_it_says_it_is() {
 async fn a_node_that_has_moved_says_so_to_those_it_is_connected_to() {
     let mut port = open_port(2).await;
     let (sender, _events) = mpsc::channel(64);
-    let mut transport =
-        new_transport(sender);
+    let mut transport = new_transport(sender);
     transport.learn(NodeId(2), &port.address);
     let greeted_with = async |port: &mut Port| match port.event().await {
         PeerEvent::Connected { from: NodeId(1), peer_url } => peer_url,

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use crate::common::{PATIENCE, get, http_get, kv_client, lone_server, put};
 use synod_api::etcd::API_VERSION;
-use synod_base::Encoder;
 use synod_base::checksum::crc32c;
+use synod_base::{Encoder, Revision};
+use synod_client::mirror::{Mirror, Records};
 use synod_proto::etcdserverpb::kv_client::KvClient;
 use synod_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_proto::etcdserverpb::{AlarmRequest, CompactionRequest, RangeRequest};
+use synod_request::kv::{Event, KeyRange, KeyValue};
 use synod_server::{FolderError, KeepHistory, Server, ServerError, ServerOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -293,4 +295,36 @@ fn what_is_taken_or_does_not_fit_is_refused_by_name() {
     options.listen_peer = vec!["0.0.0.0:0".into()];
     let refused = Server::start(options);
     assert!(matches!(refused, Err(ServerError::Options(_))), "{refused:?}");
+}
+
+#[tokio::test]
+async fn a_mirror_that_has_skipped_ahead_never_goes_back() {
+    #[derive(Default)]
+    struct Values(Vec<bytes::Bytes>);
+    impl Records for Values {
+        fn load(_: Revision, keys: Vec<KeyValue>) -> Self {
+            Values(keys.into_iter().map(|kv| kv.value).collect())
+        }
+        fn apply(&mut self, event: Event) {
+            self.0.push(event.kv.value);
+        }
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let server = lone_server(dir.path());
+    let (mut kv, local) =
+        (kv_client(&server).await, synod_client::Embedded::new(server.node().clone()));
+    let mirror = Mirror::<Values>::open(&local, KeyRange::one("a")).await.unwrap();
+    let now = synod_client::Kv::get(&local, "a").await.unwrap().0.revision;
+    let keys = ["a", "b"].map(|key| KeyValue {
+        key: key.into(),
+        value: "2".into(),
+        ..KeyValue::default()
+    });
+    mirror.skip_to(now.next().next(), &keys);
+    mirror.skip_to(now.next(), &[]);
+    for value in ["1", "2", "3"] {
+        put(&mut kv, "a", value).await;
+    }
+    mirror.catch_up(&local).await.unwrap();
+    assert_eq!(mirror.read(|values| values.0.clone()), ["2", "3"]);
 }

@@ -105,7 +105,8 @@ fn a_node_that_cannot_write_does_not_serve_its_outdated_state() {
     let serves = || [dns_code(&dns) == 0, has_metadata(&kafka), status(CATALOG) == Some(200)];
     assert_eq!(serves(), [true; 3]);
     // The client port of a node stands in for an instance.
-    let register = format!("services register localhost {} --id a --tag gateway", stuck.node.client());
+    let register =
+        format!("services register localhost {} --id a --tag gateway", stuck.node.client());
     wait_for_gateway(&gateway, 404);
 
     let kv = runtime.block_on(async { remote(&[disks[0].node.client()]) });
