@@ -11,6 +11,7 @@ pub mod html;
 pub mod http_client;
 pub mod listen;
 pub mod log_limit;
+pub mod metrics;
 pub mod origin;
 pub mod port;
 pub mod preconditions;

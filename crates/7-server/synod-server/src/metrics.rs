@@ -4,17 +4,18 @@
 mod calls;
 mod etcd;
 mod format;
+mod status;
 
 use std::fmt;
 use std::time::Duration;
 
-use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use synod_base::ConsensusProtocol;
+use synod_net::metrics::AddMetric;
 use synod_node::{Header, NodeStatus};
 use synod_protocol::{ApiMetrics, MetricRegistry};
 
@@ -22,6 +23,7 @@ use crate::node_loop::RequestKind;
 pub(crate) use calls::CallMetrics;
 pub(crate) use etcd::{EtcdMetrics, PeerMetrics};
 pub(crate) use format::Format;
+use status::StatusGauges;
 
 /// All metrics of one server.
 pub(crate) struct Metrics {
@@ -61,7 +63,8 @@ pub(crate) struct Metrics {
     /// Calls of gRPC, by the names of Go's servers.
     pub(crate) calls: CallMetrics,
     pub(crate) apis: ApiMetrics,
-    gauges: NodeGauges,
+    gauges: StatusGauges,
+    memory_bytes: Gauge,
 }
 
 /// One kind of request.
@@ -71,48 +74,25 @@ struct RequestMetrics {
     failed: Counter,
 }
 
-/// Read off the node when somebody looks.
-#[derive(Default)]
-struct NodeGauges {
-    revision: Gauge,
-    compact_revision: Gauge,
-    term: Gauge,
-    commit_index: Gauge,
-    applied_index: Gauge,
-    keys: Gauge,
-    disk_bytes: Gauge,
-    disk_full: Gauge,
-    has_leader: Gauge,
-    is_leader: Gauge,
-    memory_bytes: Gauge,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct KindLabel {
-    kind: &'static str,
-}
+type Labels = [(&'static str, &'static str); 1];
 
 impl Metrics {
     /// All at zero.
     pub(crate) fn new() -> Self {
         let mut registry = Registry::default();
         let seconds =
-            Family::<KindLabel, Histogram>::new_with_constructor(|| Histogram::new(LATENCIES));
-        let failed = Family::<KindLabel, Counter>::default();
+            Family::<Labels, Histogram>::new_with_constructor(|| Histogram::new(LATENCIES));
+        let failed: Family<Labels, Counter> =
+            registry.add("synod_requests_failed", "Requests that returned an error");
         registry.register(
             "synod_request_seconds",
             "Time from when the node queues a request until it responds, in seconds, by kind of \
              request",
             seconds.clone(),
         );
-        registry.register(
-            "synod_requests_failed",
-            "Requests that returned an error",
-            failed.clone(),
-        );
         let requests = RequestKind::ALL
             .iter()
-            .map(|kind| KindLabel { kind: kind.name() })
+            .map(|kind| [("kind", kind.name())])
             .map(|label| RequestMetrics {
                 seconds: seconds.get_or_create(&label).clone(),
                 failed: failed.get_or_create(&label).clone(),
@@ -124,79 +104,52 @@ impl Metrics {
             "Time to append and sync one batch of WAL records, in seconds",
             log_write_seconds.clone(),
         );
-        let mut counter = |name: &str, help: &str| {
-            let counter = Counter::default();
-            registry.register(name, help, counter.clone());
-            counter
-        };
-        let log_records =
-            counter("synod_log_records", "Records written to the write-ahead log (WAL)");
-        let turns = counter("synod_loop_turns", "Iterations of the node's event loop");
-        let proposals = counter("synod_proposals", "Requests that change state");
-        let peer_frames_received =
-            counter("synod_peer_frames_received", "Frames received from peers");
-        let peer_frames_sent = counter("synod_peer_frames_sent", "Frames sent to peers");
-        let peer_frames_dropped = counter(
-            "synod_peer_frames_dropped",
-            "Frames to peers that were dropped instead of queued for sending",
-        );
-        let peer_refusals = counter(
-            "synod_peer_refusals",
-            "Connections refused by a peer that was connected just before",
-        );
-        let leader_changes = counter("synod_leader_changes", "Leader changes seen");
-        let connections_refused = counter(
-            "synod_client_connections_refused",
-            "Client connections refused because the connection limit was reached",
-        );
-        let connections = Gauge::default();
-        registry.register(
-            "synod_client_connections",
-            "Open client connections",
-            connections.clone(),
-        );
-        let requests_waiting = Gauge::default();
-        registry.register(
-            "synod_requests_waiting",
-            "Requests waiting for a response",
-            requests_waiting.clone(),
-        );
-        let watch_streams = Gauge::default();
-        registry.register("synod_watch_streams", "Open watch streams", watch_streams.clone());
-        let protocols = Family::<[(&str, &str); 1], Gauge>::default();
-        registry.register(
+        let leader_changes = registry.add("synod_leader_changes", "Leader changes seen");
+        let protocols: Family<Labels, Gauge> = registry.add(
             "synod_consensus_protocol",
             "1 for the consensus protocol that this node runs in the coordination group",
-            protocols.clone(),
         );
         let consensus = ConsensusProtocol::ALL
             .map(|own| (own, protocols.get_or_create(&[("protocol", own.name())]).clone()));
-        let gauges = NodeGauges::register(&mut registry);
         let etcd = EtcdMetrics::register(&mut registry, &leader_changes);
         let apis = ApiMetrics::default();
         registry.register_collector(Box::new(apis.clone()));
         let calls = CallMetrics::register(&mut registry, &apis.counters("etcd"));
         Metrics {
-            registry: MetricRegistry::new(registry),
             requests,
             log_write_seconds,
-            log_records,
-            turns,
-            proposals,
-            peer_frames_received,
-            peer_frames_sent,
-            peer_frames_dropped,
-            peer_refusals,
+            log_records: registry
+                .add("synod_log_records", "Records written to the write-ahead log (WAL)"),
+            turns: registry.add("synod_loop_turns", "Iterations of the node's event loop"),
+            proposals: registry.add("synod_proposals", "Requests that change state"),
+            peer_frames_received: registry
+                .add("synod_peer_frames_received", "Frames received from peers"),
+            peer_frames_sent: registry.add("synod_peer_frames_sent", "Frames sent to peers"),
+            peer_frames_dropped: registry.add(
+                "synod_peer_frames_dropped",
+                "Frames to peers that were dropped instead of queued for sending",
+            ),
+            peer_refusals: registry.add(
+                "synod_peer_refusals",
+                "Connections refused by a peer that was connected just before",
+            ),
             leader_changes,
-            connections,
-            connections_refused,
-            requests_waiting,
-            watch_streams,
+            connections: registry.add("synod_client_connections", "Open client connections"),
+            connections_refused: registry.add(
+                "synod_client_connections_refused",
+                "Client connections refused because the connection limit was reached",
+            ),
+            requests_waiting: registry
+                .add("synod_requests_waiting", "Requests waiting for a response"),
+            watch_streams: registry.add("synod_watch_streams", "Open watch streams"),
             consensus,
             etcd,
             calls,
             apis,
-            gauges,
+            gauges: StatusGauges::register(&mut registry),
+            memory_bytes: registry
+                .add("process_resident_memory_bytes", "Resident memory size, in bytes"),
+            registry: MetricRegistry::new(registry),
         }
     }
 
@@ -224,10 +177,9 @@ impl Metrics {
     pub(crate) fn render(&self, node: Option<(&Header, &NodeStatus)>) -> String {
         if let Some((header, status)) = node {
             self.gauges.set(header, status);
-            self.etcd.set(header, status);
         }
         if let Some(bytes) = resident_memory_bytes() {
-            self.gauges.memory_bytes.set(bytes);
+            self.memory_bytes.set(bytes);
         }
         let mut text = String::new();
         self.registry
@@ -240,59 +192,6 @@ impl Metrics {
 impl fmt::Debug for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Metrics").finish_non_exhaustive()
-    }
-}
-
-impl NodeGauges {
-    fn register(registry: &mut Registry) -> Self {
-        let gauges = NodeGauges::default();
-        let all: [(&str, &str, &Gauge); 11] = [
-            ("synod_revision", "Current revision of the key-value store", &gauges.revision),
-            (
-                "synod_compact_revision",
-                "Oldest revision that can still be read",
-                &gauges.compact_revision,
-            ),
-            ("synod_term", "Current Raft term", &gauges.term),
-            ("synod_commit_index", "Highest committed Raft log index", &gauges.commit_index),
-            ("synod_applied_index", "Highest applied Raft log index", &gauges.applied_index),
-            ("synod_keys", "Current number of keys", &gauges.keys),
-            (
-                "synod_disk_bytes",
-                "Disk space used by the stored state and the WAL, in bytes",
-                &gauges.disk_bytes,
-            ),
-            (
-                "synod_disk_full",
-                "1 while writes are rejected because the disk is full",
-                &gauges.disk_full,
-            ),
-            ("synod_has_leader", "1 if a leader is known", &gauges.has_leader),
-            ("synod_is_leader", "1 if this node is the leader", &gauges.is_leader),
-            (
-                "process_resident_memory_bytes",
-                "Resident memory size, in bytes",
-                &gauges.memory_bytes,
-            ),
-        ];
-        for (name, help, gauge) in all {
-            registry.register(name, help, gauge.clone());
-        }
-        gauges
-    }
-
-    fn set(&self, header: &Header, status: &NodeStatus) {
-        let number = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-        self.revision.set(header.revision.0);
-        self.compact_revision.set(status.compact_revision.0);
-        self.term.set(number(status.term.0));
-        self.commit_index.set(number(status.commit_index.0));
-        self.applied_index.set(number(status.applied_index.0));
-        self.keys.set(number(status.key_count));
-        self.disk_bytes.set(number(status.disk_bytes));
-        self.disk_full.set(i64::from(status.disk_full));
-        self.has_leader.set(i64::from(status.leader != synod_base::NodeId::NONE));
-        self.is_leader.set(i64::from(status.leader == header.member));
     }
 }
 

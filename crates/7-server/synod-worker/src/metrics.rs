@@ -3,13 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_jobs::cluster::capacity::total_slots;
 use synod_jobs::cluster::{JobId, JobState, TaskKind, View};
+use synod_net::metrics::AddMetric;
 
 /// The metrics of jobs. Cheap to clone; all clones count in one place.
 #[derive(Clone, Debug)]
@@ -18,8 +18,8 @@ pub struct JobMetrics {
     jobs: [Gauge; STATES.len()],
     /// Indexed like [`RESULTS`].
     ended: [Counter; RESULTS.len()],
-    maps: Tasks,
-    reduces: Tasks,
+    maps: [Gauge; TASK_STATES.len()],
+    reduces: [Gauge; TASK_STATES.len()],
     /// Indexed like [`BYTES`].
     bytes: [Gauge; BYTES.len()],
     workers: Gauge,
@@ -28,36 +28,10 @@ pub struct JobMetrics {
     active: BTreeSet<JobId>,
 }
 
-/// Tasks of one kind of all jobs that have not ended.
-#[derive(Clone, Debug)]
-struct Tasks {
-    waiting: Gauge,
-    running: Gauge,
-    done: Gauge,
-    given_up: Gauge,
-}
+type Labels<const N: usize> = [(&'static str, &'static str); N];
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct StateLabel {
-    state: &'static str,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ResultLabel {
-    result: &'static str,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct TaskLabel {
-    kind: &'static str,
-    state: &'static str,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct BytesLabel {
-    what: &'static str,
-}
-
+/// States of the tasks of all jobs that have not ended.
+const TASK_STATES: [&str; 4] = ["waiting", "running", "done", "given_up"];
 /// States of jobs, as far as they are told apart here.
 const STATES: [&str; 5] = ["waiting", "running", "done", "failed", "cancelled"];
 /// How a job may end.
@@ -68,50 +42,31 @@ const BYTES: [&str; 4] = ["input", "read", "spilled", "written"];
 impl JobMetrics {
     /// Registers the metrics, all at zero.
     pub fn register(registry: &mut Registry) -> Self {
-        let jobs = Family::<StateLabel, Gauge>::default();
-        let ended = Family::<ResultLabel, Counter>::default();
-        let tasks = Family::<TaskLabel, Gauge>::default();
-        let bytes = Family::<BytesLabel, Gauge>::default();
-        let (workers, slots) = (Gauge::default(), Gauge::default());
-        registry.register("synod_jobs", "Number of recorded jobs, by state", jobs.clone());
-        registry.register(
-            "synod_jobs_ended",
-            "Jobs that this node has seen finish, by result",
-            ended.clone(),
-        );
-        registry.register(
-            "synod_job_tasks",
-            "Tasks of active jobs, by kind and state",
-            tasks.clone(),
-        );
-        registry.register(
+        let jobs: Family<Labels<1>, Gauge> =
+            registry.add("synod_jobs", "Number of recorded jobs, by state");
+        let ended: Family<Labels<1>, Counter> =
+            registry.add("synod_jobs_ended", "Jobs that this node has seen finish, by result");
+        let tasks: Family<Labels<2>, Gauge> =
+            registry.add("synod_job_tasks", "Tasks of active jobs, by kind and state");
+        let bytes: Family<Labels<1>, Gauge> = registry.add(
             "synod_job_bytes",
             "Input size and bytes read, spilled and written by active jobs",
-            bytes.clone(),
-        );
-        registry.register("synod_job_workers", "Number of registered workers", workers.clone());
-        registry.register(
-            "synod_job_slots",
-            "Number of tasks that the registered workers can run concurrently",
-            slots.clone(),
         );
         let tasks_of = |kind| {
-            let gauge = |state| tasks.get_or_create(&TaskLabel { kind, state }).clone();
-            Tasks {
-                waiting: gauge("waiting"),
-                running: gauge("running"),
-                done: gauge("done"),
-                given_up: gauge("given_up"),
-            }
+            let gauge = |state| tasks.get_or_create(&[("kind", kind), ("state", state)]).clone();
+            TASK_STATES.map(gauge)
         };
         JobMetrics {
-            jobs: STATES.map(|state| jobs.get_or_create(&StateLabel { state }).clone()),
-            ended: RESULTS.map(|result| ended.get_or_create(&ResultLabel { result }).clone()),
+            jobs: STATES.map(|state| jobs.get_or_create(&[("state", state)]).clone()),
+            ended: RESULTS.map(|result| ended.get_or_create(&[("result", result)]).clone()),
             maps: tasks_of("map"),
             reduces: tasks_of("reduce"),
-            bytes: BYTES.map(|what| bytes.get_or_create(&BytesLabel { what }).clone()),
-            workers,
-            slots,
+            bytes: BYTES.map(|what| bytes.get_or_create(&[("what", what)]).clone()),
+            workers: registry.add("synod_job_workers", "Number of registered workers"),
+            slots: registry.add(
+                "synod_job_slots",
+                "Number of tasks that the registered workers can run concurrently",
+            ),
             active: BTreeSet::new(),
         }
     }
@@ -119,7 +74,7 @@ impl JobMetrics {
     /// Updates the metrics from the current records.
     pub(super) fn update(&mut self, view: &View) {
         let mut active = BTreeSet::new();
-        let mut states = [0_i64; STATES.len()];
+        let mut states = [0_u64; STATES.len()];
         let mut maps = [0_u64; 4];
         let mut reduces = [0_u64; 4];
         let mut bytes = [0_u64; BYTES.len()];
@@ -146,27 +101,19 @@ impl JobMetrics {
             bytes.iter_mut().zip(of_job).for_each(|(sum, own)| *sum = sum.saturating_add(own));
         }
         self.active = active;
-        for (gauge, number) in self.jobs.iter().zip(states) {
-            gauge.set(number);
-        }
-        self.maps.set(maps);
-        self.reduces.set(reduces);
-        for (gauge, sum) in self.bytes.iter().zip(bytes) {
-            gauge.set(number(sum));
-        }
+        set(&self.jobs, &states);
+        set(&self.maps, &maps);
+        set(&self.reduces, &reduces);
+        set(&self.bytes, &bytes);
         self.workers.set(number(view.workers.len() as u64));
         let slots = total_slots(view.workers.values().map(|worker| &worker.record));
         self.slots.set(number(slots.into()));
     }
 }
 
-impl Tasks {
-    /// Waiting, running, done and given up.
-    fn set(&self, tasks: [u64; 4]) {
-        let gauges = [&self.waiting, &self.running, &self.done, &self.given_up];
-        for (gauge, tasks) in gauges.into_iter().zip(tasks) {
-            gauge.set(number(tasks));
-        }
+fn set(gauges: &[Gauge], values: &[u64]) {
+    for (gauge, value) in gauges.iter().zip(values) {
+        gauge.set(number(*value));
     }
 }
 

@@ -18,6 +18,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use synod_api::etcd::schema::{self, methods};
 use synod_base::request_stats::RequestCounters;
+use synod_net::metrics::AddMetric;
 use tonic::{Code, Status};
 
 type Labels<const N: usize> = [(&'static str, String); N];
@@ -42,16 +43,12 @@ struct Method {
 impl CallMetrics {
     /// All at zero.
     pub(super) fn register(registry: &mut Registry, api: &Arc<RequestCounters>) -> Self {
-        let started = Family::<Labels<3>, Counter>::default();
-        let handled = Family::<Labels<4>, Counter>::default();
+        let started: Family<Labels<3>, Counter> =
+            registry.add("grpc_server_started", "gRPC calls started");
+        let handled: Family<Labels<4>, Counter> =
+            registry.add("grpc_server_handled", "gRPC calls completed, by status code");
         let seconds =
             Family::<Labels<3>, Histogram>::new_with_constructor(|| Histogram::new(SECONDS));
-        registry.register("grpc_server_started", "gRPC calls started", started.clone());
-        registry.register(
-            "grpc_server_handled",
-            "gRPC calls completed, by status code",
-            handled.clone(),
-        );
         let help = "Duration of gRPC calls, in seconds";
         registry.register("grpc_server_handling_seconds", help, seconds.clone());
         let method = |method: &schema::Method| {

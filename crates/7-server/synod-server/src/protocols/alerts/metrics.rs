@@ -7,6 +7,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
+use synod_net::metrics::AddMetric;
 
 #[derive(Default)]
 pub(super) struct AlertMetrics {
@@ -17,22 +18,14 @@ pub(super) struct AlertMetrics {
 
 impl AlertMetrics {
     pub fn register(registry: &mut Registry, data: &Path) -> Self {
-        let all = AlertMetrics::default();
-        registry.register(
-            "synod_alerts_firing",
-            "Number of alerts currently firing",
-            all.firing.clone(),
-        );
-        registry.register(
-            "synod_alerts_sent",
-            "Alert notifications accepted by the webhook",
-            all.sent.clone(),
-        );
-        registry.register(
-            "synod_alerts_failed",
-            "Failed attempts to deliver an alert notification to the webhook",
-            all.failed.clone(),
-        );
+        let all = AlertMetrics {
+            firing: registry.add("synod_alerts_firing", "Number of alerts currently firing"),
+            sent: registry.add("synod_alerts_sent", "Alert notifications accepted by the webhook"),
+            failed: registry.add(
+                "synod_alerts_failed",
+                "Failed attempts to deliver an alert notification to the webhook",
+            ),
+        };
         registry.register_collector(Box::new(Disk(data.to_owned())));
         all
     }

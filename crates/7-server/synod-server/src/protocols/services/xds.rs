@@ -12,6 +12,7 @@ use synod_api::xds::{Kind, Stream};
 use synod_client::{NodeHandle, RequestError};
 use synod_net::auth::logins::Logins;
 use synod_net::auth::pages::authorize;
+use synod_net::metrics::AddMetric;
 use synod_proto::xds::{DiscoveryRequest, DiscoveryResponse};
 use synod_protocol::Context;
 use synod_registry::{View, keys};
@@ -25,18 +26,9 @@ use super::routes::{NodeRoutes, OpenStream, not_served};
 use crate::protocols::directory::fallen_behind;
 
 pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
-    let (streams, rejections) = (Gauge::default(), Counter::default());
-    context.metrics.with(|registry| {
-        registry.register(
-            "synod_xds_streams",
-            "Number of open xDS client streams",
-            streams.clone(),
-        );
-        registry.register(
-            "synod_xds_rejections",
-            "xDS responses rejected by clients",
-            rejections.clone(),
-        );
+    let (streams, rejections) = context.metrics.with(|registry| {
+        let streams = registry.add("synod_xds_streams", "Number of open xDS client streams");
+        (streams, registry.add("synod_xds_rejections", "xDS responses rejected by clients"))
     });
     let discovery = Discovery {
         node: context.node.clone(),
