@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, Wire, wire};
+use synod_base::wire;
 
 /// Identifies one partition of one site as a writer. It is random, and a restore assigns a new one.
 pub type SiteId = u64;
@@ -157,19 +157,3 @@ wire!(struct Change { db, key, member, state });
 wire!(struct Progress { site, last_number, seen, acknowledged });
 wire!(struct PartitionStatus { name, site, prefixes, last_number, elements, tombstones, links });
 wire!(struct LinkStatus { link, name, site, unsent, held_tombstones, lag_ms, clock_offset_ms });
-
-macro_rules! boxed {
-    ($($name:ident),*) => {$(
-        impl Wire for Box<$name> {
-            fn put(&self, out: &mut Encoder) {
-                $name::put(self, out);
-            }
-
-            fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
-                $name::take(input).map(Box::new)
-            }
-        }
-    )*};
-}
-
-boxed!(SiteRequest, SiteResponse);

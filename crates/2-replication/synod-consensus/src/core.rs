@@ -91,9 +91,11 @@ impl Membership {
         all.dedup();
         all
     }
+}
 
+impl Wire for Membership {
     /// Appends the lists, a byte of flags, and the epoch unless it is the original one.
-    pub fn encode(&self, out: &mut Encoder) {
+    fn put(&self, out: &mut Encoder) {
         for list in [&self.voters, &self.voters_outgoing, &self.learners, &self.learners_next] {
             list.put(out);
         }
@@ -105,8 +107,7 @@ impl Membership {
         }
     }
 
-    /// Reads what [`Membership::encode`] wrote.
-    pub fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
         let (voters, voters_outgoing) = Wire::take(input)?;
         let (learners, learners_next) = Wire::take(input)?;
         let flags = input.u8("membership flags")?;

@@ -2,7 +2,7 @@
 //!
 //! The rules are those of joint consensus (Raft dissertation, section 4.3).
 
-use synod_base::{ConsensusProtocol, DecodeError, Decoder, Encoder, NodeId, Wire};
+use synod_base::{ConsensusProtocol, DecodeError, Decoder, NodeId, Wire, wire};
 use thiserror::Error;
 
 use crate::core::{MemberChange, Membership, MembershipChange};
@@ -111,16 +111,6 @@ impl Membership {
     }
 }
 
-impl Wire for Membership {
-    fn put(&self, out: &mut Encoder) {
-        self.encode(out);
-    }
-
-    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
-        Self::decode(input)
-    }
-}
-
 impl MembershipChange {
     /// A change without a context of the host.
     #[must_use]
@@ -136,57 +126,21 @@ impl MembershipChange {
         }
     }
 
-    /// Appends the changes and the host's context.
-    pub fn encode(&self, out: &mut Encoder) {
-        out.var(self.changes.len() as u64);
-        for change in &self.changes {
-            let (tag, node) = match change {
-                MemberChange::AddVoter(node) => (ADD_VOTER, node),
-                MemberChange::AddLearner(node) => (ADD_LEARNER, node),
-                MemberChange::Remove(node) => (REMOVE, node),
-                MemberChange::SetProtocol(protocol) => {
-                    protocol.put(out.u8(SET_PROTOCOL));
-                    continue;
-                }
-            };
-            out.u8(tag).u64(node.0);
-        }
-        out.bytes(&self.context);
-    }
-
-    /// Reads what [`MembershipChange::encode`] wrote.
+    /// Reads a change, and rejects one that names the member 0.
     pub fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
-        let count = input.count("membership changes")?;
-        let mut changes = Vec::new();
-        for _ in 0..count {
-            let tag = input.u8("membership change")?;
-            if tag == SET_PROTOCOL {
-                changes.push(MemberChange::SetProtocol(Wire::take(input)?));
-                continue;
-            }
-            let node = NodeId(input.u64("member id")?);
-            if node == NodeId::NONE {
-                return Err(DecodeError::Invalid { what: "member id", value: 0 });
-            }
-            changes.push(match tag {
-                ADD_VOTER => MemberChange::AddVoter(node),
-                ADD_LEARNER => MemberChange::AddLearner(node),
-                REMOVE => MemberChange::Remove(node),
-                tag => {
-                    let value = u64::from(tag);
-                    return Err(DecodeError::Invalid { what: "membership change", value });
-                }
-            });
+        use MemberChange::{AddLearner, AddVoter, Remove};
+        let change = Self::take(input)?;
+        let invalid = [AddVoter(NodeId::NONE), AddLearner(NodeId::NONE), Remove(NodeId::NONE)];
+        if change.changes.iter().any(|step| invalid.contains(step)) {
+            return Err(DecodeError::Invalid { what: "member id", value: 0 });
         }
-        Ok(MembershipChange { changes, context: input.bytes("membership context")? })
+        Ok(change)
     }
 
     /// Its bytes alone: the payload of a membership entry.
     #[must_use]
     pub fn to_payload(&self) -> bytes::Bytes {
-        let mut out = Encoder::with_capacity(16 + self.changes.len() * 9 + self.context.len());
-        self.encode(&mut out);
-        out.into_bytes()
+        self.to_bytes()
     }
 
     /// Reads the payload of a membership entry, to its last byte.
@@ -198,10 +152,10 @@ impl MembershipChange {
     }
 }
 
-const ADD_VOTER: u8 = 1;
-const ADD_LEARNER: u8 = 2;
-const REMOVE: u8 = 3;
-const SET_PROTOCOL: u8 = 4;
+wire!(struct MembershipChange { changes, context });
+wire!(enum MemberChange {
+    1 => AddVoter(node), 2 => AddLearner(node), 3 => Remove(node), 4 => SetProtocol(protocol),
+});
 
 #[cfg(test)]
 mod tests {

@@ -58,7 +58,7 @@ impl Applied {
         let position = load_position(engine, Space::Meta, APPLIED, "applied")?.unwrap_or_default();
         let membership = match engine.get(Space::Meta, MEMBERSHIP)? {
             None => Membership::default(),
-            Some(bytes) => Membership::decode(&mut Decoder::new(bytes))
+            Some(bytes) => Membership::take(&mut Decoder::new(bytes))
                 .map_err(|source| MetaError::Damaged { record: "membership", source })?,
         };
         let members = match engine.get(Space::Meta, MEMBERS)? {

@@ -97,8 +97,7 @@ fn encode_rest(message: &pb::Message, body: &mut Encoder) {
         }
         M::MsgSnapshot => {
             let (at, membership) = convert::snapshot_from_raft(message.get_snapshot());
-            body.var(at.index.0).var(at.term.0);
-            membership.encode(body);
+            (at, membership).put(body);
         }
         M::MsgHeartbeat | M::MsgHeartbeatResponse => {
             // An empty context stands for none: a read's has a fixed length.
@@ -252,7 +251,7 @@ fn decode_snapshot(input: &mut Decoder, message: &mut pb::Message) -> Result<(),
     if index == 0 || term == 0 || term > message.term {
         return Err(StepError::Forbidden("the snapshot has an invalid index or term"));
     }
-    let membership = Membership::decode(input)?;
+    let membership = Membership::take(input)?;
     if membership.validate().is_err() {
         return Err(StepError::Forbidden("the snapshot has an invalid membership"));
     }

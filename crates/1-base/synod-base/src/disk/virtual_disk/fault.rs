@@ -26,30 +26,12 @@ pub struct FaultCounts {
     pub crashes: u64,
     /// `ENOSPC` errors, whether injected or caused by the capacity limit.
     pub no_space: u64,
-    pub read_errors: u64,
-    /// Failed writes that wrote nothing.
-    pub write_errors: u64,
-    /// Failed writes that wrote a part.
-    pub torn_writes: u64,
     pub sync_errors: u64,
-    /// Writes that silently did nothing.
-    pub lost_writes: u64,
-    /// Writes that landed elsewhere.
-    pub misdirected_writes: u64,
-    /// Changes at rest: flipped bits, zeroed ranges, truncations, old content.
-    pub corruptions: u64,
 }
 
 impl FaultCounts {
     pub(super) fn count(&mut self, fault: DiskFault) {
-        *match fault {
-            DiskFault::NoSpace => &mut self.no_space,
-            DiskFault::ReadError => &mut self.read_errors,
-            DiskFault::WriteError => &mut self.write_errors,
-            DiskFault::TornWrite => &mut self.torn_writes,
-            DiskFault::SyncError => &mut self.sync_errors,
-            DiskFault::LostWrite => &mut self.lost_writes,
-            DiskFault::MisdirectedWrite => &mut self.misdirected_writes,
-        } += 1;
+        self.no_space += u64::from(matches!(fault, DiskFault::NoSpace));
+        self.sync_errors += u64::from(matches!(fault, DiskFault::SyncError));
     }
 }

@@ -124,7 +124,6 @@ impl VirtualDisk {
         let mut state = self.lock();
         let inode = state.lookup(path)?;
         change(state.inode(inode));
-        state.counts.corruptions += 1;
         Ok(())
     }
 
