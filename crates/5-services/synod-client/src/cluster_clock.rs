@@ -57,8 +57,14 @@ impl ClusterClock {
     }
 }
 
-fn system_time() -> Duration {
+/// The time since 1970 by this machine's clock. Within a node, use the cluster time instead.
+pub fn system_time() -> Duration {
     UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+/// [`system_time`] in milliseconds.
+pub fn system_time_ms() -> u64 {
+    system_time().as_millis() as u64
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -35,7 +35,7 @@ pub mod tls;
 pub mod watcher;
 pub mod wire;
 
-pub use cluster_clock::ClusterClock;
+pub use cluster_clock::{ClusterClock, system_time, system_time_ms};
 pub use embedded::{Embedded, Inbound, NodeHandle, WatchStream};
 pub use error::{Advice, ClientError};
 pub use kv::{Answer, Consistency, Deleted, Kv, LeaseGranted, WatchBatch};

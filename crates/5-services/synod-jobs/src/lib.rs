@@ -77,7 +77,7 @@ pub use job::Job;
 pub use jobs::{Jobs, PlannedJob, only_pass, run_built_in, run_built_in_with, run_passes};
 pub use local::{JobSummary, LocalOptions, run_local, run_local_with};
 pub use map_input::{InputRange, MapInput};
-pub use named_job::{JobInfo, JobOption, JobVisitor, NamedJob, Options};
+pub use named_job::{JobInfo, JobOption, JobVisitor, NamedJob, Options, unescape};
 pub use output_store::{AttemptStore, OutputStore, Publication};
 pub use plan::{JobPlan, plan};
 pub use priority::Priority;

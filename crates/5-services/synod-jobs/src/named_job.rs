@@ -173,7 +173,7 @@ impl<'s> Options<'s> {
     /// a byte each.
     pub fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>, JobError> {
         let Some(text) = self.text(name) else { return Ok(None) };
-        match unescape(text.as_bytes()) {
+        match unescape(text.as_bytes()).ok() {
             Some(bytes) if !bytes.is_empty() => Ok(Some(bytes)),
             _ => Err(self
                 .bad(name, r"one or more bytes (supported escapes: \t, \n, \r, \0, \\ and \xHH)")),
@@ -194,7 +194,8 @@ impl<'s> Options<'s> {
     }
 }
 
-fn unescape(text: &[u8]) -> Option<Vec<u8>> {
+/// The bytes that a text with `\n`, `\r`, `\t`, `\0`, `\\` and `\xHH` stands for.
+pub fn unescape(text: &[u8]) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let mut rest = text;
     while let Some((&byte, after)) = rest.split_first() {
@@ -203,7 +204,8 @@ fn unescape(text: &[u8]) -> Option<Vec<u8>> {
             bytes.push(byte);
             continue;
         }
-        let (&kind, after) = rest.split_first()?;
+        let (&kind, after) =
+            rest.split_first().ok_or("the delimiter ends with an unescaped backslash")?;
         rest = after;
         bytes.push(match kind {
             b't' => b'\t',
@@ -212,15 +214,19 @@ fn unescape(text: &[u8]) -> Option<Vec<u8>> {
             b'0' => 0,
             b'\\' => b'\\',
             b'x' => {
-                let (digits, after) = rest.split_at_checked(2)?;
+                let invalid = "\\x must be followed by two hexadecimal digits";
+                let (digits, after) = rest.split_at_checked(2).ok_or(invalid)?;
                 rest = after;
-                let digit = |at: usize| char::from(digits[at]).to_digit(16);
+                let digit = |at: usize| char::from(digits[at]).to_digit(16).ok_or(invalid);
                 u8::try_from(digit(0)? * 16 + digit(1)?).expect("two hexadecimal digits")
             }
-            _ => return None,
+            _ => {
+                let kind = char::from(kind);
+                return Err(format!(r"invalid escape \{kind}: use \n, \r, \t, \0, \\ or \xHH"));
+            }
         });
     }
-    Some(bytes)
+    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -231,7 +237,7 @@ mod tests {
     fn escapes_stand_for_bytes_and_half_ones_are_refused() {
         assert_eq!(unescape(br"a\t\n\r\0\\\x7F\xff").unwrap(), b"a\t\n\r\0\\\x7f\xff");
         for text in [&br"\"[..], br"\q", br"\x", br"\x1", br"\xg0"] {
-            assert_eq!(unescape(text), None);
+            assert_eq!(unescape(text).ok(), None);
         }
     }
 }

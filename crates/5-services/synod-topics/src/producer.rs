@@ -3,8 +3,6 @@
 //! A partition has one batch in flight, which is retried with the same sequence number. After a flush has
 //! failed or was cancelled, the next sequence numbers are unknown, so the producer refuses to continue.
 
-use std::time::UNIX_EPOCH;
-
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_kafka_wire::batch::{self, BatchEncoder, MAX_BATCH_BYTES};
@@ -113,7 +111,7 @@ impl Producer {
             return Err(ErrorCode::MESSAGE_TOO_LARGE.because(message).into());
         }
         if record.timestamp == 0 {
-            let system = || UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+            let system = synod_client::system_time_ms;
             record.timestamp = self.session.client.0.record_time_ms().unwrap_or_else(system) as i64;
         }
         target.records.push(record);

@@ -19,7 +19,6 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep};
 
 use crate::history::{History, Period, Reading};
-use crate::widgets::unix_time;
 
 pub(crate) struct Sampler {
     pub apis: ApiMetrics,
@@ -32,7 +31,7 @@ pub(crate) struct Sampler {
 
 impl Sampler {
     pub fn new(context: &Context) -> Arc<Self> {
-        let started_unix_ms = unix_time().as_millis() as u64;
+        let started_unix_ms = synod_client::system_time_ms();
         Arc::new(Sampler {
             apis: context.apis.clone(),
             node: context.node.clone(),

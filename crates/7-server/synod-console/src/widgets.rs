@@ -1,7 +1,7 @@
 //! The building blocks of pages. All are plain HTML elements that work with a keyboard.
 
 use std::fmt::Display;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use synod_base::readable::{about, count};
 use synod_net::html;
@@ -160,13 +160,9 @@ pub fn cut(text: &str, most_chars: usize) -> String {
     }
 }
 
-pub(super) fn unix_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
 /// A moment in milliseconds since 1970, as seen from now.
 pub fn when(moment_ms: u64) -> String {
-    let now = unix_time();
+    let now = synod_client::system_time();
     let moment = Duration::from_millis(moment_ms);
     let apart = match now.abs_diff(moment).as_secs() / 86_400 {
         days @ 2.. => format!("{} days", count(days)),

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::StatusCode;
@@ -163,7 +163,7 @@ impl AlertsCommand {
                     format!("{name} is no longer silenced")
                 }
                 Action::Silence { name, time, .. } => {
-                    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                    let now = synod_client::system_time();
                     let until_ms = (now + time).as_millis() as u64;
                     alerts.silence(&name, until_ms).await?;
                     format!("{name} is silenced until {} UTC", date(until_ms))

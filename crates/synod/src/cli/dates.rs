@@ -1,6 +1,6 @@
 //! Formats timestamps in UTC.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use chrono::{DateTime, Datelike, Timelike};
 
@@ -14,7 +14,7 @@ impl Date {
     }
 
     pub fn now() -> Date {
-        Date::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+        Date::of(synod_client::system_time())
     }
 
     /// Whole seconds since 1970.

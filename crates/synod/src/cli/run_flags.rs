@@ -105,7 +105,7 @@ fn framing(text: &str) -> Result<Framing, String> {
         "prefixed" if argument.is_empty() => Framing::Prefixed,
         "pairs" if argument.is_empty() => Framing::Pairs,
         "whole" if argument.is_empty() => Framing::Whole,
-        "delimiter" => Framing::Delimiter(unescaped(argument)?),
+        "delimiter" => Framing::Delimiter(synod_jobs::unescape(argument.as_bytes())?),
         "fixed" => Framing::Fixed(argument.parse().map_err(|_| "fixed:BYTES requires a number")?),
         _ => {
             return Err(
@@ -114,42 +114,6 @@ fn framing(text: &str) -> Result<Framing, String> {
             );
         }
     })
-}
-
-/// The bytes that a text with `\n`, `\r`, `\t`, `\0`, `\\` and `\xHH` stands for.
-fn unescaped(text: &str) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((&first, behind)) = rest.split_first() {
-        rest = behind;
-        if first != b'\\' {
-            bytes.push(first);
-            continue;
-        }
-        let (&letter, behind) =
-            rest.split_first().ok_or("the delimiter ends with an unescaped backslash")?;
-        rest = behind;
-        bytes.push(match letter {
-            b'n' => b'\n',
-            b'r' => b'\r',
-            b't' => b'\t',
-            b'0' => 0,
-            b'\\' => b'\\',
-            b'x' => {
-                let digits = rest.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
-                let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-                rest = rest.get(2..).unwrap_or_default();
-                byte.ok_or("\\x must be followed by two hexadecimal digits")?
-            }
-            _ => {
-                return Err(format!(
-                    "invalid escape \\{}: use \\n, \\r, \\t, \\0, \\\\ or \\xHH",
-                    { char::from(letter) }
-                ));
-            }
-        });
-    }
-    Ok(bytes)
 }
 
 fn percent() -> clap::builder::RangedI64ValueParser<u32> {

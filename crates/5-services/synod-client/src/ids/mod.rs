@@ -10,7 +10,7 @@ mod reservations;
 mod uuid;
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::lock;
@@ -67,7 +67,7 @@ impl Default for IdSettings {
             layout: Layout::SONYFLAKE,
             machine: None,
             is_free: Arc::new(|_| true),
-            clock: Arc::new(unix_ms),
+            clock: Arc::new(crate::system_time_ms),
         }
     }
 }
@@ -262,8 +262,4 @@ async fn reserve<K: Kv>(
 fn default_machine() -> Option<u32> {
     let [_, _, high, low] = private_address()?.octets();
     Some(u32::from(high) << 8 | u32::from(low))
-}
-
-fn unix_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -2,7 +2,6 @@
 //! machine number and no store.
 
 use std::sync::Mutex;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use synod_base::lock;
 use tokio_rustls::rustls::crypto::SecureRandom;
@@ -19,7 +18,7 @@ pub struct Uuids {
 impl Uuids {
     /// Returns the next UUID; `None` if the system's random number generator fails.
     pub fn next(&self) -> Option<String> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| t.as_millis() as u64);
+        let now = crate::system_time_ms();
         self.next_at(now)
     }
 

@@ -12,7 +12,7 @@ use super::nodes::name;
 use crate::chart::{Chart, Line, Unit};
 use crate::history::{Interval, Period};
 use crate::peers;
-use crate::widgets::{aside, hidden, search, select, unix_time};
+use crate::widgets::{aside, hidden, search, select};
 use crate::{Link, Page, PageError, PageRequest};
 
 pub(crate) const PATH: &str = "/console/charts";
@@ -31,7 +31,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     }
 
     let (now_ms, mut nodes, mut body) =
-        (unix_time().as_millis() as u64, Vec::new(), Html::default());
+        (synod_client::system_time_ms(), Vec::new(), Html::default());
     for (name, report) in reports {
         match report {
             Ok(report) => nodes.push(Node { name, steps: report.aligned(period, now_ms) }),

@@ -9,7 +9,6 @@ use std::io::{self, BufReader, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use synod_archive::{BackupError, Manifest, Reader, Record};
 use synod_base::{GroupId, address};
@@ -106,7 +105,12 @@ pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, Re
     let mut member = ServerOptions::new(data, former.name);
     member.cluster_token = former.cluster_token;
     member.advertise_peer = if peer_urls.is_empty() { former.peer_urls } else { peer_urls };
-    restore_into(&folder, open()?, BackupRestore::new(member, now_ms() / 1000), &mut |_| {})?;
+    restore_into(
+        &folder,
+        open()?,
+        BackupRestore::new(member, synod_client::system_time_ms() / 1000),
+        &mut |_| {},
+    )?;
     store_peer_urls(data, &[])?;
     Rebuild::Repair.end(data)?;
     Rebuild::Recovery.end(data)?;
@@ -144,7 +148,7 @@ fn write_copy(
         capture.partitions.push(CapturedPartition { group, node: identity.node, position, bytes });
     }
     let manifest = Manifest {
-        time_ms: now_ms(),
+        time_ms: synod_client::system_time_ms(),
         cluster: identity.cluster.0,
         revision: offline.node.header().revision.0.unsigned_abs(),
         is_stale: true,
@@ -194,10 +198,6 @@ fn unreadable(error: impl ToString) -> RecoverError {
 fn unexpected(group: GroupId, result: CallResult) -> RecoverError {
     let why = result.err().map_or("unexpected response".into(), |error| error.to_string());
     RecoverError::Read(format!("group {group}: {why}"))
-}
-
-fn now_ms() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
 const COPY_NAME: &str = "recovery.backup";

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use synod::client::Remote;
 use synod::registry::{Catalog, Registry};
@@ -86,7 +86,7 @@ pub(super) async fn history(cluster: &Cluster) -> Outcome {
 }
 
 async fn store(kv: &Remote, text: String, source: String) -> Outcome {
-    let applied_at_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    let applied_at_ms = synod_client::system_time_ms();
     let version = Version { number: 0, applied_at_ms, source, text };
     let (number, has_changed) = RouteStore::new(kv).apply(version).await?;
     let users = match wait_for_gateways(kv, number).await? {

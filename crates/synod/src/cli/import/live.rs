@@ -7,7 +7,7 @@ use synod_resp::Reply;
 use super::connection::shown;
 use super::meter::ProgressMeter;
 use super::snapshot::Spool;
-use super::{Address, Connection, Failure, Outcome, Snapshot, Target, now};
+use super::{Address, Connection, Failure, Outcome, Snapshot, Target};
 use crate::cli::output;
 
 /// The source holds the dumps of so many keys until they are read.
@@ -136,9 +136,9 @@ fn keys(
         let expires_at = match connection.reply()? {
             Reply::Int(-2) => continue,
             // The time of the round trip must not push the latest possible time out of range.
-            Reply::Int(left) => {
-                u64::try_from(left).ok().map(|left| (now() + left).min(i64::MAX as u64))
-            }
+            Reply::Int(left) => u64::try_from(left)
+                .ok()
+                .map(|left| (synod_client::system_time_ms() + left).min(i64::MAX as u64)),
             Reply::Error(why) if is_about_key(&why) => {
                 target.skip_unreadable(&name, shown(&why))?;
                 continue;

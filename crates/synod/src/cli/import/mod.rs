@@ -13,7 +13,7 @@ mod summary;
 mod target;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod::client::Access;
@@ -146,9 +146,4 @@ impl Redis {
         };
         Tls::new(&trust, identity).map(Some).map_err(wrong)
     }
-}
-
-/// In Unix milliseconds.
-fn now() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64)
 }

@@ -13,7 +13,7 @@ use synod_resp::{Reply, slot};
 use super::connection::shown;
 use super::large_values::{self, COMMAND_BYTES, Words};
 use super::summary::{Reason, Summary};
-use super::{Connection, Failure, Outcome, now};
+use super::{Connection, Failure, Outcome};
 
 /// Under way at once. Their replies must fit into the sockets' buffers: nothing is read during a write.
 const WINDOW_COMMANDS: usize = 1000;
@@ -252,7 +252,7 @@ fn unless(is_so: bool, reason: Reason) -> Result<(), Stop> {
 }
 
 fn is_past(time: Option<u64>) -> bool {
-    time.is_some_and(|time| time <= now())
+    time.is_some_and(|time| time <= synod_client::system_time_ms())
 }
 
 /// In the key's slot, so that renaming stays in one partition; the same in every run, so that the next one

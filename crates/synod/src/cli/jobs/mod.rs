@@ -5,7 +5,6 @@ mod show;
 mod wait;
 
 use std::io::{self, BufWriter, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -155,7 +154,7 @@ async fn list(out: &mut impl Write, kv: &Remote, as_json: bool) -> Outcome {
         }
         return Ok(());
     }
-    let now = now_ms();
+    let now = synod_client::system_time_ms();
     let rows = rows.map(|row| table_row(&row, now));
     let table: Vec<Vec<String>> =
         std::iter::once(HEADING.map(str::to_owned).to_vec()).chain(rows).collect();
@@ -216,12 +215,6 @@ fn failure(error: SubmitError) -> Failure {
         SubmitError::Job(error) => error.into(),
         SubmitError::Cluster(error) => error.into(),
     }
-}
-
-/// This machine's clock, milliseconds since 1970.
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn millis(millis: u64) -> String {

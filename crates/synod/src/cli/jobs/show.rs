@@ -7,7 +7,7 @@ use synod::jobs::cluster::JobId;
 use synod::jobs::cluster::status::{JobDetail, RunningRow};
 use synod::server::read_job;
 
-use super::{ago, millis, now_ms, print_json, unknown};
+use super::{ago, millis, print_json, unknown};
 use crate::cli::output::{self, count, cut, plain, size};
 use crate::cli::{Outcome, summary};
 
@@ -25,11 +25,11 @@ pub async fn show(out: &mut impl Write, kv: &Remote, id: &JobId, as_json: bool) 
     if as_json {
         return Ok(print_json(out, &job)?);
     }
-    for (name, text) in facts(&job, now_ms()) {
+    for (name, text) in facts(&job, synod_client::system_time_ms()) {
         summary::row(out, name, &text)?;
     }
     if job.row.ended_ms == 0 {
-        print_running(out, &job, now_ms())?;
+        print_running(out, &job, synod_client::system_time_ms())?;
     }
     summary::print_given_up(out, &job.report)?;
     summary::print_slowest(out, &job.report)?;

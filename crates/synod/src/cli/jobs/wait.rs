@@ -9,7 +9,7 @@ use synod::jobs::cluster::status::JobRow;
 use synod::jobs::{JobError, Progress};
 use synod::server::{SubmitError, read_job, wait_for_job};
 
-use super::{now_ms, unknown};
+use super::unknown;
 use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::progress::View;
@@ -65,6 +65,6 @@ pub async fn wait(
 async fn took(kv: &Remote, id: &JobId) -> Result<Option<Duration>, Failure> {
     let view = read_job(kv, id).await?;
     let row = view.jobs.get(id).and_then(|job| JobRow::of(id, job, None));
-    let millis = row.and_then(|row| row.millis(now_ms()));
+    let millis = row.and_then(|row| row.millis(synod_client::system_time_ms()));
     Ok(millis.map(Duration::from_millis))
 }

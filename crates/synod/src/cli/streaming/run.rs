@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use synod::jobs::given_up::warning;
 use synod::jobs::streaming::arguments::lint::lint;
@@ -171,7 +171,7 @@ pub fn user_name() -> String {
 
 /// Scripts take it apart: `job_`, a time, and four digits, which tell apart the jobs of one moment.
 fn new_job_id() -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = synod_client::system_time();
     format!("job_{}_{:04}", now.as_millis(), std::process::id() % 10_000)
 }
 

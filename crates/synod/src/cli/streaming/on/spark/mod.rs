@@ -12,7 +12,6 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use synod::jobs::Counters;
 use synod::jobs::streaming::arguments::{Arguments, usage};
@@ -129,7 +128,7 @@ struct PrivateFolder {
 
 impl PrivateFolder {
     fn create() -> std::io::Result<PrivateFolder> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = synod_client::system_time();
         let name = format!("synod-spark-{}-{}", std::process::id(), now.as_nanos());
         let path = std::env::temp_dir().join(name);
         std::fs::DirBuilder::new().mode(0o700).create(&path)?;
