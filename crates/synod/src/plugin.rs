@@ -6,6 +6,7 @@ pub use synod_client::single_node::{while_leader, while_locked};
 pub use synod_console::widgets::{Severity, button, card, code, facts, link, table, text};
 pub use synod_console::{Check, Fields, Link, Page, PageError, PageRequest, Section};
 pub use synod_net::html::{Html, ToHtml, html};
+pub use synod_net::threads::Dispatcher;
 pub use synod_server::protocol::objects::ObjectError;
 pub use synod_server::protocol::{
     ApiGuard, Context, DefaultPort, Extensions, Listener, MetricRegistry, Protocol, Security,

@@ -1,27 +1,31 @@
 //! Runs a node ([`Server`]) or a worker ([`run_worker`]) in this process, and submits jobs.
 
+pub use synod_routing::network::Network;
 pub use synod_server::{
     AllowedNames, BackupSchedule, Builder, Cancelling, ConfigError, DEFAULT_CLUSTER_TOKEN,
     Datacenter, DiscoveryAddresses, ExtraOptions, FolderError, IdentityFiles, InitialState,
     InvalidDatacenter, JobsOptions, JoinError, JwtOptions, KeepHistory, Listeners,
     MAX_PARTITION_THREADS, OptionsError, ReadyInfo, RedisMode, Rules, Server, ServerError,
-    ServerOptions, SubmitError, Timing, TlsError, TlsOptions, TlsRules, TlsVersion, WorkerOptions,
-    WorkerReady, cancel_job, fix_topic_offsets, follow_job, local_stores, local_stores_with,
-    retry_job, retry_job_with, run, run_with, run_worker, submit, submit_job, submit_job_with,
-    submit_with, wait_for_job,
+    ServerOptions, SubmitError, Timing, TlsError, TlsOptions, TlsRules, TlsVersion, Tuning,
+    WorkerOptions, WorkerReady, cancel_job, fix_topic_offsets, follow_job, local_stores,
+    local_stores_with, retry_job, retry_job_with, run, run_with, run_worker, submit, submit_job,
+    submit_job_with, submit_with, wait_for_job,
 };
 
 /// The built-in settings, for [`Builder::set`]. Each is a flag of `synod server`.
 pub mod settings {
     pub use synod_server::settings::{
-        ADVERTISE_CLIENT, ADVERTISE_PEER, AUTO_CREATE_TOPICS, AUTO_JOIN, AUTO_TLS, BACKUP_EVERY,
-        BACKUP_KEEP, BACKUP_TO, CERT, CHECK_COMMANDS, CLIENT_CA, CONSENSUS, DATA, DATACENTER,
-        DISK_RESERVE_BYTES, INITIAL_CLUSTER, INITIAL_CLUSTER_STATE, INITIAL_CLUSTER_TOKEN,
-        INSECURE, JOB_AHEAD_PERCENT, JOB_COMMANDS, JOB_MEMORY, JOB_SLOTS, JOBS, JOIN_TIMEOUT,
-        KEEP_HISTORY, KEY, LISTEN_CLIENT, LISTEN_METRICS, LISTEN_PEER, MAX_CLIENT_CONNECTIONS,
-        MAX_REQUEST_BYTES, MEMORY_BUDGET, NAME, NETWORK_THREADS, PARTITION_THREADS, PEER_AUTO_TLS,
-        PEER_CA, PEER_CERT, PEER_KEY, QUOTA_BYTES, REDIS_MODE, REPLACE_AFTER, SCRUB_EVERY,
-        TOPIC_PARTITIONS, WAL_DIR, ZONE,
+        ADVERTISE_CLIENT, ADVERTISE_KAFKA, ADVERTISE_PEER, ADVERTISE_REDIS, AUTO_CREATE_TOPICS,
+        AUTO_JOIN, AUTO_TLS, BACKUP_EVERY, BACKUP_KEEP, BACKUP_TO, CERT, CHECK_COMMANDS, CLIENT_CA,
+        CONSENSUS, DATA, DATACENTER, DISK_RESERVE_BYTES, GATEWAY_ACCESS_LOG, GATEWAY_THREADS,
+        GATEWAY_TRUSTED_PROXIES, GATEWAY_UPSTREAM_CA, GATEWAY_UPSTREAM_CERT, GATEWAY_UPSTREAM_KEY,
+        GATEWAY_ZONE, INITIAL_CLUSTER, INITIAL_CLUSTER_STATE, INITIAL_CLUSTER_TOKEN, INSECURE,
+        JOB_AHEAD_PERCENT, JOB_COMMANDS, JOB_MEMORY, JOB_SLOTS, JOBS, JOIN_TIMEOUT, KEEP_HISTORY,
+        KEY, LISTEN_CLIENT, LISTEN_CONSUL, LISTEN_DNS, LISTEN_GATEWAY, LISTEN_GATEWAY_TCP,
+        LISTEN_KAFKA, LISTEN_METRICS, LISTEN_MYSQL, LISTEN_PEER, LISTEN_REDIS,
+        MAX_CLIENT_CONNECTIONS, MAX_REQUEST_BYTES, MEMORY_BUDGET, NAME, NETWORK_THREADS, OPEN_DNS,
+        PARTITION_THREADS, PEER_AUTO_TLS, PEER_CA, PEER_CERT, PEER_KEY, QUOTA_BYTES, REDIS_MODE,
+        REPLACE_AFTER, SCRUB_EVERY, SELF_TUNING, TOPIC_PARTITIONS, WAL_DIR, ZONE,
     };
 }
 

@@ -8,4 +8,6 @@ mod metrics;
 mod protocol;
 mod server;
 
-pub use protocol::{AUTO_CREATE_TOPICS, LISTENER, PROTOCOL, TOPIC_PARTITIONS, broker_options};
+pub use protocol::{
+    ADVERTISE_KAFKA, AUTO_CREATE_TOPICS, LISTENER, PROTOCOL, TOPIC_PARTITIONS, broker_options,
+};

@@ -6,7 +6,8 @@ use synod_base::NodeId;
 use synod_kafka::BrokerOptions;
 use synod_node::Readers;
 use synod_protocol::{
-    DefaultPort, Listener, Protocol, Setting, SettingKind, Settings, declare_settings, setting_type,
+    DefaultPort, Listener, Protocol, SettingType, Settings, TypedSetting, declare_settings,
+    setting_type,
 };
 
 use crate::server::start;
@@ -14,13 +15,16 @@ use crate::server::start;
 /// The entry in a server's list of protocols.
 pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
+/// The address to give to Kafka clients.
+pub const ADVERTISE_KAFKA: TypedSetting<String> = TypedSetting::new(
+    "advertise-kafka",
+    SettingType::ADDRESS,
+    "Address to advertise to Kafka clients [default: the address that the client reached]",
+);
+
 /// The port for Kafka clients.
 pub const LISTENER: Listener = Listener {
-    advertise: Some(Setting::new(
-        "advertise-kafka",
-        SettingKind::Address,
-        "Address to advertise to Kafka clients [default: the address that the client reached]",
-    )),
+    advertise: Some(ADVERTISE_KAFKA.untyped()),
     schemes: &[
         ("plaintext", "http"),
         ("sasl_plaintext", "http"),

@@ -87,6 +87,7 @@ pub struct Dispatcher {
     next: Arc<AtomicUsize>,
 }
 
+#[doc(hidden)]
 impl Dispatcher {
     /// 0 if connections stay on the thread that accepts them.
     pub fn thread_count(&self) -> usize {

@@ -45,6 +45,7 @@ impl ApiGuard {
     }
 
     /// Returns the sender and the unread body. A password takes precedence over a certificate.
+    #[doc(hidden)]
     pub async fn identify(&self, request: Request) -> Result<(Identity, Body), ObjectError> {
         self.wait_until_ready().await?;
         let (parts, body) = request.into_parts();
@@ -67,6 +68,7 @@ impl ApiGuard {
     }
 
     /// Returns the body if the sender has the right that the request `needs`.
+    #[doc(hidden)]
     pub async fn admit(&self, request: Request, needs: AuthQuestion) -> Result<Bytes, ObjectError> {
         let (who, body) = self.identify(request).await?;
         self.node.on_behalf_of(who).authorize(needs).await?;

@@ -16,6 +16,7 @@ use synod_client::tls::Tls;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_net::listen::Bound;
 use synod_net::port::{ClientPort, PortOptions};
+use synod_net::threads::Dispatcher;
 use synod_net::tls::Acceptor;
 use synod_node::{Member, RequestError};
 use synod_registry::View;
@@ -24,7 +25,7 @@ use tokio::sync::watch;
 use crate::objects::Objects;
 use crate::sites::SiteSource;
 use crate::sql::SqlSource;
-use crate::{ApiMetrics, Extensions, Service, Settings};
+use crate::{ApiMetrics, Extensions, Listener, Service, Settings, Sockets};
 
 /// The node, its limits, and the state that all protocols share. A protocol clones what it needs.
 pub struct Context {
@@ -39,30 +40,39 @@ pub struct Context {
     pub services: View,
     /// Routes requests to partitions. It checks no permissions.
     pub tables: synod_tables::Router,
+    #[doc(hidden)]
     pub alerts: Arc<dyn AlertSource>,
+    #[doc(hidden)]
     pub objects: Objects,
+    #[doc(hidden)]
     pub peers: Arc<dyn PeerExchange>,
     pub metrics: MetricRegistry,
+    #[doc(hidden)]
     pub apis: ApiMetrics,
     /// `synod_leader_changes_total`, which the node increments.
     pub leader_changes: Counter,
+    #[doc(hidden)]
     pub passwords: Arc<Passwords>,
+    #[doc(hidden)]
     pub users: watch::Receiver<AuthSnapshot>,
     /// The advertised URLs of the client port.
     pub client_urls: Vec<String>,
     /// The advertised URLs of the peer port; empty if none are configured.
     pub peer_urls: Vec<String>,
     /// Accepts TLS with the client port's certificate, if there is one.
+    #[doc(hidden)]
     pub acceptor: Option<Acceptor>,
     /// For connections to the client ports of other nodes, if they use TLS.
     pub tls: Option<Tls>,
     /// The limits, authentication and connection metrics that all HTTP ports have in common.
+    #[doc(hidden)]
     pub port_options: PortOptions,
     pub max_request_bytes: usize,
     /// Whether health checks may run programs.
     pub check_commands: bool,
     pub has_leader: watch::Receiver<bool>,
     /// Updated once a second.
+    #[doc(hidden)]
     pub tuning: watch::Receiver<synod_node::TuningStatus>,
     /// Becomes true once the node has caught up with its cluster after starting.
     pub is_ready: watch::Receiver<bool>,
@@ -88,7 +98,24 @@ impl Context {
         &self.metrics.extensions
     }
 
+    /// The threads for connections, which [`TcpPort::listen`](crate::TcpPort::listen) takes.
+    pub fn dispatcher(&self) -> Dispatcher {
+        self.port_options.dispatcher.clone()
+    }
+
+    /// The tasks that serve `routes` on a protocol's own port, with the limits of the client port.
+    pub fn serve_port(
+        &self,
+        port: &Listener,
+        routes: Router,
+        sockets: &mut Sockets,
+    ) -> io::Result<Service> {
+        let options = PortOptions { name: port.name, ..self.port_options.clone() };
+        self.serve_http(options, routes, sockets.take_tcp(port))
+    }
+
     /// The tasks that serve `routes` on `sockets`, which share one connection limit.
+    #[doc(hidden)]
     pub fn serve_http(
         &self,
         options: PortOptions,

@@ -89,6 +89,8 @@ impl SettingType<bool> {
 impl SettingType<String> {
     /// Any text.
     pub const TEXT: Self = setting_type!(String, "TEXT", str::parse);
+    /// One address. It is validated with its port.
+    pub const ADDRESS: Self = SettingType { kind: SettingKind::Address, ..Self::TEXT };
 }
 
 impl SettingType<u64> {

@@ -18,5 +18,5 @@ mod rules;
 mod server;
 
 pub use permissions::access;
-pub use protocol::{LISTENER, PROTOCOL, REDIS_MODE};
+pub use protocol::{ADVERTISE_REDIS, LISTENER, PROTOCOL, REDIS_MODE};
 use server::RedisServer;

@@ -1,7 +1,8 @@
 //! Declares the Redis port and settings.
 
 use synod_protocol::{
-    DefaultPort, Listener, Protocol, Setting, SettingKind, Settings, declare_settings, setting_type,
+    DefaultPort, Listener, Protocol, SettingType, Settings, TypedSetting, declare_settings,
+    setting_type,
 };
 use synod_redis::RedisMode;
 
@@ -10,13 +11,16 @@ use crate::server::start;
 /// The entry in a server's list of protocols.
 pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
+/// The address to give to Redis clients.
+pub const ADVERTISE_REDIS: TypedSetting<String> = TypedSetting::new(
+    "advertise-redis",
+    SettingType::ADDRESS,
+    "Address to advertise to Redis Cluster clients [default: the listen address]",
+);
+
 /// The port for Redis clients.
 pub const LISTENER: Listener = Listener {
-    advertise: Some(Setting::new(
-        "advertise-redis",
-        SettingKind::Address,
-        "Address to advertise to Redis Cluster clients [default: the listen address]",
-    )),
+    advertise: Some(ADVERTISE_REDIS.untyped()),
     schemes: &[("redis", "http"), ("rediss", "https")],
     default_port: Some(DefaultPort {
         flag: "redis-port",

@@ -224,8 +224,8 @@ pub enum ServerError {
     /// The node stopped itself.
     #[error("the node stopped: {0}")]
     Stopped(#[from] StopReason),
-    /// No threads, timers or signals to be had.
-    #[error("operating system error: {0}")]
+    /// A thread, timer or signal is unavailable, or a protocol did not start.
+    #[error("{}{}", .0.raw_os_error().map_or("", |_| "operating system error: "), .0)]
     Runtime(#[source] io::Error),
     /// A bug. What was not acknowledged may be lost, nothing else.
     #[error("the server thread panicked; see the log for details")]

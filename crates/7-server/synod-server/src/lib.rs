@@ -53,7 +53,7 @@ pub use synod_api::consul::{Datacenter, InvalidDatacenter};
 pub use synod_api::etcd::API_VERSION;
 pub use synod_net::auth::JwtOptions;
 pub use synod_net::tls::{AllowedNames, IdentityFiles, TlsError, TlsOptions, TlsRules, TlsVersion};
-pub use synod_node::{Rules, Timing};
+pub use synod_node::{Rules, Timing, Tuning};
 pub use synod_protocol as protocol;
 pub use synod_redis::RedisMode;
 pub use synod_worker::{

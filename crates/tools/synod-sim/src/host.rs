@@ -146,7 +146,11 @@ impl Host {
             tuning: match seed % 8 {
                 0 => Tuning::NONE,
                 1 | 2 => Tuning::ALL,
-                _ => Tuning { window: Duration::from_millis(300), ..Tuning::ALL },
+                _ => {
+                    let mut tuning = Tuning::ALL;
+                    tuning.window = Duration::from_millis(300);
+                    tuning
+                }
             },
             seed,
             retention: LogRetention { compact_above_bytes: retention },

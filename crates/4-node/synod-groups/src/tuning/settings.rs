@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-/// The switches of the rules.
+/// The switches of the rules of self-tuning. Start from [`Tuning::ALL`] or [`Tuning::NONE`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Tuning {
     /// The election timeout follows the gaps between heartbeats.
     pub election_timeout: bool,
@@ -12,6 +13,7 @@ pub struct Tuning {
     /// Leaders move to the node at which most calls arrive.
     pub leader_placement: bool,
     /// The rules count their observation and cooldown times in these. Only simulations change it.
+    #[doc(hidden)]
     pub window: Duration,
 }
 
@@ -33,6 +35,7 @@ impl Tuning {
     };
 
     /// How long a leader that has moved to its clients stays there at least.
+    #[doc(hidden)]
     #[must_use]
     pub fn cooldown(&self) -> Duration {
         self.window * COOLDOWN_WINDOWS

@@ -7,14 +7,36 @@ use std::time::Duration;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_base::{ConsensusProtocol, MemoryBudget, address, units};
 use synod_jobs::size::memory_bytes;
-pub use synod_kafka_server::{AUTO_CREATE_TOPICS, TOPIC_PARTITIONS};
-use synod_protocol::{SettingType, declare_settings, setting_type};
-pub use synod_redis_server::REDIS_MODE;
+pub use synod_kafka_server::{ADVERTISE_KAFKA, AUTO_CREATE_TOPICS, TOPIC_PARTITIONS};
+use synod_protocol::{SettingType, TypedSetting, declare_settings, setting_type};
+pub use synod_redis_server::{ADVERTISE_REDIS, REDIS_MODE};
 
 pub use crate::protocols::directory::DATACENTER;
+pub use crate::protocols::dns::ALLOW_REMOTE as OPEN_DNS;
+pub use crate::protocols::gateway::{
+    GATEWAY_ACCESS_LOG, GATEWAY_THREADS, GATEWAY_TRUSTED_PROXIES, GATEWAY_UPSTREAM_CA,
+    GATEWAY_UPSTREAM_CERT, GATEWAY_UPSTREAM_KEY, GATEWAY_ZONE,
+};
 pub use crate::protocols::tables::healing::{REPLACE_AFTER, SCRUB_EVERY};
+pub use crate::protocols::tuning::SELF_TUNING;
 pub use crate::protocols::zone::ZONE;
+use crate::protocols::{consul, dns, gateway};
 use crate::{InitialState, MAX_PARTITION_THREADS};
+
+/// Addresses to listen on for Redis clients.
+pub const LISTEN_REDIS: TypedSetting<Vec<String>> = synod_redis_server::LISTENER.addresses();
+/// Addresses to listen on for Kafka clients.
+pub const LISTEN_KAFKA: TypedSetting<Vec<String>> = synod_kafka_server::LISTENER.addresses();
+/// Addresses to listen on for MySQL clients.
+pub const LISTEN_MYSQL: TypedSetting<Vec<String>> = synod_mysql_server::LISTENER.addresses();
+/// Addresses to listen on for Consul clients.
+pub const LISTEN_CONSUL: TypedSetting<Vec<String>> = consul::LISTENER.addresses();
+/// Addresses to listen on for DNS queries.
+pub const LISTEN_DNS: TypedSetting<Vec<String>> = dns::LISTENER.addresses();
+/// Addresses to listen on for the gateway's HTTP routes.
+pub const LISTEN_GATEWAY: TypedSetting<Vec<String>> = gateway::HTTP.addresses();
+/// Addresses to listen on for the gateway's TCP routes.
+pub const LISTEN_GATEWAY_TCP: TypedSetting<Vec<String>> = gateway::TCP.addresses();
 
 declare_settings! {
     pub(crate) const BEFORE_PROTOCOLS;

@@ -28,7 +28,7 @@ use super::directory::Directory;
 
 pub(super) const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: &[], start };
 
-pub(super) const LISTENER: Listener = Listener {
+pub(crate) const LISTENER: Listener = Listener {
     transport: synod_protocol::Transport::TcpAndUdp,
     security: Security::Plaintext {
         allow_remote: ALLOW_REMOTE.untyped(),
@@ -49,7 +49,8 @@ pub(super) const LISTENER: Listener = Listener {
     )
 };
 
-pub(super) const ALLOW_REMOTE: TypedSetting<bool> = TypedSetting::new(
+/// Allows DNS on addresses other than loopback.
+pub const ALLOW_REMOTE: TypedSetting<bool> = TypedSetting::new(
     "open-dns",
     SettingType::SWITCH,
     "Allow DNS to listen on non-loopback addresses; anyone who can reach it can look up services",

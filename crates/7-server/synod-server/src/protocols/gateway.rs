@@ -82,22 +82,23 @@ fn poll_peers_while_behind(
 
 fn options(context: &Context) -> io::Result<GatewayOptions> {
     let (settings, defaults) = (&context.settings, GatewayOptions::new(context.name.clone()));
-    let upstream_identity = match (settings.value(&UPSTREAM_CERT), settings.value(&UPSTREAM_KEY)) {
-        (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
-        (None, None) => None,
-        _ => {
-            return Err(io::Error::other(
-                "specify both --gateway-upstream-cert and --gateway-upstream-key",
-            ));
-        }
-    };
+    let upstream_identity =
+        match (settings.value(&GATEWAY_UPSTREAM_CERT), settings.value(&GATEWAY_UPSTREAM_KEY)) {
+            (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
+            (None, None) => None,
+            _ => {
+                return Err(io::Error::other(
+                    "specify both --gateway-upstream-cert and --gateway-upstream-key",
+                ));
+            }
+        };
     Ok(GatewayOptions {
-        zone: settings.value(&ZONE),
-        threads: settings.value(&THREADS).unwrap_or(defaults.threads.div_ceil(2)),
+        zone: settings.value(&GATEWAY_ZONE),
+        threads: settings.value(&GATEWAY_THREADS).unwrap_or(defaults.threads.div_ceil(2)),
         max_connections: context.port_options.max_connections,
-        trusted_proxies: settings.value(&TRUSTED_PROXIES).unwrap_or_default(),
-        access_log: settings.value(&ACCESS_LOG),
-        upstream_ca: settings.value(&UPSTREAM_CA),
+        trusted_proxies: settings.value(&GATEWAY_TRUSTED_PROXIES).unwrap_or_default(),
+        access_log: settings.value(&GATEWAY_ACCESS_LOG),
+        upstream_ca: settings.value(&GATEWAY_UPSTREAM_CA),
         upstream_identity,
         ..defaults
     })
@@ -105,12 +106,12 @@ fn options(context: &Context) -> io::Result<GatewayOptions> {
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-const HTTP: Listener = Listener::new(
+pub(crate) const HTTP: Listener = Listener::new(
     "gateway",
     "listen-gateway",
     "Addresses of a gateway for HTTP, gRPC and WebSocket, such as 127.0.0.1:8080 [default: disabled]",
 );
-const TCP: Listener = Listener::new(
+pub(crate) const TCP: Listener = Listener::new(
     "gateway for TCP",
     "listen-gateway-tcp",
     "Addresses that the gateway forwards by the route with their `tcp_port` [default: disabled]",
@@ -119,19 +120,19 @@ const TCP: Listener = Listener::new(
 declare_settings! {
     const SETTINGS;
     /// Zone whose instances the gateway prefers
-    ZONE: String = "gateway-zone", SettingType::TEXT.named("ZONE");
+    pub GATEWAY_ZONE: String = "gateway-zone", SettingType::TEXT.named("GATEWAY_ZONE");
     /// Threads of the gateway [default: half of the cores]
-    THREADS: usize = "gateway-threads", setting_type!(usize, "N", in 1..=255);
+    pub GATEWAY_THREADS: usize = "gateway-threads", setting_type!(usize, "N", in 1..=255);
     /// Access log of the gateway; - is standard output
-    ACCESS_LOG: PathBuf = "gateway-access-log", FILE;
+    pub GATEWAY_ACCESS_LOG: PathBuf = "gateway-access-log", FILE;
     /// Addresses or networks whose X-Forwarded-* headers the gateway believes
-    TRUSTED_PROXIES: Vec<Network> = "gateway-trusted-proxies", NETWORKS;
+    pub GATEWAY_TRUSTED_PROXIES: Vec<Network> = "gateway-trusted-proxies", NETWORKS;
     /// CAs of the services [default: the system's]
-    UPSTREAM_CA: PathBuf = "gateway-upstream-cacert", FILE;
+    pub GATEWAY_UPSTREAM_CA: PathBuf = "gateway-upstream-cacert", FILE;
     /// Client certificate to present to services
-    UPSTREAM_CERT: PathBuf = "gateway-upstream-cert", FILE;
+    pub GATEWAY_UPSTREAM_CERT: PathBuf = "gateway-upstream-cert", FILE;
     /// Private key of --gateway-upstream-cert
-    UPSTREAM_KEY: PathBuf = "gateway-upstream-key", FILE;
+    pub GATEWAY_UPSTREAM_KEY: PathBuf = "gateway-upstream-key", FILE;
 }
 
 /// It may be empty on a node without a gateway.

@@ -18,13 +18,17 @@ pub(super) const PROTOCOL: Protocol = Protocol {
     })
 };
 
-const SELF_TUNING: TypedSetting<Tuning> =
+/// The rules of self-tuning that the node follows.
+pub const SELF_TUNING: TypedSetting<Tuning> =
     TypedSetting::new("self-tuning", setting_type!(Tuning, "RULES", parse, format), HELP)
         .env("SYNOD_SELF_TUNING")
         .up_help(HELP);
 
 const HELP: &str = "Rules of self-tuning: `all`, `none`, or a comma-separated list of \
     `election-timeout`, `fast-failover` and `leader-placement` [default: all]";
+
+const EXPECTED: &str =
+    "`all`, `none`, or a list of `election-timeout`, `fast-failover` and `leader-placement`";
 
 pub(crate) fn rules(settings: &Settings) -> Tuning {
     settings.value(&SELF_TUNING).unwrap_or(Tuning::ALL)
@@ -46,15 +50,16 @@ fn parse(text: &str) -> Result<Tuning, String> {
         "none" => return Ok(Tuning::NONE),
         _ => {}
     }
-    text.split(',').try_fold(Tuning::NONE, |rules, name| match name.trim() {
-        "election-timeout" => Ok(Tuning { election_timeout: true, ..rules }),
-        "fast-failover" => Ok(Tuning { fast_failover: true, ..rules }),
-        "leader-placement" => Ok(Tuning { leader_placement: true, ..rules }),
-        _ => Err(format!(
-            "unknown rule `{name}`; expected `all`, `none`, or a list of `election-timeout`, \
-             `fast-failover` and `leader-placement`"
-        )),
-    })
+    let mut rules = Tuning::NONE;
+    for name in text.split(',') {
+        match name.trim() {
+            "election-timeout" => rules.election_timeout = true,
+            "fast-failover" => rules.fast_failover = true,
+            "leader-placement" => rules.leader_placement = true,
+            _ => return Err(format!("unknown rule `{name}`; expected {EXPECTED}")),
+        }
+    }
+    Ok(rules)
 }
 
 #[derive(Debug)]

@@ -69,7 +69,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
 
     for socket in sockets.take_tcp(&LISTENER) {
         let (port, greetings) = (TcpPort::new("greeter", context), greetings.clone());
-        let threads = context.port_options.dispatcher.clone();
+        let threads = context.dispatcher();
         let serve = move |client, _| greet(client, greetings.clone());
         service = service.with_task(async move { port.listen(socket, threads, serve).await });
     }

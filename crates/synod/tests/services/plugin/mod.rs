@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use synod::plugin::{Page, PageError, PageRequest, Protocol, Section, Service, text};
-use synod::server::{Builder, Server};
+use synod::server::{Builder, ConfigError, Server, Tuning, settings};
 use synod_testkit::port::Ports;
 use synod_testkit::web_client::WebClient;
 use synod_testkit::{TIMEOUT, http, synod, wait_for};
@@ -100,7 +100,58 @@ fn two_pages_with_one_path_keep_the_server_from_starting() {
     let data = tempfile::tempdir().unwrap();
     let builder = Builder::new(data.path(), "n1").protocol(ONLY_A_PAGE).protocol(ONLY_A_PAGE);
     let error = builder.start().unwrap_err().to_string();
-    assert!(error.contains("/console/plain"), "{error}");
+    assert_eq!(error, "page /console/plain needs its own path below /console/");
+}
+
+#[test]
+fn typed_settings_mean_what_their_flags_do() -> Result<(), ConfigError> {
+    let port = |number: u16| vec![format!("127.0.0.1:{number}")];
+    let mut tuning = Tuning::NONE;
+    tuning.fast_failover = true;
+    let typed = Builder::new("data", "n1")
+        .set(&settings::LISTEN_REDIS, port(1))?
+        .set(&settings::LISTEN_KAFKA, port(2))?
+        .set(&settings::LISTEN_MYSQL, port(3))?
+        .set(&settings::LISTEN_CONSUL, port(4))?
+        .set(&settings::LISTEN_DNS, port(5))?
+        .set(&settings::LISTEN_GATEWAY, port(6))?
+        .set(&settings::LISTEN_GATEWAY_TCP, port(7))?
+        .set(&settings::ADVERTISE_REDIS, "127.0.0.1:8".into())?
+        .set(&settings::ADVERTISE_KAFKA, "127.0.0.1:9".into())?
+        .set(&settings::OPEN_DNS, true)?
+        .set(&settings::GATEWAY_THREADS, 3)?
+        .set(&settings::SELF_TUNING, tuning)?;
+    let mut written = Builder::new("data", "n1")
+        .set_text("open-dns", "true")?
+        .set_text("gateway-threads", "3")?
+        .set_text("self-tuning", "fast-failover")?
+        .set_text("advertise-redis", "127.0.0.1:8")?
+        .set_text("advertise-kafka", "127.0.0.1:9")?;
+    let names = ["redis", "kafka", "mysql", "consul", "dns", "gateway", "gateway-tcp"];
+    for (name, number) in names.iter().zip(1..) {
+        written = written.set_text(&format!("listen-{name}"), &port(number)[0])?;
+    }
+    assert_eq!(format!("{typed:?}"), format!("{written:?}"));
+    assert!(typed.set(&settings::GATEWAY_THREADS, 0).is_err());
+    Ok(())
+}
+
+#[test]
+fn a_protocol_serves_http_on_its_own_port() {
+    const WEB: Protocol = Protocol {
+        listeners: &[LISTENER],
+        ..Protocol::new(|context, sockets| {
+            let routes = axum::Router::new().fallback(|| async { "hello" });
+            context.serve_port(&LISTENER, routes, sockets)
+        })
+    };
+    let data = tempfile::tempdir().unwrap();
+    let builder = Builder::new(data.path(), "n1").protocol(WEB);
+    let builder = builder.set(&LISTENER.addresses(), vec!["127.0.0.1:0".into()]).unwrap();
+    let server = builder.start().unwrap();
+    assert!(server.wait_ready(TIMEOUT));
+    let address = server.discovery_addresses().of(&LISTENER)[0].to_string();
+    assert_eq!(WebClient::at(&address).get("/").is(200).html, "hello");
 }
 
 /// Says nothing about permissions.

@@ -8,8 +8,10 @@ use super::experiments::{Disturbance, Failure, SETTLE_MS, other_than};
 
 #[test]
 fn a_failed_leader_is_replaced_sooner_only_with_the_rule_for_that_failure() {
-    let only_refusals = Tuning { fast_failover: true, ..Tuning::NONE };
-    let only_timeout = Tuning { election_timeout: true, ..Tuning::NONE };
+    let mut only_refusals = Tuning::NONE;
+    only_refusals.fast_failover = true;
+    let mut only_timeout = Tuning::NONE;
+    only_timeout.election_timeout = true;
     for protocol in ConsensusProtocol::ALL {
         for (rules, failure, expected_ms) in [
             (Tuning::NONE, Failure::Killed, 700..2_000),

@@ -46,7 +46,7 @@ use response_cache::ResponseCache;
 pub(super) const PROTOCOL: Protocol =
     Protocol { listeners: &[LISTENER], settings: SETTINGS, start };
 
-pub(super) const LISTENER: Listener = Listener {
+pub(crate) const LISTENER: Listener = Listener {
     default_port: Some(DefaultPort {
         flag: "consul-port",
         help: "Consul HTTP API port of the first node, skipped if in use; 0 picks a free port \
