@@ -21,6 +21,7 @@ macro_rules! identifier {
         }
     };
 }
+pub(crate) use identifier;
 
 identifier!(
     /// One member of a cluster. Never 0 for a real member (0 means "nobody" to Raft), never reused:

@@ -1,30 +1,16 @@
 //! Log indexes, terms and revisions.
 
-use std::fmt;
+use crate::ids::identifier;
 
 macro_rules! position {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-        pub struct $name(pub $inner);
+        identifier!($(#[$doc])* $name($inner), "{}");
 
         impl $name {
             /// The position after this one.
             #[must_use]
             pub fn next(self) -> Self {
                 $name(self.0 + 1)
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "{}", self.0)
-            }
-        }
-
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, concat!(stringify!($name), "({})"), self.0)
             }
         }
     };

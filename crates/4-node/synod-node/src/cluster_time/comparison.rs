@@ -18,6 +18,7 @@ use synod_base::{Instant, NodeId};
 
 use super::estimate::{Estimate, micros};
 
+#[derive(Default)]
 pub(crate) struct Comparison {
     me: NodeId,
     /// This node's wall clock, in the unit of [`Estimate`]. `None` before the first reading.
@@ -88,17 +89,7 @@ struct Sample {
 
 impl Comparison {
     pub fn new(me: NodeId, start_number: u32) -> Self {
-        Comparison {
-            me,
-            own: None,
-            decision: None,
-            peers: BTreeMap::new(),
-            rounds: VecDeque::new(),
-            last_round: u64::from(start_number) << 32,
-            next_round_at: Instant::ZERO,
-            waiting_since: None,
-            has_news: false,
-        }
+        Comparison { me, last_round: u64::from(start_number) << 32, ..Comparison::default() }
     }
 
     pub(super) fn on_wall_clock(&mut self, now: Instant, since_1970: Duration) {

@@ -86,6 +86,37 @@ pub fn system_authorities() -> Authorities {
     SYSTEM.get_or_init(read).clone()
 }
 
+/// Leaves the handshake's signatures to `self.verifier`, optionally after converting the certificate.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! delegate_signature_checks {
+    ($($convert:path)?) => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, Error> {
+            $(let certificate = &$convert(certificate);)?
+            self.verifier.verify_tls12_signature(message, certificate, signature)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signature: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, Error> {
+            $(let certificate = &$convert(certificate);)?
+            self.verifier.verify_tls13_signature(message, certificate, signature)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            self.verifier.supported_verify_schemes()
+        }
+    };
+}
+
 /// Accepts a certificate that a trusted CA has signed, or that is itself trusted.
 #[derive(Debug)]
 struct CaVerifier {
@@ -113,27 +144,7 @@ impl ServerCertVerifier for CaVerifier {
         }
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
-    }
+    delegate_signature_checks!();
 }
 
 /// Trusts every certificate, if the server has its key.

@@ -29,12 +29,6 @@ pub const ALARM_ELSEWHERE_UNSUPPORTED: Rejection = Rejection::Unsupported(
      the alarm",
 );
 
-/// The request behind Status, Alarm and Defragment, and behind a health check.
-#[must_use]
-pub fn status_request() -> Request {
-    Request::Status
-}
-
 /// Maintenance.Status, from the node. `dbSize` is all that the node keeps on disk, its log with the
 /// files prepared for later included; `dbSizeInUse` is the state without the log. (In etcd the first
 /// is the database file without its log, and the second leaves out its free pages.)
@@ -70,7 +64,7 @@ pub fn is_serving(reply: Reply) -> Result<bool, Rejection> {
     node_status(reply).map(|(_, status)| status.leader != NodeId::NONE)
 }
 
-/// Maintenance.Defragment, from the node's answer to [`status_request`].
+/// Maintenance.Defragment, from the node's answer to [`Request::Status`].
 pub fn defragment_response(reply: Reply) -> Result<pb::DefragmentResponse, Rejection> {
     let (from, _) = node_status(reply)?;
     Ok(pb::DefragmentResponse { header: header(&from) })

@@ -25,6 +25,7 @@ pub enum Event {
     XaEnd { xid: Xid, is_commit: bool },
 }
 
+#[derive(Default)]
 pub struct Changes {
     /// The end of the last complete transaction.
     boundary: Position,
@@ -50,12 +51,7 @@ impl Changes {
         Changes {
             boundary: checkpoint.resume.clone(),
             settled: checkpoint.settled.clone(),
-            open: Vec::new(),
-            committed: Vec::new(),
-            prepared: BTreeMap::new(),
-            ended: Vec::new(),
-            ended_keys: 0,
-            has_gap: false,
+            ..Changes::default()
         }
     }
 
@@ -128,7 +124,7 @@ pub struct Checkpoint {
     pub settled: Position,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     pub file: String,
     pub offset: u64,

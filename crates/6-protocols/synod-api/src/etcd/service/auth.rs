@@ -11,6 +11,7 @@ use synod_request::kv::KeyRange;
 use tonic::{Request, Response, Status};
 
 use super::identity::node_for;
+use super::unary::unary_calls;
 use crate::etcd::header::header;
 use crate::etcd::{Rejection, auth};
 
@@ -44,32 +45,22 @@ impl AuthService {
 
 /// Generates the methods that return only a header (`changes`) or a list of names (`lists`).
 macro_rules! calls {
-    (changes { $($change:ident($request:ident) -> $response:ident: $command:expr;)* }
-     lists { $($list:ident($ask:ident) -> $answer:ident { $field:ident }: $question:expr;)* }
+    (changes { $($change:ident($request:ident) -> $response:ident:
+        |$changed:pat_param| $command:expr;)* }
+     lists { $($list:ident($ask:ident) -> $answer:ident { $field:ident }:
+        |$listed:pat_param| $question:expr;)* }
      $($other:item)*) => {
         #[tonic::async_trait]
         impl Auth for AuthService {
-            $(async fn $change(
-                &self,
-                request: Request<pb::$request>,
-            ) -> Result<Response<pb::$response>, Status> {
-                let node = node_for(&self.node, request.extensions())?;
-                let command: fn(pb::$request) -> Result<AuthCommand, Rejection> = $command;
-                let command = command(request.into_inner())?;
-                let from = auth::done(node.request(NodeRequest::ChangeAuth(command)).await)?;
-                Ok(Response::new(pb::$response { header: header(&from) }))
-            })*
-            $(async fn $list(
-                &self,
-                request: Request<pb::$ask>,
-            ) -> Result<Response<pb::$answer>, Status> {
-                let node = node_for(&self.node, request.extensions())?;
-                let question: fn(pb::$ask) -> AuthQuestion = $question;
-                let question = question(request.into_inner());
-                let reply = node.request(NodeRequest::AskAuth(question)).await;
-                let (from, $field) = auth::names(reply)?;
-                Ok(Response::new(pb::$answer { header: header(&from), $field }))
-            })*
+            unary_calls! {
+                $($change($request) -> $response:
+                    |$changed| NodeRequest::ChangeAuth($command),
+                    |reply| Ok(pb::$response { header: header(&auth::done(reply)?) });)*
+                $($list($ask) -> $answer: |$listed| NodeRequest::AskAuth($question), |reply| {
+                    let (from, $field) = auth::names(reply)?;
+                    Ok(pb::$answer { header: header(&from), $field })
+                };)*
+            }
             $($other)*
         }
     };
@@ -77,39 +68,38 @@ macro_rules! calls {
 
 calls! {
     changes {
-        auth_disable(AuthDisableRequest) -> AuthDisableResponse: |_| Ok(AuthCommand::Disable);
-        user_delete(AuthUserDeleteRequest) -> AuthUserDeleteResponse: |request| {
-            Ok(AuthCommand::UserDelete { name: request.name })
-        };
-        user_grant_role(AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse: |request| {
-            Ok(AuthCommand::UserGrantRole { name: request.user, role: request.role })
-        };
-        user_revoke_role(AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse: |request| {
-            Ok(AuthCommand::UserRevokeRole { name: request.name, role: request.role })
-        };
-        role_add(AuthRoleAddRequest) -> AuthRoleAddResponse: |request| {
-            Ok(AuthCommand::RoleAdd { role: request.name })
-        };
-        role_delete(AuthRoleDeleteRequest) -> AuthRoleDeleteResponse: |request| {
-            Ok(AuthCommand::RoleDelete { role: request.role })
-        };
+        auth_disable(AuthDisableRequest) -> AuthDisableResponse: |_| AuthCommand::Disable;
+        user_delete(AuthUserDeleteRequest) -> AuthUserDeleteResponse:
+            |request| AuthCommand::UserDelete { name: request.name };
+        user_grant_role(AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse:
+            |request| AuthCommand::UserGrantRole { name: request.user, role: request.role };
+        user_revoke_role(AuthUserRevokeRoleRequest) -> AuthUserRevokeRoleResponse:
+            |request| AuthCommand::UserRevokeRole { name: request.name, role: request.role };
+        role_add(AuthRoleAddRequest) -> AuthRoleAddResponse:
+            |request| AuthCommand::RoleAdd { role: request.name };
+        role_delete(AuthRoleDeleteRequest) -> AuthRoleDeleteResponse:
+            |request| AuthCommand::RoleDelete { role: request.role };
         role_grant_permission(AuthRoleGrantPermissionRequest)
             -> AuthRoleGrantPermissionResponse: |request| {
             let permission = auth::permission(request.perm)?;
-            Ok(AuthCommand::RoleGrantPermission { role: request.name, permission })
+            AuthCommand::RoleGrantPermission { role: request.name, permission }
         };
         role_revoke_permission(AuthRoleRevokePermissionRequest)
             -> AuthRoleRevokePermissionResponse: |request| {
             let range = KeyRange { key: request.key, range_end: request.range_end };
-            Ok(AuthCommand::RoleRevokePermission { role: request.role, range })
+            AuthCommand::RoleRevokePermission { role: request.role, range }
         };
     }
     lists {
-        user_get(AuthUserGetRequest) -> AuthUserGetResponse { roles }: |request| {
-            AuthQuestion::User { name: request.name }
-        };
+        user_get(AuthUserGetRequest) -> AuthUserGetResponse { roles }:
+            |request| AuthQuestion::User { name: request.name };
         user_list(AuthUserListRequest) -> AuthUserListResponse { users }: |_| AuthQuestion::Users;
         role_list(AuthRoleListRequest) -> AuthRoleListResponse { roles }: |_| AuthQuestion::Roles;
+    }
+
+    unary_calls! {
+        auth_status(AuthStatusRequest) -> AuthStatusResponse:
+            |_| NodeRequest::AskAuth(AuthQuestion::Status), auth::status_response;
     }
 
     async fn auth_enable(
@@ -121,15 +111,6 @@ calls! {
         let enable = NodeRequest::ChangeAuth(AuthCommand::Enable { token_key });
         let from = auth::done(node.request(enable).await)?;
         Ok(Response::new(pb::AuthEnableResponse { header: header(&from) }))
-    }
-
-    async fn auth_status(
-        &self,
-        request: Request<pb::AuthStatusRequest>,
-    ) -> Result<Response<pb::AuthStatusResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
-        let reply = node.request(NodeRequest::AskAuth(AuthQuestion::Status)).await;
-        Ok(Response::new(auth::status_response(reply)?))
     }
 
     async fn authenticate(

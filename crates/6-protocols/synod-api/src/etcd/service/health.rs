@@ -7,11 +7,12 @@ use futures_util::stream;
 use synod_proto::grpc::health::v1 as pb;
 use synod_proto::grpc::health::v1::health_check_response::ServingStatus;
 use synod_proto::grpc::health::v1::health_server::Health;
+use synod_request::Request as NodeRequest;
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
 use crate::etcd::Rejection;
-use crate::etcd::maintenance::{is_serving, status_request};
+use crate::etcd::maintenance::is_serving;
 
 /// The services that can be asked for; the empty name means the server as a whole.
 const SERVICES: [&str; 9] = [
@@ -38,7 +39,7 @@ impl Health for EtcdService {
         if !SERVICES.contains(&request.get_ref().service.as_str()) {
             return Err(Rejection::UnknownService.into());
         }
-        let serving = is_serving(self.node.request(status_request()).await)?;
+        let serving = is_serving(self.node.request(NodeRequest::Status).await)?;
         let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
         Ok(Response::new(pb::HealthCheckResponse { status: status.into() }))
     }

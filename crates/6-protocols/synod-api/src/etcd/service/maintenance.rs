@@ -6,18 +6,20 @@ use futures_util::{Stream, stream};
 use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::alarm_request::AlarmAction;
 use synod_proto::etcdserverpb::maintenance_server::Maintenance;
+use synod_request::Request as NodeRequest;
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
 use super::identity::{node_for, require_root};
 use super::unary::unary_calls;
 use crate::etcd::Rejection;
-use crate::etcd::maintenance::{self, status_request};
+use crate::etcd::maintenance;
 
 #[tonic::async_trait]
 impl Maintenance for EtcdService {
     unary_calls! {
-        status(StatusRequest) -> StatusResponse: |_| status_request(), maintenance::status_response;
+        status(StatusRequest) -> StatusResponse:
+            |_| NodeRequest::Status, maintenance::status_response;
         hash_kv(HashKvRequest) -> HashKvResponse:
             |message| maintenance::hash_kv_request(&message), maintenance::hash_kv_response;
         move_leader(MoveLeaderRequest) -> MoveLeaderResponse:
@@ -43,7 +45,7 @@ impl Maintenance for EtcdService {
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         let node = node_for(&self.node, request.extensions())?;
         require_root(&node).await?;
-        let reply = node.request(status_request()).await;
+        let reply = node.request(NodeRequest::Status).await;
         Ok(Response::new(maintenance::defragment_response(reply)?))
     }
 

@@ -3,7 +3,7 @@
 /// Each entry has the method's signature, the conversion of its message (which may use `?`), and the
 /// function that converts the reply. `async_trait` does not look into macros, so this writes its signature.
 macro_rules! unary_calls {
-    ($($name:ident($in:ident) -> $out:ident: |$message:pat_param| $ask:expr, $reply:path;)+) => {$(
+    ($($name:ident($in:ident) -> $out:ident: |$message:pat_param| $ask:expr, $reply:expr;)+) => {$(
         fn $name<'s: 'f, 'f>(
             &'s self,
             request: tonic::Request<pb::$in>,
@@ -12,7 +12,8 @@ macro_rules! unary_calls {
                 let node = super::identity::node_for(&self.node, request.extensions())?;
                 let $message = request.into_inner();
                 let request = $ask;
-                Ok(tonic::Response::new($reply(node.request(request).await)?))
+                let convert: fn(_) -> Result<pb::$out, crate::etcd::Rejection> = $reply;
+                Ok(tonic::Response::new(convert(node.request(request).await)?))
             })
         }
     )+};
