@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use synod_mysql_wire::{SqlError, code};
+use synod_sql::{JobReport, JobState};
 
 use crate::ddl::SchemaChange;
 use crate::reshard::Reshard;
@@ -68,14 +69,14 @@ impl Job {
         self.state == JobState::Running
     }
 
-    pub fn status(&self) -> JobStatus {
+    pub fn status(&self) -> JobReport {
         let (phase, rows_done, rows_total, pause_ms) = match &self.work {
             Work::Ddl(change) => (change.phase(), 0, 0, None),
             Work::Reshard(Reshard { phase, rows_done, rows_total, pause_ms, .. }) => {
                 (phase.name().to_owned(), *rows_done, *rows_total.max(rows_done), *pause_ms)
             }
         };
-        JobStatus {
+        JobReport {
             id: self.id,
             description: self.description.clone(),
             tables: self.tables.clone(),
@@ -91,34 +92,6 @@ impl Job {
             error: self.error.as_ref().map(|error| error.message.clone()),
         }
     }
-}
-
-/// The progress of a schema change or of a resharding.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobStatus {
-    pub id: u64,
-    pub description: String,
-    pub tables: Vec<String>,
-    pub phase: String,
-    pub state: JobState,
-    /// Rows copied, and then rows verified.
-    pub rows_done: u64,
-    /// The servers' estimate, until the copy is complete.
-    pub rows_total: u64,
-    /// The longest time for which statements were held.
-    pub pause_ms: Option<u64>,
-    /// Why it failed, or what it is waiting for.
-    pub error: Option<String>,
-}
-
-/// Whether a job has ended, and how.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum JobState {
-    Running,
-    Done,
-    Failed,
-    Aborted,
 }
 
 /// Keeps the code and the SQLSTATE, by which clients recognize an error.

@@ -5,16 +5,17 @@ use synod_client::{Consistency, Kv};
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::SqlError;
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest};
+use synod_sql::{JobReport, JobState};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{JobError, Result};
-use crate::job::{Job, JobState, JobStatus, Work};
+use crate::job::{Job, Work};
 use crate::limits::{
     DDL_QUEUE_TIMEOUT, MAX_CONFLICTS, MAX_ENDED_JOBS, MAX_RUNNING_JOBS, SHORT_DELAY,
 };
 
 /// The running jobs and the most recent others, oldest first.
-pub async fn list_jobs(cluster: &Cluster) -> Result<Vec<JobStatus>, SqlError> {
+pub async fn list_jobs(cluster: &Cluster) -> Result<Vec<JobReport>, SqlError> {
     Ok(read_all(cluster, Consistency::Linearizable).await?.iter().map(Job::status).collect())
 }
 

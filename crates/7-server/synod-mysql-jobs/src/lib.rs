@@ -15,7 +15,6 @@ mod reshard;
 mod runner;
 
 pub use ddl::run_ddl;
-pub use job::{JobState, JobStatus};
 pub use jobs::{abort_job, list_jobs};
 pub use reshard::start_reshard;
 pub use runner::run_jobs;

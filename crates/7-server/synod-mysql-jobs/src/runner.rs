@@ -12,12 +12,12 @@ use synod_mysql_shards::Cluster;
 use synod_request::kv::{
     Change, Compare, CompareResult, CompareTarget, KeyRange, TxnOp, TxnRequest,
 };
-use synod_sql::Catalog;
+use synod_sql::{Catalog, JobState};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::error::{JobError, Result};
-use crate::job::{Job, JobState, Work};
+use crate::job::{Job, Work};
 use crate::limits::{POLL_INTERVAL, RETRY_DELAY, RUNNER_TTL_SECONDS, SHORT_DELAY};
 use crate::{ddl, jobs, reshard};
 

@@ -1,10 +1,10 @@
 //! Collects the status from the catalog, the health probes and the job records.
 
 use futures_util::future::BoxFuture;
-use synod_mysql_jobs::{JobStatus, list_jobs};
+use synod_mysql_jobs::list_jobs;
 use synod_mysql_shards::ShardStatus;
 use synod_protocol::objects::ObjectError;
-use synod_protocol::sql::{JobReport, JobState, ShardReport, SqlSource, SqlStatus, TableReport};
+use synod_protocol::sql::{ShardReport, SqlSource, SqlStatus, TableReport};
 use synod_sql::{Catalog, Distribution, Table};
 
 use crate::api::unavailable;
@@ -28,7 +28,7 @@ impl SqlSource for SqlServer {
                 server_version: catalog.server_version.trim_start_matches("5.5.5-").to_owned(),
                 shards: self.cluster.shard_status().into_iter().map(shard_report).collect(),
                 tables: tables.collect(),
-                jobs: jobs.into_iter().map(job_report).collect(),
+                jobs,
             })
         })
     }
@@ -50,18 +50,4 @@ fn table_report(catalog: &Catalog, name: &str, table: &Table) -> TableReport {
         exists: table.schema.is_some(),
         is_paused: table.is_paused,
     }
-}
-
-fn job_report(job: JobStatus) -> JobReport {
-    use synod_mysql_jobs::JobState::{Aborted, Done, Failed, Running};
-    let JobStatus {
-        id, description, tables, phase, rows_done, rows_total, pause_ms, error, ..
-    } = job;
-    let state = match job.state {
-        Running => JobState::Running,
-        Done => JobState::Done,
-        Failed => JobState::Failed,
-        Aborted => JobState::Aborted,
-    };
-    JobReport { id, description, tables, phase, state, rows_done, rows_total, pause_ms, error }
 }

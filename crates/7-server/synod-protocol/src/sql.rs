@@ -2,6 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+pub use synod_sql::{JobReport, JobState};
 
 use crate::objects::ObjectError;
 
@@ -59,42 +60,4 @@ impl TableReport {
             (false, false) => "not created yet",
         }
     }
-}
-
-/// A schema change or a resharding.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct JobReport {
-    pub id: u64,
-    pub description: String,
-    pub tables: Vec<String>,
-    pub phase: String,
-    pub state: JobState,
-    pub rows_done: u64,
-    /// An estimate.
-    pub rows_total: u64,
-    /// How long statements waited during the switch.
-    pub pause_ms: Option<u64>,
-    pub error: Option<String>,
-}
-
-impl JobReport {
-    /// Its phase while it runs, and then its outcome.
-    pub fn stage(&self) -> &str {
-        match self.state {
-            JobState::Running => &self.phase,
-            JobState::Done => "done",
-            JobState::Failed => "failed",
-            JobState::Aborted => "aborted",
-        }
-    }
-}
-
-/// Whether and how a job has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum JobState {
-    Running,
-    Done,
-    Failed,
-    Aborted,
 }

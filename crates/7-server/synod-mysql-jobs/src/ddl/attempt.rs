@@ -6,14 +6,14 @@ use std::sync::Arc;
 use synod_client::Consistency;
 use synod_mysql_wire::{SqlError, code};
 use synod_request::kv::{Change, TxnOp};
-use synod_sql::{Catalog, ColumnSchema, Distribution, ShardId, Table};
+use synod_sql::{Catalog, ColumnSchema, Distribution, JobState, ShardId, Table};
 use synod_sql_store::reset_ids_op;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{SchemaChange, trial};
 use crate::definition::{Definition, read_schema};
 use crate::error::{JobError, Result, is_disconnect, within};
-use crate::job::{JobState, Work};
+use crate::job::Work;
 use crate::jobs;
 use crate::limits::{ROUTER_TIMEOUT, URGENT_STEP_TIMEOUT};
 use crate::link::{Area, Link, Links, Role};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use synod_mysql_shards::{Cluster, Variables};
 use synod_mysql_wire::{OkPacket, SqlError, code};
-use synod_sql::Ddl;
+use synod_sql::{Ddl, JobState};
 use tokio::time::{sleep, timeout};
 
 use super::SchemaChange;
-use crate::job::{Job, JobState, Work};
+use crate::job::{Job, Work};
 use crate::limits::{POLL_INTERVAL, ROUTER_TIMEOUT, SHORT_DELAY};
 use crate::{jobs, runner};
 

@@ -1,7 +1,7 @@
 //! Performs the steps of a resharding, in the order that `step` decides.
 
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, ShardId};
+use synod_sql::{Catalog, JobState, ShardId};
 use tokio::time::{Instant, sleep};
 
 use super::mover::Mover;
@@ -10,7 +10,7 @@ use super::{Reshard, enter, preflight, release, tables};
 use crate::binlog::starting_point;
 use crate::definition::Definition;
 use crate::error::{JobError, Result, within};
-use crate::job::{JobState, Work};
+use crate::job::Work;
 use crate::limits::{
     CAUGHT_UP_KEYS, MAX_SWITCH_DELAY, PAUSE_TIMEOUT, POLL_INTERVAL, RETRY_DELAY, ROUTER_TIMEOUT,
     STEP_TIMEOUT, URGENT_STEP_TIMEOUT,

@@ -43,11 +43,10 @@ impl ServerOptions {
     }
 
     pub(crate) fn protocol_settings(&self) -> Settings {
-        let advertise_redis = redis::LISTENER.advertise.expect("Redis advertises an address");
         let mut settings = Settings::default();
         for (setting, values) in [
             (redis::LISTENER.listen, &self.listen_redis[..]),
-            (advertise_redis, self.advertise_redis.as_slice()),
+            (redis::ADVERTISE_REDIS.untyped(), self.advertise_redis.as_slice()),
             (consul::LISTENER.listen, &self.listen_consul[..]),
             (dns::LISTENER.listen, &self.listen_dns[..]),
             (dns::ALLOW_REMOTE.untyped(), &[self.open_dns.to_string()][..]),

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use synod::files::{FileError, Files};
+use synod_base::readable::counted;
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
-use super::output::{count, plain};
+use super::output::plain;
 use names::{Entry, path_of};
 use transfer::Transfers;
 
@@ -135,7 +136,7 @@ impl Rm {
                 .remove(&files, self.recursive)
                 .await?;
         }
-        eprintln!("removed {}", file_count(removed));
+        eprintln!("removed {}", counted(removed as usize, "file"));
         Ok(())
     }
 }
@@ -145,10 +146,6 @@ pub async fn connect(cluster: &Cluster) -> Result<Files, Failure> {
     let remote = cluster.connect()?;
     remote.known_members().await?;
     Ok(Files::new(remote))
-}
-
-fn file_count(number: u64) -> String {
-    format!("{} {}", count(number), if number == 1 { "file" } else { "files" })
 }
 
 impl From<FileError> for Failure {

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use synod::files::{Condition, FileError, FileInfo, Files, Upload, check_path, directory_prefix};
+use synod_base::readable::counted;
 use tokio::sync::watch;
 
-use super::file_count;
 use super::names::{Entry, is_directory};
 use crate::cli::Outcome;
 use crate::cli::backup::bar::Bar;
@@ -42,7 +42,8 @@ impl<'a> Transfers<'a> {
 
     /// Removes the bar.
     pub fn summary(self) -> String {
-        let (files, bytes) = (file_count(self.done_files.get()), size(self.done_bytes.get()));
+        let (files, bytes) =
+            (counted(self.done_files.get() as usize, "file"), size(self.done_bytes.get()));
         format!("{files}, {bytes} in {}", duration(self.started_at.elapsed()))
     }
 

@@ -9,6 +9,7 @@ use synod_archive::{LAST_BACKUP_KEY, PARTIAL_BACKUP_KEY};
 use synod_base::Revision;
 use synod_client::mirror::{Mirror, Records};
 use synod_client::{ClusterClock, Embedded};
+use synod_net::metrics::AddMetric;
 use synod_state::kv::{Event, KeyRange, KeyValue};
 
 use crate::extra_options::BackupSchedule;
@@ -31,17 +32,16 @@ struct LastBackup {
 
 impl BackupStatus {
     pub fn new(kv: &Embedded, schedule: Option<&BackupSchedule>, registry: &mut Registry) -> Self {
-        let (age_seconds, interval, failures) = <(Gauge, Gauge, Counter)>::default();
+        let interval: Gauge = Gauge::default();
         let help = "Seconds since the last complete backup, or since 1970 if there was none";
-        registry.register("synod_backup_age_seconds", help, age_seconds.clone());
+        let age_seconds = registry.add("synod_backup_age_seconds", help);
         interval.set(schedule.map_or(0, |schedule| seconds(schedule.interval)));
         let help = "Seconds between scheduled backups; 0 if this node has no schedule";
         registry.register("synod_backup_interval_seconds", help, interval);
         let help = "Scheduled backups that failed on this node";
-        registry.register("synod_backup_failures", help, failures.clone());
-        let is_partial: Gauge = Gauge::default();
+        let failures = registry.add("synod_backup_failures", help);
         let help = "1 if the newest backup lacks partitions, or parts of them";
-        registry.register("synod_backup_partial", help, is_partial.clone());
+        let is_partial = registry.add("synod_backup_partial", help);
         let last = Mirror::start(kv, KeyRange::prefix(KEY_PREFIX));
         BackupStatus { failures, last, age_seconds, is_partial, clock: kv.node().clock().clone() }
     }
