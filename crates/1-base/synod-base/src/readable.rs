@@ -41,6 +41,14 @@ pub fn counted(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
 }
 
+/// The beginning of a text that may be of any length.
+pub fn cut(text: &str, most_chars: usize) -> String {
+    match text.char_indices().nth(most_chars) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
 /// How long something took: `340 ms`, `1.2 s`, `4 min 10 s`, `2 h 05 min`.
 pub fn duration(took: Duration) -> String {
     match took.as_millis() {

@@ -137,12 +137,6 @@ impl MembershipChange {
         Ok(change)
     }
 
-    /// Its bytes alone: the payload of a membership entry.
-    #[must_use]
-    pub fn to_payload(&self) -> bytes::Bytes {
-        self.to_bytes()
-    }
-
     /// Reads the payload of a membership entry, to its last byte.
     pub fn from_payload(payload: bytes::Bytes) -> Result<Self, DecodeError> {
         let mut input = Decoder::new(payload);
@@ -177,15 +171,15 @@ mod tests {
             ],
             context: Bytes::from_static(b"who asked"),
         };
-        assert_eq!(MembershipChange::from_payload(change.to_payload()), Ok(change));
+        assert_eq!(MembershipChange::from_payload(change.to_bytes()), Ok(change));
         let leave = MembershipChange::default();
-        assert_eq!(MembershipChange::from_payload(leave.to_payload()), Ok(leave));
+        assert_eq!(MembershipChange::from_payload(leave.to_bytes()), Ok(leave));
     }
 
     #[test]
     fn a_cut_unknown_or_overlong_change_is_refused() {
         let change = MembershipChange::of(vec![MemberChange::Remove(NodeId(3))]);
-        let payload = change.to_payload();
+        let payload = change.to_bytes();
         for cut in 0..payload.len() {
             assert!(MembershipChange::from_payload(payload.slice(..cut)).is_err(), "cut at {cut}");
         }
@@ -196,7 +190,7 @@ mod tests {
         unknown[1] = 9;
         assert!(MembershipChange::from_payload(unknown.into()).is_err());
         let nobody = MembershipChange::of(vec![MemberChange::AddVoter(NodeId::NONE)]);
-        assert!(MembershipChange::from_payload(nobody.to_payload()).is_err());
+        assert!(MembershipChange::from_payload(nobody.to_bytes()).is_err());
     }
 
     #[test]

@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use synod_base::{Backoff, LeaseId, Revision};
 use synod_request::kv::{
-    Compare, CompareResult, CompareTarget, DeleteRangeRequest, EventKind, KeyRange, KeyValue,
-    PutRequest, RangeRequest, SortOrder, SortTarget, TxnOp, TxnOpResult, TxnRequest,
+    Compare, CompareTarget, DeleteRangeRequest, EventKind, KeyRange, KeyValue, PutRequest,
+    RangeRequest, SortOrder, SortTarget, TxnOp, TxnOpResult, TxnRequest,
 };
 use synod_request::{Header, RequestError, WatchSpec};
 use thiserror::Error;
@@ -199,11 +199,7 @@ pub(crate) async fn wait_until_gone<K: Kv>(
 
 /// A comparison that requires this create revision (0: the key must not exist).
 pub(crate) fn created_at(key: &Bytes, revision: Revision) -> Compare {
-    Compare {
-        range: KeyRange::one(key.clone()),
-        result: CompareResult::Equal,
-        target: CompareTarget::Create(revision),
-    }
+    crate::swap::equals(key, CompareTarget::Create(revision))
 }
 
 /// A write under a lease that is gone means that the session is lost.

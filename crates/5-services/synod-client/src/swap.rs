@@ -43,11 +43,11 @@ pub(crate) async fn swap<K: Kv>(
 
 /// Holds if the key has not changed since this revision (0: if it is not there).
 pub(crate) fn unchanged(key: &Bytes, seen: Revision) -> Compare {
-    Compare {
-        range: KeyRange::one(key.clone()),
-        result: CompareResult::Equal,
-        target: CompareTarget::Mod(seen),
-    }
+    equals(key, CompareTarget::Mod(seen))
+}
+
+pub(crate) fn equals(key: &Bytes, target: CompareTarget) -> Compare {
+    Compare { range: KeyRange::one(key.clone()), result: CompareResult::Equal, target }
 }
 
 /// Reads one key within a transaction.

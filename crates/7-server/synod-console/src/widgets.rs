@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+pub use synod_base::readable::cut;
 use synod_base::readable::{about, count};
 use synod_net::html;
 use synod_net::html::{Html, ToHtml};
@@ -150,14 +151,6 @@ pub(super) fn confirmation(verb: &str, what: Html, action: Link, back: Link) -> 
         buttons
     );
     Page::new(format!("{verb}?"), form)
-}
-
-/// The beginning of a text that may be of any length.
-pub fn cut(text: &str, most_chars: usize) -> String {
-    match text.char_indices().nth(most_chars) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
 }
 
 /// A moment in milliseconds since 1970, as seen from now.

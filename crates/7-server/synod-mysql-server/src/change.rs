@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use synod_mysql_jobs::{JobState, abort_job, list_jobs, start_reshard};
+use synod_mysql_jobs::{abort_job, list_jobs, start_reshard};
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Distribution, ShardId};
+use synod_sql::{Catalog, Distribution, JobState, ShardId};
 
 /// A request of the administration API. It is not `Debug`, because URLs contain passwords.
 #[derive(Serialize, Deserialize)]

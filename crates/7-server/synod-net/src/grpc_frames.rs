@@ -24,14 +24,16 @@ pub async fn read_message<T: Wire>(body: Body, max_bytes: usize) -> Option<T> {
 
 /// A response with these messages and the status OK.
 pub fn respond_with(messages: impl Stream<Item = Bytes> + Send + 'static) -> Response {
-    let data = messages.map(|message| {
-        let length = (message.len() as u32).to_be_bytes();
-        Frame::data(Bytes::from([&[0][..], &length, &message].concat()))
-    });
+    let data = messages.map(|message| Frame::data(frame(&message).into()));
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
     let frames = data.chain(stream::iter([Frame::trailers(trailers)])).map(Ok::<_, Infallible>);
     respond(StatusCode::OK, "application/grpc", Body::new(StreamBody::new(frames)))
+}
+
+/// Puts the prefix before a message of less than 4 GiB.
+pub fn frame(message: &[u8]) -> Vec<u8> {
+    [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat()
 }
 
 /// Before a message: whether it is compressed, and its length.

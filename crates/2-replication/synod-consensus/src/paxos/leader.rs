@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use synod_base::{Entry, EntryKind, LogIndex, NodeId};
+use synod_base::{Entry, EntryKind, LogIndex, NodeId, Wire};
 
 use super::core::{PaxosCore, State};
 use super::message::{Body, Packet};
@@ -146,7 +146,7 @@ impl PaxosCore {
 
     pub(super) fn append_change(&mut self, change: &MembershipChange) {
         match !self.has_pending_change() && self.membership.after(change).is_some() {
-            true => self.append(EntryKind::Membership, change.to_payload()),
+            true => self.append(EntryKind::Membership, change.to_bytes()),
             false => self.append(EntryKind::Normal, Bytes::new()),
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_base::ConsensusProtocol::Paxos;
-use synod_base::{Entry, EntryKind, LogIndex, NodeId, Term};
+use synod_base::{Entry, EntryKind, LogIndex, NodeId, Term, Wire};
 
 use super::message::{Body, EntryId, LogSummary, Packet, Segment};
 use crate::Epoch;
@@ -181,7 +181,7 @@ fn a_proposer_needs_a_quorum_of_the_membership_that_it_adopts() {
     let mut changes = segment(FIRST, &[2, 2]);
     for (entry, node) in changes.entries.iter_mut().zip([6, 7]) {
         let change = MembershipChange::of(vec![MemberChange::AddVoter(NodeId(node))]);
-        (entry.kind, entry.payload) = (EntryKind::Membership, change.to_payload());
+        (entry.kind, entry.payload) = (EntryKind::Membership, change.to_bytes());
     }
     assert!(host.exchange(3, 5, Body::FetchResponse(changes)).contains(&(6, PREPARE)));
     assert!(!host.is_leader(), "three of six have promised");

@@ -41,7 +41,7 @@ pub(super) fn entry_from_raft(entry: &pb::Entry) -> Entry {
 }
 
 pub(super) fn leave_joint_payload() -> Bytes {
-    MembershipChange::default().to_payload()
+    MembershipChange::default().to_bytes()
 }
 
 pub(super) fn hard_state_from_raft(state: &pb::HardState) -> HardState {

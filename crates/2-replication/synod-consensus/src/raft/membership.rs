@@ -7,7 +7,7 @@
 
 use raft::eraftpb::{self as pb, EntryType};
 use raft::{RawNode, StateRole};
-use synod_base::LogIndex;
+use synod_base::{LogIndex, Wire};
 
 use super::convert;
 use super::log::MemoryLog;
@@ -25,7 +25,7 @@ pub(super) fn propose(
     let mut entry = pb::Entry::default();
     if !raft.has_pending_conf() && current.after(change).is_some() {
         entry.set_entry_type(EntryType::EntryConfChangeV2);
-        entry.context = change.to_payload();
+        entry.context = change.to_bytes();
         let raft = &mut node.raft;
         raft.pending_conf_index = raft.raft_log.last_index() + 1;
     }

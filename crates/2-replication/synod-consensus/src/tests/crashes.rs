@@ -1,6 +1,6 @@
 //! Power failures, unreliable networks, and determinism.
 
-use synod_base::{ConsensusProtocol, Entry, EntryKind, HardState, LogIndex, NodeId, Term};
+use synod_base::{ConsensusProtocol, Entry, EntryKind, HardState, LogIndex, NodeId, Term, Wire};
 
 use super::cluster::{Cluster, for_each_protocol};
 use super::host::{Host, first_disk};
@@ -108,7 +108,7 @@ fn removed(index: u64, node: u64) -> Entry {
 }
 
 fn changed(index: u64, change: MemberChange) -> Entry {
-    let payload = MembershipChange::of(vec![change]).to_payload();
+    let payload = MembershipChange::of(vec![change]).to_bytes();
     Entry { index: LogIndex(index), term: Term(2), kind: EntryKind::Membership, payload }
 }
 

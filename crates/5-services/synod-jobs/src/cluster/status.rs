@@ -401,8 +401,5 @@ fn bounded(mut report: JobReport) -> JobReport {
 }
 
 fn cut(text: &str) -> String {
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
+    synod_base::readable::cut(text, MAX_CHARS)
 }

@@ -244,8 +244,7 @@ impl HelloAnswer {
         match self {
             HelloAnswer::Welcome => out.u8(0),
             HelloAnswer::Members(answer) => {
-                out.u8(1).u64(answer.cluster.0).var(answer.members.len() as u64);
-                answer.members.iter().for_each(|member| member.encode(&mut out));
+                answer.members.put(out.u8(1).u64(answer.cluster.0));
                 &mut out
             }
             HelloAnswer::Refused(HelloRefusal::Version(ours)) => out.u8(2).u32(*ours),
@@ -271,11 +270,7 @@ impl HelloAnswer {
             0 => HelloAnswer::Welcome,
             1 => {
                 let cluster = ClusterId(input.u64("cluster")?);
-                let mut members = Vec::new();
-                for _ in 0..input.count("members")? {
-                    members.push(Member::decode(&mut input)?);
-                }
-                HelloAnswer::Members(JoinAnswer { cluster, members })
+                HelloAnswer::Members(JoinAnswer { cluster, members: Wire::take(&mut input)? })
             }
             2 => HelloAnswer::Refused(HelloRefusal::Version(input.u32("version")?)),
             3 => HelloAnswer::Refused(HelloRefusal::OtherCluster(ClusterId(input.u64("cluster")?))),

@@ -12,7 +12,7 @@ use axum::http::header::{CONTENT_TYPE, TE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use axum::routing::post;
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use futures_util::stream;
 use http_body_util::BodyExt;
 use serde_json::json;
@@ -22,6 +22,7 @@ use synod_api::etcd::service::{MESSAGE_OVERHEAD_BYTES, Sender};
 use synod_base::MemoryBudget;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_net::auth::logins::{Logins, basic};
+use synod_net::grpc_frames::frame;
 use synod_net::response::{JSON, respond};
 use synod_node::RequestError;
 use synod_protocol::Service;
@@ -133,14 +134,8 @@ async fn convert<T: Send + 'static>(
 
 /// The same request as a call of gRPC. A watch is open as long as somebody reads it.
 fn as_grpc(call: &Call, messages: &[Bytes]) -> axum::http::Request<Body> {
-    let mut frames = BytesMut::new();
-    for message in messages {
-        frames.put_u8(0);
-        // The body had a limit far below 4 GiB.
-        frames.put_u32(message.len() as u32);
-        frames.put_slice(message);
-    }
-    let frames = frames.freeze();
+    // The body had a limit far below 4 GiB.
+    let frames = Vec::from_iter(messages.iter().map(|message| frame(message))).concat();
     let stays_open = call.is_client_streaming && call.method.ends_with("/Watch");
     let body = match stays_open {
         true => Body::from_stream(stream::unfold(Some(frames), async |frames| match frames {

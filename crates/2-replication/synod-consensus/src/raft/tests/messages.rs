@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use raft::eraftpb::{self as pb, MessageType};
-use synod_base::{LogIndex, LogStart, NodeId, Term};
+use synod_base::{LogIndex, LogStart, NodeId, Term, Wire};
 
 use crate::ConsensusProtocol::Raft;
 use crate::core::*;
@@ -49,7 +49,7 @@ fn entry(index: u64, term: u64, data: &'static [u8]) -> pb::Entry {
 fn membership_entry(index: u64, term: u64) -> pb::Entry {
     let mut entry = entry(index, term, b"");
     entry.set_entry_type(pb::EntryType::EntryConfChangeV2);
-    entry.context = MembershipChange::of(vec![MemberChange::Remove(NodeId(4))]).to_payload();
+    entry.context = MembershipChange::of(vec![MemberChange::Remove(NodeId(4))]).to_bytes();
     entry
 }
 

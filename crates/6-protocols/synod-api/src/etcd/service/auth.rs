@@ -30,17 +30,9 @@ pub trait Credentials: Send + Sync + 'static {
 
 /// The gRPC service for users and roles.
 #[derive(Clone)]
-pub struct AuthService {
-    node: NodeHandle,
-    credentials: Arc<dyn Credentials>,
-}
-
-impl AuthService {
-    /// Creates a service that sends its requests to `node`.
-    #[must_use]
-    pub fn new(node: NodeHandle, credentials: Arc<dyn Credentials>) -> Self {
-        AuthService { node, credentials }
-    }
+pub(super) struct AuthService {
+    pub node: NodeHandle,
+    pub credentials: Arc<dyn Credentials>,
 }
 
 /// Generates the methods that return only a header (`changes`) or a list of names (`lists`).

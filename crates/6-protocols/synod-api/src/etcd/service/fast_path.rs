@@ -50,7 +50,7 @@ impl FastCall {
     }
 }
 
-/// Serves [`FastCall`]s with the same responses as [`routes_for`](super::routes_for).
+/// Serves [`FastCall`]s with the same responses as [`routes`](super::routes).
 #[derive(Debug)]
 pub struct FastPath {
     kv: EtcdService,

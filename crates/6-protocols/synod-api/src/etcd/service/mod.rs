@@ -35,7 +35,7 @@ use synod_proto::v3electionpb::election_server::ElectionServer;
 use synod_proto::v3lockpb::lock_server::LockServer;
 use tonic::service::Routes;
 
-pub use auth::{AuthService, Credentials};
+pub use auth::Credentials;
 pub use fast_path::{FastCall, FastPath};
 pub use identity::{Sender, sender};
 pub use message_limit::is_grpc;
@@ -59,16 +59,10 @@ pub const MAX_DECODED_BYTES: usize = MAX_REQUEST_BYTES + MESSAGE_OVERHEAD_BYTES;
 /// 404.
 #[must_use]
 pub fn routes(node: &NodeHandle) -> Routes {
-    routes_for(node, MAX_REQUEST_BYTES)
+    services(node, MAX_REQUEST_BYTES).prepare()
 }
 
-/// Like [`routes`], with another request size limit.
-#[must_use]
-pub fn routes_for(node: &NodeHandle, max_request_bytes: usize) -> Routes {
-    services(node, max_request_bytes).prepare()
-}
-
-/// Like [`routes_for`], with the Auth service added.
+/// Like [`routes`], with the Auth service and another request size limit.
 #[must_use]
 pub fn routes_with_users(
     node: &NodeHandle,
@@ -76,7 +70,7 @@ pub fn routes_with_users(
     credentials: Arc<dyn Credentials>,
 ) -> Routes {
     let max_bytes = max_request_bytes + MESSAGE_OVERHEAD_BYTES;
-    let service = AuthServer::new(AuthService::new(node.clone(), credentials));
+    let service = AuthServer::new(auth::AuthService { node: node.clone(), credentials });
     let service = service.max_decoding_message_size(max_bytes);
     services(node, max_request_bytes).add_service(MessageLimit { service, max_bytes }).prepare()
 }
