@@ -52,6 +52,8 @@ macro_rules! calls {
                     let (from, $field) = auth::names(reply)?;
                     Ok(pb::$answer { header: header(&from), $field })
                 };)*
+                auth_status(AuthStatusRequest) -> AuthStatusResponse:
+                    |_| NodeRequest::AskAuth(AuthQuestion::Status), auth::status_response;
             }
             $($other)*
         }
@@ -87,11 +89,6 @@ calls! {
             |request| AuthQuestion::User { name: request.name };
         user_list(AuthUserListRequest) -> AuthUserListResponse { users }: |_| AuthQuestion::Users;
         role_list(AuthRoleListRequest) -> AuthRoleListResponse { roles }: |_| AuthQuestion::Roles;
-    }
-
-    unary_calls! {
-        auth_status(AuthStatusRequest) -> AuthStatusResponse:
-            |_| NodeRequest::AskAuth(AuthQuestion::Status), auth::status_response;
     }
 
     async fn auth_enable(
