@@ -10,12 +10,14 @@ mod compaction;
 mod error;
 mod flush;
 mod keys;
+mod memtable;
 mod migration;
 mod reclaim;
 mod tree;
 mod verify;
 mod version;
 mod view;
+mod writeback;
 
 use std::fs::File;
 use std::ops::ControlFlow;

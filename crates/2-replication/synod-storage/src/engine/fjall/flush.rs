@@ -12,6 +12,7 @@ use synod_base::lock;
 use super::MIB;
 use super::tree::{MIN_BLOB_BYTES, NO_SNAPSHOTS, State, Tree};
 use super::version::uncompressed_bytes;
+use super::writeback::with_writeback;
 use crate::engine::EngineError;
 
 #[derive(Default)]
@@ -117,7 +118,7 @@ impl Tree {
     /// Returns the first batch that is neither in the sealed memtable nor in a table.
     fn seal(&self) -> SeqNo {
         let before = self.view().seqno;
-        let after = self.publish(|_| self.lsm.rotate_memtable());
+        let after = self.publish(|old| self.lsm.rotate_memtable().map(|_| old.active.clone()));
         // An empty memtable is not replaced, and may have got a batch since.
         if self.version().sealed.is_some() { after } else { before }
     }
@@ -129,8 +130,10 @@ impl Tree {
         }
         self.run_job(|| {
             let lock = self.lsm.get_flush_lock();
-            match is_worth_a_blob_file(&sealed) {
-                true => self.lsm.flush(&lock, NO_SNAPSHOTS).map(drop),
+            match is_worth_a_blob_file(&sealed.entries) {
+                true => with_writeback(&self.path.join("blobs"), || {
+                    self.lsm.flush(&lock, NO_SNAPSHOTS).map(drop)
+                }),
                 false => self.lsm.index.flush(&lock, NO_SNAPSHOTS).map(drop),
             }
         })

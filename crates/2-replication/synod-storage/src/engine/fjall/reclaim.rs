@@ -160,7 +160,7 @@ impl Tree {
                     .and_then(|()| {
                         self.lsm.get_version_history_lock().maintenance(&self.path, NO_SNAPSHOTS)
                     });
-                self.publish(|sealed| sealed);
+                self.publish(|old| old.sealed.clone());
                 dropped.map_err(from_tree)?;
             }
             drop(no_jobs);

@@ -17,7 +17,7 @@ use std::time::Duration;
 use lsm_tree::config::{CompressionPolicy, PartitioningPolicy};
 use lsm_tree::{
     AbstractTree, AnyTree, BlobTree, Cache, CompressionType, Config, DescriptorTable,
-    InternalValue, KvSeparationOptions, Memtable, SeqNo, ValueType,
+    InternalValue, KvSeparationOptions, SeqNo, ValueType,
 };
 use synod_base::lock;
 
@@ -26,6 +26,7 @@ use super::compaction::{Compactions, StopOnClose};
 use super::error::{from_io, from_job, from_tree};
 use super::flush::Flushes;
 use super::keys::stored_key;
+use super::memtable::FilteredMemtable;
 use super::version::Version;
 use super::view::View;
 use crate::engine::{EngineError, EngineStatus, WriteOp};
@@ -88,8 +89,12 @@ impl OpenTree {
             unreachable!("key-value separation is configured")
         };
         let seqno = lsm.get_highest_seqno().unwrap_or(0) + 1;
+        let active = FilteredMemtable::new(lsm.active_memtable(), options.memtable_bytes);
         let tree = Arc::new(Tree {
-            current: Mutex::new((Arc::new(Version::newest(&lsm, None, descriptors)), seqno)),
+            current: Mutex::new((
+                Arc::new(Version::newest(&lsm, active, None, descriptors)),
+                seqno,
+            )),
             deletes: AtomicU64::new(lsm.tombstone_count()),
             kept_bytes: AtomicU64::new(0),
             claimed_bytes: AtomicU64::new(0),
@@ -161,7 +166,7 @@ impl Tree {
         self.wait_for_room(may_wait && bytes > SMALL_WRITE_BYTES)?;
         let _writing = lock(&self.writing);
         let View { version, seqno, .. } = self.view();
-        let (size_before, mut deletes) = (version.active.size(), 0);
+        let (size_before, mut deletes) = (version.active.entries.size(), 0);
         for op in ops {
             let (key, value, kind) = match op {
                 WriteOp::Put(_, key, value) => (key, &value[..], ValueType::Value),
@@ -173,22 +178,24 @@ impl Tree {
         }
         lock(&self.current).1 = seqno + 1;
         self.deletes.fetch_add(deletes, Relaxed);
-        if (size_before..version.active.size()).contains(&self.options.memtable_bytes) {
+        if (size_before..version.active.entries.size()).contains(&self.options.memtable_bytes) {
             self.request_flush();
         }
         Ok(())
     }
 
     /// Makes the tree's newest state the current version. `sealed` returns its sealed memtable, given the
-    /// current one. Returns the first batch that goes to the new version.
-    pub fn publish(
-        &self,
-        sealed: impl FnOnce(Option<Arc<Memtable>>) -> Option<Arc<Memtable>>,
-    ) -> SeqNo {
+    /// current version. Returns the first batch that goes to the new version.
+    pub fn publish(&self, sealed: impl FnOnce(&Version) -> Option<FilteredMemtable>) -> SeqNo {
         let mut retired = lock(&self.retired);
         let old = self.version();
         let descriptors = old.blobs.descriptors.clone();
-        let new = Arc::new(Version::newest(&self.lsm, sealed(old.sealed.clone()), descriptors));
+        let sealed = sealed(&old);
+        let active = match self.lsm.active_memtable() {
+            entries if Arc::ptr_eq(&entries, &old.active.entries) => old.active.clone(),
+            entries => FilteredMemtable::new(entries, self.options.memtable_bytes),
+        };
+        let new = Arc::new(Version::newest(&self.lsm, active, sealed, descriptors));
         retired.push(old);
         let _writing = lock(&self.writing);
         let mut current = lock(&self.current);
@@ -207,7 +214,7 @@ impl Tree {
         self.clean_up()?;
         let running = self.jobs.read().unwrap_or_else(PoisonError::into_inner);
         let result = job();
-        self.publish(|sealed| sealed.filter(|_| self.lsm.sealed_memtable_count() > 0));
+        self.publish(|old| old.sealed.clone().filter(|_| self.lsm.sealed_memtable_count() > 0));
         self.needs_cleanup.fetch_or(result.is_err(), Relaxed);
         drop(running);
         result.or_else(|error| self.clean_up().and(Err(from_job(error))))

@@ -7,12 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
-use lsm_tree::{
-    AbstractTree, BlobTree, DescriptorTable, InternalValue, Memtable, SeqNo, Table, ValueType,
-};
+use lsm_tree::{AbstractTree, BlobTree, DescriptorTable, InternalValue, SeqNo, Table, ValueType};
 
 use super::blob::Blobs;
 use super::error::from_tree;
+use super::memtable::FilteredMemtable;
 use crate::engine::EngineError;
 
 pub(super) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
@@ -26,9 +25,9 @@ type Iterate = Box<dyn Fn(Bounds<'_>, SeqNo) -> Entries + Send + Sync>;
 
 pub(super) struct Version {
     pub id: u64,
-    pub active: Arc<Memtable>,
+    pub active: FilteredMemtable,
     /// It is being flushed.
-    pub sealed: Option<Arc<Memtable>>,
+    pub sealed: Option<FilteredMemtable>,
     /// Newer data comes first.
     pub levels: Vec<Vec<Run>>,
     pub blobs: Blobs,
@@ -41,7 +40,8 @@ pub(super) struct Version {
 impl Version {
     pub fn newest(
         tree: &BlobTree,
-        sealed: Option<Arc<Memtable>>,
+        active: FilteredMemtable,
+        sealed: Option<FilteredMemtable>,
         descriptors: Arc<DescriptorTable>,
     ) -> Self {
         let (files, whole) = loop {
@@ -51,11 +51,12 @@ impl Version {
                 break (files, whole);
             }
         };
+        assert!(Arc::ptr_eq(&active.entries, &whole.active_memtable), "only `publish` replaces it");
         let levels = files.iter_levels().map(|runs| runs.iter().map(|run| run.to_vec()).collect());
         let blobs = files.blob_files.iter().map(|file| (file.id(), file.clone()));
         Version {
             id: files.id(),
-            active: whole.active_memtable.clone(),
+            active,
             sealed,
             levels: levels.collect(),
             blobs: Blobs { tree: tree.id(), files: blobs.collect(), descriptors },
@@ -70,10 +71,10 @@ impl Version {
 
     /// The newest entry of a key before `seqno`, which may be a tombstone.
     pub fn entry(&self, key: &[u8], seqno: SeqNo) -> Result<Option<InternalValue>, EngineError> {
-        if let Some(entry) = self.memtables().find_map(|memtable| memtable.get(key, seqno)) {
+        let hash = Filter::get_hash(key);
+        if let Some(entry) = self.memtables().find_map(|memtable| memtable.get(key, seqno, hash)) {
             return Ok(Some(entry));
         }
-        let hash = Filter::get_hash(key);
         for run in self.levels.iter().flatten() {
             let at = run.partition_point(|table| **table.metadata.key_range.max() < *key);
             if let Some(table) = run.get(at).filter(|own| **own.metadata.key_range.min() <= *key)
@@ -96,12 +97,12 @@ impl Version {
         is_pointer.then(|| self.blobs.read(&entry.key.user_key, &entry.value)).transpose()
     }
 
-    fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
+    fn memtables(&self) -> impl Iterator<Item = &FilteredMemtable> {
         std::iter::once(&self.active).chain(&self.sealed)
     }
 
     pub fn memtable_bytes(&self) -> u64 {
-        self.memtables().map(|memtable| memtable.size()).sum()
+        self.memtables().map(|memtable| memtable.entries.size()).sum()
     }
 
     pub fn tables(&self) -> impl Iterator<Item = &Table> {
