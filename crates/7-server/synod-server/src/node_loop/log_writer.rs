@@ -32,6 +32,8 @@ pub(super) struct LogWriter {
     /// A moving average of the time that a job takes.
     job_time: Duration,
     max_inline_time: Duration,
+    /// When the last job with bulk data started.
+    bulk_at: Option<Instant>,
     thread: Pool,
     sender: mpsc::Sender<Finished>,
     finished: mpsc::Receiver<Finished>,
@@ -84,6 +86,7 @@ impl LogWriter {
             since_prepare: (0, PREPARE_EVERY_BYTES),
             job_time: Duration::ZERO,
             max_inline_time: if has_spare_cores() { INLINE_TIME } else { INLINE_TIME_ON_FEW_CORES },
+            bulk_at: None,
             thread: Pool::new("wal", NonZeroUsize::MIN),
             sender,
             finished,
@@ -123,6 +126,11 @@ impl LogWriter {
         self.is_prepared
     }
 
+    /// Whether partitions are likely to have large entries to apply.
+    pub(super) fn has_recent_bulk_data(&self) -> bool {
+        self.bulk_at.is_some_and(|at| at.elapsed() < BULK_TIME)
+    }
+
     /// How long the current job has been running.
     pub(super) fn running_for(&self) -> Option<Duration> {
         self.wal.is_none().then(|| self.started_at.elapsed())
@@ -135,7 +143,9 @@ impl LogWriter {
         let count =
             if extras.commits.is_empty() { batches_per_job(&self.queue) } else { self.queue.len() };
         let batches = VecDeque::from_iter(self.queue.drain(..count));
-        let is_small = batches.iter().map(bytes_of).sum::<usize>() <= MAX_INLINE_BYTES;
+        let job_bytes: usize = batches.iter().map(bytes_of).sum();
+        self.bulk_at = (job_bytes >= BULK_BYTES).then(Instant::now).or(self.bulk_at);
+        let is_small = job_bytes <= MAX_INLINE_BYTES;
         let (writes, bytes) = self.since_prepare;
         let must_prepare =
             extras.is_idle || (writes >= PREPARE_EVERY_WRITES && bytes >= PREPARE_EVERY_BYTES);
@@ -246,6 +256,9 @@ const INLINE_TIME: Duration = Duration::from_micros(100);
 const INLINE_TIME_ON_FEW_CORES: Duration = Duration::from_millis(1);
 
 const MAX_INLINE_BYTES: usize = 128 * 1024;
+
+const BULK_BYTES: usize = 512 * 1024;
+const BULK_TIME: Duration = Duration::from_millis(100);
 
 /// Filled and synced at a time: short enough that a request hardly notices.
 const PREPARE_STEP_BYTES: usize = 256 * 1024;

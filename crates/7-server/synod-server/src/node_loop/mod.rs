@@ -388,7 +388,13 @@ impl NodeLoop {
             self.node.on_wall_clock(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
             let now = self.clock.now();
             self.node.turn(now, &mut self.effects);
-            if self.tasks.run(&mut self.node, now).await.map_err(ServerError::Runtime)? {
+            let has_bulk_data = self.log.has_recent_bulk_data();
+            if self
+                .tasks
+                .run(&mut self.node, now, has_bulk_data)
+                .await
+                .map_err(ServerError::Runtime)?
+            {
                 // Their entries and replies join the output of this turn.
                 self.node.turn(self.clock.now(), &mut self.effects);
             }

@@ -47,14 +47,23 @@ impl PartitionTasks {
     }
 
     /// Starts the tasks that are ready. Returns whether any task has been returned to the node.
-    pub async fn run(&mut self, node: &mut Node, now: synod_base::Instant) -> io::Result<bool> {
+    ///
+    /// With bulk data, short tasks alternate with ones of several milliseconds, which the average hides.
+    pub async fn run(
+        &mut self,
+        node: &mut Node,
+        now: synod_base::Instant,
+        has_bulk_data: bool,
+    ) -> io::Result<bool> {
         let mut tasks = Vec::new();
         node.take_tasks(now, &mut tasks);
         if !tasks.is_empty() {
             let expected = self.task_time * tasks.len() as u32;
             let shares = (expected.as_micros() / self.min_job_time.as_micros()) as usize;
-            let runs_here =
-                shares == 0 && self.unfinished_jobs == 0 && self.takeover.is_available();
+            let runs_here = shares == 0
+                && !has_bulk_data
+                && self.unfinished_jobs == 0
+                && self.takeover.is_available();
             self.queue(tasks, shares.clamp(1, self.pool.size()));
             if runs_here {
                 self.takeover.run(self.pool.drainer()).await;
