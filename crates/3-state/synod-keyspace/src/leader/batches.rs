@@ -5,7 +5,7 @@ use synod_base::{Decoder, Encoder, ProposalId, Wire};
 use synod_resp::Reply;
 use synod_resp::commands::ALL_PARTITIONS;
 use synod_resp::limits::{DATABASES, MAX_CALL_BYTES};
-use synod_resp::partition::{Answer, Batch, Combined, Mode, TermSeq, Watched};
+use synod_resp::partition::{Answer, Batch, Combined, Executed, Mode, TermSeq, Watched};
 
 use super::receipts::BatchId;
 use super::{Leader, MALFORMED, failure_answer, fatal};
@@ -26,18 +26,27 @@ impl Leader {
         self.db.prefetch(batches.iter().flat_map(|batch| {
             batch.commands.iter().filter_map(|words| Some((batch.db, &words.get(1)?[..])))
         }));
-        let (mut count, mut answers) = (0, Encoder::with_capacity(16 * batches.len()));
+        let (mut answers, mut bytes) = (Vec::with_capacity(batches.len()), 0);
         for batch in &batches {
             let answer =
                 self.run(id, batch).or_else(|failure| failure_answer(failure).map(Some))?;
-            answer.expect("none of this mode waits").put(&mut answers);
-            count += 1;
+            let answer = answer.expect("none of this mode waits");
+            bytes += ANSWER_BYTES;
+            if let Answer::Executed(Executed { replies, .. })
+            | Answer::Refused(replies)
+            | Answer::NeedsKey((_, replies)) = &answer
+            {
+                bytes += replies.len();
+            }
+            answers.push(answer);
             self.wake().map_err(fatal)?;
-            if answers.len() > BATCH_REPLY_BYTES || self.is_over_budget() {
+            if bytes > BATCH_REPLY_BYTES || self.is_over_budget() {
                 break;
             }
         }
-        Ok(Answer::Combined(Combined { count, all: answers.into_bytes() }))
+        let mut all = Encoder::with_capacity(bytes);
+        answers.iter().for_each(|answer| answer.put(&mut all));
+        Ok(Answer::Combined(Combined { count: answers.len() as u32, all: all.into_bytes() }))
     }
 
     /// Returns `None` if the call is held open.
@@ -201,4 +210,6 @@ pub(super) fn run_atomically(db: &mut Db, batch: &Batch) -> Result<Vec<u8>> {
     Ok(reply)
 }
 
+/// Of an encoded answer, without its replies.
+const ANSWER_BYTES: usize = 16;
 const BATCH_REPLY_BYTES: usize = 512 * 1024;

@@ -9,7 +9,7 @@ use hashbrown::hash_table::Entry;
 use synod_storage::engine::{Engine, EngineError};
 
 use super::filter::Filter;
-use crate::cell::Cell;
+use crate::cell::{Cell, prefetch};
 use crate::cells;
 use crate::hashing::Seed;
 use crate::header::KEY;
@@ -92,11 +92,12 @@ impl Cache {
         self.seed.hash(key)
     }
 
-    /// Has the processor fetch the slots of the keys of these hashes.
+    /// Has the processor fetch the slots and values of the keys of these hashes.
     pub fn prefetch_keys(&self, hashes: &[u64]) {
         let find = |hash: &u64| self.shards[shard_of(*hash)].slots[1].find(*hash, |_| true);
         let firsts = hashes.iter().filter_map(|hash| find(hash)?.cell.key().first());
         std::hint::black_box(firsts.fold(0, |sum, byte| sum ^ byte));
+        hashes.iter().filter_map(|hash| find(hash)?.cell.value()).for_each(prefetch);
     }
 
     pub(super) fn on_stored(&mut self, patches: u64) {
