@@ -50,7 +50,9 @@ end
 function inner.run(code, count, ...)
   inner.is_resp3, inner.registered, view.__index, place = false, false, running, nil
   local keys, args = ...
-  if count then
+  if count == 1 then
+    keys, args = { keys }, { select(2, ...) }
+  elseif count then
     keys, args = { ... }, { select(count + 1, ...) }
     for at = #keys, count + 1, -1 do keys[at] = nil end
   end

@@ -82,6 +82,10 @@ impl<'a> Connection<'a> {
             }
             let allowed_bytes =
                 ready!(self.memory.poll_input(context, self.input.len(), &mut waiting))?;
+            if self.input.is_empty() {
+                // The start of the buffer is still in the processor's cache.
+                let _is_at_start = self.input.try_reclaim(self.input.capacity() + 1);
+            }
             self.input.reserve(self.read_bytes);
             let mut room = (&mut self.input).limit(allowed_bytes);
             let count = ready!(pin!(self.stream.read_buf(&mut room)).poll(context))?;

@@ -147,8 +147,9 @@ impl LogWriter {
         self.bulk_at = (job_bytes >= BULK_BYTES).then(Instant::now).or(self.bulk_at);
         let is_small = job_bytes <= MAX_INLINE_BYTES;
         let (writes, bytes) = self.since_prepare;
-        let must_prepare =
-            extras.is_idle || (writes >= PREPARE_EVERY_WRITES && bytes >= PREPARE_EVERY_BYTES);
+        let is_due = writes >= PREPARE_EVERY_WRITES && bytes >= PREPARE_EVERY_BYTES;
+        // Bulk data fills a file sooner than it is prepared.
+        let must_prepare = extras.is_idle || (is_due && !self.has_recent_bulk_data());
         let (sender, written) = (self.sender.clone(), Written::default());
         let job = Box::new(Job { wal, batches, extras, must_prepare, is_prepared: false, written });
         (self.started_at, self.is_retry_due) = (Instant::now(), false);

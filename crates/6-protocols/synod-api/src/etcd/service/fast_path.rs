@@ -93,6 +93,15 @@ impl FastPath {
                 FastCall::Txn => if_it_decodes!(txn),
             }
         }
+        // Boxed, because this future is copied for every request.
+        Box::pin(self.answer_with_tonic(request, taken)).await
+    }
+
+    async fn answer_with_tonic(
+        &self,
+        request: http::Request<Body>,
+        taken: BufferedFrames,
+    ) -> http::Response<Body> {
         let whole = |rest| StreamBody::new(stream::iter(taken).chain(BodyStream::new(rest)));
         let mut slow_path = self.slow_path.clone();
         let Ok(()) = poll_fn(|cx| slow_path.poll_ready(cx)).await;
