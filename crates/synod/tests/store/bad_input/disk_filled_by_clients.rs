@@ -92,7 +92,7 @@ fn redis_keys_fill_a_disk_and_flushall_frees_it() {
 fn one_redis_command_does_not_enter_the_reserve() {
     let Some((disks, ports)) = start(&[DISK_MIB]) else { return };
     let mut redis = Client::connect(ports.number(0));
-    let mut set = |mib| redis.call(&[b"SET".to_vec(), b"k".to_vec(), vec![1; mib << 20]]);
+    let mut set = |mib: usize| redis.call(&[b"SET".to_vec(), b"k".to_vec(), vec![1; mib << 20]]);
     assert_eq!(set(8), Reply::OK);
     let refused = set(60);
     assert!(matches!(&refused, Reply::Error(error) if error.starts_with(b"OOM")), "{refused:?}");
