@@ -2,7 +2,7 @@
 //! identifies the sender.
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, LeaseId, NodeId, ProposalId, Term, Wire, wire};
+use synod_base::{DecodeError, Decoder, Encoder, LeaseId, ProposalId, Term, Wire, wire};
 pub use synod_consensus::Heartbeat;
 
 use crate::request::RequestError;
@@ -203,6 +203,8 @@ fn decode_refusals(input: &mut Decoder) -> Result<Vec<(ProposalId, RequestError)
 
 #[cfg(test)]
 mod tests {
+    use synod_base::NodeId;
+
     use super::*;
 
     fn every_frame() -> Vec<Frame> {

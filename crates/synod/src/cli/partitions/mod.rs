@@ -19,7 +19,7 @@ use synod::tables::{CATALOG_PREFIX, GroupStatus, Overview, Partition, Scheme, Ta
 use synod_base::readable::counted;
 
 use super::failure::Failure;
-use super::output::{count, plain};
+use super::output::plain;
 
 /// Whether the asked node tells of a table. It needs no leader for that, and may be an etcd.
 pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {

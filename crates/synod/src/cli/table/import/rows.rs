@@ -124,7 +124,7 @@ impl Rows {
         }
         if let Syntax::Csv(header) = &self.syntax {
             if header.title_lines > 0 {
-                let lines = crate::cli::partitions::counted(header.title_lines, "line");
+                let lines = counted(header.title_lines, "line");
                 warnings.push(format!("skipped {lines} above the header"));
             }
             if let Some((line, key)) = &self.decimal_key {
