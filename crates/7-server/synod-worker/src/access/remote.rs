@@ -1,15 +1,16 @@
 //! [`RemoteAccess`]: asks a cluster how its jobs are protected, for dedicated workers and commands.
 //!
 //! A cluster without the method for tokens is an etcd or an older Synod. It counts as open only after it has
-//! said that authentication is disabled.
+//! said that authentication is disabled, or that it has no users at all.
 
 use std::slice::from_ref;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_client::{ClientError, Remote};
+use synod_client::{ClientError, Kv, Remote};
 use synod_jobs::cluster::JobId;
+use synod_jobs::cluster::names::PREFIX;
 use synod_tables::ASK_PATH;
 use tokio::time::timeout;
 
@@ -108,7 +109,7 @@ impl RemoteAccess {
             return tokens.map(Issued::Tokens);
         }
         if self.auth_enabled.get(&(), AUTH_ENABLED_TTL).is_none() {
-            if !self.cluster.is_auth_enabled().await? {
+            if !self.is_auth_enabled().await? {
                 return Ok(Issued::Tokens(vec![Some(String::new()); jobs.len()]));
             }
             self.auth_enabled.insert((), ());
@@ -117,6 +118,16 @@ impl RemoteAccess {
         match self.call(ASK_PATH, Bytes::new()).await? {
             Some(_) => Err(AccessError::Misconfigured(OLD_NODE.into())),
             None => Ok(Issued::Etcd),
+        }
+    }
+
+    async fn is_auth_enabled(&self) -> Result<bool, ClientError> {
+        match self.cluster.is_auth_enabled().await {
+            // Release e6f3728 has no Auth service. The read rules out a proxy that rejects every method.
+            Err(ClientError::Status { code, .. }) if code == "Unimplemented" => {
+                self.cluster.get(PREFIX).await.map(|_| false)
+            }
+            answer => answer,
         }
     }
 
