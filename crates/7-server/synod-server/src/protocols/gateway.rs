@@ -120,7 +120,7 @@ pub(crate) const TCP: Listener = Listener::new(
 declare_settings! {
     const SETTINGS;
     /// Zone whose instances the gateway prefers
-    pub GATEWAY_ZONE: String = "gateway-zone", SettingType::TEXT.named("GATEWAY_ZONE");
+    pub GATEWAY_ZONE: String = "gateway-zone", SettingType::TEXT.named("ZONE");
     /// Threads of the gateway [default: half of the cores]
     pub GATEWAY_THREADS: usize = "gateway-threads", setting_type!(usize, "N", in 1..=255);
     /// Access log of the gateway; - is standard output
