@@ -335,7 +335,7 @@ impl JobError {
         }
     }
 
-    /// Whether this process or machine is out of resources; see [`is_resource_exhausted`].
+    /// Whether this process or machine is out of file descriptors, memory or disk space.
     pub fn is_resource_exhausted(&self) -> bool {
         match self {
             JobError::DiskFull { .. } | JobError::NoMemory { .. } => true,

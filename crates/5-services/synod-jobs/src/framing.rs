@@ -23,7 +23,7 @@ pub enum Framing {
     Fixed(u32),
     /// A length of four bytes, big-endian, stands before every record.
     Prefixed,
-    /// Pairs of key and value, each behind its length, as [`pair_into`] writes them.
+    /// Pairs of key and value. Each has both lengths as varints (LEB128), the key and the value.
     Pairs,
     /// A file is one record.
     Whole,

@@ -69,7 +69,7 @@ impl Jobs {
         Err(JobError::BadSpec { what: why })
     }
 
-    /// Describes the user-defined jobs; see [`BUILT_IN`] for the others.
+    /// Describes the user-defined jobs, without the built-in ones.
     pub fn own(&self) -> impl Iterator<Item = JobInfo> {
         self.own.values().map(|job| job.info())
     }
@@ -97,7 +97,7 @@ impl Jobs {
         }
     }
 
-    /// Freezes and splits the inputs of a job for the records of a cluster, see [`plan`](crate::plan::plan).
+    /// Freezes and splits the inputs of a job for the records of a cluster.
     pub fn plan(
         &self,
         spec: &JobSpec,

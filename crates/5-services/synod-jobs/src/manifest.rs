@@ -66,7 +66,7 @@ pub struct Manifest {
     pub side_files: Vec<SideFile>,
     /// What the job counted, also how many tasks it went on without.
     pub counters: Counters,
-    /// Those tasks, the first [`MAX_NAMED`](crate::given_up::MAX_NAMED) of them.
+    /// Those tasks, the first 1,000 of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given_up: Vec<GivenUp>,
     /// What was omitted to fit the manifest in a cluster record. `_SUCCESS` is always complete.

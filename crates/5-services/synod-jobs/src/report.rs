@@ -24,7 +24,7 @@ pub struct JobReport {
     /// Their `host:port`, where logs can be asked for; empty if it is not known.
     #[serde(default)]
     pub addresses: Vec<String>,
-    /// The winning attempts, maps first, by number; see [`MAX_TASKS`].
+    /// The winning attempts, maps first, by number; at most 2,000.
     #[serde(default)]
     pub tasks: Vec<TaskRow>,
     /// The number of finished tasks omitted from `tasks`.
@@ -45,8 +45,7 @@ pub struct JobReport {
     /// Map outputs that were lost with their worker, or could not be read.
     #[serde(default)]
     pub lost_outputs: u32,
-    /// Tasks that the job went on without, the first [`MAX_NAMED`](crate::given_up::MAX_NAMED) of them; all
-    /// are counted in [`JobReport::counters`].
+    /// Tasks that the job went on without, the first 1,000 of them; [`JobReport::counters`] counts all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given_up: Vec<GivenUp>,
     /// What the winning attempts have counted, also of a job that has no output.

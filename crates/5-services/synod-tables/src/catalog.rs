@@ -69,7 +69,7 @@ pub struct Site {
     pub drained: Option<NodeId>,
 }
 
-/// An update to a [`Site`]. `None` leaves a field unchanged.
+/// An update to a node's placement settings. `None` leaves a field unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SiteChange {
     pub zone: Option<String>,

@@ -102,7 +102,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
     }
 
     /// Changes a table's number of replicas or consensus protocol. Its partitions follow in the background,
-    /// and keep serving. [`Overview::moves`] and [`Tables::consensus`] show what remains.
+    /// and keep serving. [`Tables::consensus`] shows those that have yet to change their protocol.
     fn alter_table(
         &self,
         table: &str,

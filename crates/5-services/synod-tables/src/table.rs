@@ -44,13 +44,13 @@ pub struct TableChange {
 /// How keys map to partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scheme {
-    /// This many partitions, by [`hash_of`] the key.
+    /// This many partitions, by a hash of the key.
     Hash(u32),
     /// This many partitions, by the ID modulo the count. Keys must be IDs.
     Modulo(u32),
     /// Key ranges, starting with a single one.
     Range(Splitting),
-    /// This many partitions, by Redis slot. Only for [`REDIS_TABLE`], which holds Redis keys instead of
+    /// This many partitions, by Redis slot. Only for the table `redis`, which holds Redis keys instead of
     /// rows.
     Slots(u32),
 }

@@ -34,7 +34,7 @@ pub struct Context {
     pub name: String,
     pub node_id: NodeId,
     pub data_directory: PathBuf,
-    /// Has all permissions; act for a client with [`NodeHandle::on_behalf_of`].
+    /// Has all permissions; check a client's with [`ApiGuard`](crate::ApiGuard) first.
     pub node: NodeHandle,
     /// This node's copy of the service registry.
     pub services: View,

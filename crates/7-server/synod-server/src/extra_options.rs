@@ -17,7 +17,7 @@ use crate::threads::{core_count, has_spare_cores};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ExtraOptions {
-    /// [`PROTOCOLS`] by default. A program may add its own.
+    /// The built-in protocols by default. A program may add its own.
     pub protocols: Vec<Protocol>,
     /// The protocols' settings. They override the fields of `ServerOptions` with the same names.
     pub settings: Settings,

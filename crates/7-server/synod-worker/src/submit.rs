@@ -73,10 +73,8 @@ pub async fn submit_job<K: Kv>(kv: &K, spec: &JobSpec) -> Result<JobId, SubmitEr
 /// Submits a job of these and does not wait for it.
 ///
 /// One of the program's own is planned and run by workers that are this same program, by the checksum of
-/// its file, and by no others; it fails if there is none for as long as [`Limits::no_worker`] says. A job
+/// its file, and by no others; it fails if there is none for 30 seconds. A job
 /// that prepares its spec or takes several passes is submitted pass by pass, see [`Jobs::run_passes`].
-///
-/// [`Limits::no_worker`]: synod_jobs::cluster::Limits::no_worker
 pub async fn submit_job_with<K: Kv>(
     kv: &K,
     spec: &JobSpec,
