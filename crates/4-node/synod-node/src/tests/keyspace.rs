@@ -257,6 +257,8 @@ fn a_change_that_does_not_fit_on_the_leader_or_a_majority_is_rolled_back() {
         client.world.node_mut(ALL[2]).on_bulk_room(room);
         client.world.advance(seconds(1));
         assert_eq!(client.ask("eval return(redis.call('set','a',('x'):rep(2e6))) 0"), "+OK");
+        // Entries that the followers have yet to apply would use up their room.
+        client.world.advance(seconds(1));
         for node in short {
             client.world.node_mut(*node).on_bulk_room(room);
         }

@@ -396,6 +396,7 @@ fn a_burst_of_large_events_waits_for_its_connections_but_not_for_ever() {
     let mut fixture = Fixture::new();
     fixture.hub.set_memory(MemoryBudget::new(100_000_000));
     let written = fixture.put("a", vec![0; 1_000_000]).0;
+    fixture.turn();
     for id in 1..=20 {
         fixture.ask(WatchRequest::Create { stream: StreamId(id), spec: from(written, of("a")) });
     }
