@@ -307,11 +307,14 @@ impl World {
             node.turn(now, &mut effects);
             node.check();
             node.take_tasks(now, &mut host.tasks);
+            let was_installing = node.is_installing();
             if !host.tasks_stuck {
                 crate::run_tasks(&mut host.tasks);
                 host.tasks.drain(..).for_each(|task| node.on_task_done(now, task));
             }
-            if effects.is_empty() && node.next_deadline() > now {
+            // The response to a snapshot leaves with the turn after its task.
+            let has_installed = was_installing && !node.is_installing();
+            if effects.is_empty() && node.next_deadline() > now && !has_installed {
                 return;
             }
             let addressed = |(to, frame)| (id, to, frame);
