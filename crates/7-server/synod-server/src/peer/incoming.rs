@@ -302,9 +302,10 @@ impl Shared {
                 },
             };
             let bytes = body.len().max(MIN_FRAME_COST_BYTES) as u64;
+            let charged_bytes = bytes.min(window_bytes) as u32;
             let permit = tokio::select! {
                 () = connection.closed.notified() => return Ok(()),
-                permit = window.clone().acquire_many_owned(bytes.min(window_bytes) as u32) => permit,
+                permit = window.clone().acquire_many_owned(charged_bytes) => permit,
             };
             let Ok(permit) = permit else { return Ok(()) };
             let used = self.memory.gauge(MemoryUse::Peers).clone();
