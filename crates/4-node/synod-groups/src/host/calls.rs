@@ -2,12 +2,15 @@
 //!
 //! The caller's node keeps the deadline. The serving node remembers each call's ID, so a duplicated frame
 //! has no effect and a rejection is final.
+//!
+//! Clients may have more in flight than the queue to a peer holds, and a dropped frame leaves the outcome of
+//! all calls unknown. So large calls are forwarded only within a window, and otherwise wait here in order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use synod_base::limits::MAX_WAITING_PROPOSALS;
-use synod_base::{GroupId, Instant, NodeId, ProposalId, Wire};
+use synod_base::{GroupId, Instant, MemoryUse, NodeId, ProposalId, Wire};
 use synod_request::RequestToken;
 use synod_request::groups::{
     Call, CallError, CallResult, ConsensusProtocol, HostReport, LeaderCall, Outcome,
@@ -20,6 +23,7 @@ use crate::effects::StopReason;
 use crate::kinds::inference;
 use crate::message::Message;
 use crate::task::Capture;
+use crate::throttle::SMALL_BYTES;
 
 /// The calls that were made on this node.
 #[derive(Debug, Default)]
@@ -29,6 +33,15 @@ pub(super) struct Calls {
     waiting: BTreeMap<u64, Waiter>,
     finished: Vec<(RequestToken, CallResult)>,
     announce_delays_at: Instant,
+    windows: BTreeMap<NodeId, Window>,
+}
+
+/// The large calls to one peer.
+#[derive(Debug, Default)]
+struct Window {
+    unanswered_bytes: u64,
+    /// Deadlines ascend.
+    unsent: VecDeque<(Instant, RequestToken, Call)>,
 }
 
 #[derive(Debug)]
@@ -40,18 +53,24 @@ struct Waiter {
     group: Option<GroupId>,
     /// Set when another node reports such a delay.
     delayed_until: Instant,
+    /// Its part of the window of `node`.
+    window_bytes: u64,
 }
 
 impl Calls {
     pub fn finish(&mut self, counter: u64, result: CallResult) {
         if let Some(waiter) = self.waiting.remove(&counter) {
             self.finished.push((waiter.token, result));
+            if let Some(window) = self.windows.get_mut(&waiter.node) {
+                window.unanswered_bytes -= waiter.window_bytes;
+            }
         }
     }
 
     pub fn abandon_calls_to(&mut self, node: NodeId) {
         let lost = self.waiting.extract_if(.., |_, waiter| waiter.node == node);
         self.finished.extend(lost.map(|(_, waiter)| (waiter.token, Err(CallError::Unknown))));
+        self.windows.entry(node).and_modify(|window| window.unanswered_bytes = 0);
     }
 
     pub fn on_delayed(&mut self, now: Instant, leader: NodeId, group: GroupId) {
@@ -73,6 +92,19 @@ impl Calls {
         for counter in abandoned.map(|(counter, _)| *counter).collect::<Vec<_>>() {
             self.finish(counter, Err(CallError::Unknown));
         }
+        for Window { unsent, .. } in self.windows.values_mut() {
+            let overdue = unsent.drain(..unsent.partition_point(|one| one.0 <= now));
+            self.finished.extend(overdue.map(|(_, token, _)| (token, Err(CallError::Overloaded))));
+        }
+    }
+
+    fn take_unsent(&mut self, limit_bytes: u64) -> Option<(RequestToken, NodeId, Call)> {
+        let mut open = self.windows.iter_mut().filter(|one| one.1.unanswered_bytes <= limit_bytes);
+        open.find_map(|(node, window)| {
+            let (_, token, call) = window.unsent.pop_front()?;
+            window.unanswered_bytes += window_bytes(&call);
+            Some((token, *node, call))
+        })
     }
 }
 
@@ -86,6 +118,30 @@ impl PartitionHost {
         call: Call,
     ) -> Result<(), StopReason> {
         self.is_in_use = true;
+        if node == self.config.node || window_bytes(&call) == 0 {
+            return self.start_call(now, token, node, call);
+        }
+        let deadline = now + self.config.timing.request_timeout;
+        self.calls.windows.entry(node).or_default().unsent.push_back((deadline, token, call));
+        self.forward_large_calls(now)
+    }
+
+    /// Sends those that fit in their windows.
+    pub(super) fn forward_large_calls(&mut self, now: Instant) -> Result<(), StopReason> {
+        let limit_bytes = (self.memory.limit_bytes(MemoryUse::Peers) / 2).min(MAX_WINDOW_BYTES);
+        while let Some((token, node, call)) = self.calls.take_unsent(limit_bytes) {
+            self.start_call(now, token, node, call)?;
+        }
+        Ok(())
+    }
+
+    fn start_call(
+        &mut self,
+        now: Instant,
+        token: RequestToken,
+        node: NodeId,
+        call: Call,
+    ) -> Result<(), StopReason> {
         self.calls.counter += 1;
         let (counter, start_number) = (self.calls.counter, self.config.start_number);
         let id = ProposalId { node: self.config.node, start_number, counter };
@@ -94,9 +150,9 @@ impl PartitionHost {
             Call::Leader { group, call: LeaderCall::Execute(_) } => Some(group),
             _ => None,
         };
-        self.calls
-            .waiting
-            .insert(counter, Waiter { token, node, deadline, group, delayed_until: Instant::ZERO });
+        let (delayed_until, window_bytes) = (Instant::ZERO, window_bytes(&call));
+        let waiter = Waiter { token, node, deadline, group, delayed_until, window_bytes };
+        self.calls.waiting.insert(counter, waiter);
         if self.calls.waiting.len() > MAX_WAITING_PROPOSALS {
             self.calls.finish(counter, Err(CallError::Overloaded));
         } else if self.is_stalled() {
@@ -294,3 +350,18 @@ impl PartitionHost {
 
 const DELAY_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_DELAY: Duration = Duration::from_mins(5);
+
+/// Half of the longest queue to a peer.
+const MAX_WINDOW_BYTES: u64 = 32 * 1024 * 1024;
+
+/// 0 for a call that need not wait.
+fn window_bytes(call: &Call) -> u64 {
+    match call {
+        Call::Leader { call: LeaderCall::Write(body) | LeaderCall::Execute(body), .. }
+            if body.len() > SMALL_BYTES =>
+        {
+            body.len() as u64
+        }
+        _ => 0,
+    }
+}

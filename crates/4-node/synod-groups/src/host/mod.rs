@@ -256,6 +256,7 @@ impl PartitionHost {
         }
         self.turn_replicas(now)?;
         self.turn_transfers(now)?;
+        self.forward_large_calls(now)?;
         self.announce_delays(now);
         self.turn_space(now);
         self.flush_outbox(now, members, send, log);

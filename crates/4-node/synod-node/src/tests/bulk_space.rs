@@ -1,14 +1,14 @@
 //! Nodes without room for bulk data, and nodes that are behind.
 
 use synod_base::disk::Crash;
-use synod_base::{NodeId, Wire};
+use synod_base::{MemoryBudget, NodeId, Wire};
 use synod_request::groups::{Call, CallError, LeaderCall};
 use synod_request::rows::{Command, Span, Txn};
 
-use crate::BulkRoom;
 use crate::tests::groups::{ALL, FIRST};
 use crate::tests::seconds;
 use crate::tests::world::World;
+use crate::{BulkRoom, Request, Response};
 
 fn with_table() -> World {
     let mut world = World::new(3).with_groups(1);
@@ -89,4 +89,22 @@ fn a_follower_is_behind_only_while_a_leader_is_ahead_of_it() {
         world.advance(seconds(8));
         assert!(!world.node(follower).is_behind());
     }
+}
+
+#[test]
+fn large_forwarded_writes_wait_for_their_window_and_all_succeed() {
+    let mut world = with_table();
+    world.advance(seconds(1));
+    world.node_mut(ALL[1]).set_memory(MemoryBudget::new(3_000_000));
+    world.record_frames = true;
+    let tokens = [(); 8].map(|()| {
+        let write = Command::Txn(Txn::default().put(1, vec![7; 100_000]));
+        let call = Call::Leader { group: FIRST, call: LeaderCall::Write(write.to_bytes()) };
+        world.request(ALL[1], Request::Groups { node: ALL[0], call })
+    });
+    for token in tokens {
+        assert!(matches!(world.wait_for(token), Ok((_, Response::Groups(Ok(_))))));
+    }
+    let forwarded = world.sent.iter().filter(|sent| sent.0 == ALL[1]);
+    assert_eq!(forwarded.map(|sent| sent.2.len() / 100_000).max(), Some(2));
 }

@@ -118,8 +118,8 @@ impl Class {
 }
 
 /// A class with less than this takes any frame, so that a slow peer or the other class cannot block it. It
-/// is twice what the partitions propose in one turn.
-const MIN_CLASS_BYTES: usize = 8 * 1024 * 1024;
+/// also covers the entries and replies that the clients of a node with a small budget have in flight.
+const MIN_CLASS_BYTES: usize = 2 * MAX_PEER_FRAME_BYTES;
 
 /// However large the budget, a longer queue would only add delay.
 const MAX_CLASS_BYTES: usize = 4 * MAX_PEER_FRAME_BYTES;
@@ -170,11 +170,11 @@ mod tests {
     #[test]
     fn a_slow_peer_fills_the_share_and_blocks_neither_coordination_nor_another_peer() {
         let (memory, frame) =
-            (MemoryBudget::new(200_000_000), bulk(1_000_000 - FRAME_HEADER_BYTES));
-        let _clients = memory.charge(200_000_000);
+            (MemoryBudget::new(400_000_000), bulk(1_000_000 - FRAME_HEADER_BYTES));
+        let _clients = memory.charge(400_000_000);
         let [mut slow, mut other] = [(); 2].map(|()| SendQueue::new(memory.clone()));
         while slow.push(frame.clone()) {}
-        assert_eq!(memory.used_bytes(MemoryUse::Peers), 20_000_000);
+        assert_eq!(memory.used_bytes(MemoryUse::Peers), 40_000_000);
         assert!(slow.push(keys(100)) && other.push(frame.clone()));
         assert_eq!(other.front().unwrap()[1].as_ptr(), frame.as_ptr(), "it is not copied");
         slow.clear();
