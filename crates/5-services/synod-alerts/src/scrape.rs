@@ -63,7 +63,11 @@ impl Scrape {
         self.value(name) == Some(1.0)
     }
 
-    fn series(&self, selector: &Selector, suffix: &str) -> impl Iterator<Item = (Labels, f64)> {
+    pub(crate) fn series(
+        &self,
+        selector: &Selector,
+        suffix: &str,
+    ) -> impl Iterator<Item = (Labels, f64)> {
         self.0.lines().filter_map(move |line| {
             let (labels, rest) = labels(line.strip_prefix(&selector.name)?.strip_prefix(suffix)?)?;
             let value = rest.strip_prefix(' ')?.split(' ').next()?.parse().ok()?;

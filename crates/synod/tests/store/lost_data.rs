@@ -21,6 +21,12 @@ fn two_clusters_under_one_name_are_kept_apart_and_reported() {
         let ids = fs::read_to_string(cluster.nodes[0].data().join("directory-ids.toml")).unwrap();
         (ids.matches('=').count() == 3).then_some(())
     });
+    wait_for("the client addresses of all members", TIMEOUT, || {
+        let members = run(0, &["member", "list"]).1;
+        clients.iter().all(|client| members.contains(client)).then_some(())
+    });
+    // An idle node records which entries are committed. Otherwise it serves no reads after its restart.
+    std::thread::sleep(std::time::Duration::from_secs(1));
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     for node in &mut cluster.nodes[1..] {
         fs::remove_dir_all(node.data()).unwrap();

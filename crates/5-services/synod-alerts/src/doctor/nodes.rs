@@ -86,14 +86,25 @@ fn overdue_backup<'a>(mut scrapes: impl Iterator<Item = &'a Scrape>) -> Option<F
 const NEVER_SECONDS: f64 = 50.0 * 365.0 * 86_400.0;
 
 fn lost_data(nodes: &[NodeDiagnostics]) -> Option<Finding> {
-    let is_reported = |node: &&NodeDiagnostics| {
-        let Some(member) = &node.member else { return false };
-        let series = format!("synod_member_lost_data{{member=\"{}\"}}", member.id);
-        let mut pages = nodes.iter().filter_map(|node| node.pages.as_ref().ok());
-        series.parse().is_ok_and(|series| pages.any(|[_, scrape]| scrape.sum(&series) == Some(1.0)))
+    let selector = Selector::all("synod_member_lost_data");
+    let pages = nodes.iter().filter_map(|node| node.pages.as_ref().ok());
+    let series = pages.flat_map(|[_, scrape]| scrape.series(&selector, ""));
+    let ids =
+        series.filter_map(|(mut labels, value)| labels.remove("member").filter(|_| value == 1.0));
+    // A node that has crashed may not list the members until it has a leader again.
+    let are_members_unknown = voters(nodes).count() == 0;
+    let name_of = |id: String| {
+        let has_id = |node: &&NodeDiagnostics| {
+            node.member.as_ref().is_some_and(|own| own.id.to_string() == id)
+        };
+        let known = nodes.iter().find(has_id).map(name);
+        known.or(are_members_unknown.then_some(id))
     };
-    let mut lost: Vec<String> = nodes.iter().filter(is_reported).map(name).collect();
+    let mut lost: Vec<String> = ids.filter_map(name_of).collect();
     lost.sort();
+    lost.dedup();
+    let majority =
+        if are_members_unknown { "If they are a majority," } else { "They are a majority, so" };
     let what = format!(
         "These members were started with an empty data directory under their old ID, and the \
          others reject them: {}.",
@@ -102,7 +113,7 @@ fn lost_data(nodes: &[NodeDiagnostics]) -> Option<Finding> {
     match lost.len() {
         0 => None,
         count if 2 * count > voters(nodes).count() => Some(problem(
-            format!("{what} They are a majority, so there are two clusters with different data."),
+            format!("{what} {majority} there are two clusters with different data."),
             "Stop the clients, and run `synod backup create --stale` against a member that kept its \
              data. To return to that data, create a new cluster with `synod backup restore`. \
              To keep the new data, replace the members that kept the old data.",

@@ -49,3 +49,11 @@ fn a_note_about_the_disk_does_not_hide_the_quota() {
         etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes 101";
     assert!(problems([scrape; 2]).contains("over its quota"));
 }
+
+#[test]
+fn lost_data_is_reported_by_id_if_the_members_are_unknown() {
+    let page = || crate::Scrape("synod_member_lost_data{member=\"4d5e\"} 1\n".into());
+    let node = NodeDiagnostics { endpoint: "n1".into(), member: None, pages: Ok([page(), page()]) };
+    let found = Diagnostics { nodes: vec![node], ..Diagnostics::default() }.findings();
+    assert!(found.iter().any(|one| one.what.contains("reject them: 4d5e. If they are a majority")));
+}
