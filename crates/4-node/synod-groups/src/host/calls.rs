@@ -118,7 +118,10 @@ impl PartitionHost {
         call: Call,
     ) -> Result<(), StopReason> {
         self.is_in_use = true;
-        if node == self.config.node || window_bytes(&call) == 0 {
+        // Pipelined writes keep their order, so a small one does not overtake those that wait.
+        let must_wait = matches!(call, Call::Leader { call: LeaderCall::Write(_), .. })
+            && self.calls.windows.get(&node).is_some_and(|window| !window.unsent.is_empty());
+        if node == self.config.node || (window_bytes(&call) == 0 && !must_wait) {
             return self.start_call(now, token, node, call);
         }
         let deadline = now + self.config.timing.request_timeout;

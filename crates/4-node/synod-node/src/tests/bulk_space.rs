@@ -3,7 +3,7 @@
 use synod_base::disk::Crash;
 use synod_base::{MemoryBudget, NodeId, Wire};
 use synod_request::groups::{Call, CallError, LeaderCall};
-use synod_request::rows::{Command, Span, Txn};
+use synod_request::rows::{Command, Span, Summary, Txn};
 
 use crate::tests::groups::{ALL, FIRST};
 use crate::tests::seconds;
@@ -102,9 +102,15 @@ fn large_forwarded_writes_wait_for_their_window_and_all_succeed() {
         let call = Call::Leader { group: FIRST, call: LeaderCall::Write(write.to_bytes()) };
         world.request(ALL[1], Request::Groups { node: ALL[0], call })
     });
-    for token in tokens {
+    let small = LeaderCall::Write(Command::Txn(Txn::default().delete(1)).to_bytes());
+    let call = Call::Leader { group: FIRST, call: small };
+    let last = world.request(ALL[1], Request::Groups { node: ALL[0], call });
+    for token in tokens.into_iter().chain([last]) {
         assert!(matches!(world.wait_for(token), Ok((_, Response::Groups(Ok(_))))));
     }
     let forwarded = world.sent.iter().filter(|sent| sent.0 == ALL[1]);
     assert_eq!(forwarded.map(|sent| sent.2.len() / 100_000).max(), Some(2));
+    world.advance(seconds(1));
+    let summary = Summary::from_bytes(world.replicas(ALL[0])[0].summary.clone()).unwrap();
+    assert_eq!(summary.rows, 0, "the delete overtook a put");
 }
