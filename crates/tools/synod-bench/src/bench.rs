@@ -14,14 +14,15 @@ use serde_json::{Map, Value};
 use crate::partitions::{backup, incremental_backup, threads};
 use crate::{
     apart, consensus, coordination, files, gateway, isolation, kafka, kills, kv, large_cluster,
-    mapreduce, partitions, redis, services, sites, sql, storage, work_dir,
+    mapreduce, partitions, redis, report, services, sites, sql, storage, work_dir,
 };
 
 /// What to compare, and how.
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:\n  \
-    cargo xtask bench                                everything, about an hour\n  \
+    cargo xtask bench                                everything, at full length\n  \
+    cargo xtask bench report                         rewrite the manual's figures, 50 minutes\n  \
     cargo xtask bench etcd --nodes 1 --seconds 60    beside one etcd, a minute per load\n  \
     cargo xtask bench etcd --loads put --rounds 1    puts, held for the whole time\n  \
     cargo xtask bench etcd --tls                     with clients and nodes that speak TLS\n  \
@@ -58,6 +59,8 @@ pub struct Arguments {
     #[command(flatten)]
     coordination: coordination::CoordinationOptions,
     #[command(flatten)]
+    services: services::ServiceOptions,
+    #[command(flatten)]
     partitions: partitions::PartitionOptions,
     #[command(flatten)]
     mapreduce: mapreduce::JobOptions,
@@ -79,7 +82,9 @@ pub struct Arguments {
 /// A part with flags of its own, whose names mean something else to the others.
 #[derive(clap::Subcommand)]
 enum Part {
-    /// Redis's protocol beside redis-server.
+    /// Short runs of all benchmarks on one binary, which write the figures of docs/BENCHMARKS.md.
+    Report(report::ReportOptions),
+    /// Redis's protocol beside Valkey, or Redis if Valkey is not installed.
     Redis(redis::RedisOptions),
     /// Merging keys beside plain keys, and replication between two sites.
     Sites(sites::SiteOptions),
@@ -162,6 +167,9 @@ impl Part {
     /// Returns the part's key in the JSON file, and its figures.
     fn run(&self, synod: &Path, work: &work_dir::WorkDir) -> Result<(&'static str, Value)> {
         Ok(match self {
+            Part::Report(options) => {
+                report::run(options, synod, work).map(|()| ("report", Value::Null))?
+            }
             Part::Redis(options) => match redis::missing_prerequisite() {
                 Some(why) => bail!("{why}"),
                 None => ("redis", redis::run(options, synod, work)?),
@@ -218,6 +226,11 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
         );
     }
     let work = work_dir::WorkDir::new(arguments.data.as_deref())?;
+    if let Some(Part::Report(options)) = &arguments.part
+        && options.reformat
+    {
+        return report::reformat(options, &work);
+    }
     let synod = match &arguments.synod_bin {
         None => work_dir::build_synod()?,
         Some(path) if path.is_file() => path.clone(),
@@ -237,7 +250,7 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
         figures.insert("coordination".into(), measured);
     }
     if wanted(What::Services) {
-        figures.insert("services".into(), services::run(&synod, &work)?);
+        figures.insert("services".into(), services::run(&arguments.services, &synod, &work)?);
     }
     if wanted(What::Partitions) {
         figures.insert("partitions".into(), partitions::run(&arguments.partitions, &synod, &work)?);

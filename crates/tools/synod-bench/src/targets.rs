@@ -1,4 +1,4 @@
-//! The targets that the reports mark as met or not met. docs/BENCHMARKS.md has the same table.
+//! The targets that the reports mark as met or not met.
 //!
 //! A figure is judged by its median (memory by the node that has most). The targets of the key-value
 //! store are for one load; a figure of another load is not judged. Those of jobs are not for small inputs.

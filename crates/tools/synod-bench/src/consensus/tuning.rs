@@ -121,7 +121,7 @@ async fn elections(nodes: &mut Nodes, until: Instant) -> Result<u64> {
 fn print_status(synod: &Path, nodes: &Nodes) -> Result<()> {
     let endpoint = nodes.cluster.endpoints[0].address.to_string();
     let table = output(Command::new(synod).args(["status", "--tuning", "--endpoints", &endpoint]))?;
-    print!("{}", String::from_utf8_lossy(&table));
+    eprint!("{}", String::from_utf8_lossy(&table));
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use anyhow::Result;
 use clap::{ValueEnum, value_parser};
 use serde_json::{Map, Value};
 
-use crate::work_dir::{WorkDir, target};
+use crate::work_dir::WorkDir;
 use store::Programs;
 
 /// What to measure, and with which sizes.
@@ -40,7 +40,7 @@ pub struct FileOptions {
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
     /// SeaweedFS's program.
-    #[arg(long, value_name = "PATH", default_value_os_t = target().join("clients/seaweedfs/bin/weed"))]
+    #[arg(long, value_name = "PATH", default_value_os_t = crate::peers::weed())]
     weed: PathBuf,
 }
 

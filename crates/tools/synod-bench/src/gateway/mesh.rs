@@ -31,8 +31,9 @@ pub fn run(services: &Services, options: &GatewayOptions, load: Load) -> Result<
     let mut figures = report(load, &runs)?;
     for ((proxy, _), [caller, callee, files]) in runs.iter().zip(peaks) {
         println!(
-            "{proxy:?}: at most {caller:.1} MB resident at the caller, {callee:.1} MB at the service, \
-             of which {files:.1} MB are shared pages of program files"
+            "{}: at most {caller:.1} MB resident at the caller, {callee:.1} MB at the service, \
+             of which {files:.1} MB are shared pages of program files",
+            proxy.name()
         );
         figures[format!("{proxy:?}")]["peak_megabytes_of_each"] = json!([caller, callee]);
     }

@@ -91,7 +91,7 @@ fn report(load: Load, all: &[(Proxy, Vec<Measurement>)]) -> Result<Value> {
         let ratios = all[0].1.iter().zip(runs).map(|(synod, peer)| synod.rate / peer.rate);
         let ratio = Spread::of(ratios).context("no run")?;
         table.row(vec![
-            format!("{proxy:?}"),
+            proxy.name().to_owned(),
             format!("{:.0}", rate.median),
             format!("{:.1}", cpu.median),
             format!("{:.2}", p99.median),

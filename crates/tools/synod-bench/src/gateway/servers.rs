@@ -12,6 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::other_cores;
 use crate::kv::cluster::{free_addresses, synod_arguments};
+use crate::peers::nginx;
 use crate::process::Process;
 use crate::work_dir::{WorkDir, output};
 
@@ -21,6 +22,17 @@ pub enum Proxy {
     Nginx,
     Haproxy,
     Envoy,
+}
+
+impl Proxy {
+    pub fn name(self) -> &'static str {
+        match self {
+            Proxy::Synod => "Synod",
+            Proxy::Nginx => "nginx",
+            Proxy::Haproxy => "HAProxy",
+            Proxy::Envoy => "Envoy",
+        }
+    }
 }
 
 pub struct Server {
@@ -50,7 +62,10 @@ impl Services {
             addresses[0]
         );
         let (config, root) = (nginx_config(&folder, "service", &server)?, folder.to_string_lossy());
-        let http = start(&["nginx", "-p", &root, "-e", "stderr", "-c", &config], addresses[0])?;
+        let http = start(
+            &[&nginx().to_string_lossy(), "-p", &root, "-e", "stderr", "-c", &config],
+            addresses[0],
+        )?;
 
         write(&folder, MESSAGE_FILE, MESSAGE)?;
         let (types, port) =
@@ -124,7 +139,15 @@ impl Services {
                         .replace("proxy_pass http", "grpc_pass grpc");
                 }
                 let config = nginx_config(folder, "proxy", &server)?;
-                start(&["nginx", "-p", &folder.to_string_lossy(), "-e", "stderr", "-c", &config])
+                start(&[
+                    &nginx().to_string_lossy(),
+                    "-p",
+                    &folder.to_string_lossy(),
+                    "-e",
+                    "stderr",
+                    "-c",
+                    &config,
+                ])
             }
             Proxy::Haproxy => {
                 let config = fill(include_str!("haproxy.cfg"), "proto h2", "");

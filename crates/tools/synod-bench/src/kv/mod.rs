@@ -222,7 +222,7 @@ fn heading(options: &LoadOptions, nodes: u8) -> String {
     let each = *seconds as f64 / f64::from(*rounds);
     format!(
         "nodes: {nodes}; {tls}{clients} clients over {connections} connections, {keys} keys, \
-         {value_bytes}-byte values, {rounds} rounds of {each:.0} s"
+         {value_bytes}-byte values, {rounds} rounds of {each:.1} s"
     )
 }
 

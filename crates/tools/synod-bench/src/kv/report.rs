@@ -123,18 +123,18 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::new(2, &HEADINGS);
-        let mut ratios = Table::new(3, &["load", "Synod's", "median (min..max)"]);
+        let mut ratios = Table::new(1, &[&["load"][..], &RATIOS.map(|(_, _, name)| name)].concat());
         for load in self.loads() {
             for rounds in SYSTEMS.iter().filter_map(|&system| Rounds::of(self, system, load)) {
                 table.row(rounds.cells());
             }
-            for (ratio, _, name) in RATIOS {
-                let Some(spread) = self.ratio(ratio, load) else { continue };
+            let cells = RATIOS.map(|(ratio, ..)| {
+                let Some(spread) = self.ratio(ratio, load) else { return String::new() };
                 let verdict = self.target(ratio, load).map(|target| target.verdict(spread.median));
                 let cell = [Some(spread.to_string()), verdict].into_iter().flatten();
-                let cell = cell.collect::<Vec<_>>().join(", ");
-                ratios.row(vec![load.name().into(), name.into(), cell]);
-            }
+                cell.collect::<Vec<_>>().join(", ")
+            });
+            ratios.row([load.name().to_owned()].into_iter().chain(cells).collect());
         }
         for (system, bytes) in &self.idle {
             let each: Vec<String> = bytes.iter().copied().map(megabytes).collect();

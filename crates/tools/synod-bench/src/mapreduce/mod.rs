@@ -92,6 +92,9 @@ pub fn run(options: &JobOptions, synod: &Path, work: &WorkDir) -> Result<Value> 
                 }
                 let report = Report::new(&made, &runs)?;
                 report.print()?;
+                for (program, _) in &runs.failed {
+                    println!("{program} failed on this input");
+                }
                 figures.insert(key, report.json()?);
             }
         }

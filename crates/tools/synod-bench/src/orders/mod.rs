@@ -13,6 +13,7 @@ use clap::{ValueEnum, value_parser};
 use serde_json::{Map, Value};
 
 use crate::statistics::Spread;
+use crate::table::Table;
 use crate::targets::{self, Target};
 use crate::work_dir::WorkDir;
 use outbox::OutboxShop;
@@ -65,14 +66,15 @@ impl Figures {
     }
 
     fn report(self) -> Result<Value> {
-        let mut all = Map::new();
+        let (mut table, mut all) = (Table::new(1, &["load", "median (range)"]), Map::new());
         for (name, (values, target)) in self.0 {
-            let spread @ Spread { median, min, max } = Spread::of(values).context("no round")?;
+            let spread @ Spread { median, .. } = Spread::of(values).context("no round")?;
             let verdict = target.map(|target| target.verdict(median)).unwrap_or_default();
             let digits = if median < 100.0 { 2 } else { 0 };
-            println!("{name:<52}{median:>8.digits$} ({min:.digits$} to {max:.digits$}) {verdict}");
+            table.row(vec![name.clone(), format!("{spread:.digits$}"), verdict]);
             all.insert(name, spread.json());
         }
+        print!("{table}");
         Ok(all.into())
     }
 }

@@ -15,7 +15,7 @@ use crate::kafka::broker::{Broker, System};
 use crate::process::Process;
 use crate::sql::deployment::Server;
 use crate::sql::endpoint::{PASSWORD, USER};
-use crate::work_dir::{WorkDir, output, target};
+use crate::work_dir::{WorkDir, output};
 
 pub struct OutboxShop {
     database: Server,
@@ -44,7 +44,7 @@ impl OutboxShop {
             endpoint.url(),
             self.kafka.address.to_string(),
         ];
-        let (python, log) = (target().join("python/bin/python"), self.folder.join("relay.log"));
+        let (python, log) = (crate::peers::python(), self.folder.join("relay.log"));
         let mut relay = Process::start(&python, &arguments, log, Stdio::piped())?;
         relay.wait_for_output("ready")?;
         let started_at = Instant::now();

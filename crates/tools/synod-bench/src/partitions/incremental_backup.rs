@@ -79,7 +79,7 @@ async fn measure(options: &IncrementalOptions, bench: Bench<'_>) -> Result<Value
     let expect_refusal = |reason: &str| {
         let error = String::from_utf8(restore().output()?.stderr)?;
         ensure!(error.contains(reason) && !data.exists(), "expected {reason:?}, got {error:?}");
-        print!("refused before anything was restored: {error}");
+        eprint!("refused before anything was restored: {error}");
         Ok(())
     };
     // The pieces of the first backup alone would be no reason to refuse the second.

@@ -17,6 +17,7 @@ use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
+use super::peers::redis_server;
 use super::statistics::Spread;
 use super::table::Table;
 use super::targets::OVER_REDIS;
@@ -101,8 +102,8 @@ impl System {
 impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            System::Redis(1) => write!(f, "redis"),
-            System::Redis(nodes) => write!(f, "redis, {} replicas", nodes - 1),
+            System::Redis(1) => f.write_str(redis_server().0),
+            System::Redis(nodes) => write!(f, "{}, {} replicas", redis_server().0, nodes - 1),
             System::Bare(1) => write!(f, "bare"),
             System::Bare(nodes) => write!(f, "bare, {} of {nodes}", nodes / 2 + 1),
             System::Synod(1) => write!(f, "synod"),
@@ -145,7 +146,8 @@ fn speed(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value> 
     }
     println!("\n{CONNECTIONS} connections, {KEYS} keys, medians of {} runs", options.runs);
     println!(
-        "redis has appendfsync always, and does not wait for its replicas; CPU is of all nodes"
+        "{} has appendfsync always, and does not wait for its replicas; CPU is of all nodes",
+        redis_server().0
     );
     if options.bare {
         println!("bare stores nothing: it syncs writes on a majority, and asks one before a read");
@@ -158,8 +160,7 @@ fn report(
     systems: &[System],
     measured: &[(Case, System, Figures)],
 ) -> Option<Value> {
-    let mut table =
-        Table::new(2, &["case", "system", "requests/s", "p99", "CPU/request", "to redis"]);
+    let mut table = Table::new(2, &["case", "system", "requests/s", "p99", "CPU/request", "ratio"]);
     let mut figures = Vec::new();
     for &case in cases {
         let runs = |system| {

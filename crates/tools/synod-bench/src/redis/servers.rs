@@ -12,6 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::client::{Client, items, number};
 use crate::kv::cluster::{free_addresses, synod_arguments};
+use crate::peers::redis_server;
 use crate::process::Process;
 use crate::work_dir::WorkDir;
 
@@ -73,7 +74,7 @@ impl Servers {
         })
     }
 
-    /// A Redis and `count - 1` replicas. Each syncs what it writes; the first waits for no other.
+    /// A Valkey or Redis and `count - 1` replicas. Each syncs what it writes; the first waits for no other.
     pub fn redis(count: usize, work: &WorkDir) -> Result<Servers> {
         let folder = work.fresh("servers")?;
         let ports: Vec<u16> = free_addresses(count)?.iter().map(SocketAddr::port).collect();
@@ -90,8 +91,8 @@ impl Servers {
             }
             let mut arguments: Vec<String> = flags.split(' ').map(str::to_owned).collect();
             arguments.extend(["--save", "", "--dir", &data.to_string_lossy()].map(str::to_owned));
-            let (program, log) = (Path::new("redis-server"), data.with_extension("log"));
-            let mut node = Process::start(program, &arguments, log, Stdio::piped())?;
+            let (program, log) = (redis_server().1, data.with_extension("log"));
+            let mut node = Process::start(&program, &arguments, log, Stdio::piped())?;
             node.wait_for_output(is_ready)?;
             nodes.push(node);
         }

@@ -21,8 +21,15 @@ use super::table::{Table, megabytes, milliseconds};
 use super::work_dir::WorkDir;
 use observers::{BlockingQuery, Observer};
 
+#[derive(clap::Args)]
+pub struct ServiceOptions {
+    /// For `services`: how long the idle registry is measured. Health checks repeat every 10 s.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(10..=600))]
+    rest_seconds: u64,
+}
+
 /// Measures, prints two tables, and returns the figures.
-pub fn run(synod: &Path, work: &WorkDir) -> Result<Value> {
+pub fn run(options: &ServiceOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     // A thousand connections, where shells allow 1,024 files.
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
@@ -32,14 +39,14 @@ pub fn run(synod: &Path, work: &WorkDir) -> Result<Value> {
     let cluster =
         Cluster::start_with(System::Synod, synod, 3, Transport::Plain, work, &[&dns_flags])?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Box::pin(measure(&cluster, dns)))
+    runtime.block_on(Box::pin(measure(&cluster, dns, Duration::from_secs(options.rest_seconds))))
 }
 
-async fn measure(cluster: &Cluster, dns: SocketAddr) -> Result<Value> {
+async fn measure(cluster: &Cluster, dns: SocketAddr, idle_time: Duration) -> Result<Value> {
     let (asked, registry) =
         (cluster.endpoints[0].address, registry_at(cluster.endpoints[1].address)?);
     let mut table = Table::new(1, &["at rest", "% of a core, each node", "memory"]);
-    let mut rest = vec![at_rest("empty", cluster, &mut table).await];
+    let mut rest = vec![at_rest("empty", cluster, idle_time, &mut table).await];
     let service = TcpListener::bind("127.0.0.1:0").await?;
     let probe = Probe::Tcp { address: service.local_addr()?.to_string() };
     tokio::spawn(async move { while service.accept().await.is_ok() {} });
@@ -54,7 +61,7 @@ async fn measure(cluster: &Cluster, dns: SocketAddr) -> Result<Value> {
             let mut query = BlockingQuery::open(asked, &format!("s{service}")).await?;
             waiting.spawn(async move { query.next().await });
         }
-        rest.push(at_rest(name, cluster, &mut table).await);
+        rest.push(at_rest(name, cluster, idle_time, &mut table).await);
         ensure!(waiting.try_join_next().is_none(), "a blocking query has ended without a change");
     }
     println!("\n{table}");
@@ -96,12 +103,12 @@ async fn fill(registry: &Registry<Remote>, checks: &[Check]) -> Result<()> {
     timeout(TIMEOUT, registry.view().await?.wait_for(are_well)).await.context("not all pass")
 }
 
-async fn at_rest(name: &str, cluster: &Cluster, table: &mut Table) -> Value {
-    sleep(IDLE_TIME / 2).await;
+async fn at_rest(name: &str, cluster: &Cluster, idle_time: Duration, table: &mut Table) -> Value {
+    sleep(idle_time / 2).await;
     let before = cluster.cpu();
-    sleep(IDLE_TIME).await;
+    sleep(idle_time).await;
     let used = cluster.cpu().into_iter().zip(before).map(|(now, before)| now - before);
-    let cores: Vec<f64> = used.map(|used| used.div_duration_f64(IDLE_TIME)).collect();
+    let cores: Vec<f64> = used.map(|used| used.div_duration_f64(idle_time)).collect();
     let memory = cluster.resident_bytes();
     table.row(vec![
         name.to_owned(),
@@ -143,5 +150,4 @@ async fn delays(
 /// With ten instances and one blocking query each.
 const SERVICES: usize = 1_000;
 const CHANGES: usize = 200;
-const IDLE_TIME: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(120);

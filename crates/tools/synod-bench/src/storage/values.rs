@@ -37,7 +37,7 @@ pub fn measure(bench: &Bench<'_>) -> Result<Report> {
         bench.value_count(),
         bench.duration()
     );
-    Ok(Report { workload, peer: "redis", rows })
+    Ok(Report { workload, peer: crate::peers::redis_server().0, rows })
 }
 
 fn figures(bench: &Bench<'_>, servers: &Servers) -> Result<Figures> {

@@ -17,7 +17,7 @@ use super::cluster::{Cluster, System};
 use super::grpc::{Connection, frame};
 use super::requests::{Requests, put};
 use super::{LoadOptions, systems};
-use crate::table::{Table, megabytes, milliseconds};
+use crate::table::{Table, megabytes};
 use crate::work_dir::WorkDir;
 use background::BackgroundLoad;
 use probe::Latencies;
@@ -125,7 +125,7 @@ impl Situation {
         let mut cells = vec![self.name.clone(), system.name().to_owned()];
         match &self.latencies {
             Some(latencies) => cells.extend(latencies.cells()),
-            None => cells.extend([milliseconds(self.took), String::new(), String::new()]),
+            None => cells[0] = format!("{} in {:.1} s", self.name, self.took.as_secs_f64()),
         }
         cells.resize(8, String::new());
         cells.push(megabytes(self.max_resident_bytes));
