@@ -107,7 +107,10 @@ impl PaxosCore {
                 self.on_probe_response(from, ballot, is_granted.then_some(probe), log);
             }
             _ if ballot < self.promise.term => self.on_stale_message(from, body),
-            Body::Prepare { .. } => self.on_prepare(from),
+            Body::Prepare { .. } => {
+                self.shorten_after_split_vote(from);
+                self.on_prepare(from);
+            }
             Body::Promise(log) => self.on_promise(from, log),
             Body::Nack => {}
             Body::Fetch { after } => self.on_fetch(from, after),
@@ -184,7 +187,7 @@ impl Core for PaxosCore {
         self.elapsed_ticks = self.elapsed_ticks.saturating_add(1);
         if self.leader() == self.node {
             self.tick_leader();
-        } else if self.elapsed_ticks >= self.timeout_ticks {
+        } else if self.elapsed_ticks >= self.timeout_ticks || self.is_early_retry_due() {
             self.campaign();
         } else if self.elapsed_ticks.is_multiple_of(self.ticks.heartbeat) {
             self.send_unanswered_requests();

@@ -29,6 +29,8 @@ pub(super) struct Preparing {
     /// From other voters. The proposer's own promise is durable before its prepare leaves.
     promises: BTreeMap<NodeId, LogSummary>,
     fetch: Option<Fetch>,
+    /// Replaces the timeout after a split vote.
+    retry_ticks: Option<u32>,
 }
 
 /// The one segment that is being fetched.
@@ -93,6 +95,26 @@ impl PaxosCore {
         {
             self.send(source, Body::Fetch { after });
         }
+    }
+
+    /// Two proposers of one ballot refuse each other, so neither wins if the third voter is down. The one
+    /// with the higher ID tries again without waiting for a whole timeout, unless it gets a quorum.
+    pub(super) fn shorten_after_split_vote(&mut self, rival: NodeId) {
+        if let State::Preparing(preparing) = &mut self.state
+            && rival < self.node
+        {
+            // On a slow network, the other promises get as much time again.
+            preparing.retry_ticks.get_or_insert(2 * self.elapsed_ticks + self.ticks.heartbeat);
+        }
+    }
+
+    pub(super) fn is_early_retry_due(&self) -> bool {
+        let State::Preparing(Preparing { retry_ticks, promises, .. }) = &self.state else {
+            return false;
+        };
+        let has_promised = |voter| voter == self.node || promises.contains_key(&voter);
+        retry_ticks.is_some_and(|ticks| ticks <= self.elapsed_ticks)
+            && !self.membership.has_quorum(has_promised)
     }
 
     pub(super) fn on_promise(&mut self, from: NodeId, log: LogSummary) {

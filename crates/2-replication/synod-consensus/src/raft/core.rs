@@ -271,6 +271,7 @@ impl Core for RaftCore {
             let (me, heartbeat) = (NodeId(raft.id), raft.heartbeat_timeout() as u32);
             self.suspect_leader(self.membership.campaign_delay_ticks(me, from, heartbeat));
         }
+        self.timeout.shorten_after_split_vote(&mut self.node, &message);
         if message.get_msg_type() == MessageType::MsgSnapshot {
             self.step_snapshot(message);
         } else {

@@ -4,6 +4,7 @@
 //! share. So after every call that may have drawn one, it is overwritten by ours; a new one is drawn
 //! when role, term or leader changed (Raft paper, section 5.2: it must be fresh for each election).
 
+use raft::eraftpb::{Message, MessageType};
 use raft::{RawNode, StateRole, Storage};
 
 /// The current timeout and what it was drawn for.
@@ -33,6 +34,25 @@ impl ElectionTimeout {
         self.current_ticks =
             (self.range.start + remaining.min(delay_ticks)).min(self.range.end - 1);
         self.apply_to(node);
+    }
+
+    /// Two candidates of one term cannot vote for each other, so neither wins if the third voter is down.
+    /// The one with the later log, or else the higher ID, tries again without waiting for a whole timeout.
+    pub(super) fn shorten_after_split_vote<S: Storage>(
+        &mut self,
+        node: &mut RawNode<S>,
+        received: &Message,
+    ) {
+        let (raft, log) = (&node.raft, &node.raft.raft_log);
+        if (raft.state, raft.term) == (StateRole::Candidate, received.term)
+            && received.get_msg_type() == MessageType::MsgRequestVote
+            && (log.last_term(), log.last_index(), raft.id)
+                > (received.log_term, received.index, received.from)
+        {
+            // On a slow network, the other votes get as much time again.
+            let delay_ticks = raft.election_elapsed + raft.heartbeat_timeout();
+            self.expire_within(node, delay_ticks);
+        }
     }
 
     /// Puts our timeout in place of the crate's.

@@ -33,6 +33,20 @@ fn a_lone_voter_leads_as_soon_as_it_campaigns() {
 }
 
 #[test]
+fn a_split_vote_is_repeated_after_one_heartbeat_interval() {
+    for_each_protocol(|protocol| {
+        let mut cluster = Cluster::new(protocol, 5, &[1, 2, 3]);
+        cluster.isolated.insert(NodeId(3));
+        cluster.host(1).core.campaign();
+        cluster.host(2).core.campaign();
+        cluster.settle();
+        assert_eq!([1, 2].map(|id| cluster.status(id).role), [Role::Candidate; 2]);
+        cluster.run_ticks(TICKS.heartbeat as usize);
+        assert_eq!(cluster.leader(), Some(NodeId(2)));
+    });
+}
+
+#[test]
 fn a_node_that_was_cut_off_comes_back_without_disturbing_the_leader() {
     for_each_protocol(|protocol| {
         let mut cluster = Cluster::led_by(protocol, 5, &[1, 2, 3], 1);

@@ -8,16 +8,12 @@ use synod_node::{PlacementReason, Request, Tuning};
 use super::cluster::{Cluster, GROUPS, Group};
 use super::experiments::{Failure, one_way_outages_ms, other_than};
 
-/// A split vote adds an election timeout, and misses the target. A large cluster has one with a count of 4.
 #[test]
 fn a_leader_that_can_only_send_or_only_receive_is_replaced_within_one_and_a_half_seconds() {
     for protocol in ConsensusProtocol::ALL {
         for is_large in [false, true] {
             for failure in [Failure::OnlySends, Failure::OnlyReceives] {
-                // A large cluster gets this many both idle and in use.
-                let count = if is_large { 3 } else { 4 };
-                let outages =
-                    one_way_outages_ms(1, (protocol, Tuning::ALL), is_large, failure, count);
+                let outages = one_way_outages_ms(1, (protocol, Tuning::ALL), is_large, failure, 4);
                 let is_fast = outages.iter().all(|millis| *millis <= 1_500);
                 assert!(is_fast, "{protocol} {failure:?}, large: {is_large}: {outages:?}");
             }
