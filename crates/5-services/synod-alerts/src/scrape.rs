@@ -68,7 +68,10 @@ impl Scrape {
         selector: &Selector,
         suffix: &str,
     ) -> impl Iterator<Item = (Labels, f64)> {
-        self.0.lines().filter_map(move |line| {
+        // A leader has series for every peer, and splitting all lines is slower than this search.
+        let starts = memchr::memmem::find_iter(self.0.as_bytes(), &selector.name);
+        starts.filter(|at| *at == 0 || self.0.as_bytes()[at - 1] == b'\n').filter_map(move |at| {
+            let line = self.0[at..].lines().next()?;
             let (labels, rest) = labels(line.strip_prefix(&selector.name)?.strip_prefix(suffix)?)?;
             let value = rest.strip_prefix(' ')?.split(' ').next()?.parse().ok()?;
             let fits = selector.labels.iter().all(|(name, value)| labels.get(name) == Some(value));

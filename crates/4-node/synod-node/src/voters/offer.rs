@@ -15,10 +15,10 @@ use crate::node::{Node, View};
 impl Node {
     pub(super) fn send_offer(&mut self, now: Instant) {
         let (me, View { term, leader, .. }) = (self.config.node, self.consensus.view);
-        let (selection, membership) = (&mut self.voters, &self.state.applied.membership);
-        if !selection.policy.is_automatic || now < selection.next_offer {
+        if !self.voters.policy.is_automatic || !self.is_offer_due(now) {
             return;
         }
+        let (selection, membership) = (&mut self.voters, &self.state.applied.membership);
         // Any frame is a sign of life, which a member with a stuck log must not give.
         if leader == NodeId::NONE || self.io.log_stuck || !membership.contains(me) {
             return;
@@ -37,6 +37,15 @@ impl Node {
         }
     }
 
+    /// In a large cluster it leaves with the response to a heartbeat, so that it does not wake the leader.
+    fn is_offer_due(&self, now: Instant) -> bool {
+        let heard_at = || self.io.last_contact.get(&self.consensus.view.leader);
+        self.voters.next_offer <= now
+            && (!self.is_in_large_cluster()
+                || heard_at().is_none_or(|at| now < *at + self.config.timing.tick)
+                || self.voters.next_offer + MAX_DELAY <= now)
+    }
+
     /// Returns whether the items of a `Propose` frame are an offer.
     pub(crate) fn on_offer(&mut self, from: NodeId, items: &[(ProposalId, Bytes)]) -> bool {
         let is_offer = items.first().is_some_and(|(_, item)| item == OFFER);
@@ -52,6 +61,7 @@ const OFFER: &[u8] = &[58];
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const INTERVAL: Duration = Duration::from_secs(10);
+const MAX_DELAY: Duration = Duration::from_secs(2);
 
 /// Offers expire, because a node may restart with other settings.
 const TTL: Duration = Duration::from_secs(25);

@@ -16,6 +16,7 @@ mod upgrade;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join3;
 use synod_base::{GroupId, NodeId};
 use synod_client::single_node::while_leader;
 use synod_request::Member;
@@ -69,6 +70,8 @@ pub enum ReconcilerEvent {
     Replacing(String),
     /// That member has returned, and takes replicas again.
     Readmitted(String),
+    /// Why the members that stay down could not be drained. The next round tries again.
+    ReplacementFailed(String),
     /// The replicas of a partition are equal, or they differ and no majority agrees.
     Compared { table: String, partition: usize, are_equal: bool },
     /// This member's replica differs from the majority, and is being rebuilt.
@@ -125,7 +128,10 @@ async fn run_rounds(
             let down = &mut reconciler.down;
             let due = replace_after.map_or(Vec::new(), |at| down.observe(now, at, &overview));
             if !due.is_empty() {
-                router.replace(&due).await.into_iter().flatten().for_each(&mut report);
+                match router.replace(&due).await {
+                    Ok(events) => events.into_iter().for_each(&mut report),
+                    Err(error) => report(ReconcilerEvent::ReplacementFailed(error.to_string())),
+                }
             }
             router.readmit(&overview).await.into_iter().flatten().for_each(&mut report);
             let is_idle =
@@ -203,14 +209,18 @@ impl Reconciler {
         for operation in self.full_replicas.plan(started_at.elapsed(), &overview) {
             self.begin(router, operation);
         }
-        self.preferred.refresh(router, &overview).await;
-        let consensus = router.table_consensus(&overview, &protocols).await;
+        // Concurrent calls to a node share a frame, and a slow node delays the round only once.
+        let ((), consensus, quarantined) = join3(
+            self.preferred.refresh(router, &overview),
+            router.table_consensus(&overview, &protocols),
+            self.repairs.round(router, &overview),
+        )
+        .await;
         if let Some((event, repair)) = self.scrub.finish(&overview)
             && repair.is_none_or(|repair| self.begin(router, repair))
         {
             report(event);
         }
-        let quarantined = self.repairs.round(router, &overview).await;
         let now = started_at.elapsed();
         let planned = self.planner.plan(now, &overview, &consensus, &self.preferred, &quarantined);
         self.begin_all(router, planned, &overview);
@@ -330,3 +340,29 @@ async fn repeat_until_done(
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 const SPLIT_RETRY_INTERVAL: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many of 200 moves start, if they are spread over so many receivers.
+    fn started_moves(member_count: usize, receivers: u64) -> usize {
+        let (node, _inbox) = synod_client::NodeHandle::new(1);
+        let surveys = (1..=receivers).map(|id| (NodeId(id), HostReport::default())).collect();
+        let moves = (1..=200).map(|id| Operation::Reconfigure {
+            table: "t".into(),
+            group: GroupId(id),
+            voters: vec![NodeId(1 + u64::from(id) % receivers)],
+        });
+        let mut reconciler = Reconciler { member_count, ..Reconciler::default() };
+        let overview = Overview { surveys, ..Overview::default() };
+        reconciler.begin_all(&Router::new(node), moves.collect(), &overview);
+        reconciler.running.len()
+    }
+
+    #[tokio::test]
+    async fn parallel_moves_grow_with_the_cluster_but_not_for_one_receiver() {
+        assert_eq!([5, 30, 100].map(|size| started_moves(size, size as u64)), [8, 30, 100]);
+        assert_eq!(started_moves(100, 2), 16);
+    }
+}

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::overview::Overview;
 use crate::router::Router;
 
-/// The last response of each node.
+/// The last response of each node that has a preference.
 #[derive(Default)]
 pub(super) struct PreferredLeaders(BTreeMap<NodeId, BTreeMap<GroupId, NodeId>>);
 
@@ -29,6 +29,7 @@ impl PreferredLeaders {
                 self.0.insert(node, groups.into_iter().collect());
             }
         }
+        self.0.retain(|_, groups| !groups.is_empty());
     }
 
     /// The current leader stays while any node prefers it, as its predecessor does during the cooldown.

@@ -14,6 +14,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 use synod_alerts::ConsumerLag;
+use synod_base::Revision;
 use synod_client::NodeHandle;
 use synod_protocol::Service;
 use synod_request::groups::is_large_cluster;
@@ -34,6 +35,8 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         gauges,
         lag: context.alert_state.lag.clone(),
         ends: BTreeMap::new(),
+        catalog_revision: None,
+        has_topics: false,
     };
     Some(Service::default().with_background(context, poller.run()))
 }
@@ -46,6 +49,9 @@ struct Poller {
     lag: watch::Sender<Option<Arc<[ConsumerLag]>>>,
     /// By topic and partition.
     ends: BTreeMap<(String, i32), CachedEnd>,
+    catalog_revision: Option<Revision>,
+    /// As of `catalog_revision`.
+    has_topics: bool,
 }
 
 /// Reading an end offset wakes an idle partition, so it is reused while the partition's size stays the same.
@@ -80,7 +86,11 @@ impl Poller {
         &mut self,
         gauges: &mut Vec<GaugeFamily>,
     ) -> Result<Vec<ConsumerLag>, TopicError> {
-        let topics = self.client.list_topics().await?;
+        // A listing asks every member.
+        let topics = match self.is_without_topics().await {
+            true => Vec::new(),
+            false => self.client.list_topics().await?,
+        };
         gauges.extend(topic_gauges(&topics));
         if topics.is_empty() {
             self.ends.clear();
@@ -107,6 +117,18 @@ impl Poller {
             }));
         gauges.extend(group_gauges(groups.len(), &lag));
         Ok(lag)
+    }
+
+    async fn is_without_topics(&mut self) -> bool {
+        match self.router.read_topics(self.catalog_revision).await {
+            Ok(Some(catalog)) => {
+                self.catalog_revision = Some(catalog.revision);
+                self.has_topics = !catalog.tables.is_empty();
+            }
+            Ok(None) => {}
+            Err(_) => return false,
+        }
+        !self.has_topics
     }
 
     async fn refresh_ends(

@@ -108,8 +108,9 @@ impl AlertDriver {
             if let Some(mut poller) =
                 resting.take_if(|_| self.alert_manager.wants_round(&self.settings))
             {
-                let usual = PAUSE.max(PAUSE_PER_MEMBER * self.members.len() as u32);
-                let pause = first_pause.take().unwrap_or(usual);
+                let pause = first_pause.take().unwrap_or_else(|| {
+                    pause_before_round(self.members.len(), self.is_relay, self.now().wall_ms)
+                });
                 let must_ask_all = self.alert_manager.must_ask_all();
                 rounds.spawn(async move {
                     sleep(pause).await;
@@ -230,6 +231,18 @@ impl AlertDriver {
     }
 }
 
+/// The rounds of a large cluster follow the clock, so the members fetch the relay's reports soon after it has
+/// collected them, and wake it together.
+fn pause_before_round(member_count: usize, is_relay: bool, wall_ms: u64) -> Duration {
+    let interval = PAUSE_PER_MEMBER * member_count as u32;
+    if interval <= 2 * PAUSE {
+        return interval.max(PAUSE);
+    }
+    let interval_ms = interval.as_millis() as u64;
+    let lead_ms = if is_relay { interval_ms / 4 } else { 0 };
+    PAUSE.max(Duration::from_millis(interval_ms - (wall_ms + lead_ms) % interval_ms))
+}
+
 /// By then a node that starts has looked at its disk.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// Between rounds.
@@ -238,3 +251,17 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_PER_MEMBER: Duration = Duration::from_millis(50);
 /// For the webhook's answer, when the server ends.
 const LAST_WAIT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_members_of_a_large_cluster_start_their_rounds_together_after_the_relay() {
+        let start =
+            |count, is_relay, ms| ms + pause_before_round(count, is_relay, ms).as_millis() as u64;
+        assert_eq!([10, 2_500].map(|ms| start(100, false, ms)), [5_000; 2]);
+        assert_eq!(start(100, true, 10), 3_750);
+        assert_eq!(start(3, false, 10), 1_010);
+    }
+}

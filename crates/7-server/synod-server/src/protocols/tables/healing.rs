@@ -82,6 +82,9 @@ impl Events {
             ReconcilerEvent::Replacing(name) => {
                 format!("member {name} stays down; rebuilding its replicas on the other nodes")
             }
+            ReconcilerEvent::ReplacementFailed(why) => {
+                return tracing::warn!("cannot replace the members that stay down: {why}");
+            }
             ReconcilerEvent::Readmitted(name) => {
                 format!("member {name} has returned, and takes replicas again")
             }
