@@ -191,8 +191,10 @@ impl Server {
 fn nginx_config(folder: &Path, name: &str, server: &str) -> Result<String> {
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|kind| format!("{kind}_temp_path tmp;"));
+    // Without a master, nginx never changes its user, but it still fails if the default one does not exist.
     let config = format!(
-        "daemon off; master_process off; pid {name}.pid; events {{ worker_connections 20000; }}\n\
+        "daemon off; master_process off; user root; pid {name}.pid;\n\
+         events {{ worker_connections 20000; }}\n\
          http {{ access_log off; keepalive_requests 1000000000; {}\n{server} }}",
         temporary.join(" ")
     );

@@ -87,7 +87,7 @@ impl Servers {
             let mut is_ready = "Ready to accept connections";
             if port != ports[0] {
                 flags += &format!(" --replicaof 127.0.0.1 {}", ports[0]);
-                is_ready = "Background AOF rewrite finished successfully";
+                is_ready = "REPLICA sync: Finished with success";
             }
             let mut arguments: Vec<String> = flags.split(' ').map(str::to_owned).collect();
             arguments.extend(["--save", "", "--dir", &data.to_string_lossy()].map(str::to_owned));

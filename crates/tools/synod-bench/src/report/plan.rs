@@ -88,7 +88,7 @@ pub const PLAN: &[Section] = &[
     ),
     Section {
         script: Some("sdk/tests/run"),
-        ..section("python", 45, &[Celery, Redis], "bench --tasks 1500 --rounds 1")
+        ..section("python", 55, &[Celery, Redis], "bench --tasks 2000 --rounds 1")
     },
     section("ceilings", 20, &[], "ceilings --operations 10000"),
     section("ceilings-3", 35, &[], "ceilings --nodes 3 --operations 10000"),
