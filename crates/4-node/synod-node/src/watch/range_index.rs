@@ -65,7 +65,7 @@ impl<Id: Copy + Ord> RangeIndex<Id> {
     }
 
     pub fn containing(&self, key: &[u8]) -> impl Iterator<Item = Id> {
-        debug_assert_eq!(self.sorted.len(), self.ends.len(), "the index was not refreshed");
+        assert_eq!(self.sorted.len(), self.ends.len(), "the index was not refreshed");
         let mut at = self.sorted.partition_point(|entry| *entry.start <= *key);
         std::iter::from_fn(move || {
             at = self.last_before(at, |end| !matches!(end, End::Before(end) if **end <= *key))?;

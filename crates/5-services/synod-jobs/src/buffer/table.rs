@@ -178,7 +178,7 @@ impl CombineTable {
         value: &[u8],
         combine: impl FnOnce(&mut [u8], &[u8]),
     ) -> Upsert {
-        debug_assert_eq!(value.len(), self.value_len, "all values are of one length");
+        assert!(value.len() == self.value_len, "all values are of one length");
         let mask = self.slots.len() - 1;
         let mut index = home;
         loop {
