@@ -14,8 +14,19 @@ pub fn from_output(output: &str, omitted: &[&str]) -> String {
 }
 
 fn format_line(line: &str) -> String {
-    let line = line.trim().replace("..", " to ").replace("NOT MET", "**not met**");
+    let mut line = line.trim().to_owned();
+    for (from, to) in REPLACEMENTS {
+        line = line.replace(from, to);
+    }
+    let line = without_empty_ranges(&line);
     line.split_inclusive([' ', '(']).map(group_thousands).collect()
+}
+
+/// A single run has no range: `5 (5 to 5)` becomes `5`.
+fn without_empty_ranges(line: &str) -> String {
+    line.split(' ').fold(line.to_owned(), |line, word| {
+        line.replace(&format!(" ({word} to {word})"), "").replace(&format!(" ({word}-{word})"), "")
+    })
 }
 
 /// Puts commas into the number that a word starts with.
@@ -28,6 +39,14 @@ fn group_thousands(word: &str) -> String {
     word
 }
 
+const REPLACEMENTS: [(&str, &str); 5] = [
+    ("..", " to "),
+    ("NOT MET", "**not met**"),
+    (" 1 runs", " 1 run"),
+    (" 1 rounds", " 1 round"),
+    (" 1 nodes", " 1 node"),
+];
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -35,9 +54,9 @@ mod tests {
     #[test]
     fn output_becomes_paragraphs_tables_and_lists() {
         let output = "bench: warming up\n\n1000000 keys\nidle: 5 MB\n\n| a |\n|---|\n\
-            | 2000 (999..3000.1234) |\n\n\nfirst: met\n  second: NOT MET\n";
+            | 2000 (999..3000.1234) |\n\n\n5 (5..5): met\n  second: NOT MET\n";
         let expected = "1,000,000 keys\n\n| a |\n|---|\n| 2,000 (999 to 3,000.1234) |\n\n\
-            - first: met\n- second: **not met**";
+            - 5: met\n- second: **not met**";
         assert_eq!(from_output(output, &["idle"]), expected);
     }
 }
