@@ -1,6 +1,6 @@
 //! The allocator of the binary: mimalloc, or, without that feature, the system's.
 //!
-//! What it is worth is in docs/BENCHMARKS.md.
+//! mimalloc needs less CPU time per request, and more memory.
 
 use synod::jobs::memory_limit::MemoryLimit;
 

@@ -48,7 +48,7 @@ impl Peer {
     /// `None` if it is not installed.
     pub fn version(self) -> Option<String> {
         let text = match self {
-            Peer::Etcd => printed("etcd", &["--version"]),
+            Peer::Etcd => printed(etcd()?, &["--version"]),
             Peer::Valkey => printed(valkey()?, &["--version"]),
             Peer::Redis => printed("redis-server", &["--version"]),
             Peer::Kafka => fs::read_dir(kafka_jars()).ok()?.flatten().find_map(|jar| {
@@ -76,6 +76,11 @@ pub fn redis_server() -> (&'static str, PathBuf) {
 /// Prefers that of `.ci/run full-clients`, which is newer than Debian's.
 pub fn nginx() -> PathBuf {
     client("nginx/sbin/nginx").unwrap_or_else(|| "nginx".into())
+}
+
+/// Prefers that of `.ci/run full-clients`, which is newer than Debian's.
+pub fn etcd() -> Option<PathBuf> {
+    client("etcd/bin/etcd").or_else(|| installed("etcd"))
 }
 
 /// SeaweedFS, from `.ci/run full-clients`.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::kv::cluster::{Cluster, System};
 use super::kv::grpc::Transport;
 use super::table::Table;
-use super::work_dir::{WorkDir, installed};
+use super::work_dir::WorkDir;
 use peer::Peer;
 use workloads::Workload;
 
@@ -40,7 +40,7 @@ pub struct CoordinationOptions {
 /// Measures, prints a table, and returns the figures.
 pub fn run(options: &CoordinationOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let seconds = options.coordination_seconds as f64;
-    let etcd = installed("etcd");
+    let etcd = crate::peers::etcd();
     let peer = etcd.as_ref().and_then(|_| Peer::build(work));
     if peer.is_none() {
         println!("bench: without an etcd, Go and its packages (`.ci/run clients`): Synod alone");

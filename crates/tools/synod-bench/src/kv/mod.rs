@@ -24,7 +24,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::targets;
-use super::work_dir::{WorkDir, installed};
+use super::work_dir::WorkDir;
 use cluster::{Cluster, System};
 use generator::Concurrency;
 use grpc::Transport;
@@ -205,7 +205,7 @@ fn systems(options: &LoadOptions, synod: &Path) -> Result<Vec<(System, PathBuf)>
         systems.push((System::Synod, synod.to_path_buf()));
     }
     if options.only != Some(System::Synod) {
-        match installed("etcd") {
+        match crate::peers::etcd() {
             Some(etcd) => systems.push((System::Etcd, etcd)),
             None if options.only.is_none() => {
                 println!("bench: etcd is not installed (Debian package etcd-server): Synod alone");

@@ -21,7 +21,8 @@ use crate::redis::servers::Servers;
 use crate::targets::P99_DURING_FLOOD;
 
 pub fn measure(bench: &Bench<'_>) -> Result<Report> {
-    let mut etcd = Cluster::start(System::Etcd, "etcd".as_ref(), 1, Transport::Plain, bench.work)?;
+    let program = crate::peers::etcd().unwrap_or_else(|| "etcd".into());
+    let mut etcd = Cluster::start(System::Etcd, &program, 1, Transport::Plain, bench.work)?;
     let report = bench.on(bench.start_synod(1, None)?, |servers| {
         bench.runtime.block_on(Box::pin(flood(bench, servers, etcd.endpoints[0].address)))
     });
