@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -16,8 +17,10 @@ pub struct WorkDir {
 impl WorkDir {
     /// Below `parent`, or below the target folder.
     pub fn new(parent: Option<&Path>) -> Result<Self> {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
         let kept = parent.map_or_else(|| target().join("bench"), Path::to_path_buf);
-        let folder = kept.join(format!("run-{}", std::process::id()));
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let folder = kept.join(format!("run-{}-{number}", std::process::id()));
         fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
         // The working folder of those that are started may be another.
         Ok(WorkDir { folder: folder.canonicalize()?, kept: kept.canonicalize()? })
