@@ -114,4 +114,4 @@ fn number_before(report: &str, label: &str) -> Result<f64> {
     number().with_context(|| format!("no number before {label:?} in {report}"))
 }
 
-const WARM_UP_SECONDS: u32 = 3;
+const WARM_UP_SECONDS: u32 = 6;

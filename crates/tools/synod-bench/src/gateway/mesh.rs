@@ -21,7 +21,7 @@ pub fn run(services: &Services, options: &GatewayOptions, load: Load) -> Result<
                 Proxy::Synod => start_synod(services, load, round)?,
                 _ => start_haproxy(services, load)?,
             };
-            runs.push(measure(&pair, services, options, load)?);
+            runs.push(measure(&pair, services, options, load).context(proxy.name())?);
             for (peak, server) in peaks.iter_mut().zip(&pair) {
                 *peak = peak.max(megabytes(server));
             }
@@ -47,7 +47,7 @@ fn measure(
     options: &GatewayOptions,
     load: Load,
 ) -> Result<Measurement> {
-    // HAProxy needs over a second for its handshakes, and then keeps the connections.
+    // HAProxy needs seconds for its handshakes, and then keeps the connections.
     load.warm_up(caller, options, &services.folder)?;
     let before = callee.process.cpu();
     let mut run = load

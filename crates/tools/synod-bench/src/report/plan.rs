@@ -39,7 +39,7 @@ pub const PLAN: &[Section] = &[
         .with_chart("Requests per second: Synod over other proxies", bars::gateway),
     section(
         "wordcount",
-        170,
+        380,
         &[DuckDb, Polars, PySpark, Mawk],
         "mapreduce --works wordcount --input-mb 1000 --runs 1 --engines duckdb,polars,pyspark \
          --python target/python/bin/python",
@@ -68,7 +68,7 @@ pub const PLAN: &[Section] = &[
     section("orders", 85, &[MariaDb, Kafka], "orders --seconds 2"),
     section(
         "mesh",
-        55,
+        90,
         &[Nginx, Haproxy],
         "gateway --seconds 1 --rounds 3 --loads mesh-get,mesh-grpc",
     ),
