@@ -199,6 +199,11 @@ impl Router {
     /// Brings the copy of a table up to date.
     pub(super) async fn refresh(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let (revision, table) = self.read_table(name).await?;
+        Ok(self.cache_table(name, revision, table))
+    }
+
+    /// Returns the cached copy, which may be ahead of the catalog (`follow_handover`).
+    pub(super) fn cache_table(&self, name: &str, revision: Revision, table: Table) -> Arc<Table> {
         let fresh = (revision, Arc::new(table));
         let mut cache = self.cache();
         if cache.tables.len() + cache.leaders.len() > 3 * MAX_PARTITIONS {
@@ -209,7 +214,7 @@ impl Router {
         if copy.0 < revision {
             *copy = fresh;
         }
-        Ok(copy.1.clone())
+        copy.1.clone()
     }
 
     pub(super) async fn read_catalog(&self) -> Result<Records, TableError> {

@@ -151,13 +151,15 @@ impl RetryContext<'_> {
             table.all_partitions().find(|own| own.group == group).map(|own| own.nodes.clone())
         };
         loop {
-            let nodes = match nodes_in(&*self.table().await?) {
-                Some(nodes) => nodes,
-                None => match nodes_in(&*self.router.refresh(self.name).await?) {
-                    Some(nodes) => nodes,
-                    None => return Ok(None),
-                },
-            };
+            let mut nodes = nodes_in(&*self.table().await?);
+            if nodes.is_none() {
+                // The cache drops the source of a merge early, while its outbox may still have messages.
+                // So only the catalog can tell that a group is gone.
+                let (revision, stored) = self.router.read_table(self.name).await?;
+                nodes = nodes_in(&stored);
+                self.router.cache_table(self.name, revision, stored);
+            }
+            let Some(nodes) = nodes else { return Ok(None) };
             if let Some(node) = nodes.into_iter().find(|node| search.is_new(node)) {
                 return Ok(Some(node));
             }
