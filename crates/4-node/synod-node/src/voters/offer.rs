@@ -37,7 +37,7 @@ impl Node {
         }
     }
 
-    /// In a large cluster it leaves with the response to a heartbeat, so that it does not wake the leader.
+    /// A large cluster sends offers with heartbeat responses, so that they do not wake the leader again.
     fn is_offer_due(&self, now: Instant) -> bool {
         let heard_at = || self.io.last_contact.get(&self.consensus.view.leader);
         self.voters.next_offer <= now
