@@ -6,6 +6,7 @@ use bytes::Bytes;
 use synod_base::{GroupId, NodeId, Wire};
 use synod_request::Request;
 use synod_request::groups::{Call, CallError, LeaderCall, Outcome};
+use tokio::time::Instant;
 
 use super::Router;
 use super::retry::call_result;
@@ -62,6 +63,16 @@ impl Router {
 
     /// Calls a partition's leader. Never resends a call that may have arrived.
     pub async fn serve(&self, group: GroupId, call: Bytes) -> Result<Bytes, TableError> {
+        self.serve_since(None, group, call).await
+    }
+
+    /// Like `serve`. After an earlier attempt, the search for a leader has only the time that it left.
+    pub async fn serve_since(
+        &self,
+        started_at: Option<Instant>,
+        group: GroupId,
+        call: Bytes,
+    ) -> Result<Bytes, TableError> {
         // Nearly always the last leader answers, and no search has to be set up.
         if let Some(node) = self.last_leader(group) {
             let reply = self.kv.node().begin(Request::Groups {
@@ -77,13 +88,9 @@ impl Router {
                 Err(_) => {}
             }
         }
-        match Box::pin(self.retry_context(REDIS_TABLE).call_leader(
-            group,
-            LeaderCall::Execute(call),
-            true,
-        ))
-        .await?
-        {
+        let mut context = self.retry_context(REDIS_TABLE);
+        context.started_at = started_at.unwrap_or(context.started_at);
+        match Box::pin(context.call_leader(group, LeaderCall::Execute(call), true)).await? {
             Some(Outcome::Answer(answer)) => Ok(answer),
             Some(_) => Err(TableError::unexpected()),
             None => Err(TableError::NoSuchTable(REDIS_TABLE.into())),

@@ -14,7 +14,7 @@ use synod_tables::TableError;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{CommandError, MIN_RECEIPT_TIMEOUT, PartitionClient, check_answer};
+use super::{CommandError, PartitionClient, check_answer};
 use crate::locked;
 
 /// The calls that are still collecting batches, at most one per partition.
@@ -118,8 +118,7 @@ impl PartitionClient {
     }
 
     async fn send_pending(&self, partition: u32, guard: PendingGuard<'_>) {
-        let (PendingCall { batches, reply_senders }, started_at) =
-            (guard.end().await, Instant::now());
+        let PendingCall { batches, reply_senders } = guard.end().await;
         let request = Request::Combined(Combined {
             count: reply_senders.len() as u32,
             all: batches.into_bytes(),
@@ -135,13 +134,7 @@ impl PartitionClient {
         };
         for sender in reply_senders {
             let outcome = match &mut answers {
-                Ok(rest) if rest.remaining() == 0 => {
-                    match started_at.elapsed() < MIN_RECEIPT_TIMEOUT {
-                        true => BatchOutcome::NotRun,
-                        // A retry would spend as long again searching for a leader.
-                        false => BatchOutcome::Unknown,
-                    }
-                }
+                Ok(rest) if rest.remaining() == 0 => BatchOutcome::NotRun,
                 Ok(rest) => match Answer::take(rest).map(check_answer) {
                     Ok(Ok(answer)) => BatchOutcome::Answered(answer),
                     Ok(Err(refused)) => BatchOutcome::Failed(refused),
@@ -166,7 +159,17 @@ impl PartitionClient {
     ) -> Result<Answer, CommandError> {
         let answer = match outcome {
             BatchOutcome::Answered(answer) => answer,
-            BatchOutcome::NotRun => self.send_with_new_ticket(partition, batch, started_at).await?,
+            // It may wait behind slow commands, but a second full search for a leader could outlast the
+            // client's timeout.
+            BatchOutcome::NotRun => {
+                (batch.ticket, batch.is_retry) = (self.ticket(), false);
+                match self.serve_since(started_at, partition, self.encode(partition, batch)).await {
+                    Err(TableError::Unknown(_)) => {
+                        self.retry_batch(partition, batch, started_at).await?
+                    }
+                    other => check_answer(other?)?,
+                }
+            }
             BatchOutcome::Failed(error) => return Err(error),
             BatchOutcome::Unknown => self.retry_batch(partition, batch, started_at).await?,
         };

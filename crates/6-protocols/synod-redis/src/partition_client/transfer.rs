@@ -18,6 +18,21 @@ impl PartitionClient {
             true => self.serve_frame(partition, call).await?,
             false => Box::pin(self.serve_in_parts(partition, call)).await?,
         };
+        self.download(partition, answer).await
+    }
+
+    /// Like `serve`, for a small call that continues an attempt from `started_at`.
+    pub(super) async fn serve_since(
+        &self,
+        started_at: Instant,
+        partition: u32,
+        call: Bytes,
+    ) -> Result<Answer, TableError> {
+        let answer = self.service.router.serve_since(Some(started_at), self.group(partition), call);
+        self.download(partition, decode(answer.await?)?).await
+    }
+
+    async fn download(&self, partition: u32, answer: Answer) -> Result<Answer, TableError> {
         let Answer::Download { number, total } = answer else { return Ok(answer) };
         let mut all = Vec::new();
         while (all.len() as u64) < total {
