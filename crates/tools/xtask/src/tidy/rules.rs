@@ -73,7 +73,8 @@ const UNFINISHED: [(&str, &str); 5] = [
     ("#[ignore", "run the test, or delete it"),
 ];
 
-const NOT_IN_PRODUCT: [(&str, &str); 2] = [
+const NOT_IN_PRODUCT: [(&str, &str); 3] = [
+    ("debug_assert", "use assert, or turn debug assertions on in Cargo.toml and extend ALLOWLIST"),
     (".unwrap()", "say why it cannot fail with expect, or return the error"),
     ("thread::sleep", "wait for the event itself"),
 ];
@@ -159,6 +160,9 @@ const NONDETERMINISM_SOURCES: [(&str, &[&str], &[&str]); 5] = [
 
 /// Path, what it may use, and the reason. A directory's path ends with a slash.
 const ALLOWLIST: &[(&str, &[&str], &str)] = &[
+    ("synod-consensus/src/", &["debug_assert"], "Cargo.toml turns them on"),
+    ("synod-topic-coordinator/src/", &["debug_assert"], "Cargo.toml turns them on"),
+    ("synod-bench/src/", &["debug_assert"], "Cargo.toml turns them on"),
     ("synod-base/src/disk/bulk_file.rs", &["files"], "files of jobs and backups"),
     ("synod-base/src/disk/real.rs", &["files"], "the real disk"),
     ("synod-storage/src/engine/fjall.rs", &["files", "threads"], "fjall owns its files"),
@@ -241,7 +245,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     ("synod-bench/src/files/", &["thread::sleep"], "times a kill, and waits for other processes"),
-    ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep"], "it names them"),
+    ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep", "debug_assert"], "it names them"),
 ];
 
 fn is_allowed(file: &Source, what: &str) -> bool {
