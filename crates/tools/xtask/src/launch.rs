@@ -7,6 +7,12 @@ use anyhow::{Context, Result};
 
 use crate::step::{build, cargo, program, run, target};
 
+/// Cargo's arguments.
+pub const BUILD_OPTIMIZED_SIM: [&str; 3] = ["build", "--profile=sim", "--package=synod-sim"];
+
+/// Relative to the target directory.
+pub const OPTIMIZED_SIM: &str = "sim/synod-sim";
+
 /// Arguments that the launched binary parses, `--help` included.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
@@ -15,8 +21,12 @@ pub struct Forwarded {
     arguments: Vec<OsString>,
 }
 
-/// The simulator, in the profile of the tests, so with overflow checks.
+/// The simulator, in the profile of the tests. The full tier has enough seeds to repay an optimized build.
 pub fn sim(forwarded: &Forwarded) -> Result<()> {
+    if std::env::var_os("SYNOD_TEST_FULL").is_some_and(|value| value == "1") {
+        run("optimized simulator", &mut cargo(&BUILD_OPTIMIZED_SIM))?;
+        return exec(OPTIMIZED_SIM, &[], forwarded);
+    }
     build(&["synod-sim"])?;
     exec("debug/synod-sim", &[], forwarded)
 }

@@ -16,6 +16,7 @@ use anyhow::{Context, Result, bail};
 
 use super::patch::Patch;
 use super::{cargo, switch};
+use crate::launch::{BUILD_OPTIMIZED_SIM, OPTIMIZED_SIM};
 use crate::step::{self, target};
 
 /// Seeds per workload in the control run. Jobs take longer, and exercise everything that keys do.
@@ -44,14 +45,15 @@ struct Expectation {
 
 /// Builds both simulators. With no bug switched on, the planted one must run exactly as the real one.
 pub(super) fn control(copy: &Path) -> Result<()> {
-    let built = cargo(copy, None).args(["build", "--bin", "synod-sim"]).status();
+    let built = cargo(copy, None).args(BUILD_OPTIMIZED_SIM).status();
     if !built.context("cannot run cargo")?.success() {
         bail!("the planted simulator does not compile");
     }
-    // Both builds put their binary at the same path.
-    let real = target().join("debug/synod-sim");
-    fs::copy(&real, planted_simulator(copy)).context("cannot keep the planted simulator")?;
+    // A build of the real workspace would replace it.
+    fs::copy(target().join(OPTIMIZED_SIM), planted_simulator(copy))
+        .context("cannot keep the planted simulator")?;
     step::build(&["synod-sim"])?;
+    let real = target().join("debug/synod-sim");
     for (workload, seeds) in CONTROL {
         let expected = simulate(&real, None, workload, seeds)?;
         let traces: Vec<(u64, u32)> = expected.printed.lines().filter_map(trace).collect();
