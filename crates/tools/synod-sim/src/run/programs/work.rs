@@ -190,12 +190,16 @@ impl Observations {
         self.meeting.insert(number, BarrierVisit { came, left, is_there: true });
     }
 
+    /// Returns when it came.
+    fn leave(&mut self, number: u64) -> TrueTime {
+        let own = self.meeting.entry(number).or_default();
+        (own.left, own.is_there) = (self.now, false);
+        own.came
+    }
+
     fn pass(&mut self, number: u64) {
         self.passed += 1;
-        let now = self.now;
-        let Some(own) = self.meeting.get_mut(&number) else { return };
-        (own.left, own.is_there) = (now, false);
-        let came = own.came;
+        let came = self.leave(number);
         let were_there = self.meeting.values().filter(|one| one.is_there || one.left >= came);
         let count = were_there.count();
         if count < PARTIES as usize {
@@ -411,10 +415,14 @@ async fn meet(kv: &Embedded, observations: &Shared, random: &mut Rng, number: u6
                 note(observations).pass(number);
                 continue;
             }
-            // It has come, as far as others can see, until its lease has ended.
+            // Others count it until its lease has ended, which every leader change postpones.
+            let lease = session.lease();
             drop(session);
             sleep(Duration::from_secs(30)).await;
-            note(observations).meeting.entry(number).or_default().is_there = false;
+            while kv.lease_revoke(lease).await.is_err_and(|error| !error.is_lease_not_found()) {
+                pause(random, 100).await;
+            }
+            note(observations).leave(number);
             break;
         }
     }
