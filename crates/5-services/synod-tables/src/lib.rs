@@ -16,6 +16,7 @@ mod kinds;
 mod overview;
 pub mod placement;
 mod quota;
+mod reassembly;
 mod reconciler;
 mod remote;
 mod restore;

@@ -1,4 +1,4 @@
-//! Finds the quarantined replicas, and repairs a damaged segment file from any node that has it intact.
+//! Finds the quarantined replicas, and repairs a damaged segment file from the copies on all nodes.
 //!
 //! The source is verified against the damaged replica's own checksum before a byte is written. Then only the
 //! chunks that differ are copied. Nothing is deleted, so replicas with different damage repair each other.
@@ -16,6 +16,7 @@ use super::Router;
 use super::records::SURVEY_TIMEOUT;
 use crate::error::TableError;
 use crate::overview::Overview;
+use crate::reassembly::{MAX_COPIES, Reassembly};
 
 /// A replica with missing or corrupt data.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,9 +32,10 @@ pub struct QuarantinedReplica {
 
 wire!(struct QuarantinedReplica { table, partition, member, reason });
 
-/// A node with an intact copy of a file, and the checksum at each border between its chunks.
+/// Where to read a file, and the checksum at each border between its chunks.
 pub(crate) struct Source {
-    node: NodeId,
+    /// One with an intact copy, or several whose copies can be reassembled.
+    nodes: Vec<NodeId>,
     borders: Vec<FilePrefix>,
 }
 
@@ -73,24 +75,81 @@ impl Router {
         Ok(all.into_iter().filter_map(describe).collect())
     }
 
-    /// `None` only if every one of these nodes has shown that it has no intact copy.
+    /// `None` only if all these nodes have responded, and their copies do not yield the file.
     pub(crate) async fn find_source(
         &self,
         nodes: &[NodeId],
         group: GroupId,
         (file, whole): (u64, FilePrefix),
     ) -> Result<Option<Source>, CallError> {
-        let mut result = Ok(None);
+        let (mut failure, mut holders) = (None, Vec::new());
         for &node in nodes {
             match self.checksums(node, group, file, whole.0).await {
                 Ok(borders) if borders.last() == Some(&whole) => {
-                    return Ok(Some(Source { node, borders }));
+                    return Ok(Some(Source { nodes: vec![node], borders }));
                 }
-                Ok(_) | Err(CallError::NoReplica | CallError::UnreadableFile) => {}
-                Err(error) => result = Err(error),
+                Ok(_) | Err(CallError::UnreadableFile) => holders.push(node),
+                Err(CallError::NoReplica) => {}
+                Err(error) => failure = Some(error),
             }
         }
-        result
+        holders.truncate(MAX_COPIES);
+        if holders.len() > 1
+            && let Some(borders) = self.reassemble(&holders, group, (file, whole)).await?
+        {
+            return Ok(Some(Source { nodes: holders, borders }));
+        }
+        failure.map_or(Ok(None), Err)
+    }
+
+    /// Returns the borders of the intact file. It transfers only the chunks that differ.
+    async fn reassemble(
+        &self,
+        nodes: &[NodeId],
+        group: GroupId,
+        (file, whole): (u64, FilePrefix),
+    ) -> Result<Option<Vec<FilePrefix>>, CallError> {
+        let mut search = Reassembly::new(FilePrefix::default());
+        for position in (0..whole.0).step_by(REPAIR_CHUNK_BYTES as usize) {
+            let length = (whole.0 - position).min(REPAIR_CHUNK_BYTES.into()) as u32;
+            let mut checksums = Vec::new();
+            for &node in nodes {
+                let call = RepairCall::Checksum { file, from: (position, 0), length };
+                match self.ask_replica::<FilePrefix>(node, group, call).await {
+                    Err(CallError::UnreadableFile) => {}
+                    end => checksums.push(end?.1),
+                }
+            }
+            checksums.dedup();
+            match checksums[..] {
+                [] => return Ok(None),
+                [checksum] => search.add_equal(length, checksum),
+                _ => search.add_different(
+                    &self.read_copies(nodes, group, file, (position, length)).await?,
+                ),
+            }
+        }
+        Ok(search.borders(whole))
+    }
+
+    /// An unreadable copy of the chunk counts as zeros.
+    async fn read_copies(
+        &self,
+        nodes: &[NodeId],
+        group: GroupId,
+        file: u64,
+        (position, length): (u64, u32),
+    ) -> Result<Vec<Bytes>, CallError> {
+        let mut copies = Vec::new();
+        for &node in nodes {
+            let call = RepairCall::Read { file, position, length };
+            copies.push(match self.ask_replica::<Bytes>(node, group, call).await {
+                Ok(bytes) if bytes.len() == length as usize => bytes,
+                Ok(_) | Err(CallError::UnreadableFile) => vec![0; length as usize].into(),
+                Err(error) => return Err(error),
+            });
+        }
+        Ok(copies)
     }
 
     async fn checksums(
@@ -125,9 +184,9 @@ impl Router {
                 self.ask_replica::<bool>(target, group, RepairCall::Patch { file, from, to, bytes })
             };
             if !patch(Bytes::new()).await? {
-                let read =
-                    RepairCall::Read { file, position: from.0, length: (to.0 - from.0) as u32 };
-                let bytes: Bytes = self.ask_replica(source.node, group, read).await?;
+                let chunk = (from.0, (to.0 - from.0) as u32);
+                let copies = self.read_copies(&source.nodes, group, file, chunk).await?;
+                let Some(bytes) = Reassembly::chunk(&copies, from, to) else { return Ok(false) };
                 if !patch(bytes).await? {
                     return Ok(false);
                 }

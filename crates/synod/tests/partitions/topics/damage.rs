@@ -88,6 +88,21 @@ fn replicas_repair_each_other_when_each_has_the_last_copy_of_one_segment() {
 }
 
 #[test]
+fn a_segment_is_reassembled_when_each_replica_lacks_another_part() {
+    let mut brokers = three_nodes(CONFIG);
+    let gaps = [0..300_000, 100_000..200_000, 200_000..300_000];
+    for (node, files) in fill_and_stop(&mut brokers).iter().enumerate() {
+        let file = fs::File::options().write(true).open(&files[0]).unwrap();
+        file.write_all_at(&vec![0; gaps[node].len()], gaps[node].start as u64).unwrap();
+        corrupt_record(&files[1], node);
+    }
+    start(&mut brokers.cluster.nodes);
+    wait_for_equal_files(&brokers);
+    brokers.cluster.nodes.iter().for_each(|node| wait_for_quarantined(node, 0));
+    assert_has(&brokers, 15, LENGTH);
+}
+
+#[test]
 fn only_the_records_that_no_replica_has_are_given_up() {
     let mut brokers = three_nodes(CONFIG);
     for (node, files) in fill_and_stop(&mut brokers).iter().enumerate() {
