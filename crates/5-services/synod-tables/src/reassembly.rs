@@ -13,14 +13,15 @@ use synod_request::repair::FilePrefix;
 
 /// Takes the chunks of a file in order, each with its copies in the same order.
 pub(crate) struct Reassembly {
-    /// All have a choice for the same patterns.
+    /// Those seen so far, each with its index in `Candidate::choices`.
+    patterns: BTreeMap<Pattern, usize>,
     candidates: Vec<Candidate>,
 }
 
 #[derive(Clone)]
 struct Candidate {
-    /// The index of the copy that is right.
-    choices: BTreeMap<Pattern, usize>,
+    /// For each pattern, the copy that is right.
+    choices: Vec<usize>,
     /// How much damage the choices imply.
     cost: usize,
     borders: Vec<FilePrefix>,
@@ -31,8 +32,8 @@ type Pattern = [Option<u8>; MAX_COPIES];
 
 impl Reassembly {
     pub fn new(from: FilePrefix) -> Self {
-        let first = Candidate { choices: BTreeMap::new(), cost: 0, borders: vec![from] };
-        Reassembly { candidates: vec![first] }
+        let first = Candidate { choices: Vec::new(), cost: 0, borders: vec![from] };
+        Reassembly { patterns: BTreeMap::new(), candidates: vec![first] }
     }
 
     /// Adds a chunk on which the copies agree. A CRC is linear, so its own checksum is enough.
@@ -47,12 +48,7 @@ impl Reassembly {
 
     /// The copies have the same length.
     pub fn add_different(&mut self, copies: &[Bytes]) {
-        let runs = runs_of(copies);
-        for (_, pattern) in &runs {
-            if !self.candidates[0].choices.contains_key(pattern) {
-                self.branch(*pattern, copies.len());
-            }
-        }
+        let runs = self.indexed_runs(copies);
         for candidate in &mut self.candidates {
             candidate.borders.push(extended(candidate.end(), &candidate.assemble(copies, &runs)));
         }
@@ -60,7 +56,7 @@ impl Reassembly {
 
     /// The checksum at each border between chunks, if a candidate ends with `whole`.
     pub fn borders(self, whole: FilePrefix) -> Option<Vec<FilePrefix>> {
-        Some(self.find(whole)?.borders)
+        Some(self.candidates.into_iter().find(|candidate| candidate.end() == whole)?.borders)
     }
 
     /// The chunk between two known borders.
@@ -69,12 +65,24 @@ impl Reassembly {
             return Some(intact.clone());
         }
         let mut search = Reassembly::new(from);
-        search.add_different(copies);
-        Some(search.find(to)?.assemble(copies, &runs_of(copies)).into())
+        let runs = search.indexed_runs(copies);
+        let mut chunks =
+            search.candidates.iter().map(|candidate| candidate.assemble(copies, &runs));
+        chunks.find(|chunk| extended(from, chunk) == to).map(Bytes::from)
     }
 
-    fn find(self, end: FilePrefix) -> Option<Candidate> {
-        self.candidates.into_iter().find(|candidate| candidate.end() == end)
+    /// Adds candidates for each new pattern.
+    fn indexed_runs(&mut self, copies: &[Bytes]) -> Vec<(Range<usize>, usize)> {
+        let mut runs = Vec::new();
+        for (range, pattern) in runs_of(copies) {
+            let next = self.patterns.len();
+            let index = *self.patterns.entry(pattern).or_insert(next);
+            if index == next {
+                self.branch(pattern, copies.len());
+            }
+            runs.push((range, index));
+        }
+        runs
     }
 
     fn branch(&mut self, pattern: Pattern, copy_count: usize) {
@@ -84,7 +92,7 @@ impl Reassembly {
             // A missing part is more likely than a changed one.
             let cost: usize = wrong.map(|value| if value.is_none() { 1 } else { 2 }).sum();
             for mut candidate in before.iter().cloned() {
-                candidate.choices.insert(pattern, copy);
+                candidate.choices.push(copy);
                 candidate.cost += cost;
                 self.candidates.push(candidate);
             }
@@ -99,10 +107,10 @@ impl Candidate {
         *self.borders.last().expect("it starts with one")
     }
 
-    fn assemble(&self, copies: &[Bytes], runs: &[(Range<usize>, Pattern)]) -> Vec<u8> {
+    fn assemble(&self, copies: &[Bytes], runs: &[(Range<usize>, usize)]) -> Vec<u8> {
         let mut bytes = copies[0].to_vec();
         for (range, pattern) in runs {
-            bytes[range.clone()].copy_from_slice(&copies[self.choices[pattern]][range.clone()]);
+            bytes[range.clone()].copy_from_slice(&copies[self.choices[*pattern]][range.clone()]);
         }
         bytes
     }
