@@ -1,6 +1,7 @@
 //! `synod sql demo`. Its account has only the privileges that `docs/guides/sql.md` lists.
 
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 
 use synod_testkit::port::Ports;
@@ -48,8 +49,17 @@ fn the_printed_commands_work_and_a_second_run_has_the_same_rows() {
     let mut demo = start(4);
     assert_eq!(connect(4).number("SELECT SUM(age) FROM users"), 11);
     assert_eq!(connect(5).text("SELECT id FROM users"), "1;2;3;4;5");
+    assert_eq!(pid_files(folder.path()), 2);
     demo.kill();
     wait_for("the servers to stop", TIMEOUT, || (!(0..7).any(is_open)).then_some(()));
+    // MySQL closes its port first, and still needs its data directory.
+    wait_for("their shutdown", 5 * TIMEOUT, || (pid_files(folder.path()) == 0).then_some(()));
+}
+
+fn pid_files(folder: &Path) -> usize {
+    let data = |shard| folder.join(format!("synod-sql-demo/shard{shard}/data"));
+    let files = (0..2).flat_map(|shard| data(shard).read_dir().unwrap().flatten());
+    files.filter(|file| file.path().extension() == Some("pid".as_ref())).count()
 }
 
 #[test]
