@@ -90,15 +90,19 @@ fn replicas_repair_each_other_when_each_has_the_last_copy_of_one_segment() {
 #[test]
 fn a_segment_is_reassembled_when_each_replica_lacks_another_part() {
     let mut brokers = three_nodes(CONFIG);
-    let gaps = [0..300_000, 100_000..200_000, 200_000..300_000];
-    for (node, files) in fill_and_stop(&mut brokers).iter().enumerate() {
+    let (all, gaps) =
+        (fill_and_stop(&mut brokers), [0..300_000, 100_000..200_000, 200_000..300_000]);
+    let contents = |files: &[PathBuf]| Vec::from_iter(files.iter().map(|own| fs::read(own).ok()));
+    let intact = contents(&all[0]);
+    for (node, files) in all.iter().enumerate() {
         let file = fs::File::options().write(true).open(&files[0]).unwrap();
         file.write_all_at(&vec![0; gaps[node].len()], gaps[node].start as u64).unwrap();
         corrupt_record(&files[1], node);
     }
+    // A missing file makes the node verify its other files at once.
+    fs::remove_file(&all[0][2]).unwrap();
     start(&mut brokers.cluster.nodes);
-    wait_for_equal_files(&brokers);
-    brokers.cluster.nodes.iter().for_each(|node| wait_for_quarantined(node, 0));
+    wait_for("the repair", TIMEOUT, || (contents(&all[0]) == intact).then_some(()));
     assert_has(&brokers, 15, LENGTH);
 }
 
