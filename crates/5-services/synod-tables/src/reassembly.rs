@@ -20,7 +20,7 @@ pub(crate) struct Reassembly {
 
 #[derive(Clone)]
 struct Candidate {
-    /// For each pattern, the copy that is right.
+    /// For each pattern or separate run, the copy that is right.
     choices: Vec<usize>,
     /// How much damage the choices imply.
     cost: usize,
@@ -71,12 +71,19 @@ impl Reassembly {
         chunks.find(|chunk| extended(from, chunk) == to).map(Bytes::from)
     }
 
-    /// Adds candidates for each new pattern.
+    /// Adds candidates for each new pattern. Flipped bits in different copies can have the same pattern, so
+    /// the first few short runs are decided separately.
     fn indexed_runs(&mut self, copies: &[Bytes]) -> Vec<(Range<usize>, usize)> {
         let mut runs = Vec::new();
         for (range, pattern) in runs_of(copies) {
-            let next = self.patterns.len();
-            let index = *self.patterns.entry(pattern).or_insert(next);
+            let next = self.candidates[0].choices.len();
+            let values = pattern.iter().flatten();
+            let is_changed = values.clone().min() != values.max();
+            let is_separate = is_changed
+                && range.len() <= SHORT_BYTES
+                && next - self.patterns.len() < MAX_SEPARATE_RUNS;
+            let index =
+                if is_separate { next } else { *self.patterns.entry(pattern).or_insert(next) };
             if index == next {
                 self.branch(pattern, copies.len());
             }
@@ -126,7 +133,9 @@ fn runs_of(copies: &[Bytes]) -> Vec<(Range<usize>, Pattern)> {
             *value = copies.iter().position(|other| other[at] == copy[at]).map(|first| first as u8);
         }
         match runs.last_mut() {
-            Some((range, last)) if *last == pattern => range.end = at + 1,
+            Some((range, last)) if *last == pattern && at - range.end <= SHORT_BYTES => {
+                range.end = at + 1
+            }
             _ => runs.push((at..at + 1, pattern)),
         }
     }
@@ -140,6 +149,8 @@ fn extended((length, checksum): FilePrefix, bytes: &[u8]) -> FilePrefix {
 pub(crate) const MAX_COPIES: usize = 9;
 /// Bounds the work, and the chance that a wrong candidate has the right checksum.
 const MAX_CANDIDATES: usize = 64;
+const MAX_SEPARATE_RUNS: usize = 4;
+const SHORT_BYTES: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -200,6 +211,13 @@ mod tests {
         assert!(recovers(1, 3, |copies| {
             (copies[0][10], copies[1][10], copies[2][5000]) = (99, 99, 99);
         }));
+    }
+
+    #[test]
+    fn two_copies_with_a_changed_byte_each_repair_each_other() {
+        for seed in 0..20 {
+            assert!(recovers(seed, 2, |copies| (copies[0][10], copies[1][500]) = (99, 99)));
+        }
     }
 
     #[test]
