@@ -13,7 +13,7 @@ use synod_request::repair::FilePrefix;
 
 /// Takes the chunks of a file in order, each with its copies in the same order.
 pub(crate) struct Reassembly {
-    /// Those seen so far, each with its index in `Candidate::choices`.
+    /// The patterns seen so far, each with its index in `Candidate::choices`.
     patterns: BTreeMap<Pattern, usize>,
     candidates: Vec<Candidate>,
 }

@@ -66,7 +66,7 @@ impl Router {
         self.serve_since(None, group, call).await
     }
 
-    /// Like `serve`. After an earlier attempt, the search for a leader has only the time that it left.
+    /// Like `serve`, but the timeout of the search for a leader counts from `started_at`, if it is given.
     pub async fn serve_since(
         &self,
         started_at: Option<Instant>,

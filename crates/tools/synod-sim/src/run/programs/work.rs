@@ -190,7 +190,7 @@ impl Observations {
         self.meeting.insert(number, BarrierVisit { came, left, is_there: true });
     }
 
-    /// Returns when it came.
+    /// Returns the time of its arrival.
     fn leave(&mut self, number: u64) -> TrueTime {
         let own = self.meeting.entry(number).or_default();
         (own.left, own.is_there) = (self.now, false);
