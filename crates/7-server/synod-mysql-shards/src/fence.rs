@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::pool::Pool;
 use crate::probe::{PROBE_TIMEOUT, SILENT};
+use crate::variables::POOLED_WAIT_TIMEOUT;
 use crate::{Cluster, Connection};
 
 /// Identifies a database in lock names and XA IDs, which are short and shared by the whole server.
@@ -49,7 +50,7 @@ pub(crate) async fn register(
         [Some(router_id), None].map(|router| lock_name(tag, router, "CONNECTION_ID()"));
     for sql in [
         format!("SELECT GET_LOCK({own}, 0) AND GET_LOCK({any}, 0)"),
-        "SET autocommit = 1".to_owned(),
+        format!("SET autocommit = 1, {POOLED_WAIT_TIMEOUT}"),
         format!("SELECT min_catalog_version FROM _synod.fence WHERE shard = '{tag}'"),
     ] {
         connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());

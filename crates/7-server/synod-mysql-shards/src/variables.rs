@@ -76,7 +76,10 @@ fn set_statement(current: &Variables, wanted: &Variables, is_secondary: bool) ->
     let changed = wanted
         .iter()
         .filter(|(name, value)| current.get(*name) != Some(value) || *name == "sql_big_selects");
-    let reset = reset.map(|name| format!("{name} = DEFAULT"));
+    let reset = reset.map(|name| match name.as_str() {
+        "wait_timeout" => POOLED_WAIT_TIMEOUT.to_owned(),
+        _ => format!("{name} = DEFAULT"),
+    });
     let changed = changed.map(|(name, value)| match (name.as_str(), value.as_str()) {
         // No server sees a deadlock across shards, so only a timeout ends one. It has waits on at least two
         // shards, so the primary can keep its own timeout.
@@ -92,6 +95,8 @@ fn set_statement(current: &Variables, wanted: &Variables, is_secondary: bool) ->
     format!("SET SESSION {}", Vec::from_iter(reset.chain(changed)).join(", "))
 }
 
+/// The pool closes its idle connections. A server could close one just as a statement is sent.
+pub(crate) const POOLED_WAIT_TIMEOUT: &str = "wait_timeout = 86400";
 const SECONDARY_LOCK_WAIT_SECONDS: u32 = 5;
 /// These record statements, are not restored by `DEFAULT`, or can make the next `SET` fail.
 const LASTING: [&str; 5] = [
@@ -109,3 +114,15 @@ const READ_AT_PREPARE: [&str; 5] = [
     "time_zone",
     "div_precision_increment",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_without_a_session_does_not_get_the_servers_idle_timeout() {
+        let current = ["autocommit", "wait_timeout"].map(|name| (name.into(), "1".into()));
+        let sql = set_statement(&current.into(), &Variables::new(), false);
+        assert_eq!(sql, "SET SESSION autocommit = DEFAULT, wait_timeout = 86400");
+    }
+}
