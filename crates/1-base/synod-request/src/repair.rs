@@ -12,7 +12,7 @@ use crate::groups::PartitionKind;
 pub enum RepairCall {
     /// Returns `from`, extended by the next `length` bytes of the segment file.
     Checksum { file: u64, from: FilePrefix, length: u32 },
-    /// Returns bytes of a segment file, unverified.
+    /// Returns bytes of a segment file, unverified. Here and above, unreadable bytes count as zeros.
     Read { file: u64, position: u64, length: u32 },
     /// Writes the bytes after `from` into a damaged file if they lead to `to`. Without bytes it checks those
     /// in the file. Returns whether they matched. The calls must cover the file in order.
@@ -80,6 +80,8 @@ pub struct SalvageStep {
     pub commands: Vec<Bytes>,
     pub loss: Option<Loss>,
     pub next: Option<SalvageCursor>,
+    /// The length and the CRC32C of each part of the file, if the partition stores them outside the file.
+    pub parts: Vec<(u32, u32)>,
 }
 
 /// Data of a partition of which no copy is left.
@@ -124,7 +126,7 @@ wire!(struct Reset { kind, protocol, after, first_commands });
 wire!(struct Quarantine { group, reason, files });
 wire!(struct LogBounds { term, start, last, stored });
 wire!(struct SalvageCursor { file, new_file, new_size_bytes, offset });
-wire!(struct SalvageStep { commands, loss, next });
+wire!(struct SalvageStep { commands, loss, next, parts });
 wire!(enum Loss {
     0 => Records { first, last }, 1 => File(id), 2 => RecentWrites, 3 => Everything,
 });

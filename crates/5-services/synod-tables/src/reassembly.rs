@@ -2,7 +2,7 @@
 //!
 //! One bad disk can cause this, because a snapshot passes its sender's damage on to a replica that lags.
 //! Bytes at which the copies disagree in the same way are assumed to be right in the same copy. That leaves
-//! few candidates, and the checksum of the whole file selects one.
+//! few candidates, and the checksum of the file, or of one of its parts, selects one.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -121,6 +121,14 @@ impl Candidate {
         }
         bytes
     }
+}
+
+/// The borders of parts with these lengths and checksums. The parts may end before or after the file.
+pub(crate) fn borders_of_parts(parts: &[(u32, u32)], whole: FilePrefix) -> Vec<FilePrefix> {
+    let mut file = Reassembly::new(FilePrefix::default());
+    parts.iter().for_each(|(length, checksum)| file.add_equal(*length, *checksum));
+    let borders = file.candidates.remove(0).borders.into_iter();
+    borders.filter(|border| border.0 < whole.0).chain([whole]).collect()
 }
 
 /// Where the copies differ. A run may include bytes on which they agree.

@@ -193,6 +193,29 @@ impl FileStore {
         }
     }
 
+    /// Returns zeros for unreadable pages and beyond the end of the file. Fails if no byte is readable.
+    pub fn read_padded(
+        &self,
+        id: FileId,
+        position: u64,
+        length: usize,
+    ) -> Result<Vec<u8>, EngineError> {
+        const PAGE_BYTES: usize = 4096;
+        let (mut bytes, mut readable) = (vec![0; length], 0);
+        let Err(error) = self.read(id, position, &mut bytes) else { return Ok(bytes) };
+        let (first, rest) =
+            bytes.split_at_mut(length.min(PAGE_BYTES - position as usize % PAGE_BYTES));
+        let mut position = position;
+        for page in [first].into_iter().chain(rest.chunks_mut(PAGE_BYTES)) {
+            match self.read_some(id, position, page) {
+                Err(EngineError::Damaged(_)) => page.fill(0),
+                count => readable += count?,
+            }
+            position += page.len() as u64;
+        }
+        if readable == 0 { Err(error) } else { Ok(bytes) }
+    }
+
     /// Returns how many bytes it has read, which is fewer only at the end of the file.
     pub(super) fn read_some(
         &self,

@@ -190,12 +190,14 @@ impl ChunkStore {
     /// The command that deletes the contents to which a damaged segment file belongs.
     #[must_use]
     pub fn salvage(&self, file: u64) -> Option<SalvageStep> {
-        let id = self.reader.blocks().iter().find(|(_, block)| block.file == file)?.0.id;
+        let blocks = self.reader.blocks();
+        let (&BlockKey { id, .. }, block) = blocks.iter().find(|(_, block)| block.file == file)?;
         let command = ChunkCommand::Delete { ids: vec![id.into()], fence: Fence::default() };
         Some(SalvageStep {
             commands: vec![command.to_bytes()],
             loss: Some(Loss::File(id.0)),
             next: None,
+            parts: block.chunks.iter().map(|chunk| (chunk.length, chunk.checksum)).collect(),
         })
     }
 

@@ -22,6 +22,7 @@ impl Log {
             commands: commands.iter().map(Wire::to_bytes).collect(),
             loss,
             next,
+            parts: Vec::new(),
         };
         let Some(place) = self.segments.iter().position(|one| one.file == at.file) else {
             let is_unfinished = self.header.rewrite.is_some_and(|one| one.file == at.file);

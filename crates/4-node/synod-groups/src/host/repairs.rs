@@ -174,9 +174,7 @@ pub(super) fn answer(result: &impl Wire) -> Outcome {
 }
 
 fn read(files: &FileStore, file: FileId, position: u64, length: u32) -> Result<Bytes, EngineError> {
-    let mut bytes = vec![0; length.min(REPAIR_CHUNK_BYTES) as usize];
-    files.read(file, position, &mut bytes)?;
-    Ok(bytes.into())
+    Ok(files.read_padded(file, position, length.min(REPAIR_CHUNK_BYTES) as usize)?.into())
 }
 
 fn contents((length, checksum): FilePrefix) -> Contents {

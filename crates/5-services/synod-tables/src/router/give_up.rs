@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_base::{ConsensusProtocol, GroupId, LogIndex, LogStart, NodeId, Term, Wire};
 use synod_request::groups::{BackupCall, Call, CallError, LeaderCall, PartitionKind};
-use synod_request::repair::{LogBounds, Loss, RepairCall, Reset, SalvageCursor, SalvageStep};
+use synod_request::repair::{
+    FilePrefix, LogBounds, Loss, RepairCall, Reset, SalvageCursor, SalvageStep,
+};
 use synod_request::rows::{Command, Step};
 
 use super::Router;
@@ -75,7 +77,7 @@ impl GiveUp<'_> {
             self.wait_for_replicas(leader).await?;
         }
         for file in files {
-            if self.router.find_source(&nodes, self.group, file).await.map_err(failed)?.is_none() {
+            if self.is_lost(&nodes, file).await? {
                 lost.push(file.0);
             }
         }
@@ -84,6 +86,33 @@ impl GiveUp<'_> {
             self.salvage(leader.node, file, &mut losses).await?;
         }
         Ok(merged(losses))
+    }
+
+    /// A failed search proves nothing if a repair has changed a copy meanwhile.
+    async fn is_lost(&self, nodes: &[NodeId], file: (u64, FilePrefix)) -> Result<bool, TableError> {
+        let before = self.checksums_of_copies(nodes, file).await?;
+        if self.router.find_source(nodes, self.group, file).await.map_err(failed)?.is_some() {
+            return Ok(false);
+        }
+        ensure(self.checksums_of_copies(nodes, file).await? == before, || {
+            "a copy of a damaged file is being rewritten; run the command again".into()
+        })?;
+        Ok(true)
+    }
+
+    async fn checksums_of_copies(
+        &self,
+        nodes: &[NodeId],
+        (file, whole): (u64, FilePrefix),
+    ) -> Result<Vec<FilePrefix>, TableError> {
+        let (range, mut ends) = ((FilePrefix::default(), whole), Vec::new());
+        for &node in nodes {
+            match self.router.checksums(node, self.group, file, range).await {
+                Err(CallError::NoReplica) => {}
+                borders => ends.extend(borders.map_err(failed)?.pop()),
+            }
+        }
+        Ok(ends)
     }
 
     /// A replica that lags may be about to write an intact copy from its log.

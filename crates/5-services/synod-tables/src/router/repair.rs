@@ -9,14 +9,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::{GroupId, NodeId, Wire, wire};
 use synod_request::groups::{Call, CallError, CallResult, Outcome};
-use synod_request::repair::{FilePrefix, Quarantine, REPAIR_CHUNK_BYTES, RepairCall};
+use synod_request::repair::{
+    FilePrefix, Quarantine, REPAIR_CHUNK_BYTES, RepairCall, SalvageCursor, SalvageStep,
+};
 use tokio::time::{sleep, timeout};
 
 use super::Router;
 use super::records::SURVEY_TIMEOUT;
 use crate::error::TableError;
 use crate::overview::Overview;
-use crate::reassembly::{MAX_COPIES, Reassembly};
+use crate::reassembly::{MAX_COPIES, Reassembly, borders_of_parts};
 
 /// A replica with missing or corrupt data.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -84,11 +86,11 @@ impl Router {
     ) -> Result<Option<Source>, CallError> {
         let (mut failure, mut holders) = (None, Vec::new());
         for &node in nodes {
-            match self.checksums(node, group, file, whole.0).await {
+            match self.checksums(node, group, file, (FilePrefix::default(), whole)).await {
                 Ok(borders) if borders.last() == Some(&whole) => {
                     return Ok(Some(Source { nodes: vec![node], borders }));
                 }
-                Ok(_) | Err(CallError::UnreadableFile) => holders.push(node),
+                Ok(_) => holders.push(node),
                 Err(CallError::NoReplica) => {}
                 Err(error) => failure = Some(error),
             }
@@ -102,16 +104,49 @@ impl Router {
         failure.map_or(Ok(None), Err)
     }
 
-    /// Returns the borders of the intact file. It transfers only the chunks that differ.
+    /// Returns the borders of the intact file. Each part that has its own checksum is recovered separately.
     async fn reassemble(
         &self,
         nodes: &[NodeId],
         group: GroupId,
         (file, whole): (u64, FilePrefix),
     ) -> Result<Option<Vec<FilePrefix>>, CallError> {
-        let mut search = Reassembly::new(FilePrefix::default());
-        for position in (0..whole.0).step_by(REPAIR_CHUNK_BYTES as usize) {
-            let length = (whole.0 - position).min(REPAIR_CHUNK_BYTES.into()) as u32;
+        let mut parts = Vec::new();
+        for &node in nodes {
+            let call = RepairCall::Salvage(SalvageCursor { file, ..SalvageCursor::default() });
+            match self.ask_replica::<Option<SalvageStep>>(node, group, call).await {
+                // A replica that lags knows fewer.
+                Ok(Some(step)) if step.parts.len() > parts.len() => parts = step.parts,
+                Ok(_) | Err(CallError::NoReplica) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let mut borders = vec![FilePrefix::default()];
+        for pair in borders_of_parts(&parts, whole).windows(2) {
+            let part = self.reassemble_part(nodes, group, file, (pair[0], pair[1])).await?;
+            let Some(part) = part else { return Ok(None) };
+            borders.extend(&part[1..]);
+        }
+        Ok(Some(borders))
+    }
+
+    /// Takes an intact copy if there is one. Otherwise it transfers the chunks that differ.
+    async fn reassemble_part(
+        &self,
+        nodes: &[NodeId],
+        group: GroupId,
+        file: u64,
+        (from, to): (FilePrefix, FilePrefix),
+    ) -> Result<Option<Vec<FilePrefix>>, CallError> {
+        for &node in nodes {
+            let borders = self.checksums(node, group, file, (from, to)).await?;
+            if borders.last() == Some(&to) {
+                return Ok(Some(borders));
+            }
+        }
+        let mut search = Reassembly::new(from);
+        for position in (from.0..to.0).step_by(REPAIR_CHUNK_BYTES as usize) {
+            let length = (to.0 - position).min(REPAIR_CHUNK_BYTES.into()) as u32;
             let mut checksums = Vec::new();
             for &node in nodes {
                 let call = RepairCall::Checksum { file, from: (position, 0), length };
@@ -129,7 +164,7 @@ impl Router {
                 ),
             }
         }
-        Ok(search.borders(whole))
+        Ok(search.borders(to))
     }
 
     /// An unreadable copy of the chunk counts as zeros.
@@ -152,19 +187,21 @@ impl Router {
         Ok(copies)
     }
 
-    async fn checksums(
+    /// The borders of one copy between two positions, up to its first unreadable chunk.
+    pub(super) async fn checksums(
         &self,
         node: NodeId,
         group: GroupId,
         file: u64,
-        size_bytes: u64,
+        (mut from, to): (FilePrefix, FilePrefix),
     ) -> Result<Vec<FilePrefix>, CallError> {
-        let mut from = FilePrefix::default();
         let mut borders = vec![from];
-        while from.0 < size_bytes {
-            let length = (size_bytes - from.0).min(REPAIR_CHUNK_BYTES.into()) as u32;
-            from =
-                self.ask_replica(node, group, RepairCall::Checksum { file, from, length }).await?;
+        while from.0 < to.0 {
+            let length = (to.0 - from.0).min(REPAIR_CHUNK_BYTES.into()) as u32;
+            match self.ask_replica(node, group, RepairCall::Checksum { file, from, length }).await {
+                Err(CallError::UnreadableFile) => break,
+                next => from = next?,
+            }
             borders.push(from);
         }
         Ok(borders)

@@ -50,6 +50,46 @@ fn a_flipped_bit_in_a_chunk_is_not_served_and_is_repaired() {
 }
 
 #[test]
+fn a_file_with_much_damage_on_every_replica_is_repaired_and_not_given_up() {
+    let (mut f, contents) = (Fixture::start(3, &[]), random(7 * MIB));
+    f.wait(f.files.put("a", &contents));
+    f.wait_until_each_disk_has(contents.len());
+    // It flushes the partition, so that the log does not restore the file.
+    f.run("backup create backups");
+    f.cluster.nodes.iter_mut().for_each(Node::kill);
+    let paths = Vec::from_iter(f.cluster.nodes.iter().map(|node| segments(node).remove(0)));
+    let intact = fs::read(&paths[0]).unwrap();
+    for (index, path) in paths.iter().enumerate() {
+        let mut copy = intact.clone();
+        // The two damaged copies of a chunk differ everywhere, so no majority shows the right bytes.
+        for chunk in (0..6).filter(|chunk| chunk % 3 != index) {
+            copy[chunk * MIB..][..5000].iter_mut().for_each(|byte| *byte ^= 1 << index);
+        }
+        // Only the truncated copy has the start of the last chunk.
+        match index {
+            0 => copy.truncate(6 * MIB + 1500),
+            _ => copy[6 * MIB..][..1000].fill(0),
+        }
+        fs::write(path, copy).unwrap();
+    }
+    f.cluster.nodes.iter_mut().for_each(Node::start);
+    f.cluster.nodes.iter_mut().for_each(Node::wait_ready);
+    wait_for("the repairs", TIMEOUT, || {
+        for node in &f.cluster.nodes {
+            // A replica notices its damage when it is read.
+            drop(f.command(&format!("files get a - --endpoints {}", node.client())).output());
+        }
+        let doctor = String::from_utf8(f.command("doctor").output().unwrap().stdout).unwrap();
+        if let Some(partition) = doctor.split(' ').find(|word| word.starts_with("files:chunks/")) {
+            drop(f.command(&format!("give-up {partition} --yes")).output());
+        }
+        assert_eq!(f.paths(""), "a");
+        paths.iter().all(|path| fs::read(path).unwrap() == intact).then_some(())
+    });
+    assert!(f.wait(f.files.get("a")) == contents);
+}
+
+#[test]
 fn a_recovered_node_without_the_index_deletes_its_chunks() {
     let mut f = Fixture::start(4, &[]);
     for number in 0..32 {
