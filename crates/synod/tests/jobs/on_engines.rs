@@ -13,6 +13,7 @@ use std::process::{Command, Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use synod_testkit::clients::is_installed;
 use synod_testkit::{binary, leave_out, synod};
 use tempfile::TempDir;
 
@@ -189,6 +190,9 @@ fn what_an_engine_cannot_be_asked_for_is_refused_by_name() {
 
 #[test]
 fn spark_gets_a_driver_and_the_job_and_both_are_gone_afterwards() {
+    if !is_installed("python3") {
+        return;
+    }
     let bench = Bench::new();
     let keep = "for last; do :; done; cp \"$last\" job.json";
     let compiles = "python3 -m py_compile \"$(dirname \"$last\")/driver.py\" || exit 99";

@@ -1,22 +1,22 @@
 //! The S3 port, through boto3, pyarrow and requests that are built by hand (`clients/python/s3`).
 
-use synod_testkit::clients::python;
+use synod_testkit::clients::{is_installed, python, required};
 use synod_testkit::s3_port::S3Cluster;
 use synod_testkit::{TIMEOUT, http, wait_for};
 
 #[test]
 fn boto3_and_pyarrow_work_with_any_key_and_pages_need_a_cors_rule() {
-    check(&S3Cluster::start(1, false), &["operations", "arrow", "browsers"]);
+    check(|| S3Cluster::start(1, false), &["operations", "arrow", "browsers"]);
 }
 
 #[test]
 fn boto3_and_pyarrow_work_over_tls() {
-    check(&S3Cluster::start(1, true).authenticated(), &["operations.Objects", "arrow"]);
+    check(|| S3Cluster::start(1, true).authenticated(), &["operations.Objects", "arrow"]);
 }
 
 #[test]
 fn keys_have_the_rights_of_their_users_and_bad_input_changes_nothing() {
-    check(&S3Cluster::start(1, false).authenticated(), &["access", "bodies"]);
+    check(|| S3Cluster::start(1, false).authenticated(), &["access", "bodies"]);
 }
 
 #[test]
@@ -31,8 +31,11 @@ fn the_overview_counts_the_buckets_once_there_are_any() {
     wait_for("the tile", TIMEOUT, || overview().find("<h2>S3</h2><strong>1 bucket<"));
 }
 
-fn check(s3: &S3Cluster, tests: &[&str]) {
-    if let Some(mut program) = python("pyarrow", "python/s3/run.py") {
+fn check(start: fn() -> S3Cluster, tests: &[&str]) {
+    if let Some(mut program) = required("pyarrow", python("pyarrow", "python/s3/run.py"))
+        && is_installed("curl")
+    {
+        let s3 = start();
         s3.run(s3.configure(program.args(tests)));
     }
 }

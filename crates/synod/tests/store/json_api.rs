@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
+use synod_testkit::clients::is_installed;
 use synod_testkit::etcd::Etcd;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
@@ -45,6 +46,9 @@ fn start(folder: &TempDir, ports: &Ports) -> Process {
 
 #[test]
 fn it_answers_as_etcds_own_gateway_does() {
+    if !is_installed("curl") {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let ports = Ports::claim(2);
     let mut server = start(&folder, &ports);
@@ -96,6 +100,9 @@ fn it_answers_as_etcds_own_gateway_does() {
 
 #[test]
 fn a_page_of_another_site_cannot_write() {
+    if !is_installed("curl") {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let ports = Ports::claim(2);
     let mut server = start(&folder, &ports);

@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use synod_testkit::certificates::{Authority, Certificate, own_authority};
+use synod_testkit::clients::is_installed;
 use synod_testkit::cluster::Node;
 use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
@@ -36,6 +37,9 @@ fn wait_for_complaint(node: &mut Node, words: &str) {
 
 #[test]
 fn clients_that_know_the_authority_are_served_and_others_are_told_why_not() {
+    if !is_installed("curl") {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority", folder.path());
     let server = authority.sign("server", &["127.0.0.1"]);
@@ -56,6 +60,9 @@ fn clients_that_know_the_authority_are_served_and_others_are_told_why_not() {
 
 #[test]
 fn only_who_has_a_certificate_of_the_authority_is_let_in() {
+    if !is_installed("curl") {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority", folder.path());
     let server = authority.sign("server", &["127.0.0.1"]);
@@ -135,6 +142,9 @@ fn a_certificate_that_is_its_own_authority_does_for_both_sides() {
 
 #[test]
 fn a_certificate_that_is_replaced_is_shown_from_then_on() {
+    if !is_installed("curl") {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority", folder.path());
     let mut node = start(&folder, &authority.sign("server", &["127.0.0.1"]), &[]);
@@ -153,6 +163,9 @@ fn a_certificate_that_is_replaced_is_shown_from_then_on() {
 
 #[test]
 fn a_node_without_a_certificate_makes_one_and_keeps_it() {
+    if !is_installed("curl") {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let mut node = Node::new("n1", folder.path());
     node.arguments = vec!["--auto-tls".to_owned()];

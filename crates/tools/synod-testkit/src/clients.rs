@@ -69,3 +69,17 @@ pub fn script(interpreter: &str, path: &str) -> Command {
 pub fn works(program: &str, arguments: &[&str]) -> bool {
     Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
 }
+
+/// Reports a missing client as skipped, which fails in CI.
+pub fn required<T>(name: &str, found: Option<T>) -> Option<T> {
+    if found.is_none() {
+        let what = format!("{name} (`.ci/run packages python clients`)");
+        leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
+    }
+    found
+}
+
+/// As [`required`], for a program in `PATH`.
+pub fn is_installed(program: &str) -> bool {
+    required(program, works(program, &["--version"]).then_some(())).is_some()
+}

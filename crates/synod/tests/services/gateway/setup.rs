@@ -2,10 +2,11 @@
 
 use std::process::{Command, Output};
 
+pub use synod_testkit::clients::{is_installed, required};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{TIMEOUT, http, leave_out, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, synod, wait_for};
 
 use super::backend::Backend;
 use super::client::{Connection, Reply};
@@ -119,21 +120,6 @@ pub fn stdout(command: &mut Command) -> String {
 }
 
 /// Reports a client that is not installed.
-pub fn required<T>(name: &str, found: Option<T>) -> Option<T> {
-    if found.is_none() {
-        leave_out(
-            &format!("{name} (`.ci/run packages python clients`)"),
-            "SYNOD_TEST_REQUIRE_CLIENTS",
-        );
-    }
-    found
-}
-
-pub fn is_installed(program: &str) -> bool {
-    required(program, synod_testkit::clients::works(program, &["--version"]).then_some(()))
-        .is_some()
-}
-
 pub fn curl(arguments: &str) -> Command {
     let mut curl = Command::new("curl");
     curl.args(["-sS", "--noproxy", "*", "--max-time", "60"]).args(arguments.split_whitespace());

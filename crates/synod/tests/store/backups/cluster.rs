@@ -8,6 +8,7 @@ use serde_json::Value;
 use synod::LeaseId;
 use synod::client::{Kv, Remote};
 use synod::kv::PutRequest;
+use synod_testkit::clients::is_installed;
 use tempfile::TempDir;
 
 use super::filled::fill;
@@ -103,6 +104,9 @@ fn a_folder_that_holds_something_is_not_overwritten() {
 
 #[test]
 fn as_json_a_snapshot_comes_in_lines_that_say_how_much_is_left() {
+    if !is_installed("curl") {
+        return;
+    }
     let folder = TempDir::new().unwrap();
     let mut node = Node::new("n1", folder.path());
     node.start();
