@@ -7,11 +7,11 @@ use hyper::Request;
 use hyper::ext::Protocol;
 use hyper_util::rt::TokioIo;
 use synod_testkit::TIMEOUT;
-use synod_testkit::clients::{build_go, python};
+use synod_testkit::clients::{build_go, is_installed, python, required};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::{block_on, http2};
-use super::setup::{Setup, assert_contains, curl, is_installed, required, stdout, until};
+use super::setup::{Setup, assert_contains, curl, stdout, until};
 
 #[test]
 fn curl_and_h2load_use_every_http_version_on_one_port() {

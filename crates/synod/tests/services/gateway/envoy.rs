@@ -4,12 +4,12 @@
 use std::net::TcpStream;
 use std::process::Command;
 
-use synod_testkit::clients::{build_go, works};
+use synod_testkit::clients::{build_go, required, works};
 use synod_testkit::port::Ports;
 use synod_testkit::{fixture, leave_out};
 
 use super::client::Connection;
-use super::setup::{Setup, required, until};
+use super::setup::{Setup, until};
 
 #[test]
 fn resources_are_valid_for_envoy_and_the_rest_is_reported() {

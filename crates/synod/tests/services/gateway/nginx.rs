@@ -3,14 +3,14 @@
 use std::net::TcpStream;
 use std::process::Command;
 
-use synod_testkit::clients::{python, works};
+use synod_testkit::clients::{is_installed, python, required, works};
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
 
 use super::actions::{ANN, HTPASSWD};
 use super::backend::Backend;
 use super::client::{block_on, grpc, http2};
-use super::setup::{Gateway, Setup, curl, is_installed, required, stdout, until};
+use super::setup::{Gateway, Setup, curl, stdout, until};
 
 const MANUAL: &str = include_str!("../../../../../docs/guides/gateway-from-nginx.md");
 

@@ -2,7 +2,6 @@
 
 use std::process::{Command, Output};
 
-pub use synod_testkit::clients::{is_installed, required};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;

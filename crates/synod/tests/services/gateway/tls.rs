@@ -1,8 +1,9 @@
 //! TLS to clients and mutual TLS to services, with certificates that change.
 
 use synod_testkit::certificates::Authority;
+use synod_testkit::clients::is_installed;
 
-use super::setup::{Setup, assert_contains, curl, is_installed, stdout, until};
+use super::setup::{Setup, assert_contains, curl, stdout, until};
 
 #[test]
 fn certificates_are_verified_on_both_sides_and_reloaded() {
