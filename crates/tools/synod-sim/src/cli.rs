@@ -30,7 +30,7 @@ pub struct SimArgs {
 /// Nanoseconds in an hour.
 const HOUR: f64 = 3.6e12;
 
-/// Violations printed per seed.
+/// Violations printed per seed and guarantee.
 const MAX_PRINTED_VIOLATIONS: usize = 5;
 
 /// With this many seeds, every fault and every counted event must have occurred.
@@ -140,7 +140,13 @@ fn show(args: &SimArgs, report: &Report) {
             report.violations.len()
         );
     }
-    for violation in report.violations.iter().take(MAX_PRINTED_VIOLATIONS) {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for violation in &report.violations {
+        let count = counts.entry(violation.promise).or_default();
+        *count += 1;
+        if *count > MAX_PRINTED_VIOLATIONS {
+            continue;
+        }
         println!("sim: seed {}: {}: {}", report.seed, violation.promise, violation.what);
     }
     if !report.violations.is_empty() {

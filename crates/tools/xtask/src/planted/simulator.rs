@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -55,12 +56,12 @@ pub(super) fn control(copy: &Path) -> Result<()> {
     step::build(&["synod-sim"])?;
     let real = target().join("debug/synod-sim");
     for (workload, seeds) in CONTROL {
-        let expected = simulate(&real, None, workload, seeds)?;
+        let expected = simulate(&real, None, workload, 1..=seeds)?;
         let traces: Vec<(u64, u32)> = expected.printed.lines().filter_map(trace).collect();
         if traces.len() as u64 != seeds {
             bail!("the real simulator failed on {workload}: {}", expected.printed);
         }
-        compare(&simulate(&planted_simulator(copy), None, workload, seeds)?, &traces)
+        compare(&simulate(&planted_simulator(copy), None, workload, 1..=seeds)?, &traces)
             .with_context(|| format!("{seeds} seeds of {workload}"))?;
     }
     Ok(())
@@ -69,7 +70,18 @@ pub(super) fn control(copy: &Path) -> Result<()> {
 pub(super) fn detect_bug(copy: &Path, patch: &Patch) -> Result<String> {
     let expectation = parse(patch)?;
     let Expectation { workload, seeds, .. } = expectation;
-    detect(&simulate(&planted_simulator(copy), Some(&patch.name), workload, seeds)?, &expectation)
+    let (binary, mut first) = (planted_simulator(copy), 1);
+    loop {
+        let simulated = simulate(&binary, Some(&patch.name), workload, first..=seeds)?;
+        let last = simulated.printed.lines().rev().find_map(trace);
+        match (detect(&simulated, &expectation), last) {
+            // The simulator stopped at a seed that violates only other guarantees.
+            (Err(_), Some((seed, _))) if simulated.code == Some(1) && seed < seeds => {
+                first = seed + 1
+            }
+            (result, _) => return result,
+        }
+    }
 }
 
 fn planted_simulator(copy: &Path) -> PathBuf {
@@ -93,11 +105,17 @@ impl Simulated {
     }
 }
 
-fn simulate(binary: &Path, bug: Option<&str>, workload: &str, seeds: u64) -> Result<Simulated> {
+fn simulate(
+    binary: &Path,
+    bug: Option<&str>,
+    workload: &str,
+    seeds: RangeInclusive<u64>,
+) -> Result<Simulated> {
     let mut simulator = Command::new(binary);
     switch::select_bug(&mut simulator, bug);
     let output = simulator
-        .args(["--seeds", &seeds.to_string(), "--verbose", "--until-failure"])
+        .args(["--first", &seeds.start().to_string()])
+        .args(["--seeds", &seeds.count().to_string(), "--verbose", "--until-failure"])
         .args((workload != "keys").then(|| format!("--{workload}")))
         .stderr(Stdio::inherit())
         .output()
