@@ -103,7 +103,7 @@ pub(super) async fn inspect(
     for found in router.store().range(keys, Consistency::Linearizable).await?.1.kvs {
         add(PREFIX, String::from_utf8_lossy(&found.key).into(), &found.value);
     }
-    let differing = stored.keys().chain(folded.keys()).find(|at| stored.get(at) != folded.get(at));
+    let differing = stored.keys().chain(folded.keys()).find(|&at| stored.get(at) != folded.get(at));
     problems.extend(differing.map(|at| {
         format!("{at:?} is {:?}, but its feed says {:?}", stored.get(at), folded.get(at))
     }));
