@@ -256,6 +256,19 @@ fn dueling_proposers_back_off_until_one_wins() {
 }
 
 #[test]
+fn the_time_until_an_election_is_random() {
+    let ticks = [1, 2, 3, 4, 5, 6, 7, 8].map(|seed| {
+        let mut cluster = Cluster::new(Paxos, seed, &[1, 2]);
+        let elected_at = (0..6 * TICKS.election).find(|_| {
+            cluster.run_ticks(1);
+            cluster.leader().is_some()
+        });
+        elected_at.unwrap()
+    });
+    assert_ne!(ticks, [ticks[0]; 8]);
+}
+
+#[test]
 fn a_long_log_is_adopted_in_bounded_segments() {
     let mut cluster = Cluster::led_by(Paxos, 1, &[1, 2, 3], 1);
     cluster.isolated.insert(NodeId(3));
