@@ -12,7 +12,7 @@ use crate::groups::PartitionKind;
 pub enum RepairCall {
     /// Returns `from`, extended by the next `length` bytes of the segment file.
     Checksum { file: u64, from: FilePrefix, length: u32 },
-    /// Returns bytes of a segment file, unverified. Here and above, unreadable bytes count as zeros.
+    /// Returns bytes of a segment file, unverified. As in `Checksum`, unreadable bytes count as zeros.
     Read { file: u64, position: u64, length: u32 },
     /// Writes the bytes after `from` into a damaged file if they lead to `to`. Without bytes it checks those
     /// in the file. Returns whether they matched. The calls must cover the file in order.

@@ -95,7 +95,8 @@ fn set_statement(current: &Variables, wanted: &Variables, is_secondary: bool) ->
     format!("SET SESSION {}", Vec::from_iter(reset.chain(changed)).join(", "))
 }
 
-/// The pool closes its idle connections. A server could close one just as a statement is sent.
+/// Long enough that the pool closes an idle connection first. A close by the server could race with a
+/// statement.
 pub(crate) const POOLED_WAIT_TIMEOUT: &str = "wait_timeout = 86400";
 const SECONDARY_LOCK_WAIT_SECONDS: u32 = 5;
 /// These record statements, are not restored by `DEFAULT`, or can make the next `SET` fail.

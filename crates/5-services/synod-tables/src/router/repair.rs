@@ -115,7 +115,7 @@ impl Router {
         for &node in nodes {
             let call = RepairCall::Salvage(SalvageCursor { file, ..SalvageCursor::default() });
             match self.ask_replica::<Option<SalvageStep>>(node, group, call).await {
-                // A replica that lags knows fewer.
+                // A replica that lags lists fewer parts.
                 Ok(Some(step)) if step.parts.len() > parts.len() => parts = step.parts,
                 Ok(_) | Err(CallError::NoReplica) => {}
                 Err(error) => return Err(error),
