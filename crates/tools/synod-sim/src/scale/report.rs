@@ -10,18 +10,19 @@ use crate::cluster::Cluster;
 use crate::world::hardware::Limits;
 
 /// Passes the lines of a table to `print` as they are measured. Returns whether the targets are met.
-pub fn report(seed: u64, protocol: ConsensusProtocol, mut print: impl FnMut(String)) -> bool {
+pub fn report(first_seed: u64, protocol: ConsensusProtocol, mut print: impl FnMut(String)) -> bool {
     print("Simulated. Messages and bytes are the busiest node's, per write of 1 KiB.".into());
-    print(format!("nodes partitions {:24}  writes/s  messages     bytes failed", "load"));
-    let (mut is_met, mut rates) = (true, Vec::new());
-    for (size, partitions) in [(3, 100), (30, 1_000), (300, 10_000)] {
+    print(format!("seed nodes partitions {:24}  writes/s  messages     bytes failed", "load"));
+    let mut is_met = true;
+    // Returns the highest rate with each bottleneck.
+    let mut run = |seed: u64, size: usize, partitions: u32, bottlenecks: &[(&str, Limits)]| {
         let (mut cluster, _) = Cluster::grow(seed, protocol, size);
         cluster.create_table(partitions);
         let mut row = |name: &str, load: Load| {
             let result = cluster.measure(load);
             is_met &= result.failed_writes == 0;
             print(format!(
-                "{size:5} {partitions:10} {name:24} {:9.0} {:9.2} {:9.0} {:6}",
+                "{seed:4} {size:5} {partitions:10} {name:24} {:9.0} {:9.2} {:9.0} {:6}",
                 result.writes_per_second,
                 result.frames_per_write,
                 result.bytes_per_write,
@@ -31,22 +32,33 @@ pub fn report(seed: u64, protocol: ConsensusProtocol, mut print: impl FnMut(Stri
         };
         row("rows, 20/s per node", STEADY_ROWS);
         row("keys, 1,000/s", STEADY_KEYS);
-        // Saturating 300 nodes would take gigabytes of memory.
-        if size <= 30 {
-            rates.push(BOTTLENECKS.map(|(name, limits)| row(name, Load { limits, ..SATURATING })));
+        let saturate = |&(name, limits)| row(name, Load { limits, ..SATURATING });
+        Vec::from_iter(bottlenecks.iter().map(saturate))
+    };
+    let mut ratios = BOTTLENECKS.map(|_| Vec::new());
+    for seed in (first_seed..).take(SEEDS) {
+        let small = run(seed, 3, 100, &BOTTLENECKS);
+        let large = run(seed, 30, 1_000, &BOTTLENECKS);
+        for (number, ratios) in ratios.iter_mut().enumerate() {
+            ratios.push(large[number] / small[number]);
         }
     }
-    for (number, (name, _)) in BOTTLENECKS.iter().enumerate() {
-        let ratio = rates[1][number] / rates[0][number];
+    // Saturating 300 nodes would take gigabytes of memory.
+    run(first_seed, 300, 10_000, &[]);
+    for ((name, _), ratios) in BOTTLENECKS.iter().zip(ratios) {
+        let mean = ratios.iter().sum::<f64>() / SEEDS as f64;
         print(format!(
-            "{name}: 30 nodes reach {ratio:.1} times the rate of 3 (target {MIN_RATIO})"
+            "{name}: 30 nodes reach {mean:.2} times the rate of 3 (target {MIN_RATIO}; by seed {ratios:.2?})"
         ));
-        is_met &= ratio >= MIN_RATIO;
+        is_met &= mean >= MIN_RATIO;
     }
     is_met
 }
 
 const MIN_RATIO: f64 = 8.0;
+
+/// The ratio differs by about 1 % between seeds, so the target applies to the mean.
+const SEEDS: usize = 5;
 
 pub(super) const STEADY_ROWS: Load = Load {
     target: Target::Rows,
