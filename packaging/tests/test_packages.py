@@ -73,7 +73,7 @@ class Packages(IsolatedTest):
 
     def check_files(self, prefix: Path) -> None:
         self.assertNotIn(".symtab", run("readelf", "--sections", prefix / "bin/synod"))
-        self.assertIn("--learner", run("env", "LC_ALL=C", "man", "synod-member-add"))
+        self.assertIn("--learner", run("env", "LC_ALL=C", "man", "synod-members-add"))
         for pattern in ["bash-completion/*/synod", "zsh/*/_synod", "fish/*/synod.fish", "doc/synod/docs/tutorial.md"]:
             self.assertTrue(list((prefix / "share").glob(pattern)), pattern)
         for name in ["grafana-dashboard.json", "prometheus-alerts.yaml"]:
