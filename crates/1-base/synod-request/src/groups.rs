@@ -277,6 +277,8 @@ pub struct ClusterView {
     pub is_behind: bool,
     /// A live peer with partitions runs a version without quotas.
     pub has_peer_without_quotas: bool,
+    /// Since the node started, every member has shown it that it runs format 4. Only voters learn that.
+    pub has_seen_all_upgraded: bool,
     /// The protocol of the coordination group.
     pub protocol: ConsensusProtocol,
     /// Sorted by ID.
@@ -320,6 +322,6 @@ wire!(struct ReplicaReport {
     group, leads, rests, remembers, applied, voters, learners, calls, summary
 });
 wire!(struct ClusterView {
-    leads, has_groups, is_behind, has_peer_without_quotas, protocol, members
+    leads, has_groups, is_behind, has_peer_without_quotas, has_seen_all_upgraded, protocol, members
 });
 wire!(struct Member { id, name, is_learner, peer_urls, client_urls });

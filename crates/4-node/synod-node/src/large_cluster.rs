@@ -20,7 +20,7 @@ use crate::node::Node;
 /// When heartbeats are due.
 #[derive(Default)]
 pub(crate) struct Heartbeats {
-    /// The members whose version tolerates rare heartbeats.
+    /// The members that were seen to run format 4, which tolerates rare heartbeats.
     pub upgraded: BTreeSet<NodeId>,
     /// The tick at which the voters need the next one.
     next_to_voters: Instant,

@@ -1,10 +1,8 @@
-//! Records that all members run format 4 while all are up, so that transactions work once one is down.
+//! Records that all members run format 4, so that the features which need it work while one is down.
 //!
-//! The creation of a table records it too, but not on a single node or before an upgrade.
+//! The creation of a table of rows records it too, but not on a single node or before an upgrade.
 
 use std::time::Duration;
-
-use synod_request::groups::PartitionKind;
 
 use crate::overview::Overview;
 use crate::router::Router;
@@ -20,8 +18,10 @@ impl UpgradeRecord {
         let is_due = !self.exists
             && now >= self.next_attempt_at
             && overview.members.len() > 1
-            && overview.members.iter().all(|member| overview.survey(member.id).is_some())
-            && overview.catalog.tables.iter().any(|table| table.kind() == PartitionKind::ROWS);
+            && !overview.catalog.tables.is_empty()
+            // Asking a member that is down would delay the round.
+            && (overview.members.iter().all(|member| overview.survey(member.id).is_some())
+                || router.roster().await.is_ok_and(|view| view.has_seen_all_upgraded));
         if is_due {
             self.next_attempt_at = now + RETRY_INTERVAL;
             self.exists = router.is_upgrade_recorded().await

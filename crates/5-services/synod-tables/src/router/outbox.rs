@@ -47,7 +47,7 @@ impl Router {
             while !self.has_outbox(name, Consistency::Serializable).await?
                 && !self.put_marker(outbox_key(name)).await?
             {
-                context.backoff("the catalog is being changed").await?;
+                context.backoff("the catalog's ledger is missing").await?;
             }
             Ok(())
         };
