@@ -277,7 +277,7 @@ pub struct ClusterView {
     pub is_behind: bool,
     /// A live peer with partitions runs a version without quotas.
     pub has_peer_without_quotas: bool,
-    /// Since the node started, every member has shown it that it runs format 4. Only voters learn that.
+    /// Since its start, the node has seen every member run format 4. Only voters hear from all members.
     pub has_seen_all_upgraded: bool,
     /// The protocol of the coordination group.
     pub protocol: ConsensusProtocol,
