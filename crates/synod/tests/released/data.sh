@@ -52,6 +52,7 @@ fill_data() {
         '{"name":"reader","perm":{"key":"a2V5Lw==","range_end":"a2V5MA=="}}'
     http POST /v3/auth/user/grant '{"user":"ann","role":"reader"}'
     redis acl setuser bob on '>hunter2' '~cart:*' +@all
+    fill_format4
 }
 
 fill_tables() {
@@ -125,7 +126,9 @@ fill_files() {
 
 fill_routes() {
     printf '%s\n' '[[route]]' 'name = "site"' 'host = "shop.example.com"' 'service = "web"' \
-        'rate_limit = { requests = 100, per = "1s" }' >routes.toml
+        'rate_limit = { requests = 100, per = "1s" }' \
+        '[[route]]' 'name = "moved"' 'host = "old.example.com"' 'allow_clients = ["127.0.0.0/8"]' \
+        'redirect = { to = "https://shop.example.com/", status = 301 }' >routes.toml
     "$synod" gateway apply routes.toml
 }
 
@@ -163,6 +166,7 @@ read_data() {
     redis auth ann secret
     redis auth ann wrong
     redis auth bob hunter2
+    read_format4
 }
 
 read_redis() {
@@ -237,6 +241,7 @@ write_data() {
     cli alerts rules add member down --name new
     http POST /v3/auth/user/add '{"name":"cleo","password":"secret"}' '{}'
     http POST /v3/auth/user/grant '{"user":"ann","role":"redis:bob"}' '{}'
+    write_format4
 }
 
 # Prints a command that must succeed on $input. Its output is for people, and is not recorded.
