@@ -1,7 +1,7 @@
 //! The shard map that a released version stored, in front of real servers with the rows that it placed.
 //! `tests/released/deployments.sh` has recorded both.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 
@@ -14,31 +14,55 @@ use tempfile::TempDir;
 use crate::sql_support::{PASSWORD, Server, USER};
 
 #[test]
-fn the_shard_map_of_a_released_version_finds_every_row_and_continues_its_ids() {
-    let versions = fs::read_dir(fixture("released")).unwrap();
-    let archives = versions.map(|version| version.unwrap().path().join("sql.tar.zst"));
-    let archives: Vec<_> = archives.filter(|archive| archive.exists()).collect();
-    assert!(!archives.is_empty());
-    for archive in archives {
-        let directory = TempDir::new().unwrap();
-        unpack(&archive, directory.path());
-        let directory = directory.path().join("sql");
-        let [Some(_first), Some(_second)] = SHARD_PORTS.map(|port| start_shard(&directory, port))
-        else {
-            return;
-        };
-        let (mut node, port) = (Node::new("n1", &directory), Ports::claim(1));
-        node.arguments = vec![format!("--listen-mysql={}", port.address(0))];
-        node.start();
-        node.wait_ready();
-        wait_for("the router", TIMEOUT, || query(port.number(0), "SELECT * FROM plain").ok());
-        for table in ["by_modulo", "by_hash", "by_range", "copied", "plain"] {
-            check_table(port.number(0), table);
-        }
-        for port in SHARD_PORTS {
-            assert_eq!(query(port, "SELECT COUNT(*) FROM copied").unwrap(), "22\n");
-        }
+fn the_shard_map_of_761868b_finds_every_row_and_continues_its_ids() {
+    check_release("761868b", [32433, 32434], |_| ());
+}
+
+#[test]
+fn the_shard_map_of_9d10359_finds_every_row_and_keeps_foreign_keys_and_programs() {
+    check_release("9d10359", [31133, 31134], check_catalog_format_2);
+}
+
+/// The ports are those in the URLs of the shard map. `check_more` gets the router's port.
+fn check_release(commit: &str, shard_ports: [u16; 2], check_more: fn(u16)) {
+    let archive = fixture("released").join(commit).join("sql.tar.zst");
+    let directory = TempDir::new().unwrap();
+    unpack(&archive, directory.path());
+    let directory = directory.path().join("sql");
+    let [Some(_first), Some(_second)] = shard_ports.map(|port| start_shard(&directory, port))
+    else {
+        return;
+    };
+    let (mut node, port) = (Node::new("n1", &directory), Ports::claim(1));
+    node.arguments = vec![format!("--listen-mysql={}", port.address(0))];
+    node.start();
+    node.wait_ready();
+    wait_for("the router", TIMEOUT, || query(port.number(0), "SELECT * FROM plain").ok());
+    for table in ["by_modulo", "by_hash", "by_range", "copied", "plain"] {
+        check_table(port.number(0), table);
     }
+    for port in shard_ports {
+        assert_eq!(query(port, "SELECT COUNT(*) FROM copied").unwrap(), "22\n");
+    }
+    check_more(port.number(0));
+}
+
+fn check_catalog_format_2(port: u16) {
+    let run = |statements: &str| query(port, statements).unwrap();
+    // The stored keys have capitals, which the collation ignores.
+    for name in ["zoë", "émile", "øyvind", "łukasz", "чехов", "σαπφώ", "鲁迅", "漱石"]
+    {
+        assert_eq!(
+            run(&format!("SELECT title FROM books WHERE author = '{name}'")),
+            "OLD\n",
+            "{name}"
+        );
+    }
+    assert_eq!(run("SELECT COUNT(*) FROM titles; CALL count_books()"), "8\n8\n");
+    let book = "INSERT INTO books VALUES ('Åsa', 'new')";
+    assert!(query(port, book).unwrap_err().contains("ERROR 1452"));
+    run(&format!("DELETE FROM authors; INSERT INTO authors VALUES ('Åsa'); {book}"));
+    assert_eq!(run("SELECT title FROM titles"), "NEW\n");
 }
 
 fn check_table(port: u16, table: &str) {
@@ -70,6 +94,7 @@ fn client(port: u16) -> Command {
     command.args([
         "--no-defaults",
         "--skip-ssl",
+        "--default-character-set=utf8mb4",
         "-h127.0.0.1",
         "-u",
         USER,
@@ -78,6 +103,3 @@ fn client(port: u16) -> Command {
     command.arg(format!("--port={port}"));
     command
 }
-
-/// As in the URLs of the shard map.
-const SHARD_PORTS: [u16; 2] = [32433, 32434];

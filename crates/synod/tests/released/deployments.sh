@@ -63,10 +63,16 @@ record_shards() {
         sql $router shop -e "INSERT INTO $table (name) VALUES ('generated')"
     done
     fill_catalog_format2 $router
+    kill "${pids[0]}"
+    wait "${pids[0]}"
+    pids=("${pids[@]:1}")
     for port in $first $second; do
         # shellcheck disable=SC2046
         mariadb-dump --no-defaults -h 127.0.0.1 -P $port -u synod -pshard-secret --compact --routines \
             --databases shop $(sql $port -Ne "SHOW DATABASES LIKE '\_synod%'") >"sql/$port.sql"
+        # Routers refuse a server that lacks the commits that they have seen.
+        echo "RESET MASTER; SET GLOBAL gtid_binlog_state = '$(sql $port -Ne 'SELECT @@gtid_binlog_state')';" \
+            >>"sql/$port.sql"
     done
     stop TERM
     pack

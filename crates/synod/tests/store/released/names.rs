@@ -83,3 +83,5 @@ macro_rules! generic_methods {
 mod names_26bc4fb;
 #[path = "names_761868b.rs"]
 mod names_761868b;
+#[path = "names_9d10359.rs"]
+mod names_9d10359;

@@ -1,16 +1,22 @@
 //! The binary under test, running on the data directories of a released version.
 
+use std::any::Any;
+use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::synod;
 use synod_testkit::unpack::unpack;
+use synod_testkit::{TIMEOUT, synod, wait_for};
 use tempfile::TempDir;
+
+use super::Release;
 
 pub struct Nodes {
     processes: Vec<Process>,
     members: Vec<Member>,
+    /// Keeps other tests off the peer and client ports.
+    _claim: Box<dyn Any>,
     /// Declared last, so that it is removed after the processes have exited.
     directory: TempDir,
 }
@@ -19,7 +25,8 @@ struct Member {
     name: String,
     data: PathBuf,
     peer_port: u16,
-    redis_port: Ports,
+    /// For Redis, Kafka and S3.
+    ports: Ports,
 }
 
 /// Where the clients of one node connect.
@@ -27,35 +34,49 @@ struct Member {
 pub struct Address {
     pub client: String,
     pub redis_port: u16,
+    pub kafka: String,
+    pub s3: String,
 }
 
 impl Nodes {
-    /// Extracts a fixture, starts a node for each peer port, and waits until all are ready.
-    pub fn start(version: &Path, fixture: &str, peer_ports: &[u16]) -> Nodes {
+    /// Extracts a fixture, starts a node for each offset of a peer port, and waits until all are ready.
+    pub fn start(release: Release, fixture: &str, offsets: &[u16]) -> Nodes {
+        let peer_ports = Vec::from_iter(offsets.iter().map(|offset| release.base_port + offset));
+        // Up to four tests need the same ports. As in `Ports`, the UDP port is their lock.
+        let claim = wait_for("the recorded ports", 10 * TIMEOUT, || {
+            UdpSocket::bind(("127.0.0.1", peer_ports[0])).ok()
+        });
         let directory = TempDir::new().unwrap();
-        unpack(&version.join(format!("{fixture}.tar.zst")), directory.path());
-        Nodes::start_in(directory, fixture, peer_ports)
+        unpack(&release.file(&format!("{fixture}.tar.zst")), directory.path());
+        Nodes::start_in(directory, fixture, &peer_ports, Box::new(claim))
     }
 
-    /// Restores the version's backup as a single node, and starts it.
-    pub fn restore(version: &Path, peer_port: u16) -> Nodes {
+    /// Restores the newest backup in a location as a single node, and starts it.
+    pub fn restore(location: &Path, flags: &[&str]) -> Nodes {
+        let ports = Ports::claim(2);
+        let peer_port = ports.number(1);
         let directory = TempDir::new().unwrap();
         let cluster = format!("--initial-cluster=n1=127.0.0.1:{peer_port}");
         let mut restore = synod(&["backup", "restore", "--name=n1", &cluster]);
-        restore.arg(version.join("backup")).arg("--data").arg(directory.path().join("restored/n1"));
+        restore.arg(location).args(flags).arg("--data").arg(directory.path().join("restored/n1"));
         let output = restore.output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        Nodes::start_in(directory, "restored", &[peer_port])
+        Nodes::start_in(directory, "restored", &[peer_port], Box::new(ports))
     }
 
-    fn start_in(directory: TempDir, fixture: &str, peer_ports: &[u16]) -> Nodes {
+    fn start_in(
+        directory: TempDir,
+        fixture: &str,
+        peer_ports: &[u16],
+        claim: Box<dyn Any>,
+    ) -> Nodes {
         let member = |(&peer_port, number): (&u16, u32)| {
             let name = format!("n{number}");
             let data = directory.path().join(fixture).join(&name);
-            Member { name, data, peer_port, redis_port: Ports::claim(1) }
+            Member { name, data, peer_port, ports: Ports::claim(3) }
         };
         let members = peer_ports.iter().zip(1..).map(member).collect();
-        let mut nodes = Nodes { processes: Vec::new(), members, directory };
+        let mut nodes = Nodes { processes: Vec::new(), members, _claim: claim, directory };
         nodes.start_all();
         nodes
     }
@@ -96,13 +117,16 @@ impl Member {
         command.arg("--data").arg(&self.data);
         command.args(["--listen-client", &self.address().client]);
         command.args(["--listen-peer", &format!("127.0.0.1:{}", self.peer_port)]);
-        command.args(["--listen-redis", &self.redis_port.address(0)]);
+        command.args(["--listen-redis", &self.ports.address(0)]);
+        command.args(["--listen-kafka", &self.ports.address(1)]);
+        command.args(["--listen-s3", &self.ports.address(2)]);
         Process::start(&self.name, &mut command, logs)
     }
 
     /// The client port is the one below the peer port, as in the recorded member list.
     fn address(&self) -> Address {
         let client = format!("127.0.0.1:{}", self.peer_port - 1);
-        Address { client, redis_port: self.redis_port.number(0) }
+        let (kafka, s3) = (self.ports.address(1), self.ports.address(2));
+        Address { client, redis_port: self.ports.number(0), kafka, s3 }
     }
 }

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Seek, Write};
 use std::path::Path;
+use std::time::Instant;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_resp::Reply;
 use synod_testkit::redis::Client;
+use synod_testkit::web_client::WebClient;
 use synod_testkit::{TIMEOUT, http, succeed, wait_for};
 
-use super::lines;
 use super::nodes::Address;
+use super::{Release, lines};
 
 /// The requests of one version for everything beyond plain keys and jobs.
 #[derive(Default)]
@@ -24,15 +26,13 @@ pub struct Recording {
 }
 
 impl Recording {
-    pub fn load(version: &Path) -> Recording {
+    pub fn load(release: Release) -> Recording {
         // The first release stored only keys and jobs.
-        if version.ends_with("e6f3728") {
+        if release.commit == "e6f3728" {
             return Recording::default();
         }
-        let [reads, writes, changed] = ["reads", "writes", "changed"].map(|name| {
-            let lines = lines(&version.join(format!("{name}.jsonl")));
-            lines.iter().map(|line| serde_json::from_str(line).unwrap()).collect()
-        });
+        let [reads, writes, changed] =
+            ["reads.jsonl", "writes.jsonl", "changed.jsonl"].map(|name| load(&release.file(name)));
         Recording { reads, writes, changed }
     }
 
@@ -56,16 +56,33 @@ impl Recording {
     }
 }
 
+/// Repeats the requests in one file.
+pub fn check_reads(path: &Path, address: &Address) {
+    load(path).iter().for_each(|read| read.check(address));
+}
+
+fn load(path: &Path) -> Vec<Exchange> {
+    lines(path).iter().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
 #[derive(Deserialize)]
 struct Exchange {
     request: Request,
     reply: Value,
+    /// The request reads what is delivered in the background, and is repeated until the reply matches.
+    #[serde(default)]
+    eventually: bool,
 }
 
 impl Exchange {
     fn check(&self, address: &Address) {
-        let Exchange { request, reply } = self;
-        let found = wait_for(&format!("a reply to {request:?}"), TIMEOUT, || request.send(address));
+        let Exchange { request, reply, eventually } = self;
+        let deadline = Instant::now() + TIMEOUT / 2;
+        let is_final =
+            |found: &Value| !eventually || contains(found, reply) || Instant::now() > deadline;
+        let found = wait_for(&format!("a reply to {request:?}"), TIMEOUT, || {
+            request.send(address).filter(is_final)
+        });
         assert!(
             contains(&found, reply),
             "{request:?} on {address:?}\n  now: {found}\n  was: {reply}"
@@ -81,6 +98,7 @@ enum Request {
     Cli { synod: Vec<String>, input: Option<String> },
     Output { output: Vec<String> },
     File { file: String },
+    S3 { method: String, s3: String, body: String, range: String },
 }
 
 impl Request {
@@ -111,6 +129,20 @@ impl Request {
             }
             Request::Output { output } => {
                 Some(parse_lines(&run(output.iter().map(String::as_str), address)))
+            }
+            Request::S3 { method, s3, body, range } => {
+                let mut client = WebClient::at(&address.s3);
+                if !range.is_empty() {
+                    client = client.with("Range", range);
+                }
+                let page = client.send(method, s3, body);
+                let headers: Value =
+                    page.head.lines().filter_map(|line| line.split_once(": ")).collect();
+                match page.status {
+                    200 | 206 => Some(json!({ "headers": headers, "body": page.html })),
+                    503 => None,
+                    _ => panic!("{self:?} failed: {}{}", page.head, page.html),
+                }
             }
             Request::File { file } => {
                 let text = run(["files", "get", file, "-"].into_iter(), address);
@@ -160,7 +192,11 @@ fn parse_lines(text: &str) -> Value {
 }
 
 /// Whether the values are equal, except that objects may have gained fields since the recording.
+/// `{"$includes": [..]}` stands for an array with these items in any order, and possibly others.
 fn contains(found: &Value, recorded: &Value) -> bool {
+    if let (Value::Array(found), Value::Array(items)) = (found, &recorded["$includes"]) {
+        return items.iter().all(|item| found.iter().any(|found| contains(found, item)));
+    }
     match (found, recorded) {
         (Value::Object(found), Value::Object(recorded)) => recorded
             .iter()
