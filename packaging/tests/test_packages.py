@@ -1,5 +1,6 @@
 """Installs what `cargo xtask package` has built, on overlays that only this test sees."""
 
+import filecmp
 import os
 import shutil
 import socket
@@ -34,12 +35,13 @@ class Packages(IsolatedTest):
         wait_for("a write", run, "/usr/bin/synod", "put", "greeting", "hello")
         run("/usr/bin/synod", "table", "create", "users")
         run("/usr/bin/synod", "table", "put", "users", "1", "ann")
-        self.assertRaisesRegex(OSError, "404", get, "http://127.0.0.1:2379/can-stop")
+        self.assertTrue(is_released_binary_installed())
 
         install(package)
         self.assertEqual(node.stop(), 0)
         self.assertEqual(CONFIG.read_text(), edited)
         node = self.start_service(UNIT)
+        self.assertFalse(is_released_binary_installed())
         self.assertIn("ok", wait_for("the new version", get, "http://127.0.0.1:2379/can-stop"))
         self.assertIn("hello", run("/usr/bin/synod", "get", "greeting"))
         self.assertEqual(node.stop(), 0)
@@ -98,6 +100,10 @@ class Packages(IsolatedTest):
         run("sed", "-i", "s/^Version: .*/&~older/", tree / "DEBIAN/control")
         run("dpkg-deb", "-Znone", "--build", tree, older)
         return older
+
+
+def is_released_binary_installed() -> bool:
+    return filecmp.cmp("/usr/bin/synod", os.environ["SYNOD_RELEASED_BIN"], shallow=False)
 
 
 def install(package: Path) -> str:

@@ -1,18 +1,15 @@
-//! Configs compared with Apache Kafka's, and the cluster's retention beside a released node.
+//! Configs compared with Apache Kafka's.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use synod::client::{Remote, RemoteOptions};
-use synod::topics::kafka::batch::BatchEncoder;
+use synod::topics::ErrorCode;
 use synod::topics::kafka::messages::*;
 use synod::topics::kafka::{Request, decode_response, encode_request};
-use synod::topics::{ErrorCode, Record, TopicClient};
 use synod_testkit::apache_kafka::ApacheKafka;
-use synod_testkit::cluster::Cluster;
 use synod_testkit::kafka::Brokers;
-use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 /// The edges of every range, and words of every type.
 const VALUES: &str = "|x|-131073|-3|-2|-1|0|1|3|4|9|10|17|18|22|23| 5 |0.5|1.5|1048576|2147483639|\
@@ -38,46 +35,6 @@ fn topic_configs_have_the_types_defaults_and_valid_values_of_apache_kafka() {
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-}
-
-#[test]
-fn a_released_node_keeps_records_for_the_retention_in_the_flag_of_a_new_one() {
-    let released = std::env::var("SYNOD_RELEASED_BIN").expect("SYNOD_RELEASED_BIN is set");
-    let cluster = Cluster::start_adjusted(2, &[], |number, node| match number {
-        0 => node.arguments.push("--kafka-config=log.retention.hours=-1".into()),
-        _ => {
-            node.wrapper =
-                ["sh", "-c", r#"shift; exec "$0" "$@""#, &released].map(Into::into).into()
-        }
-    });
-    let [new, old] = [0, 1].map(|node| format!("--endpoints={}", cluster.nodes[node].client()));
-    // Each node leads one partition of each topic.
-    let create = ["topics", "create", "--partitions=2", "--replicas=1", &old];
-    succeed(&[&create[..], &["kept"]].concat());
-    succeed(&[&create[..], &["lost", "--retention=1d"]].concat());
-    let has_retention =
-        |at: &str| succeed(&["topics", "describe", "kept", at]).contains("retention");
-    wait_for("the copy of the default", TIMEOUT, || has_retention(&old).then_some(()));
-    assert!(!has_retention(&new));
-    assert!(refused(&["topics", "defaults", "--retention=9d", &new], 1).contains("older version"));
-
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let remote = async { Remote::new(&cluster.clients(), RemoteOptions::default()) };
-    let client = TopicClient::new(runtime.block_on(remote).unwrap());
-    for (topic, index) in [("kept", 0), ("kept", 1), ("lost", 0), ("lost", 1)] {
-        let records =
-            BatchEncoder::default().encode(&[Record { timestamp: 1, ..Record::default() }]);
-        let topics = ByTopic::one(topic, ProducePartition { index, records });
-        let request = ProduceRequest { topics, ..Default::default() };
-        let read = |own: ProduceResponse| Ok(own.topics[0].partitions[0].error.into_result()?);
-        runtime.block_on(client.call_with_retries(&request, read)).unwrap();
-    }
-    let intact = |topic| {
-        let ranges = runtime.block_on(client.offset_ranges(topic)).unwrap();
-        ranges.iter().filter(|range| range.contains(&0)).count()
-    };
-    wait_for("retention", TIMEOUT, || (intact("lost") == 0).then_some(()));
-    assert_eq!(intact("kept"), 2);
 }
 
 /// The value and type of each config of a new topic.

@@ -1,5 +1,5 @@
-//! Tests that are slow, or need programs which only `.ci/run full` installs. Plain `cargo test` does not
-//! build this binary; `cargo test --test full` does, and a missing program is then a failure.
+//! Tests that are slow, or need programs which only their area of CI installs. Here, a missing program is
+//! always a failure.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -19,5 +19,4 @@ mod sql_applications;
 #[allow(dead_code, unused_imports, reason = "the tests in `partitions` use the rest")]
 #[path = "../partitions/sql_support/mod.rs"]
 mod sql_support;
-mod task_queues;
 mod upgrade;

@@ -1,11 +1,10 @@
-//! A rolling upgrade of three nodes, under load, from the last released version to this one.
+//! A rolling upgrade of three nodes, under load, from a released version to this one.
 //!
-//! `SYNOD_RELEASED_BIN` names the released binary. `.ci/run full` builds it from the git history.
+//! The tests in `from_COMMIT` need `target/released/COMMIT/synod`, which `.ci/install` builds.
 
 mod cluster;
-mod exports;
-mod joining;
-mod sql;
+mod from_761868b;
+mod from_9d10359;
 mod writers;
 
 use std::collections::BTreeMap;
@@ -14,73 +13,32 @@ use std::fs;
 use synod::topics::{Record, TopicClient};
 use synod_kafka_wire::Latest;
 use synod_kafka_wire::messages::{ApiVersionsRequest, TRANSACTION_VERSION};
-use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::load::{self, Load, WriteOutcome};
-use synod_testkit::process::Process;
-use synod_testkit::web_client::WebClient;
-use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
 
 use cluster::{Cluster, NODES, Stop};
 use writers::{TABLE, Workload, Writer};
 
-#[test]
-fn a_worker_serves_nothing_while_released_nodes_have_authentication() {
-    let (cluster, folder) = (Cluster::start_released(), tempfile::tempdir().unwrap());
-    let at = cluster.address(0).client;
-    let mut command = synod(&["worker", "--stop-with-stdin", "--user", "root:r"]);
-    command.args(["--endpoints", &at, "--data"]).arg(folder.path().join("w"));
-    let mut worker = Process::start("w", &mut command, folder.path());
-    let ready = worker.wait_for_output(|output| output.ends_with('\n'));
-    let web = WebClient::at(ready.split_whitespace().last().unwrap());
-    let log = "/jobs/v1/0a-1/log/m000000/0";
-    web.get("/jobs").is(200);
-    web.get(log).is(404);
-
-    let etcdctl = Etcdctl::find(&at).unwrap();
-    for line in ["user add root:r", "user grant-role root root", "auth enable"] {
-        etcdctl.run(&Vec::from_iter(line.split(' ')));
-    }
-    wait_for("the worker to refuse", TIMEOUT, || (web.get(log).status != 404).then_some(()));
-    for path in ["/jobs", log] {
-        web.get(path).is(503).assert_contains("upgrade the nodes first");
-    }
-}
-
-#[test]
-fn a_topic_with_an_internal_name_of_kafka_stays_until_it_is_deleted() {
-    let mut cluster = Cluster::start_released();
-    cluster.released_cli(0, "topics create __consumer_offsets --partitions 1");
-    (0..NODES).for_each(|node| cluster.upgrade(node, Stop::Graceful));
-    let (endpoint, input) = (cluster.address(0).client, tempfile::NamedTempFile::new().unwrap());
-    let command = |verb| ["topics", verb, "__consumer_offsets", "--endpoints", &endpoint];
-    fs::write(&input, "kept\n").unwrap();
-    assert!(synod(&command("produce")).stdin(input.reopen().unwrap()).status().unwrap().success());
-    assert_eq!(succeed(&command("consume")), "kept\n");
-    succeed(&command("delete"));
-    assert!(refused(&command("create"), 1).contains("internal topic of Kafka"));
-}
-
-#[test]
-fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {
-    let mut cluster = Cluster::start_released();
+/// Calls `check` with the number of upgraded nodes, from none to all.
+fn upgrade_under_load(mut cluster: Cluster, check: fn(&Cluster, usize)) {
     cluster.released_cli(0, "table create redis --slots 4");
     cluster.released_cli(0, &format!("table create {TABLE} --partitions 3 --consensus paxos"));
     cluster.released_cli(0, "topics create events --partitions 1");
     cluster.released_cli(0, "topics create orders --partitions 1");
     let mut clients = Clients::start(&cluster);
     clients.require_progress("before the upgrade");
+    check(&cluster, 0);
 
     // Node 0 is replaced as a follower and node 1 as the leader; node 2 leads and crashes.
     let steps = [(0, 1, Stop::Graceful), (1, 1, Stop::Graceful), (2, 2, Stop::Kill)];
     for (node, leader, stop) in steps {
         cluster.move_leader_to(leader);
         let endpoint = cluster.address(node).client;
-        assert!(refused(&["can-stop", "--endpoints", &endpoint], 1).contains("without this check"));
         cluster.upgrade(node, stop);
         // It asks the nodes that are not upgraded yet, too.
         succeed(&["can-stop", "--wait=60s", "--endpoints", &endpoint]);
         check_topics_and_files(&cluster, node);
-        check_transactions(&cluster, node == NODES - 1);
+        check(&cluster, node + 1);
         // Each version must be able to lead the other.
         for leader in [0, NODES - 1] {
             cluster.move_leader_to(leader);
@@ -168,8 +126,8 @@ fn check_topics_and_files(cluster: &Cluster, round: usize) {
     }
 }
 
-/// Commits a transaction through each node. Only the last upgrade switches KIP-890 on.
-fn check_transactions(cluster: &Cluster, is_complete: bool) {
+/// Commits a transaction through each node.
+fn check_transactions(cluster: &Cluster, has_kip_890: bool) {
     let runtime = load::runtime();
     let _entered = runtime.enter();
     let count = || cluster.released_cli(0, "topics consume orders").lines().count();
@@ -178,7 +136,7 @@ fn check_transactions(cluster: &Cluster, is_complete: bool) {
         let client = TopicClient::new(load::remote(&[cluster.address(node).client]));
         wait_for("the feature's level", TIMEOUT, || {
             let features = runtime.block_on(client.call(&Latest(ApiVersionsRequest::default())));
-            ((features.ok()?.level(TRANSACTION_VERSION) == 2) == is_complete).then_some(())
+            ((features.ok()?.level(TRANSACTION_VERSION) == 2) == has_kip_890).then_some(())
         });
         let commit = async {
             let mut txn = client.transaction("orders", "upgrade", TIMEOUT).await?;

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
-use synod_testkit::{TIMEOUT, binary, http, wait_for};
+use synod_testkit::{TIMEOUT, binary, http, target_dir, wait_for};
 use tempfile::TempDir;
 
 pub const NODES: usize = 3;
@@ -36,8 +36,8 @@ pub enum Stop {
 
 impl Cluster {
     /// Starts a new cluster in which every node runs the released binary.
-    pub fn start_released() -> Cluster {
-        let released = released_binary();
+    pub fn start_released(release: Release) -> Cluster {
+        let released = release.binary();
         let directory = TempDir::new().unwrap();
         let redis_ports: Vec<Ports> = (0..NODES).map(|_| Ports::claim(1)).collect();
         let mut nodes: Vec<Node> =
@@ -45,7 +45,7 @@ impl Cluster {
         let members: Vec<String> =
             nodes.iter().map(|node| format!("{}=http://{}", node.name, node.peer())).collect();
         for (node, redis) in nodes.iter_mut().zip(&redis_ports) {
-            node.wrapper = released_wrapper();
+            node.wrapper = release.wrapper();
             node.arguments = vec![
                 format!("--initial-cluster={}", members.join(",")),
                 format!("--listen-redis={}", redis.address(0)),
@@ -103,26 +103,31 @@ impl Cluster {
         Address { client: self.nodes[node].client(), redis_port: self.redis_ports[node].number(0) }
     }
 
-    fn post(&self, node: usize, path: &str, body: &Value) -> Option<Value> {
+    pub fn post(&self, node: usize, path: &str, body: &Value) -> Option<Value> {
         let (_, reply) = http::send(&self.nodes[node].client(), "POST", path, &body.to_string())?;
         serde_json::from_str(&reply).ok()
     }
 }
 
-/// It receives a node's whole command line, and replaces the program in it.
-pub fn released_wrapper() -> Vec<String> {
-    let released = released_binary();
-    ["sh", "-c", r#"shift; exec "$0" "$@""#, released.to_str().unwrap()].map(str::to_owned).into()
-}
+/// A released version, named by its commit.
+#[derive(Clone, Copy)]
+pub struct Release(pub &'static str);
 
-fn released_binary() -> PathBuf {
-    let path = std::env::var_os("SYNOD_RELEASED_BIN").map(PathBuf::from).expect(
-        "SYNOD_RELEASED_BIN must name the binary of the last release; `.ci/run full` builds it",
-    );
-    let released = fs::read(&path)
-        .unwrap_or_else(|error| panic!("SYNOD_RELEASED_BIN={}: {error}", path.display()));
-    assert!(released != fs::read(binary()).unwrap(), "SYNOD_RELEASED_BIN is the binary under test");
-    path.canonicalize().unwrap()
+impl Release {
+    /// It receives a node's whole command line, and replaces the program in it.
+    pub fn wrapper(self) -> Vec<String> {
+        let released = self.binary();
+        ["sh", "-c", r#"shift; exec "$0" "$@""#, released.to_str().unwrap()]
+            .map(str::to_owned)
+            .into()
+    }
+
+    pub fn binary(self) -> PathBuf {
+        let path = target_dir().join("released").join(self.0).join("synod");
+        path.canonicalize().unwrap_or_else(|error| {
+            panic!("{path:?}: {error}; `.ci/install` builds it from the git history")
+        })
+    }
 }
 
 /// Waits until the node is ready, and checks which program it is.

@@ -7,12 +7,14 @@ use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
 use synod_testkit::{TIMEOUT, refused, wait_for};
 
+use super::RELEASE;
+
 #[test]
 fn tasks_of_released_nodes_and_clients_run_beside_those_in_partitions() {
-    let old = std::env::var("SYNOD_RELEASED_BIN").expect("SYNOD_RELEASED_BIN is set");
+    let old = RELEASE.binary().to_str().unwrap().to_owned();
     let new = synod_testkit::binary().to_str().unwrap().to_owned();
     let mut cluster = Cluster::start_adjusted(3, &[], |_, node| {
-        node.wrapper = ["sh", "-c", r#"shift; exec "$0" "$@""#, &old].map(Into::into).into();
+        node.wrapper = RELEASE.wrapper();
     });
     let endpoints = format!("--endpoints={}", cluster.endpoints());
     let run = |program: &str, line: &str| {

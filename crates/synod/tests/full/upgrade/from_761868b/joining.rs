@@ -5,7 +5,7 @@ use std::path::Path;
 use synod_testkit::cluster::Node;
 use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
 
-use super::cluster::released_wrapper;
+use super::RELEASE;
 
 #[test]
 fn a_released_node_joins_only_while_another_released_member_runs() {
@@ -75,7 +75,7 @@ fn nodes(folder: &Path) -> [Node; 4] {
 }
 
 fn start_released(node: &mut Node) -> &mut Node {
-    node.wrapper = released_wrapper();
+    node.wrapper = RELEASE.wrapper();
     node.start();
     node
 }

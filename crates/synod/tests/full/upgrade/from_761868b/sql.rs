@@ -1,14 +1,14 @@
-//! A node of the last release comes back after the others have started to use newer SQL features.
+//! A node of 761868b comes back after the others have started to use newer SQL features.
 
 use rustix::process::{Pid, Signal, kill_process};
 use synod_testkit::{TIMEOUT, wait_for};
 
-use super::cluster::released_wrapper;
+use super::RELEASE;
 use crate::sql_support::{Client, Deployment, Routers, Server};
 
 #[test]
 fn an_excluded_node_runs_no_statement_and_holds_up_no_job() {
-    let routers = Routers::start_within(3, &released_wrapper(), &[]);
+    let routers = Routers::start_within(3, &RELEASE.wrapper(), &[]);
     let mut deployment = Deployment { routers, servers: vec![Server::start().unwrap()] };
     (0..2).for_each(|shard| deployment.add_shard(shard));
     deployment.sql(&["shard", "t", "--by", "hash(name)"]);

@@ -6,11 +6,11 @@ use synod_testkit::cluster::{Cluster, wrapped};
 use synod_testkit::process::Process;
 use synod_testkit::synod;
 
-use super::cluster::released_wrapper;
+use super::RELEASE;
 
 #[test]
 fn an_export_without_snapshots_writes_its_parts_and_warns() {
-    for (node, worker) in [(Vec::new(), released_wrapper()), (released_wrapper(), Vec::new())] {
+    for (node, worker) in [(Vec::new(), RELEASE.wrapper()), (RELEASE.wrapper(), Vec::new())] {
         let cluster = Cluster::start_within(1, |_| node.clone(), &["--jobs", "false"]);
         let command = |wrapper: &[String], line: &str| {
             let mut command = wrapped(wrapper, synod(&Vec::from_iter(line.split(' '))));
