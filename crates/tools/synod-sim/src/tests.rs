@@ -1,6 +1,7 @@
 //! A few seeds in every test run; `cargo xtask sim` runs as many as one likes.
 
 mod full_tier;
+mod scripted;
 
 use crate::run::{Consensus, Kind, run};
 
@@ -14,23 +15,12 @@ fn a_few_seeds_keep_every_promise() {
 }
 
 #[test]
-fn seeds_that_broke_a_promise_once_keep_it() {
-    let report = run(Kind::Keys, Consensus::Raft, 196_510_578);
-    assert_eq!(report.violations, [], "cargo xtask sim --seeds 1 --first 196510578 --verbose");
-}
-
-#[test]
 fn seeds_that_found_bugs_in_topics_pass() {
     for (consensus, seed) in
         [(Consensus::Raft, 4), (Consensus::Paxos, 7), (Consensus::Changing, 35)]
     {
         assert_eq!(run(Kind::Topics, consensus, seed).violations, [], "{consensus:?} {seed}");
     }
-}
-
-#[test]
-fn a_read_of_a_file_outlasts_a_leader_with_a_full_disk() {
-    assert_eq!(run(Kind::Files, Consensus::Paxos, 2).violations, []);
 }
 
 #[test]

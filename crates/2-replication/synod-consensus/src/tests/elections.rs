@@ -169,3 +169,23 @@ fn a_promoted_learner_that_missed_its_promotion_gives_its_vote_whatever_its_time
         }
     });
 }
+
+/// A request from its own leader would show the learner that it has none. Here only its timer can.
+#[test]
+fn a_learner_that_missed_its_promotion_votes_for_the_successor_of_a_dead_leader() {
+    for_each_protocol(|protocol| {
+        // The shortest of the ten timeouts matters. 100 draws miss it with a probability of 0.003 %.
+        for seed in 0..100 {
+            let mut cluster = Cluster::led_by(protocol, seed, &[1, 2], 1);
+            cluster.add_empty_node(3);
+            cluster.change(1, &[MemberChange::AddLearner(NodeId(3))]);
+            cluster.run_ticks(2 * TICKS.heartbeat as usize);
+            cluster.isolated.insert(NodeId(3));
+            cluster.change(1, &[MemberChange::AddVoter(NodeId(3))]);
+            cluster.run_ticks(2 * TICKS.heartbeat as usize);
+            cluster.isolated = [NodeId(1)].into();
+            cluster.run_ticks(6 * TICKS.election as usize);
+            assert_eq!(cluster.status(2).role, Role::Leader, "seed {seed}");
+        }
+    });
+}

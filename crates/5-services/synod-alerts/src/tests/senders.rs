@@ -54,23 +54,28 @@ struct World {
 }
 
 impl World {
+    fn new(size: usize, mut rng: Rng, rules: &[(&str, &str)]) -> World {
+        let nodes = (0..size).map(|n| started(n, &mut rng, NotificationLog::default()));
+        World {
+            nodes: nodes.collect(),
+            rng,
+            faults: None,
+            has_relays: false,
+            ms: 0,
+            settings: settings(rules),
+            leader: None,
+            received: BTreeMap::new(),
+            lost_answers: 0,
+        }
+    }
+
     /// Faults; then all is healed while every disk is full; then all is well.
     fn run(seed: u64, faults: Faults) -> World {
         let rules =
             [("rules/d", "disk full"), ("rules/l", "no leader"), ("rules/m", "member down")];
         let mut rng = Rng::with_seed(seed);
-        let nodes = (0..rng.usize(3..=5)).map(|n| started(n, &mut rng, NotificationLog::default()));
-        let mut world = World {
-            nodes: nodes.collect(),
-            rng,
-            faults: Some(faults),
-            has_relays: seed % 2 == 1,
-            ms: 0,
-            settings: settings(&rules),
-            leader: None,
-            received: BTreeMap::new(),
-            lost_answers: 0,
-        };
+        let mut world = World::new(rng.usize(3..=5), rng, &rules);
+        (world.faults, world.has_relays) = (Some(faults), seed % 2 == 1);
         for _ in 0..60 {
             world.inject_fault(faults);
             (0..world.rng.u32(..150)).for_each(|_| world.step());
@@ -123,10 +128,7 @@ impl World {
         match self.nodes[n].post.take_if(|_| moves) {
             Some(Post::Leaving(_)) if fails && self.faults.is_some() => self.answer(n, false),
             Some(Post::Leaving(message)) => {
-                let alert = &message.body(ClusterId(1), "")["alerts"][0];
-                let key = format!("{}{}", alert["labels"]["alertname"], alert["labels"]["node"]);
-                let received = (alert["status"] == "firing", alert["startsAt"].to_string());
-                self.received.entry(key).or_default().push(received);
+                self.receive(&message);
                 self.nodes[n].post = Some(Post::Taken);
             }
             Some(Post::Taken) => {
@@ -140,6 +142,31 @@ impl World {
             }
             None if self.ask_relay(n) => self.end_round(n),
             None => self.ask(n),
+        }
+    }
+
+    fn receive(&mut self, message: &Notification) {
+        let alert = &message.body(ClusterId(1), "")["alerts"][0];
+        let key = format!("{}{}", alert["labels"]["alertname"], alert["labels"]["node"]);
+        let received = (alert["status"] == "firing", alert["startsAt"].to_string());
+        self.received.entry(key).or_default().push(received);
+    }
+
+    /// Runs a minute of rounds without randomness. Only the notifications of `posting` reach the webhook.
+    fn run_rounds(&mut self, posting: &[usize]) {
+        for _ in 0..60 {
+            self.ms += 1_000;
+            for n in 0..self.nodes.len() {
+                (0..self.nodes.len()).for_each(|_| self.ask(n));
+                self.nodes[n].leader = self.leader_known_to(n);
+                self.end_round(n);
+                if let Some(Post::Leaving(message)) =
+                    self.nodes[n].post.take_if(|_| posting.contains(&n))
+                {
+                    self.receive(&message);
+                    self.answer(n, true);
+                }
+            }
         }
     }
 
@@ -166,7 +193,7 @@ impl World {
         let other = self.nodes[n].asked;
         self.nodes[n].asked += 1;
         if other == n && self.rng.bool() {
-            self.nodes[n].leader = self.leader.filter(|(_, id)| self.reaches(n, id.0 as usize - 1));
+            self.nodes[n].leader = self.leader_known_to(n);
         } else if other != n && self.reaches(n, other) {
             let report = self.nodes[other].alert_manager.report();
             self.nodes[n].round.reports.insert(id(other), report);
@@ -203,6 +230,10 @@ impl World {
                 self.nodes[other].alert_manager.on_notification_log(&log);
             }
         }
+    }
+
+    fn leader_known_to(&self, n: usize) -> Option<(Term, NodeId)> {
+        self.leader.filter(|(_, id)| self.reaches(n, id.0 as usize - 1))
     }
 
     fn reaches(&self, from: usize, to: usize) -> bool {
@@ -271,4 +302,27 @@ fn after_partitions_the_last_word_on_each_alert_is_true() {
     for seed in seeds() {
         World::run(seed, Faults::Partitions);
     }
+}
+
+#[test]
+fn an_alert_is_sent_again_after_a_late_resolved_from_the_other_side_of_a_partition() {
+    let mut world = World::new(3, Rng::with_seed(0), &[("rules/d", "disk full")]);
+    let firing = |world: &World| Vec::from_iter(world.received.values().flatten().map(|one| one.0));
+    (world.leader, world.nodes[2].is_full) = (Some((Term(1), id(0))), true);
+    world.run_rounds(&[0]);
+    // The first sender's `resolved` stays in flight.
+    world.nodes[2].is_full = false;
+    world.run_rounds(&[]);
+    // That node is cut off. The next sender repeats `resolved`, and then the alert fires again.
+    (world.leader, world.nodes[0].side) = (Some((Term(2), id(1))), true);
+    world.run_rounds(&[1]);
+    world.nodes[2].is_full = true;
+    world.run_rounds(&[1]);
+    assert_eq!(firing(&world), [true, false, true]);
+
+    world.run_rounds(&[0, 1]);
+    assert_eq!(firing(&world), [true, false, true, false]);
+    world.nodes[0].side = false;
+    world.run_rounds(&[0, 1]);
+    assert_eq!(firing(&world), [true, false, true, false, true]);
 }
