@@ -46,7 +46,7 @@ fn decompression_stops_at_the_limit() {
 
 #[test]
 fn a_changed_byte_fails_the_checksum_and_never_panics() {
-    let mut rng = Rng::with_seed(1);
+    let mut rng = Rng::with_seed(synod_features::seed(1));
     for compression in Compression::ALL {
         let bytes = BatchEncoder { compression, ..Default::default() }.encode(&sample()[..1]);
         for _ in 0..500 {

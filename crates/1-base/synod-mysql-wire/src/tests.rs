@@ -21,7 +21,7 @@ fn integers_survive_at_every_size_boundary() {
 #[test]
 fn rows_and_parameters_survive_and_are_rejected_when_truncated() {
     let (mut random, bytes, no_long_data) =
-        (fastrand::Rng::with_seed(1), [0xfb; 300], BTreeMap::new());
+        (fastrand::Rng::with_seed(synod_features::seed(1)), [0xfb; 300], BTreeMap::new());
     for count in 1..40 {
         let parameter = |_| {
             let kind = ColumnType(random.choice([1, 2, 3, 5, 8, 12, 246, 253]).unwrap());

@@ -131,7 +131,7 @@ fn a_small_payload_cannot_become_a_huge_value() {
 
 #[test]
 fn whatever_is_accepted_of_changed_bytes_can_be_dumped_and_restored() {
-    let mut rng = fastrand::Rng::with_seed(1);
+    let mut rng = fastrand::Rng::with_seed(synod_features::seed(1));
     for payload in samples().into_iter().map(|(bytes, _)| bytes).chain([unhex(REDIS_8_STREAM)]) {
         for _ in 0..5_000 {
             let mut bytes = payload[..payload.len() - 8].to_vec();

@@ -96,7 +96,7 @@ fn by(id: i64, epoch: i16, base_sequence: i32) -> BatchEncoder {
 
 #[test]
 fn reads_by_offset_and_time_match_a_model_across_crashes_and_deletions() {
-    let (mut rng, mut replica) = (Rng::with_seed(7), Replica::new());
+    let (mut rng, mut replica) = (Rng::with_seed(synod_features::seed(7)), Replica::new());
     let (mut model, mut start) = (Vec::<Record>::new(), 0);
     for _ in 0..400 {
         let end = model.len() as i64;
@@ -208,7 +208,7 @@ fn giving_up_an_abort_marker_keeps_the_next_transaction_readable() {
 
 #[test]
 fn producers_that_follow_no_protocol_break_no_invariant() {
-    let (mut rng, mut appended) = (Rng::with_seed(1), 0);
+    let (mut rng, mut appended) = (Rng::with_seed(synod_features::seed(1)), 0);
     for _ in 0..60 {
         let mut replica = Replica::new();
         for step in 0..60 {

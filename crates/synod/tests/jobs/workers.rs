@@ -262,7 +262,8 @@ fn workers_killed_at_random_change_no_byte() {
     let mut bench = Bench::new(3, cluster.endpoints(), TempDir::new().unwrap());
     bench.text.inputs.truncate(1);
     let undisturbed = bench.count_here();
-    let killed: u32 = (0..seeds).map(|seed| survive(&mut bench, seed, &undisturbed)).sum();
+    let killed: u32 =
+        synod_features::seeds(seeds).map(|seed| survive(&mut bench, seed, &undisturbed)).sum();
     // On a very fast machine some jobs may be over before anybody is killed.
     assert!(u64::from(killed) * 2 >= seeds, "{killed} were killed during {seeds} jobs");
 }

@@ -289,7 +289,7 @@ fn a_long_log_is_adopted_in_bounded_segments() {
 
 #[test]
 fn arbitrary_and_damaged_messages_never_panic_a_replica() {
-    for seed in 0..3000 {
+    for seed in synod_features::seeds(3000) {
         let rng = &mut fastrand::Rng::with_seed(seed);
         let mut host = match seed % 3 {
             0 => Host::acceptor(&[2, 3]),

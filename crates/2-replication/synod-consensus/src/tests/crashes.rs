@@ -29,7 +29,7 @@ fn a_power_cut_of_all_nodes_keeps_everything_that_was_applied() {
 #[test]
 fn bad_networks_and_power_cuts_lose_no_committed_entry() {
     for_each_protocol(|protocol| {
-        for seed in 0..60 {
+        for seed in synod_features::seeds(60) {
             let voters: &[u64] = [&[1, 2, 3][..], &[1, 2, 3, 4, 5], &[1]][seed as usize % 3];
             let mut cluster = Cluster::new(protocol, seed, voters);
             cluster.run_random_steps(1500);
@@ -41,7 +41,7 @@ fn bad_networks_and_power_cuts_lose_no_committed_entry() {
 #[test]
 fn bad_networks_and_power_cuts_do_no_harm_while_members_change() {
     for_each_protocol(|protocol| {
-        for seed in 0..40 {
+        for seed in synod_features::seeds(40) {
             let mut cluster = Cluster::new(protocol, seed, &[1, 2, 3]);
             cluster.run_ticks(30);
             cluster.add_empty_node(4);
@@ -68,7 +68,7 @@ fn bad_networks_and_power_cuts_do_no_harm_while_members_change() {
 #[test]
 fn one_seed_gives_one_trace() {
     for_each_protocol(|protocol| {
-        for seed in 0..5 {
+        for seed in synod_features::seeds(5) {
             let run = || {
                 let mut cluster = Cluster::new(protocol, seed, &[1, 2, 3]);
                 cluster.run_random_steps(2000);

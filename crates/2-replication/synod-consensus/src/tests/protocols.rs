@@ -28,7 +28,7 @@ fn hub_that_is_behind(protocol: ConsensusProtocol, seed: u64) -> Cluster {
 /// The default election timeout is one second.
 #[test]
 fn a_hub_that_is_behind_takes_writes_with_paxos_while_raft_stalls() {
-    for seed in 0..20 {
+    for seed in synod_features::seeds(20) {
         let mut paxos = hub_that_is_behind(Paxos, seed);
         paxos.run_ticks(2 * ELECTION);
         paxos.propose(5, "new").unwrap();

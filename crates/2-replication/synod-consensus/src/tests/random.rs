@@ -28,7 +28,7 @@ fn protocol_changes_are_safe_and_live_under_random_faults() {
 fn run_seeds(protocol: ConsensusProtocol, changes_protocol: bool) {
     let seeds = std::env::var("SYNOD_CONSENSUS_SEEDS").map_or(100, |n| n.parse().unwrap());
     let (mut entries, mut terms, mut epochs) = (0, 0, 0);
-    for seed in 0..seeds {
+    for seed in synod_features::seeds(seeds) {
         let outcome = std::panic::catch_unwind(|| {
             let voters = &[1, 2, 3, 4, 5][..[3, 5, 2, 4][seed as usize % 4]];
             let mut cluster = Cluster::new(protocol, seed, voters);

@@ -134,7 +134,8 @@ impl Both<'_> {
 
 /// Six have each protocol with each size of collections.
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("SYNOD_REDIS_SEEDS").map_or(6, |count| count.parse().unwrap())
+    let count = std::env::var("SYNOD_REDIS_SEEDS").map_or(6, |count| count.parse().unwrap());
+    synod_features::seeds(count)
 }
 
 fn words(line: &str) -> Vec<Bytes> {

@@ -25,7 +25,7 @@ impl Redis {
             let is_required = std::env::var("SYNOD_TEST_REQUIRE_CLIENTS").is_ok_and(|v| v == "1");
             assert!(!is_required, "{missing}");
             // Not by the macro, whose words are hidden when a test passes.
-            std::io::stderr().write_all(format!("not checked: {missing}\n").as_bytes()).unwrap();
+            std::io::stderr().write_all(format!("\n*** SKIPPED: {missing}\n").as_bytes()).unwrap();
             return None;
         }
         let (server, port) = (0..5).find_map(|_| Server::start()).expect("Redis does not start");

@@ -105,7 +105,7 @@ fn compare_with_redis(linked: fn(u64) -> [Partition; 2]) {
     for family in [STRINGS, KEYS, SETS, HASHES, SORTED_SETS, GEO, SORTING] {
         let [partition, mut other] = linked(redis.reset(Protocol::Resp2));
         let mut both = Both { partition, redis: &mut redis };
-        for seed in 0..synod_features::by_tier(2, 3) {
+        for seed in synod_features::seeds(synod_features::by_tier(2, 3)) {
             both.play(family, seed).unwrap();
             // The empty name has no prefix.
             both.run(&words("del "), false).unwrap();
@@ -149,7 +149,7 @@ fn a_large_set_expires_in_steps_and_leaves_nothing_at_either_site() {
 
 #[test]
 fn a_damaged_batch_is_refused_or_merged_and_the_site_keeps_working() {
-    let mut rng = fastrand::Rng::with_seed(1);
+    let mut rng = fastrand::Rng::with_seed(synod_features::seed(1));
     let commands =
         "set s text ex 100,incr n,hset h f 1,hincrby h f 2,zincrby z 1.5 m,sadd e m,del e";
     let mut refused = 0;

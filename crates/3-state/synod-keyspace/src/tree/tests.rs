@@ -41,7 +41,7 @@ fn change(store: &mut Store, model: &mut Vec<Item>, rng: &mut fastrand::Rng, is_
 
 #[test]
 fn a_tree_holds_what_a_vector_holds_through_rollbacks_and_restarts_in_the_middle_of_writing() {
-    for seed in 0..6 {
+    for seed in synod_features::seeds(6) {
         let (mut rng, tree) = (fastrand::Rng::with_seed(seed), Tree(9));
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
         let at = |index: usize| LogStart { index: LogIndex(index as u64), term: Term(1) };

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn group_calls_in_any_order_break_no_invariant() {
-    let (mut rng, mut states) = (Rng::with_seed(1), BTreeSet::new());
+    let (mut rng, mut states) = (Rng::with_seed(synod_features::seed(1)), BTreeSet::new());
     for _ in 0..100 {
         let (mut leader, mut members) = (Leader::default(), [("a".into(), 0), ("b".into(), 0)]);
         for _ in 0..40 {
@@ -74,7 +74,8 @@ fn call_group(leader: &mut Leader, member: &mut (String, i32), rng: &mut Rng) {
 
 #[test]
 fn transaction_calls_in_any_order_break_no_invariant() {
-    let (mut rng, mut leader, mut states) = (Rng::with_seed(1), Leader::default(), BTreeSet::new());
+    let (mut rng, mut leader, mut states) =
+        (Rng::with_seed(synod_features::seed(1)), Leader::default(), BTreeSet::new());
     let (mut current, mut number) = (Producer::NONE, 0);
     for _ in 0..3000 {
         let fenced = Producer { epoch: current.epoch - 1, ..current };

@@ -145,7 +145,7 @@ impl Churn {
 #[test]
 fn nothing_acknowledged_is_lost_however_members_come_and_go() {
     let mut acknowledged = 0;
-    for seed in 0..synod_features::by_tier(5, 20) {
+    for seed in synod_features::seeds(synod_features::by_tier(5, 20)) {
         let mut churn = Churn::new(seed);
         for _ in 0..STEPS {
             churn.step();

@@ -323,7 +323,7 @@ fn a_new_leader_in_the_middle_of_a_transfer_brings_it_to_its_end() {
 #[test]
 fn pieces_and_acknowledgements_that_are_lost_are_sent_again() {
     let (mut world, behind) = with_one_behind_by(12 << 10);
-    let rng = std::cell::RefCell::new(fastrand::Rng::with_seed(4));
+    let rng = std::cell::RefCell::new(fastrand::Rng::with_seed(synod_features::seed(4)));
     world.passes = Some(Box::new(move |_, _, frame| {
         let piece = matches!(frame, Frame::SnapshotChunk { .. } | Frame::SnapshotAck { .. });
         !piece || rng.borrow_mut().u32(..3) > 0

@@ -272,7 +272,7 @@ fn assert_once_each(seed: u64, received: &[(bool, String)]) {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..synod_features::by_tier(5, 40)
+    synod_features::seeds(synod_features::by_tier(5, 40))
 }
 
 #[test]

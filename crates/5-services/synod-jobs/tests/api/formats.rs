@@ -90,7 +90,7 @@ fn naive(framing: &Framing, bytes: &[u8]) -> Vec<(u64, Vec<u8>)> {
 fn every_record_is_read_once_for_every_framing_and_every_split_size() {
     let bench = Bench::new();
     let delimiter = |bytes: &[u8]| Framing::Delimiter(bytes.to_vec());
-    let mut random = fastrand::Rng::with_seed(40);
+    let mut random = fastrand::Rng::with_seed(synod_features::seed(40));
     let random_text = |random: &mut fastrand::Rng, alphabet: &[u8], length: usize| {
         (0..length).map(|_| alphabet[random.usize(..alphabet.len())]).collect::<Vec<u8>>()
     };
@@ -167,7 +167,7 @@ fn records_behind_their_length_and_whole_files_are_read_as_such() {
 #[test]
 fn records_longer_than_a_sampled_place_are_sampled_and_sorted() {
     let bench = Bench::new();
-    let mut random = fastrand::Rng::with_seed(12);
+    let mut random = fastrand::Rng::with_seed(synod_features::seed(12));
     // In most places no record begins; the last one that is looked at lies behind the last beginning.
     for length in [2_049_usize, 5_000, 70_000] {
         let mut records: Vec<Vec<u8>> =

@@ -161,16 +161,16 @@ fn a_compressed_file_of_no_bytes_has_no_records_and_is_warned_of() {
 }
 
 #[test]
-fn a_line_of_a_hundred_megabytes_is_counted_and_sorted() {
-    let bench = Bench::new();
+fn a_line_of_many_megabytes_is_counted_and_sorted() {
+    let (bench, length) = (Bench::new(), synod_features::by_tier(10, 100) << 20);
     let mut text = b"short\n".to_vec();
-    text.extend_from_slice(&vec![b'x'; 100 << 20]);
+    text.extend_from_slice(&vec![b'x'; length]);
     text.extend_from_slice(b"\nshort\n");
     let path = bench.file("in", &text);
     let spec = bench.spec("wordcount", &[&path]);
     run(&spec).unwrap();
     let output = joined(&spec.output);
-    assert_eq!(output.len(), (100 << 20) + "\t1\nshort\t2\n".len());
+    assert_eq!(output.len(), length + "\t1\nshort\t2\n".len());
     let spec = bench.spec("sort", &[&path]);
     run(&spec).unwrap();
     let output = joined(&spec.output);

@@ -188,7 +188,7 @@ fn a_line_break_inside_quotes_does_not_end_the_record() {
 #[test]
 fn records_of_several_lines_are_counted_once_wherever_splits_and_blocks_end() {
     let bench = Bench::new();
-    let mut random = fastrand::Rng::with_seed(32);
+    let mut random = fastrand::Rng::with_seed(synod_features::seed(32));
     let pieces = ["\n", "\r\n", ",", "\"\"", "a", "9,x,9\n"];
     for (rows, max_pieces, splits) in [(60, 6, &[1, 7, 50][..]), (300, 9_000, &[700_001, 1 << 30])]
     {

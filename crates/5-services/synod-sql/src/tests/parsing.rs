@@ -77,7 +77,7 @@ fn long_lists_are_routed_and_deep_nesting_is_left_to_the_server() {
 
 #[test]
 fn damaged_statements_never_panic() {
-    let (catalog, mut random) = (catalog(), fastrand::Rng::with_seed(1));
+    let (catalog, mut random) = (catalog(), fastrand::Rng::with_seed(synod_features::seed(1)));
     let words =
         |(_, sql): (_, &'static str)| sql.split_inclusive([' ', '(', ')', '.', '\'']).collect();
     let statements: Vec<Vec<&str>> = routes().map(words).collect();

@@ -34,7 +34,7 @@ fn arrivals(hosts: &[Host], claims: &mut [Claim]) -> Vec<NodeId> {
 
 #[test]
 fn a_node_that_joins_gets_its_share_and_nothing_else_moves() {
-    let mut rng = fastrand::Rng::with_seed(1);
+    let mut rng = fastrand::Rng::with_seed(synod_features::seed(1));
     for _ in 0..30 {
         let (mut hosts, mut claims) = (Vec::new(), claims(rng.u32(2..9999), rng.u32(40..200)));
         for count in 1..=10 {
@@ -73,7 +73,7 @@ fn loads_follow_weights() {
 
 #[test]
 fn replicas_lie_in_as_many_zones_as_there_are_whatever_was_before() {
-    let mut rng = fastrand::Rng::with_seed(2);
+    let mut rng = fastrand::Rng::with_seed(synod_features::seed(2));
     let mut claims = claims(2, 50);
     for _ in 0..200 {
         let count = rng.u64(1..10);

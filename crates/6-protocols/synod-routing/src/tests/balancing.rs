@@ -116,7 +116,7 @@ fn a_sticky_client_moves_only_if_another_instance_serves_what_its_own_fails() {
 /// Instances fail at random for ten minutes. One page always fails, and some requests never end.
 #[test]
 fn after_any_faults_each_instance_gets_traffic_within_a_bounded_time() {
-    for seed in 0..synod_features::by_tier(15, 60) {
+    for seed in synod_features::seeds(synod_features::by_tier(15, 60)) {
         let (mut backend, mut random) =
             (backend("service = 'web'"), fastrand::Rng::with_seed(seed));
         let (mut faults, mut served) = ([Success; 3], [0; 3]);

@@ -39,7 +39,7 @@ impl Holder {
 #[test]
 fn unexpired_identities_accept_each_other_through_any_rotations_and_old_roots_retire() {
     let mut refusals = 0;
-    for seed in 0..200 {
+    for seed in synod_features::seeds(200) {
         let (mut random, mut roots) = (Rng::with_seed(seed), Roots::default());
         // No holder ever hears from the authority again.
         let mut holders: Vec<Holder> = Vec::new();

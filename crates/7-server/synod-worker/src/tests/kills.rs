@@ -95,9 +95,9 @@ async fn survive(workers: usize, seed: u64) {
 }
 
 async fn survive_seeds(workers: usize) {
-    let seeds: u64 = synod_features::by_tier(4, 20);
-    for first in (0..seeds).step_by(AT_ONCE) {
-        let some = first..seeds.min(first + AT_ONCE as u64);
+    let seeds = synod_features::seeds(synod_features::by_tier(4, 20));
+    for first in seeds.clone().step_by(AT_ONCE) {
+        let some = first..seeds.end.min(first + AT_ONCE as u64);
         futures_util::future::join_all(some.map(|seed| survive(workers, seed))).await;
     }
 }

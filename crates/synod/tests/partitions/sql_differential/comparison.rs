@@ -46,9 +46,12 @@ fn generated_statements_give_the_result_of_one_server_and_few_are_refused() {
     sides.require(Generator::new(&grammar, server, 0).all("schema"));
     let seeds =
         std::env::var("SYNOD_SQL_SEEDS").unwrap_or(synod_features::by_tier("2", "6").into());
-    let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
+    let seeds = match seeds.split_once("..") {
+        Some((first, end)) => first.parse().unwrap()..end.parse().unwrap(),
+        None => synod_features::seeds(seeds.parse().unwrap()),
+    };
     let mut counts = BTreeMap::<_, u32>::new();
-    for seed in first.parse().unwrap()..end.parse().unwrap() {
+    for seed in seeds {
         sides.seed = seed;
         sides.run_seed(Generator::new(&grammar, server, seed), &mut counts);
     }

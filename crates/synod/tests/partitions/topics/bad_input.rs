@@ -64,7 +64,7 @@ fn a_producers_second_batch_does_not_overtake_its_refused_first() {
 fn random_requests_of_every_api_leave_the_node_serving() {
     let (brokers, mut client) = one_node();
     client.create("t", "").unwrap();
-    let (mut rng, mut answered) = (fastrand::Rng::with_seed(1), 0);
+    let (mut rng, mut answered) = (fastrand::Rng::with_seed(synod_features::seed(1)), 0);
     // A fetch may wait.
     for api in APIS.iter().filter(|api| api.key != FetchRequest::KEY) {
         for _ in 0..40 {

@@ -38,7 +38,8 @@ fn crash(engine: FjallEngine) {
 
 #[test]
 fn the_engine_and_its_snapshots_match_a_map_through_compactions_and_restarts() {
-    let (folder, mut rng) = (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(1));
+    let (folder, mut rng) =
+        (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(synod_features::seed(1)));
     let mut model = Contents::new();
     for _ in 0..3 {
         let (engine, mut snapshots) = (open(folder.path(), 4 * MIB), Vec::new());

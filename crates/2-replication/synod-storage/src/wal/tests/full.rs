@@ -22,7 +22,7 @@ fn a_full_disk_refuses_an_append_and_takes_the_same_one_when_there_is_room() {
 
 #[test]
 fn a_refused_append_is_not_there_after_a_restart() {
-    for seed in 0..50 {
+    for seed in synod_features::seeds(50) {
         let disk = VirtualDisk::new(seed);
         let (mut wal, _) = open(&disk, ROOMY).unwrap();
         fill_spare(&mut wal);
@@ -121,7 +121,7 @@ fn a_failed_sync_stops_the_log_for_good() {
 
 #[test]
 fn a_failed_or_torn_write_stops_the_log_and_a_restart_cuts_what_it_left() {
-    for seed in 0..50 {
+    for seed in synod_features::seeds(50) {
         for fault in [DiskFault::WriteError, DiskFault::TornWrite] {
             let disk = VirtualDisk::new(seed);
             let (mut wal, _) = open(&disk, ROOMY).unwrap();

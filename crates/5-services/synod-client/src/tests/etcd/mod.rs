@@ -38,7 +38,7 @@ impl Etcd {
             .spawn();
         let Ok(mut child) = spawned else {
             assert_ne!(std::env::var(REQUIRE_VARIABLE).as_deref(), Ok("1"), "no `{binary}` here");
-            let note = format!("\nSKIPPED: no `{binary}` to test with; set {ETCD_VARIABLE}\n");
+            let note = format!("\n*** SKIPPED: no `{binary}` to test with; set {ETCD_VARIABLE}\n");
             // Written directly, because the test harness hides what is printed.
             std::io::stderr().write_all(note.as_bytes()).expect("stderr can be written");
             return None;

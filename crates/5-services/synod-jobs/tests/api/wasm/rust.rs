@@ -12,7 +12,7 @@ const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/examp
 
 /// Compiles a guest as its name-plate says; `None` where the target is not installed.
 fn compile(bench: &Bench, source: &Path) -> Option<String> {
-    // `.ci/run full` installs a compiler that has the target.
+    // `.ci/install wasm` installs a compiler that has the target.
     let installed = synod_testkit::clients::libraries("wasm32").join("bin/rustc");
     let rustc = if installed.is_file() { &installed } else { Path::new("rustc") };
     let shown = Command::new(rustc).args(["--print", "target-libdir", "--target", TARGET]).output();
