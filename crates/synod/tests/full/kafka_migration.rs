@@ -32,7 +32,7 @@ fn the_guide_moves_records_configs_and_a_group_while_a_node_is_killed() {
         nodes.map(|(address, node)| format!("{address}={}", node.process().id())).collect();
     let run = |function: &str| {
         let mut command = python("confluent_kafka", "kafka-mirror/applications.py")
-            .expect("`.ci/run python` installs confluent-kafka");
+            .expect("`.ci/install kafka` installs confluent-kafka");
         command.arg(function).args(&pids).envs(variables.clone());
         let mut process = Process::start(function, &mut command, synod.cluster.folder());
         assert!(process.wait(5 * TIMEOUT).success(), "{function} failed");

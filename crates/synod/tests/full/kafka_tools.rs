@@ -16,7 +16,7 @@ use synod_testkit::shell::{Network, Shell, page};
 fn each_subcommand_of_kafkas_tools_works_or_is_refused_as_documented() {
     let mut synod = Brokers::start(3, &[]);
     let client = python("confluent_kafka", "kafka-tools/client.py")
-        .expect("`.ci/run python` installs confluent-kafka");
+        .expect("`.ci/install kafka` installs confluent-kafka");
     let variables =
         [("SYNOD", synod.bootstrap()), ("B", format!("--bootstrap-server {}", synod.bootstrap()))];
     let Some((mut shell, _tools)) = shell_with_tools(&variables, &POLLED) else { return };

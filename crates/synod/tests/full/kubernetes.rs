@@ -1,5 +1,5 @@
 //! A real kube-apiserver that stores its objects in a three-node cluster, and keeps them and its
-//! watches when the leader is killed. `.ci/run full` installs kube-apiserver; `curl` is its client.
+//! watches when the leader is killed. `.ci/install etcd` installs kube-apiserver; `curl` is its client.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -78,7 +78,7 @@ struct ApiServer {
 impl ApiServer {
     fn start(cluster: &Cluster, watch_cache: &str) -> ApiServer {
         let program = libraries("kubernetes").join("bin/kube-apiserver");
-        assert!(program.is_file(), "{} is missing: run `.ci/run full`", program.display());
+        assert!(program.is_file(), "{} is missing: run `.ci/install etcd`", program.display());
         let ca = Authority::new("ca", cluster.folder());
         let serving = ca.sign("kube-apiserver", &["127.0.0.1"]);
         let tokens = cluster.folder().join("tokens.csv");

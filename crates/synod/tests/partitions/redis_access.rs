@@ -216,7 +216,7 @@ fn a_node_that_has_missed_that_users_are_asked_for_lets_nobody_in() {
 #[test]
 fn redis_cli_speaks_tls_and_is_who_its_certificate_says() {
     if Command::new("redis-cli").arg("--version").output().is_err() {
-        return leave_out("redis-cli (`.ci/run packages`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        return leave_out("redis-cli (`.ci/install redis`)", "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority", folder.path());

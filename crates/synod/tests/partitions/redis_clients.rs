@@ -8,7 +8,7 @@
 //! With CLIENT `sentinel`, PORT lists the Sentinels. With `caching`, it has a port to read from and one to
 //! write to, and a round does not end while the client's cache is stale.
 //!
-//! The libraries are where `.ci/run packages python clients` puts them. A program that lacks its own is
+//! The libraries are where `.ci/install redis` puts them. A program that lacks its own is
 //! left out aloud, unless SYNOD_TEST_REQUIRE_CLIENTS=1.
 
 use std::fmt::Display;
@@ -35,6 +35,12 @@ const BARE: [Program; 3] = [GoRedis, RedisPy, Ioredis];
 fn the_programs_demand_nothing_that_redis_does_not_do() {
     let Some(redis) = RealRedis::start(&[]) else { return };
     Running::start(&ALL, redis.port(), "plain", "exact").finish();
+}
+
+#[test]
+fn redis_cli_works_on_one_node() {
+    let nodes = Nodes::start(1);
+    Running::start(&[RedisCli], nodes.port(0), "plain", "exact").finish();
 }
 
 #[test]
@@ -166,7 +172,7 @@ impl Running {
         for (program, command) in programs.iter().zip(commands) {
             let name = format!("{program:?}-{client}-{work}");
             let Some(mut command) = command else {
-                let what = format!("{name} (`.ci/run packages python clients`)");
+                let what = format!("{name} (`.ci/install redis`)");
                 leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
                 continue;
             };

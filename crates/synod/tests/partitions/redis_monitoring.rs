@@ -73,7 +73,7 @@ fn slow_commands_are_logged_without_passwords() {
 #[test]
 fn redis_exporter_reports_true_values_and_no_error() {
     if !works("prometheus-redis-exporter", &["-version"]) {
-        return leave_out("redis_exporter (`.ci/run packages`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        return leave_out("redis_exporter (`.ci/install redis`)", "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     let (nodes, ports) = (used_node(), Ports::claim(1));
     let mut command = Command::new("prometheus-redis-exporter");
@@ -106,7 +106,7 @@ fn redis_exporter_reports_true_values_and_no_error() {
 #[test]
 fn redis_cli_stat_prints_true_values() {
     if !works("redis-cli", &["--version"]) {
-        return leave_out("redis-cli (`.ci/run packages`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        return leave_out("redis-cli (`.ci/install redis`)", "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     let (nodes, mut command) = (used_node(), Command::new("redis-cli"));
     // Its output is buffered, so it must print many lines.

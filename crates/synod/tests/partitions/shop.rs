@@ -1,5 +1,5 @@
 //! More attempts to buy than there are items, on three nodes, while nodes are killed and clients give up.
-//! The full tier includes this file, and runs it at ten thousand items.
+//! `full/orders.rs` includes this file, and runs it at ten thousand items.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};

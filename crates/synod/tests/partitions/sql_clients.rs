@@ -102,7 +102,7 @@ fn check_with(name: &str, command: Option<Command>, more_rules: &[&str]) -> Opti
 }
 
 fn skip(name: &str) {
-    leave_out(&format!("{name} (`.ci/run packages python clients`)"), "SYNOD_TEST_REQUIRE_CLIENTS");
+    leave_out(&format!("{name} (`.ci/install sql`)"), "SYNOD_TEST_REQUIRE_CLIENTS");
 }
 
 /// Runs these `synod sql` commands and enables authentication.

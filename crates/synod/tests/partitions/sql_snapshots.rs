@@ -109,7 +109,7 @@ fn check_consistent_reads(client: &mut Client) {
 
 fn check_dumps(deployment: &Deployment) {
     if !works("mysqldump", &["--version"]) {
-        return leave_out("mysqldump (`.ci/run packages`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        return leave_out("mysqldump (`.ci/install sql`)", "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     let (host, port) = deployment.routers.addresses[0].split_once(':').unwrap();
     for _ in 0..DUMPS {

@@ -1,4 +1,4 @@
-//! Task queues with partitions. The simulator covers their faults, and the full tier older versions.
+//! Task queues with partitions. The simulator covers their faults, and `full/upgrade` older versions.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -79,26 +79,21 @@ fn free_address() -> String {
 }
 
 #[test]
-fn the_help_of_every_command_has_an_example() {
+fn all_commands_have_an_example_and_refuse_an_unknown_flag() {
     let folder = TempDir::new().unwrap();
     for command in commands() {
         let help = help(&command, folder.path());
         let (_, examples) = help.split_once("Example").expect(&help);
         let example = ["synod".to_owned(), command.join(" ")].join(" ");
         assert!(examples.contains(&example), "{command:?}: {help}");
-    }
-    let help = help(&[], folder.path());
-    assert!(help.contains("Exit codes: 0 success, 1 failure, 2 usage error; 130"), "{help}");
-}
 
-#[test]
-fn an_unknown_flag_is_wrong_use_in_every_command() {
-    for command in commands() {
         let mut arguments: Vec<&str> = command.iter().map(String::as_str).collect();
         arguments.push("--no-such-flag");
         let stderr = refused(&arguments, 2);
         assert!(stderr.contains("--help"), "{stderr}");
     }
+    let help = help(&[], folder.path());
+    assert!(help.contains("Exit codes: 0 success, 1 failure, 2 usage error; 130"), "{help}");
     let stderr = refused(&["etcd", "-enable-v2"], 2);
     assert!(stderr.contains("--enable-v2"), "{stderr}");
 }

@@ -1,7 +1,7 @@
 //! Clients of etcd for programs in Go, Java, Node and Python: over TLS, as a user that may touch its own
 //! keys alone. What each of them must be able to do is in its program, in `clients/`.
 //!
-//! Their libraries lie in the target folder, where `.ci/run python clients` puts them. Without them a test
+//! Their libraries lie in the target folder, where `.ci/install etcd` puts them. Without them a test
 //! says so and passes, unless SYNOD_TEST_REQUIRE_CLIENTS=1 (as in `.ci/run`).
 
 use std::process::{Command, Stdio};
@@ -54,7 +54,7 @@ fn all_holds(language: &str, has_library: bool, mut program: Command) {
     let mut tool = Command::new(program.get_program());
     let tool = tool.arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     if tool.is_err() || !has_library {
-        let what = format!("etcd's client for {language} (`.ci/run packages python clients`)");
+        let what = format!("etcd's client for {language} (`.ci/install etcd`)");
         return leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     let folder = TempDir::new().unwrap();

@@ -1,6 +1,6 @@
 //! `kill -9` under load, on the real binary: of the leader, of all nodes, of a follower, in turns.
 //!
-//! SYNOD_KILL_CYCLES says how often (3, or 9 in the full tier; 50 by hand or by night, best with a release
+//! SYNOD_KILL_CYCLES says how often (3, or 9 in the area `core`; 50 by hand or by night, best with a release
 //! binary in SYNOD_BIN: a start reads the whole history, which a debug binary does slowly). In every
 //! cycle writes must resume within the promised time; SYNOD_KILL_LENIENT=1 only says so if they did not,
 //! for a machine that is too slow or too busy for any promise about time.

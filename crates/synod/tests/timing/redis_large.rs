@@ -32,7 +32,7 @@ fn a_client_of_a_follower_waits_for_a_script_that_outlasts_the_request_timeout()
 fn celery_passes_an_argument_of_12_mib_and_a_result_of_24() {
     let _exclusive = crate::exclusive();
     let Some(mut command) = python("celery", "python/celery_tasks.py") else {
-        return leave_out("Celery (`.ci/run python`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        return leave_out("Celery (`.ci/install redis`)", "SYNOD_TEST_REQUIRE_CLIENTS");
     };
     let nodes = Nodes::start(1);
     let stop = nodes.folder().join("stop");

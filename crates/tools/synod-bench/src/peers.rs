@@ -73,22 +73,22 @@ pub fn redis_server() -> (&'static str, PathBuf) {
     valkey().map_or_else(|| ("redis", "redis-server".into()), |program| ("valkey", program))
 }
 
-/// Prefers that of `.ci/run full-clients`, which is newer than Debian's.
+/// Prefers that of `.ci/install bench`, which is newer than Debian's.
 pub fn nginx() -> PathBuf {
     client("nginx/sbin/nginx").unwrap_or_else(|| "nginx".into())
 }
 
-/// Prefers that of `.ci/run full-clients`, which is newer than Debian's.
+/// Prefers that of `.ci/install bench`, which is newer than Debian's.
 pub fn etcd() -> Option<PathBuf> {
     client("etcd/bin/etcd").or_else(|| installed("etcd"))
 }
 
-/// SeaweedFS, from `.ci/run full-clients`.
+/// SeaweedFS, from `.ci/install bench`.
 pub fn weed() -> PathBuf {
     target().join("clients/seaweedfs/bin/weed")
 }
 
-/// The Python of `.ci/run python`.
+/// The Python of `.ci/install bench`.
 pub fn python() -> PathBuf {
     target().join("python/bin/python")
 }

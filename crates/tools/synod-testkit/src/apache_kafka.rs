@@ -1,4 +1,4 @@
-//! A real Apache Kafka broker and Kafka's command-line tools, which `.ci/run full-clients` installs.
+//! A real Apache Kafka broker and Kafka's command-line tools, which `.ci/install kafka` installs.
 
 use std::fs;
 use std::process::Command;
@@ -61,7 +61,7 @@ impl ApacheKafka {
 /// A JVM that starts quickly, with the jars of this client directory. Add a class or a source file.
 pub fn java(directory: &str) -> Command {
     let jars = libraries(directory);
-    assert!(jars.is_dir(), "{} is missing: run `.ci/run full-clients`", jars.display());
+    assert!(jars.is_dir(), "{} is missing: run `.ci/install AREA`", jars.display());
     let mut command = Command::new("java");
     command.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"]);
     command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"]).arg(jars.join("*"));

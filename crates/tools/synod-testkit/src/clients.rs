@@ -1,5 +1,6 @@
-//! Test programs in Go, Java, Node and Python, and the libraries that `.ci/run clients` installs for them.
+//! Test programs in Go, Java, Node and Python, and the libraries that `.ci/install AREA` installs for them.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -19,7 +20,7 @@ pub fn program(path: &str) -> PathBuf {
 pub fn xds_client(folder: &Path) -> Option<Command> {
     let go = libraries("go");
     if !go.join("pkg/mod/github.com/envoyproxy").exists() {
-        leave_out("grpc-go over xDS (`.ci/run packages clients`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        leave_out("grpc-go over xDS (`.ci/install services`)", "SYNOD_TEST_REQUIRE_CLIENTS");
         return None;
     }
     let (mut build, built) = (Command::new(go.join("bin/go")), folder.join("xds-go"));
@@ -35,6 +36,9 @@ pub fn build_go(module: &str, name: &str) -> Option<PathBuf> {
     let folder = libraries("go");
     folder.join("pkg/mod/cache/download").join(module).join("@v").exists().then(|| {
         let built = target_dir().join("tmp").join(name);
+        // Go rewrites the program only if it is outdated, so only for the first test that gets the lock.
+        let lock = File::create(folder.join(format!("{name}.lock"))).unwrap();
+        lock.lock().unwrap();
         let mut go = Command::new(folder.join("bin/go"));
         go.env("GOPATH", &folder).envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
         go.current_dir(program(name)).args(["build", "-buildvcs=false", "-o"]).arg(&built);
@@ -73,7 +77,7 @@ pub fn works(program: &str, arguments: &[&str]) -> bool {
 /// Reports a missing client as skipped, which fails in CI.
 pub fn required<T>(name: &str, found: Option<T>) -> Option<T> {
     if found.is_none() {
-        let what = format!("{name} (`.ci/run packages python clients`)");
+        let what = format!("{name} (`.ci/install AREA`)");
         leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     found

@@ -15,6 +15,7 @@ pub mod etcdctl;
 pub mod greeting;
 pub mod http;
 pub mod kafka;
+pub mod kafka_connection;
 pub mod load;
 pub mod mount;
 pub mod parts;
@@ -154,8 +155,8 @@ pub fn leave_out(what: &str, variable: &str) {
     print_uncaptured(&format!("SKIPPED: {what}"));
 }
 
-/// Only detects a hang. Beside seven other tests on two cores, a process may get a tenth of a core.
-pub const TIMEOUT: Duration = Duration::from_secs(180);
+/// How long a test waits for any one event.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);

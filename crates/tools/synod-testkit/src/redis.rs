@@ -123,7 +123,7 @@ impl RealRedis {
     /// Starts one with these further arguments. Where there is none, the test is left out.
     pub fn start(arguments: &[&str]) -> Option<RealRedis> {
         if Command::new("redis-server").arg("--version").output().is_err() {
-            leave_out("redis-server (`.ci/run packages`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+            leave_out("redis-server (`.ci/install redis`)", "SYNOD_TEST_REQUIRE_CLIENTS");
             return None;
         }
         let (ports, folder) = (Ports::claim(1), TempDir::new().expect("a folder can be made"));

@@ -22,7 +22,10 @@ impl S3 {
     pub fn start(folder: &Path) -> Option<S3> {
         let python = std::env::var("SYNOD_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
         let mut look = Command::new(&python);
-        look.args(["-c", "import moto.server"]).stdout(Stdio::null()).stderr(Stdio::null());
+        // Importing it would take as long as starting it.
+        let find =
+            "import importlib.util as u; assert u.find_spec('moto') and u.find_spec('flask_cors')";
+        look.args(["-c", find]).stdout(Stdio::null()).stderr(Stdio::null());
         if !look.status().is_ok_and(|status| status.success()) {
             let what = format!("jobs over objects: `{python}` cannot run moto.server");
             leave_out(&what, "SYNOD_TEST_REQUIRE_MOTO");

@@ -5,7 +5,7 @@
 //! ignored, because column widths depend on the values. A command continues after a backslash, and
 //! from `<<EOF` to `EOF`.
 //!
-//! Each shell has its own PID namespace, so no process outlives it.
+//! `Shell::start` gives a shell its own PID namespace, so no process outlives it.
 
 use std::fs;
 use std::io::Write;
@@ -66,25 +66,33 @@ impl Shell {
             leave_out("the documented commands: no namespaces", "SYNOD_TEST_REQUIRE_NET");
             return None;
         };
+        Some(Shell::spawn(unshare(flags, &format!("{setup} && exec bash -s")), polled))
+    }
+
+    /// A shell that works on any machine. Its commands must leave no process in the background.
+    pub fn without_namespaces(polled: &'static [&'static str]) -> Shell {
+        Shell::spawn(Command::new("bash"), polled)
+    }
+
+    fn spawn(mut bash: Command, polled: &'static [&'static str]) -> Shell {
         let directory = TempDir::new().unwrap();
         let debug = directory.path().join("target/debug");
         fs::create_dir_all(&debug).unwrap();
         symlink(binary().canonicalize().unwrap(), debug.join("synod")).unwrap();
 
-        let mut bash = unshare(flags, &format!("{setup} && exec bash -s"));
         bash.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
         bash.env("HOME", directory.path()).env("TMPDIR", directory.path());
         // Makes redis-cli format its replies as it does in a terminal.
         bash.env("FAKETTY", "1");
         let child = bash.current_dir(directory.path()).stdin(Stdio::piped()).spawn().unwrap();
-        Some(Shell {
+        Shell {
             timeout: TIMEOUT,
             retry_delay: Duration::ZERO,
             polled,
             child,
             commands_run: 0,
             directory,
-        })
+        }
     }
 
     /// Its home, and its first working directory.
@@ -99,9 +107,18 @@ impl Shell {
 
     /// Runs the commands of all `console` blocks.
     pub fn follow(&mut self, markdown: &str) {
+        self.follow_if(markdown, has_client_for);
+    }
+
+    /// Runs those that need no third-party client.
+    pub fn follow_without_clients(&mut self, markdown: &str) {
+        self.follow_if(markdown, |command| client_of(command).is_none());
+    }
+
+    fn follow_if(&mut self, markdown: &str, is_wanted: fn(&str) -> bool) {
         let steps = steps(markdown);
         assert!(!steps.is_empty(), "the page has no console block");
-        for step in steps.iter().filter(|step| has_client_for(&step.command)) {
+        for step in steps.iter().filter(|step| is_wanted(&step.command)) {
             self.check(step);
         }
     }
@@ -188,14 +205,17 @@ fn is_incomplete(command: &str) -> bool {
 
 /// False if the command needs a third-party client that is not installed.
 fn has_client_for(command: &str) -> bool {
-    let mut words = command.split_whitespace();
-    let Some(client) = words.find(|word| CLIENTS.contains(word)) else { return true };
+    let Some(client) = client_of(command) else { return true };
     let path = std::env::var_os("PATH").unwrap();
     let is_installed = std::env::split_paths(&path).any(|entry| entry.join(client).is_file());
     if !is_installed {
         leave_out(&format!("`{command}`: {client} is not installed"), "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     is_installed
+}
+
+fn client_of(command: &str) -> Option<&str> {
+    command.split_whitespace().find(|word| CLIENTS.contains(word))
 }
 
 /// Whether the lines of an output are the documented ones.

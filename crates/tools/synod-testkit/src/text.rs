@@ -1,7 +1,7 @@
 //! Real text to count words in: the sources that cargo has downloaded. And the naive count, with which
 //! what a job has counted is compared.
 //!
-//! SYNOD_WORDCOUNT_MB says how much text (20 if it is not set; `.ci/run full` asks for 100, with a
+//! SYNOD_WORDCOUNT_MB says how much text (20 if it is not set; `.ci/run bench` asks for 100, with a
 //! release binary in SYNOD_BIN).
 
 use std::collections::HashMap;

@@ -5,8 +5,8 @@ use anyhow::Result;
 use crate::step::{cargo, root, run};
 use crate::tidy;
 
-/// `--all-targets` omits the test binary `full`, which plain `cargo test` does not build.
-const LINTED: [&str; 2] = ["--all-targets", "--test=full"];
+/// `--all-targets` omits the test binaries that plain `cargo test` does not build.
+const LINTED: [&str; 2] = ["--all-targets", "--test=*"];
 
 /// What to check.
 #[derive(clap::Args)]
@@ -22,10 +22,11 @@ pub fn check(arguments: &Arguments) -> Result<()> {
     run("format", &mut cargo(&["fmt", "--all", "--check"]))?;
     tidy::tidy(&root())?;
     for targets in LINTED {
-        run("lints", &mut cargo(&["clippy", targets, "--", "-D", "warnings"]))?;
+        run("lints", &mut cargo(&["clippy", "--workspace", targets, "--", "-D", "warnings"]))?;
     }
     if !arguments.quick {
-        run("tests", &mut cargo(&["test", "--workspace"]))?;
+        run("cargo test", &mut cargo(&["test"]))?;
+        run("the gate's tests", &mut cargo(&["xtask", "test", "gate"]))?;
     }
     println!("xtask: check passed");
     Ok(())
@@ -34,7 +35,7 @@ pub fn check(arguments: &Arguments) -> Result<()> {
 /// Applies the automatic fixes of clippy and rustfmt.
 pub fn fix() -> Result<()> {
     for targets in LINTED {
-        let lints = ["clippy", "--fix", "--allow-dirty", "--allow-staged", targets];
+        let lints = ["clippy", "--workspace", "--fix", "--allow-dirty", "--allow-staged", targets];
         run("lint suggestions", &mut cargo(&lints))?;
     }
     run("format", &mut cargo(&["fmt", "--all"]))

@@ -21,9 +21,9 @@ pub struct Forwarded {
     arguments: Vec<OsString>,
 }
 
-/// The simulator, in the profile of the tests. The full tier has enough seeds to repay an optimized build.
-pub fn sim(forwarded: &Forwarded) -> Result<()> {
-    if std::env::var_os("SYNOD_TEST_FULL").is_some_and(|value| value == "1") {
+/// The simulator, in the profile of the tests or optimized.
+pub fn sim(forwarded: &Forwarded, is_optimized: bool) -> Result<()> {
+    if is_optimized {
         run("optimized simulator", &mut cargo(&BUILD_OPTIMIZED_SIM))?;
         return exec(OPTIMIZED_SIM, &[], forwarded);
     }

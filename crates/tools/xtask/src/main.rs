@@ -12,6 +12,7 @@ mod launch;
 mod package;
 mod planted;
 mod step;
+mod test;
 mod tidy;
 
 /// Commands for developers of Synod.
@@ -22,6 +23,7 @@ mod tidy;
     after_help = "Examples:\n  \
         cargo xtask check                      format, project rules, lints and tests\n  \
         cargo xtask check --quick              the same without the tests\n  \
+        cargo xtask test kafka                 the tests of one area, with a new seed\n  \
         cargo xtask sim --seeds 200            simulate 200 clusters under faults\n  \
         cargo xtask planted --only vote        the planted bugs with this in their name\n  \
         cargo xtask bench redis                benchmark beside redis-server"
@@ -52,9 +54,14 @@ enum Command {
         planted: bool,
         #[arg(long, requires = "planted")]
         only: Option<String>,
+        /// Twice as fast, with the same traces, after a build of its own. Must come first.
+        #[arg(long)]
+        optimized: bool,
         #[command(flatten)]
         arguments: launch::Forwarded,
     },
+    /// Run the tests of the gate or of an area in one queue, and record their times.
+    Test(test::Arguments),
     /// Check the project rules that rustfmt and clippy do not know.
     Tidy,
 }
@@ -69,7 +76,8 @@ fn main() -> ExitCode {
             planted::planted(only.as_deref())
         }
         Command::RedisSuite(arguments) => launch::redis_suite(&arguments),
-        Command::Sim { arguments, .. } => launch::sim(&arguments),
+        Command::Sim { arguments, optimized, .. } => launch::sim(&arguments, optimized),
+        Command::Test(arguments) => test::test(&arguments),
         Command::Tidy => tidy::tidy(&step::root()),
     };
     match result {

@@ -40,7 +40,7 @@ pub fn target() -> PathBuf {
 
 /// Builds these binaries with the features of the whole workspace, as `cargo test` does.
 pub fn build(binaries: &[&str]) -> Result<()> {
-    let mut build = cargo(&["build"]);
+    let mut build = cargo(&["build", "--workspace"]);
     build.args(binaries.iter().map(|name| format!("--bin={name}")));
     if !build.status().context("cannot run cargo")?.success() {
         bail!("cannot build {}; see the errors above", binaries.join(" and "));

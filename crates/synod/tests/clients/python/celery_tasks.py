@@ -12,7 +12,7 @@ import threading
 from celery import Celery, chord
 
 PORT, CLIENT, WORK, STOP = sys.argv[1:]
-PATIENCE = 170
+PATIENCE = 50
 
 app = Celery("tasks", broker=f"redis://127.0.0.1:{PORT}/1", backend=f"redis://127.0.0.1:{PORT}/2")
 # A lost connection is to be seen, not mended.

@@ -144,7 +144,7 @@ impl Program {
             Program::Streams => java("kafka-java/WordCount.java", folder),
         };
         if command.is_none() {
-            let what = format!("{self:?} (`.ci/run packages python clients`)");
+            let what = format!("{self:?} (`.ci/install kafka`)");
             leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
         }
         command

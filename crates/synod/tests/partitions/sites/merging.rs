@@ -61,7 +61,7 @@ fn run_on_chain(program: &str, partitions: usize, names: &[&str]) {
 fn redis_py(program: &str) -> Option<Command> {
     let command = python("redis", program);
     if command.is_none() {
-        leave_out("sites with redis-py (`.ci/run python`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        leave_out("sites with redis-py (`.ci/install sites`)", "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     command
 }

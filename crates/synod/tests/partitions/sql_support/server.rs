@@ -35,8 +35,7 @@ impl Server {
     pub fn start_with(options: &[&str]) -> Option<Server> {
         static TEMPLATE: LazyLock<Option<PathBuf>> = LazyLock::new(template);
         let Some(template) = &*TEMPLATE else {
-            let step = if is_mysql() { "full-clients" } else { "packages" };
-            let what = format!("{} (`.ci/run {step}`)", program().display());
+            let what = format!("{} (`.ci/install sql`)", program().display());
             leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
             return None;
         };

@@ -78,7 +78,7 @@ fn prometheus_finds_scrapes_and_forgets_targets_both_ways() {
 
 fn all_holds(language: &str, has_library: bool, mut program: Command) {
     if !has_library {
-        let what = format!("Consul's client for {language} (`.ci/run packages python clients`)");
+        let what = format!("Consul's client for {language} (`.ci/install services`)");
         return leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
     }
     let (cluster, [agent]) = start();

@@ -38,7 +38,7 @@ fn python_client() -> Option<Command> {
     let name = std::env::var("SYNOD_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let import = Command::new(&name).args(["-c", "import grpc"]).stderr(Stdio::null()).status();
     if !import.is_ok_and(|status| status.success()) {
-        leave_out("grpcio over xDS (`.ci/run python`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+        leave_out("grpcio over xDS (`.ci/install services`)", "SYNOD_TEST_REQUIRE_CLIENTS");
         return None;
     }
     let mut python = Command::new(name);

@@ -1,13 +1,10 @@
 //! A released node with authentication: its S3 key, and what `released/kafka_admin.py` stored.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ring::{digest, hmac, pbkdf2};
+use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::messages::*;
-use synod_kafka_wire::{ErrorCode, Request, decode_response, encode_request};
-use synod_testkit::{TIMEOUT, wait_for};
+use synod_testkit::kafka_connection::Connection;
 
 use super::nodes::Nodes;
 use super::replay::check_reads;
@@ -22,36 +19,34 @@ pub fn credentials_and_kafka_settings_still_apply(release: Release) {
         ("SCRAM-SHA-256", pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256),
         ("SCRAM-SHA-512", pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512),
     ] {
-        let mut ann = Connection::open(&address.kafka, mechanism);
+        let mut ann = SaslClient::open(&address.kafka, mechanism);
         ann.log_in_as_ann(derivation, mac);
         assert_eq!(ann.topics(), ["shop-orders"], "the ACL allows only the prefix `shop-`");
     }
 
-    let mut root = Connection::open(&address.kafka, "PLAIN");
+    let mut root = SaslClient::open(&address.kafka, "PLAIN");
     root.authenticate("\0root\0secret".into());
     assert_eq!(root.topics(), ["salaries", "shop-orders"]);
 
-    let quota = root.call(&DescribeClientQuotasRequest::default()).entries.remove(0);
+    let quota = root.0.call(&DescribeClientQuotasRequest::default()).entries.remove(0);
     assert_eq!(quota.entity[0].name.as_deref(), Some("ann"));
     assert_eq!(quota.values[0].key, "producer_byte_rate");
     assert_eq!(quota.values[0].value_bits.cast_unsigned(), 1e6_f64.to_bits());
 
     let (name, keys) = ("billing".into(), Some(vec!["consumer.session.timeout.ms".into()]));
     let resources = vec![DescribeConfigsResource { resource_type: GROUP_RESOURCE, name, keys }];
-    let described = root.call(&DescribeConfigsRequest { resources, ..Default::default() });
+    let described = root.0.call(&DescribeConfigsRequest { resources, ..Default::default() });
     assert_eq!(described.resources[0].configs[0].value, "50000");
 }
 
-struct Connection(TcpStream);
+struct SaslClient(Connection);
 
-impl Connection {
-    fn open(address: &str, mechanism: &str) -> Connection {
-        let stream = wait_for("the Kafka port", TIMEOUT, || TcpStream::connect(address).ok());
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let mut connection = Connection(stream);
+impl SaslClient {
+    fn open(address: &str, mechanism: &str) -> SaslClient {
+        let mut connection = Connection::open(address);
         let reply = connection.call(&SaslHandshakeRequest { mechanism: mechanism.into() });
         assert_eq!(reply.error, ErrorCode::NONE);
-        connection
+        SaslClient(connection)
     }
 
     /// The client's side of SCRAM (RFC 5802).
@@ -79,24 +74,15 @@ impl Connection {
     }
 
     fn authenticate(&mut self, message: String) -> String {
-        let reply = self.call(&SaslAuthenticateRequest { auth_bytes: message.into() });
+        let reply = self.0.call(&SaslAuthenticateRequest { auth_bytes: message.into() });
         assert_eq!(reply.error, ErrorCode::NONE, "{:?}", reply.error_message);
         String::from_utf8(reply.auth_bytes.to_vec()).unwrap()
     }
 
     fn topics(&mut self) -> Vec<String> {
-        let topics = self.call(&MetadataRequest::default()).topics;
+        let topics = self.0.call(&MetadataRequest::default()).topics;
         let mut names = Vec::from_iter(topics.into_iter().map(|topic| topic.name));
         names.sort();
         names
-    }
-
-    fn call<R: Request>(&mut self, request: &R) -> R::Response {
-        let (request, mut length) = (encode_request(request, R::API.max_version, 1), [0; 4]);
-        self.0.write_all(&[&(request.len() as u32).to_be_bytes(), &request[..]].concat()).unwrap();
-        self.0.read_exact(&mut length).unwrap();
-        let mut response = vec![0; u32::from_be_bytes(length) as usize];
-        self.0.read_exact(&mut response).unwrap();
-        decode_response::<R>(response.into(), R::API.max_version).unwrap()
     }
 }

@@ -43,7 +43,7 @@ pub fn run(options: &CoordinationOptions, synod: &Path, work: &WorkDir) -> Resul
     let etcd = crate::peers::etcd();
     let peer = etcd.as_ref().and_then(|_| Peer::build(work));
     if peer.is_none() {
-        println!("bench: without an etcd, Go and its packages (`.ci/run clients`): Synod alone");
+        println!("bench: without an etcd, Go and its packages (`.ci/install bench`): Synod alone");
     }
     let mut table = Table::new(1, &["work", "synod", "other", "ratio", "target"]);
     let mut figures = Vec::new();

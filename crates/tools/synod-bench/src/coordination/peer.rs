@@ -12,7 +12,7 @@ use crate::work_dir::{WorkDir, root, target};
 pub struct Peer(PathBuf);
 
 impl Peer {
-    /// Builds it with the packages that `.ci/run clients` has fetched; `None` if they are not there.
+    /// Builds it with the packages that `.ci/install bench` has fetched; `None` if they are not there.
     pub fn build(work: &WorkDir) -> Option<Peer> {
         let clients = target().join("clients/go");
         let program = work.fresh("go").ok()?.join("recipes");

@@ -58,7 +58,7 @@ enum Part {
 
 /// Why SeaweedFS cannot run here.
 pub fn missing_prerequisite(options: &FileOptions) -> Option<String> {
-    let why = format!("{} is missing: run `.ci/run full-clients`", options.weed.display());
+    let why = format!("{} is missing: run `.ci/install bench`", options.weed.display());
     (!options.weed.is_file()).then_some(why)
 }
 

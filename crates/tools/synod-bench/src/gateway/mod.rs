@@ -41,7 +41,7 @@ pub fn missing_prerequisite() -> Option<String> {
     }
     let programs = ["nginx", "haproxy", "wrk", "h2load", "nghttpd", "taskset"];
     let missing = programs.into_iter().find(|name| installed(name).is_none())?;
-    Some(format!("{missing} is not on the PATH; run `.ci/run packages`"))
+    Some(format!("{missing} is not on the PATH; run `.ci/install bench`"))
 }
 
 /// Measures, prints a table for each load, and returns the figures.

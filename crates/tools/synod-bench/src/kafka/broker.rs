@@ -87,7 +87,7 @@ impl Broker {
     }
 }
 
-/// Where `.ci/run full-clients` installs what `pom.xml` lists.
+/// Where `.ci/install bench` installs what `pom.xml` lists.
 pub fn kafka_jars() -> PathBuf {
     target().join("clients/kafka")
 }

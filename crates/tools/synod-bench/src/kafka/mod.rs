@@ -100,11 +100,11 @@ fn seconds(text: &str) -> Result<f64, &'static str> {
 /// Why these options cannot be measured here, if so.
 pub fn missing_prerequisite(options: &KafkaOptions) -> Option<&'static str> {
     if !target().join("clients/go/pkg/mod/github.com/twmb").exists() {
-        return Some("franz-go is not installed: run `.ci/run packages clients`");
+        return Some("franz-go is not installed: run `.ci/install bench`");
     }
     let needs_kafka = options.parts.contains(&Part::Speed) && options.only != [System::Synod];
     (needs_kafka && !broker::kafka_jars().join("filled-by").exists())
-        .then_some("Kafka is not installed: run `.ci/run full-clients`, or use `--only synod`")
+        .then_some("Kafka is not installed: run `.ci/install bench`, or use `--only synod`")
 }
 
 /// Measures, prints tables, and returns the figures.

@@ -52,7 +52,7 @@ enum Part {
     Events,
     /// Orders with stock, an event, a task and a request ID.
     Orders,
-    /// The same orders in MariaDB, with a relay to Kafka. Needs `.ci/run packages python full-clients`.
+    /// The same orders in MariaDB, with a relay to Kafka. Needs `.ci/install bench`.
     Mariadb,
 }
 

@@ -86,7 +86,7 @@ const RUNNER_PORTS: u16 = 32;
 /// Which source, which units, against whom.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  \
-    .ci/run redis-source                                  once: Debian's source of Redis\n  \
+    .ci/install redis                                     once: Debian's source of Redis\n  \
     cargo xtask redis-suite --source target/redis-7.0.15  all core units\n  \
     cargo xtask redis-suite --source target/redis-7.0.15 --unit type/zset --nodes 3")]
 pub struct Arguments {

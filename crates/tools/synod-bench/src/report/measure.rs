@@ -35,7 +35,7 @@ pub fn section(
     for peer in section.peers.iter().map(|peer| peer.name()) {
         ensure!(
             setup.peers.iter().any(|(name, _)| name == peer),
-            "{peer} is not installed: run `.ci/run packages python clients full-clients`"
+            "{peer} is not installed: run `.ci/install bench`"
         );
     }
     let data = work.fresh("data")?;

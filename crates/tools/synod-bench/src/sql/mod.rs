@@ -89,5 +89,5 @@ fn program(name: &str) -> Result<PathBuf> {
     // On Debian, only root has the servers' directory in its PATH.
     let server = Some(Path::new("/usr/sbin").join(name)).filter(|path| path.is_file());
     let found = installed(name).or(server);
-    found.with_context(|| format!("{name} is not installed: run `.ci/run packages`"))
+    found.with_context(|| format!("{name} is not installed: run `.ci/install bench`"))
 }

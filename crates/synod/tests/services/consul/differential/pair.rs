@@ -36,7 +36,7 @@ impl Pair {
     /// `None` if the test must be skipped.
     pub fn start() -> Option<Pair> {
         if !program().is_file() {
-            leave_out("a real Consul (`.ci/run clients`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+            leave_out("a real Consul (`.ci/install services`)", "SYNOD_TEST_REQUIRE_CLIENTS");
             return None;
         }
         let (cluster, [agent]) = start_with(&["--datacenter", DATACENTER]);

@@ -1,4 +1,4 @@
-//! The measurements that simulate many minutes. The gate leaves them to `.ci/run full`.
+//! The measurements that simulate many minutes. The gate leaves them to `.ci/run core`.
 
 use synod_base::ConsensusProtocol::{self, Raft};
 use synod_node::Tuning;

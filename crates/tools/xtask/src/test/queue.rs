@@ -1,0 +1,121 @@
+//! One queue for the tests of all binaries.
+//!
+//! Each test has a process of its own, so its CPU time includes the servers and clients that it started.
+
+use std::io::{Read, Seek};
+use std::process::Stdio;
+use std::sync::Mutex;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use wait4::Wait4;
+
+use super::listing::Test;
+use super::tiers::{Assignment, Tier};
+use crate::step::program;
+
+pub(super) struct Outcome {
+    pub id: String,
+    pub has_passed: bool,
+    pub elapsed: Duration,
+    pub cpu_time: Duration,
+    /// Its stdout and stderr.
+    pub output: String,
+}
+
+type Environment<'a> = &'a [(&'a str, String)];
+
+/// Runs all tests, also after a failure.
+pub(super) fn run(
+    assignments: &[Assignment],
+    environment: Environment,
+    on_outcome: &(dyn Fn(&Outcome) + Sync),
+) -> Result<Vec<Outcome>> {
+    let (exclusive, mut shared): (Vec<_>, Vec<_>) =
+        assignments.iter().partition(|one| one.is_exclusive);
+    // Long tests start first, and unit tests keep the cores busy while the last of them end.
+    shared.sort_by_key(|one| (one.tier != Tier::Area, !one.test.suite.contains('/')));
+    let is_area = shared.iter().any(|one| one.tier == Tier::Area);
+    let per_core = if is_area { AREA_TESTS_PER_CORE } else { GATE_TESTS_PER_CORE };
+    let concurrency = (per_core * thread::available_parallelism()?.get()).min(MAX_CONCURRENCY);
+
+    let mut outcomes = Vec::new();
+    for (tests, workers) in [(shared, concurrency), (exclusive, 1)] {
+        let queue = Mutex::new(tests.into_iter());
+        let next = || queue.lock().expect("taking a test cannot panic").next();
+        let run = |one: &Assignment| run_one(&one.test, environment).inspect(on_outcome);
+        thread::scope(|scope| {
+            let start = |_| scope.spawn(|| Vec::from_iter(std::iter::from_fn(next).map(run)));
+            for worker in Vec::from_iter((0..workers).map(start)) {
+                outcomes.extend(worker.join().expect("a worker does not panic"));
+            }
+        });
+    }
+    outcomes.into_iter().collect()
+}
+
+fn run_one(test: &Test, environment: Environment) -> Result<Outcome> {
+    // A pipe would stay open as long as any process that the test left behind.
+    let mut log = tempfile::tempfile().context("cannot create a file for a test's output")?;
+    let mut command = program("timeout");
+    command.args(["--foreground", "--verbose", "--signal=KILL", MAX_TEST_DURATION]);
+    command.arg(&test.executable).args(["--exact", &test.name]);
+    command.current_dir(&test.package_dir).env("CARGO_MANIFEST_DIR", &test.package_dir);
+    command.envs(environment.iter().cloned());
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
+    let started = Instant::now();
+    let ended = command.spawn().and_then(|mut child| child.wait4());
+    let ended = ended.with_context(|| format!("cannot run {command:?}"))?;
+
+    let mut bytes = Vec::new();
+    log.rewind()?;
+    log.read_to_end(&mut bytes)?;
+    let output = format!("{}{}\n", String::from_utf8_lossy(&bytes), ended.status);
+    Ok(Outcome {
+        id: test.id(),
+        // The harness also succeeds if the test is ignored, or calls `exit(0)`.
+        has_passed: ended.status.success() && output.contains("test result: ok. 1 passed"),
+        elapsed: started.elapsed(),
+        cpu_time: ended.rusage.utime + ended.rusage.stime,
+        output,
+    })
+}
+
+/// Most of the gate's tests wait for elections, leases or syncs.
+const GATE_TESTS_PER_CORE: usize = 4;
+/// Many of an area's tests keep several processes busy.
+const AREA_TESTS_PER_CORE: usize = 2;
+/// Memory and the disk do not grow with the number of cores.
+const MAX_CONCURRENCY: usize = 16;
+/// Only ends a hang that the test's own timeouts miss.
+const MAX_TEST_DURATION: &str = "20m";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::root;
+
+    #[test]
+    fn a_test_passes_only_if_it_ran_and_succeeded() {
+        if let Ok(verdict) = std::env::var("VERDICT_OF_CHILD") {
+            return assert_eq!(verdict, "pass");
+        }
+        let passes = |name: &str, verdict: &str| {
+            let (name, executable) = (name.into(), std::env::current_exe().unwrap());
+            let test = Test { name, executable, package_dir: root(), ..Test::default() };
+            let both = [false, true].map(|is_exclusive| Assignment {
+                test: test.clone(),
+                tier: Tier::Area,
+                area: "a".into(),
+                is_exclusive,
+            });
+            let outcomes = run(&both, &[("VERDICT_OF_CHILD", verdict.into())], &|_| ()).unwrap();
+            Vec::from_iter(outcomes.iter().map(|outcome| outcome.has_passed))
+        };
+        let name = thread::current().name().unwrap().to_owned();
+        assert_eq!(passes(&name, "pass"), [true; 2]);
+        assert_eq!(passes(&name, "fail"), [false; 2]);
+        assert_eq!(passes("no_such_test", "pass"), [false; 2]);
+    }
+}
