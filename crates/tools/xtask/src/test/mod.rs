@@ -70,7 +70,9 @@ pub fn test(arguments: &Arguments) -> Result<()> {
     if python.exists() && std::env::var_os("SYNOD_TEST_PYTHON").is_none() {
         environment.push(("SYNOD_TEST_PYTHON", python.display().to_string()));
     }
-    let mut replay = format!("cargo xtask test {area}");
+    let setting = |name: &&str| Some(format!("{name}={} ", std::env::var(name).ok()?));
+    let settings = String::from_iter(SERVER_VARIABLES.iter().filter_map(setting));
+    let mut replay = format!("{settings}cargo xtask test {area}");
     if let Some(seed) = seed {
         environment.extend(SEED_VARIABLES.map(|name| (name, seed.to_string())));
         replay += &format!(" --seed {seed}");
@@ -83,6 +85,9 @@ pub fn test(arguments: &Arguments) -> Result<()> {
 }
 
 const GATE: &str = "gate";
+
+/// Steps of `.ci/run` repeat tests with these, so a replay needs them too.
+const SERVER_VARIABLES: [&str; 2] = ["SYNOD_CONSENSUS", "SYNOD_TEST_SQL_SERVER"];
 
 /// Every variable from which a test takes its seed.
 const SEED_VARIABLES: [&str; 5] = [

@@ -58,8 +58,9 @@ pub(super) fn run(
 fn run_one(test: &Test, environment: Environment) -> Result<Outcome> {
     // A pipe would stay open as long as any process that the test left behind.
     let mut log = tempfile::tempfile().context("cannot create a file for a test's output")?;
+    // It kills the test's whole process group, so also its servers.
     let mut command = program("timeout");
-    command.args(["--foreground", "--verbose", "--signal=KILL", MAX_TEST_DURATION]);
+    command.args(["--verbose", "--signal=KILL", MAX_TEST_DURATION]);
     command.arg(&test.executable).args(["--exact", &test.name]);
     command.current_dir(&test.package_dir).env("CARGO_MANIFEST_DIR", &test.package_dir);
     command.envs(environment.iter().cloned());
