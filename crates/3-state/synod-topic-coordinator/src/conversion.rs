@@ -34,9 +34,10 @@ pub(crate) fn upgrade(
         group.members.insert(id.clone(), member);
     }
     // During a rebalance, a cooperative member owns what it has reported, unless another claims it too.
-    for Member { assigned, revoking, target, .. } in group.members.values_mut() {
+    for Member { assigned, revoking, target, topics, .. } in group.members.values_mut() {
         assigned.extend(revoking.extract_if(.., |one| owner_counts[one] == 1));
         target.clone_from(assigned);
+        target.retain(|one| topics.get(&one.topic).is_some_and(|count| one.index < *count));
     }
     group.start_epoch();
     if old.is_stable() && group.members.values().all(Member::has_its_target) {
@@ -45,15 +46,27 @@ pub(crate) fn upgrade(
     Ok(group)
 }
 
+/// Whether a member is assigned, or reports, a topic that is deleted or newer than the catalog.
+pub(crate) fn owns_unknown_topic(group: &ClassicGroup, catalog: &Catalog) -> bool {
+    group.members.values().any(|member| {
+        let assigned = EmbeddedAssignment::decode(&member.assignment).unwrap_or_default().topics;
+        let reported = subscription(group, member).unwrap_or_default().owned;
+        assigned.iter().chain(&reported).any(|topic| catalog.entries.topic(&topic.name).is_none())
+    })
+}
+
+fn subscription(group: &ClassicGroup, member: &classic::Member) -> Option<EmbeddedSubscription> {
+    let preferred = member.protocols.first().map(|(_, metadata)| metadata);
+    member.metadata(&group.protocol).or(preferred).and_then(EmbeddedSubscription::decode)
+}
+
 /// What it has reported beyond its assignment is left in `revoking`.
 fn upgrade_member(
     group: &ClassicGroup,
     old: &classic::Member,
     catalog: &Catalog,
 ) -> Result<Member, &'static str> {
-    let preferred = old.protocols.first().map(|(_, metadata)| metadata);
-    let wanted = old.metadata(&group.protocol).or(preferred).and_then(EmbeddedSubscription::decode);
-    let wanted = wanted.ok_or("a member's subscription is malformed")?;
+    let wanted = subscription(group, old).ok_or("a member's subscription is malformed")?;
     let assignment =
         EmbeddedAssignment::decode(&old.assignment).ok_or("a member's assignment is malformed")?;
     // librdkafka's assignors return each member's own data.
@@ -63,9 +76,10 @@ fn upgrade_member(
     let mut classic = to_classic_member(old);
     let [assigned, reported] = [&assignment.topics, &wanted.owned].map(|named| {
         Partitions::from_iter(ByTopic::flatten(named).into_iter().filter_map(|(name, &index)| {
-            let (topic, count) = catalog.entries.topic(name)?;
+            let (topic, _) = catalog.entries.topic(name)?;
             classic.topic_names.entry(topic).or_insert_with(|| name.into());
-            (0..count).contains(&index).then_some(PartitionId { topic, index })
+            // The group's leader may have seen partitions that the catalog does not have yet.
+            (index >= 0).then_some(PartitionId { topic, index })
         }))
     });
     let mut member = Member {

@@ -162,7 +162,7 @@ impl Group {
         heartbeat: ConsumerHeartbeat,
         context: &mut Context,
     ) -> Result<HeartbeatReply, ErrorCode> {
-        // The catalog must have every owned partition. The repeated call has its latest revision.
+        // The catalog must have every owned topic. The repeated call has its latest revision.
         if heartbeat.topics.is_none() {
             let names = heartbeat.request.topic_names.unwrap_or_default();
             let regex = heartbeat.request.topic_regex.unwrap_or_default();
@@ -170,6 +170,12 @@ impl Group {
         }
         let catalog = context.catalog()?;
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.unless(catalog.revision >= heartbeat.revision)?;
+        // The group may have been assigned a new topic while the call was under way.
+        if catalog.read_ms < self.updated_ms
+            && conversion::owns_unknown_topic(&self.classic, catalog)
+        {
+            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
         let mut upgraded = match conversion::upgrade(&self.classic, catalog) {
             Ok(upgraded) => upgraded,
             Err(why) => {

@@ -52,7 +52,11 @@ impl Classic {
 
     /// As the leader, it takes both partitions.
     fn sync(&self, leader: &mut Leader) -> Vec<i32> {
-        let topics = ByTopic::collect([("t", 0), ("t", 1)]);
+        self.sync_taking(leader, &[("t", 0), ("t", 1)])
+    }
+
+    fn sync_taking(&self, leader: &mut Leader, partitions: &[(&str, i32)]) -> Vec<i32> {
+        let topics = ByTopic::collect(partitions.iter().copied());
         let assignment = EmbeddedAssignment { topics, ..Default::default() }.encode(1);
         let request = SyncGroupRequest {
             generation: self.generation,
@@ -110,6 +114,39 @@ fn a_cooperative_member_keeps_its_partitions_if_the_group_is_converted_during_a_
     assert_eq!(old.join(leader, &[0, 1]), Ok(true));
     assert_eq!(leader.heartbeat("new", 0, &[]), (4, vec![]));
     assert_eq!((old.join(leader, &[0, 1]), old.sync(leader)), (Ok(false), vec![0]));
+}
+
+/// A KIP-848 member joins, and its broker sees `count` partitions. Returns those that it gets.
+fn join_seeing(leader: &mut Leader, revision: i64, count: i32) -> Result<Vec<i32>, ErrorCode> {
+    let request = ConsumerGroupHeartbeatRequest { member_id: "new".into(), ..Default::default() };
+    let (client, topics) = (Client::default(), Some([(PARTITION.topic, count)].into()));
+    let call =
+        GroupCall::ConsumerHeartbeat(ConsumerHeartbeat { request, client, revision, topics });
+    let HeartbeatReply::Response(response) = leader.group(call)? else { panic!("it has topics") };
+    leader.fail_over();
+    Ok(response.assignment.unwrap().topics.into_iter().flat_map(|own| own.partitions).collect())
+}
+
+#[test]
+fn a_conversion_keeps_the_owner_of_a_partition_that_is_newer_than_the_catalog() {
+    let (leader, mut old) = (&mut Leader::default(), Classic::default());
+    old.join(leader, &[]).unwrap();
+    old.sync_taking(leader, &[("t", 0), ("t", 1), ("t", 2), ("t", 3)]);
+    assert_eq!(join_seeing(leader, 9, 2), Ok(vec![]));
+    assert_eq!(join_seeing(leader, 10, 4), Ok(vec![]));
+    assert_eq!((old.heartbeat(leader), old.join(leader, &[])), (REJOIN, Ok(false)));
+    assert_eq!(join_seeing(leader, 10, 4).unwrap().len(), 2);
+}
+
+#[test]
+fn a_conversion_waits_for_a_catalog_that_tells_whether_an_owned_topic_is_new_or_deleted() {
+    let (leader, mut old) = (&mut Leader::default(), Classic::default());
+    old.join(leader, &[]).unwrap();
+    old.sync_taking(leader, &[("t", 0), ("t", 1), ("unknown", 0)]);
+    leader.catalog_age_ms = 400;
+    assert_eq!(join_seeing(leader, 9, 2), Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+    leader.pass(400);
+    assert_eq!(join_seeing(leader, 9, 2), Ok(vec![]));
 }
 
 #[test]
