@@ -42,6 +42,7 @@ impl Broker {
             result = &mut writing => return result,
             () = memory.evicted() => return Err(CloseReason::Timeout),
         };
+        _ = session.closing.set(());
         drop(timeout(CLOSE_TIMEOUT, writing).await);
         result
     }

@@ -13,6 +13,7 @@ use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{APIS, ErrorCode, Latest, MalformedMessage, Request, RequestHeader};
 use synod_topic_coordinator::PartitionId;
 use thiserror::Error;
+use tokio::sync::SetOnce;
 
 use crate::acl::CLUSTER_NAME;
 use crate::apis::Sasl;
@@ -29,6 +30,8 @@ pub(crate) struct Session<'a> {
     pub host: &'a dyn Host,
     /// False for a single call of the SDK.
     pub has_connection: bool,
+    /// Set when the connection reads no more requests. Those that it has read get a moment to finish.
+    pub closing: SetOnce<()>,
     state: Mutex<SessionState>,
 }
 
@@ -76,7 +79,13 @@ impl From<io::Error> for CloseReason {
 
 impl<'a> Session<'a> {
     pub fn new(broker: &'a Broker, host: &'a dyn Host) -> Self {
-        Session { broker, host, has_connection: false, state: Mutex::default() }
+        Session {
+            broker,
+            host,
+            has_connection: false,
+            closing: SetOnce::new(),
+            state: Mutex::default(),
+        }
     }
 
     pub fn of_connection(broker: &'a Broker, host: &'a dyn Host) -> Self {

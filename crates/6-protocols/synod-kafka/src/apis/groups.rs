@@ -64,7 +64,15 @@ impl Session<'_> {
         loop {
             let (client, needs_member_id) = (self.client(header), header.version >= 4);
             let call = GroupCall::Join { request: request.clone(), client, needs_member_id };
-            match self.call_with_catalog(&request.group_id, call).await {
+            // A client that has disconnected joins again elsewhere. If this call came later, it would
+            // look like a restart and fence that client.
+            let can_fence = request.member_id.is_empty() && request.instance_id.is_some();
+            let result = tokio::select! {
+                biased;
+                _ = self.closing.wait(), if can_fence => Err(NO_COORDINATOR),
+                result = self.call_with_catalog(&request.group_id, call) => result,
+            };
+            match result {
                 Ok(JoinGroupResponse {
                     error: ErrorCode::REQUEST_TIMED_OUT, member_id, ..
                 }) => {

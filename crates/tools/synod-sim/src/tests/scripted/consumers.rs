@@ -1,0 +1,61 @@
+//! A consumer that gives up a request and repeats it on another connection.
+
+use std::time::Duration;
+
+use synod_kafka::Unrestricted;
+use synod_kafka_wire::messages::{GroupProtocol, HeartbeatRequest, JoinGroupRequest};
+use synod_kafka_wire::{ErrorCode, Request, decode_response, encode_request};
+use synod_request::groups::{CallError, LeaderCall};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::time::sleep;
+
+use super::{Link, run_script};
+
+#[test]
+fn a_static_member_is_not_fenced_by_the_join_that_it_gave_up() {
+    run_script(|[link]| async move {
+        let join = JoinGroupRequest {
+            group_id: "group".into(),
+            session_timeout_ms: 30_000,
+            instance_id: Some("instance".into()),
+            protocol_type: "test".into(),
+            protocols: vec![GroupProtocol::default()],
+            ..Default::default()
+        };
+        // With a running group, the later joins do not wait.
+        assert_eq!(call(&link, &join).await.error, ErrorCode::NONE);
+
+        let mut calls = link.hold_calls(|_, call| matches!(call, LeaderCall::Execute(_)));
+        let connection = send(&link, &join).await;
+        let abandoned = calls.recv().await.unwrap();
+        drop((calls, connection));
+        let joined = call(&link, &join).await;
+        abandoned.refuse(CallError::Unreachable);
+        sleep(Duration::from_secs(2)).await;
+
+        let heartbeat = HeartbeatRequest {
+            group_id: join.group_id,
+            generation: joined.generation,
+            member_id: joined.member_id,
+            instance_id: join.instance_id,
+        };
+        assert_eq!(call(&link, &heartbeat).await.error, ErrorCode::NONE);
+    });
+}
+
+/// On a new connection to a new broker.
+async fn send<R: Request>(link: &Link, request: &R) -> DuplexStream {
+    let ((mut ours, theirs), broker) = (duplex(4096), link.new_broker());
+    tokio::spawn(async move { _ = broker.serve(theirs, &Unrestricted).await });
+    let request = encode_request(request, R::API.max_version, 0);
+    ours.write_u32(request.len() as u32).await.unwrap();
+    ours.write_all(&request).await.unwrap();
+    ours
+}
+
+async fn call<R: Request>(link: &Link, request: &R) -> R::Response {
+    let mut connection = send(link, request).await;
+    let mut bytes = vec![0; connection.read_u32().await.unwrap() as usize];
+    connection.read_exact(&mut bytes).await.unwrap();
+    decode_response::<R>(bytes.into(), R::API.max_version).unwrap()
+}
