@@ -79,12 +79,19 @@ impl PartitionHost {
         group: GroupId,
     ) -> Result<(), EngineError> {
         self.wake(group);
-        match self.replicas.get(&group).map(|replica| replica.core.status().leader) {
-            Some(NodeId::NONE) => self.offer_snapshot(group, from)?,
-            Some(_) => drop(self.out.snapshot_requests.insert((group, from))),
-            None => {}
+        let Some(replica) = self.replicas.get(&group) else { return Ok(()) };
+        if replica.core.status().leader != NodeId::NONE {
+            self.out.snapshot_requests.insert((group, from));
+            return Ok(());
         }
-        Ok(())
+        // The sender refuses a state that is older than its log. The others must then elect a leader, but a
+        // voter that has no replica yet cannot vote. So they get the offer too, and refuse it if they are
+        // up to date.
+        let mut others = replica.membership.voters.clone();
+        others.retain(|&voter| {
+            ![from, self.config.node].contains(&voter) && self.peers.is_alive(voter)
+        });
+        [from].into_iter().chain(others).try_for_each(|to| self.offer_snapshot(group, to))
     }
 
     /// Whether a received state lacks a segment file that may be intact in the unreadable one.

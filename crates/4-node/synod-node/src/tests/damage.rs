@@ -15,6 +15,8 @@ use crate::tests::seconds;
 use crate::tests::world::World;
 use crate::{Request, Response};
 
+const BUSY: GroupId = GroupId(9);
+
 fn put(group: GroupId, key: u64) -> Call {
     write(group, &Command::Txn(Txn::default().put(key, vec![7; 10_000])))
 }
@@ -40,6 +42,21 @@ fn restart_with_garbage(world: &mut World, node: NodeId) {
     engine.write(batch).unwrap();
     engine.persist().unwrap();
     world.start(node);
+}
+
+fn create(world: &mut World, node: NodeId, group: GroupId, voters: &[NodeId]) {
+    let groups = vec![(group, voters.to_vec())];
+    world.call(node, Call::Create { kind: PartitionKind::ROWS, protocol: Raft, groups }).unwrap();
+}
+
+/// This makes the node truncate the logs of all its groups.
+fn write_much_to_another_group(world: &mut World, node: NodeId) {
+    create(world, node, BUSY, &[node]);
+    world.advance(seconds(2));
+    world.call(node, write(BUSY, &Command::Own(Span::default()))).unwrap();
+    for _ in 0..300 {
+        world.call(node, put(BUSY, 1)).unwrap();
+    }
 }
 
 fn quarantined(world: &mut World, node: NodeId) -> usize {
@@ -82,9 +99,34 @@ fn two_unreadable_replicas_are_repaired_from_the_third_although_it_cannot_lead()
 }
 
 #[test]
+fn an_unreadable_replica_is_repaired_although_one_voter_lags_and_the_other_has_no_replica() {
+    let (mut world, [damaged, lagging, empty]) = (World::with_sizes(3, 64 << 10, 64 << 10), ALL);
+    world.advance(seconds(3));
+    world.crash(empty, Crash::KeepEverything);
+    create(&mut world, lagging, FIRST, &ALL);
+    create(&mut world, damaged, FIRST, &ALL);
+    world.advance(seconds(3));
+    world.call(damaged, write(FIRST, &Command::Own(Span::default()))).unwrap();
+    world.call(damaged, put(FIRST, 1)).unwrap();
+    // It keeps the last entry, but not that it is committed.
+    world.crash(lagging, Crash::LoseUnsynced);
+    write_much_to_another_group(&mut world, damaged);
+    world.call(damaged, Call::Remove(vec![(BUSY, None)])).unwrap();
+    restart_with_garbage(&mut world, damaged);
+
+    world.start(lagging);
+    world.start(empty);
+    world.advance(seconds(20));
+    for node in ALL {
+        assert_eq!(quarantined(&mut world, node), 0);
+        assert_eq!(rows(&mut world, node), 1);
+    }
+}
+
+#[test]
 fn a_group_without_a_quorum_or_a_readable_state_keeps_its_entries_but_not_the_wal() {
     for is_unreadable in [false, true] {
-        let (mut world, node, busy) = (with_one_row(), ALL[0], GroupId(9));
+        let (mut world, node) = (with_one_row(), ALL[0]);
         for other in [ALL[1], ALL[2]] {
             world.hosts[&other].engine.persist().unwrap();
             world.crash(other, Crash::KeepEverything);
@@ -94,15 +136,7 @@ fn a_group_without_a_quorum_or_a_readable_state_keeps_its_entries_but_not_the_wa
         if is_unreadable {
             restart_with_garbage(&mut world, node);
         }
-        let groups = vec![(busy, vec![node])];
-        world
-            .call(node, Call::Create { kind: PartitionKind::ROWS, protocol: Raft, groups })
-            .unwrap();
-        world.advance(seconds(2));
-        world.call(node, write(busy, &Command::Own(Span::default()))).unwrap();
-        for _ in 0..300 {
-            world.call(node, put(busy, 1)).unwrap();
-        }
+        write_much_to_another_group(&mut world, node);
         assert!(world.log_bytes(node) < 1 << 20, "{} bytes", world.log_bytes(node));
 
         world.crash(node, Crash::LoseUnsynced);
