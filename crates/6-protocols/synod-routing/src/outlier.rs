@@ -9,7 +9,7 @@ use crate::route::OutlierOptions;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Health {
     pub failures: Failures,
-    ejected_until: Duration,
+    ejected_until: Option<Duration>,
     /// Set from a failed connection until one succeeds.
     reconnect_at: Option<Duration>,
     /// An attempt has started since `reconnect_at` passed.
@@ -34,6 +34,10 @@ impl Failures {
 impl Health {
     /// An attempt that outlasts its connect timeout has connected, even if it has no response yet.
     pub(crate) fn on_start(&mut self, connect_timeout: Duration, now: Duration) {
+        // It may have failed as the last resort during its ejection. That must not start the next one.
+        if self.ejected_until.take_if(|until| *until <= now).is_some() {
+            self.failures = Failures::default();
+        }
         if self.reconnect_at.is_some_and(|at| at <= now) {
             let has_connected = std::mem::replace(&mut self.is_reconnecting, true);
             self.reconnect_at = (!has_connected).then(|| now + connect_timeout + RECONNECT_DELAY);
@@ -59,11 +63,11 @@ impl Health {
     }
 
     pub(crate) fn eject(&mut self, options: &OutlierOptions, now: Duration) {
-        (self.ejected_until, self.failures) = (now + options.duration, Failures::default());
+        (self.ejected_until, self.failures) = (Some(now + options.duration), Failures::default());
     }
 
     pub(crate) fn is_ejected(&self, now: Duration) -> bool {
-        now < self.ejected_until
+        self.ejected_until.is_some_and(|until| now < until)
     }
 
     pub(crate) fn has_failures(&self) -> bool {

@@ -113,6 +113,22 @@ fn a_sticky_client_moves_only_if_another_instance_serves_what_its_own_fails() {
     }
 }
 
+#[test]
+fn failures_during_an_ejection_do_not_count_towards_the_next() {
+    let mut backend = backend("service = 'web'");
+    let fail_once = |backend: &mut Backend<Numbered>, second| {
+        let now = Duration::from_secs(second);
+        let choice = backend.choose(None, Page::of("/"), &[1, 2], now).unwrap();
+        assert_eq!(choice.endpoint.0, 0);
+        backend.on_outcome(&choice, Failure, now)
+    };
+    spread(&mut backend, 0, [Failure, Success, Success]);
+    // Retries that have no other instance left still reach it.
+    (0..5).for_each(|_| _ = fail_once(&mut backend, 1));
+    assert_eq!(spread(&mut backend, 2, [Success; 3])[0], 0);
+    assert!(!fail_once(&mut backend, 31), "one failure has ejected it again");
+}
+
 /// Instances fail at random for ten minutes. One page always fails, and some requests never end.
 #[test]
 fn after_any_faults_each_instance_gets_traffic_within_a_bounded_time() {
