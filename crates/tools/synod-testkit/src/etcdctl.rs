@@ -1,7 +1,6 @@
 //! etcd's own command line client, against our nodes.
 //!
-//! `cargo test` must pass on a machine with only Rust and git: without etcdctl its tests say so and
-//! pass, unless SYNOD_TEST_REQUIRE_ETCDCTL=1 (as in `.ci/run`).
+//! Without etcdctl its tests say so and pass, unless SYNOD_TEST_REQUIRE_ETCDCTL=1 (as in `.ci/run`).
 
 use std::io::Write;
 use std::path::Path;

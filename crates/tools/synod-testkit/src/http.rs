@@ -19,7 +19,7 @@ pub fn get(address: &str, path: &str) -> Option<(u16, String)> {
 /// Status code and body of the answer to a request with a body; `None` if nobody answers.
 pub fn send(address: &str, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(30))).ok()?;
+    stream.set_read_timeout(Some(crate::TIMEOUT)).ok()?;
     let head = format!("Host: {address}\r\nConnection: close\r\nContent-Length: {}", body.len());
     write!(stream, "{method} {path} HTTP/1.1\r\n{head}\r\n\r\n{body}").ok()?;
     let mut answer = String::new();

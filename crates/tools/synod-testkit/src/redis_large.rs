@@ -1,4 +1,4 @@
-//! Checks of large Redis values and long scripts, which the gate and the full tier run at different sizes.
+//! Checks of large Redis values and long scripts, which `timing` and `full` run at different sizes.
 
 use synod_resp::Reply;
 

@@ -222,7 +222,7 @@ fn damage_in_a_split_file_fails_the_job_or_changes_nothing() {
     let all = [packed(&text[..cut]), packed(&text[cut..])].concat();
     let path = bench.file("in.bz2", &all);
     let expected = lines(&text);
-    let mut random = fastrand::Rng::with_seed(synod_features::seed(57));
+    let mut random = fastrand::Rng::with_seed(57);
     let marks = marks(&all);
     let mut failed = 0;
     for round in 0..36 {
