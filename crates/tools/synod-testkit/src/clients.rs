@@ -37,7 +37,7 @@ pub fn build_go(module: &str, name: &str) -> Option<PathBuf> {
     folder.join("pkg/mod/cache/download").join(module).join("@v").exists().then(|| {
         let built = target_dir().join("tmp").join(name);
         // Go rewrites the program only if it is outdated, so only for the first test that gets the lock.
-        let lock = File::create(folder.join(format!("{name}.lock"))).unwrap();
+        let lock = File::open(program(name)).unwrap();
         lock.lock().unwrap();
         let mut go = Command::new(folder.join("bin/go"));
         go.env("GOPATH", &folder).envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
