@@ -1,4 +1,4 @@
-# docker build -t synod:0.2.0 .
+# docker build -t synod:0.4.0 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
