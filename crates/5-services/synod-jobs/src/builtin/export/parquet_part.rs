@@ -137,13 +137,10 @@ fn field(name: &str, column_type: ColumnType) -> Result<Type> {
     let (physical, logical) = match column_type {
         ColumnType::Boolean => (PhysicalType::BOOLEAN, None),
         ColumnType::Int64 => (PhysicalType::INT64, None),
-        ColumnType::Uint64 => {
-            (PhysicalType::INT64, Some(LogicalType::Integer { bit_width: 64, is_signed: false }))
-        }
+        ColumnType::Uint64 => (PhysicalType::INT64, Some(LogicalType::integer(64, false))),
         ColumnType::Double => (PhysicalType::DOUBLE, None),
         ColumnType::Timestamp => {
-            let unit = TimeUnit::MICROS(Default::default());
-            (PhysicalType::INT64, Some(LogicalType::Timestamp { is_adjusted_to_u_t_c: true, unit }))
+            (PhysicalType::INT64, Some(LogicalType::timestamp(true, TimeUnit::MICROS)))
         }
         ColumnType::String => (PhysicalType::BYTE_ARRAY, Some(LogicalType::String)),
     };
