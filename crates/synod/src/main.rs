@@ -10,5 +10,6 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     allocator::install_error_handler();
+    synod_base::version::set_commit(synod_commit::commit!());
     cli::main(std::env::args_os().collect())
 }

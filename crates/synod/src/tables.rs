@@ -2,10 +2,10 @@
 //! remote cluster, and [`Router`] for the node in this process.
 
 pub use synod_tables::{
-    ConsensusReport, Expect, GroupId, Handover, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_PARTITIONS,
-    MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page, Partition, Router, Scheme, Settings,
-    SiteChange, Span, Splitting, Summary, Table, TableChange, TableConsensus, TableError, Tables,
-    Transaction, TransactionResult, Txn, TxnRecord, TxnResult, TxnTask,
+    ConsensusReport, DeletedTable, Expect, GroupId, Handover, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS,
+    MAX_PARTITIONS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page, Partition, Router, Scheme,
+    Settings, SiteChange, Span, Splitting, Summary, Table, TableChange, TableConsensus, TableError,
+    Tables, Transaction, TransactionResult, Txn, TxnRecord, TxnResult, TxnTask,
 };
 
 #[doc(hidden)]

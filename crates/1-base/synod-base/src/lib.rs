@@ -28,6 +28,7 @@ pub mod sort;
 pub mod time;
 pub mod units;
 pub mod utf16;
+pub mod version;
 pub mod wire;
 
 pub use backoff::Backoff;
@@ -40,4 +41,5 @@ pub use mutex::lock;
 pub use position::{LogIndex, Revision, Term};
 pub use protocol::ConsensusProtocol;
 pub use time::Instant;
+pub use version::FormatVersion;
 pub use wire::Wire;

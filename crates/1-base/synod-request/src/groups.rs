@@ -5,7 +5,9 @@
 
 use bytes::Bytes;
 pub use synod_base::ConsensusProtocol;
-use synod_base::{DecodeError, Decoder, GroupId, LogIndex, LogStart, NodeId, Wire, wire};
+use synod_base::{
+    DecodeError, Decoder, FormatVersion, GroupId, LogIndex, LogStart, NodeId, Wire, wire,
+};
 use thiserror::Error;
 
 use crate::key_feed::ReadKeyChanges;
@@ -72,6 +74,17 @@ pub enum Call {
     PreferredLeaders,
     /// Answers with an encoded `Vec<(GroupId, Vec<VoterProgress>)>`, for the topic partitions that it leads.
     Progress,
+    /// Answers with an encoded `u64`: how many more bytes the node's partitions may take. Since format 5.
+    Room,
+}
+
+/// Whether a partition's table is deleted but kept. It then serves no reads or writes, even to a node whose
+/// copy of the catalog is stale. Since format 5.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct DeletionMark {
+    /// A partition keeps the mark with the highest number, so a delayed one has no effect.
+    pub number: u32,
+    pub is_deleted: bool,
 }
 
 /// How far a reachable voter has come, as its leader knows it.
@@ -264,6 +277,8 @@ pub struct NodeSummary {
     /// Partitions are in use, on this node or on a peer.
     pub has_groups: bool,
     pub member_count: usize,
+    /// What all members can read.
+    pub format: FormatVersion,
 }
 
 /// The cluster as one node knows it.
@@ -275,10 +290,8 @@ pub struct ClusterView {
     pub has_groups: bool,
     /// A leader commits entries, but the node has not applied them for seconds.
     pub is_behind: bool,
-    /// A live peer with partitions runs a version without quotas.
-    pub has_peer_without_quotas: bool,
-    /// Since its start, the node has seen every member run format 4. Only voters hear from all members.
-    pub has_seen_all_upgraded: bool,
+    /// What all members can read.
+    pub format: FormatVersion,
     /// The protocol of the coordination group.
     pub protocol: ConsensusProtocol,
     /// Sorted by ID.
@@ -291,7 +304,7 @@ wire!(enum Call {
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
     7 => Backup { backup, call }, 8 => PreferredLeaders, 80 => KeyChanges(read),
     45 => Quarantines, 46 => Repair { group, call },
-    70 => Progress,
+    70 => Progress, 9 => Room,
 });
 wire!(struct VoterProgress { node, durable, lag_ms });
 wire!(enum BackupCall {
@@ -321,7 +334,6 @@ wire!(struct HostReport { is_full, highest, replicas });
 wire!(struct ReplicaReport {
     group, leads, rests, remembers, applied, voters, learners, calls, summary
 });
-wire!(struct ClusterView {
-    leads, has_groups, is_behind, has_peer_without_quotas, has_seen_all_upgraded, protocol, members
-});
+wire!(struct ClusterView { leads, has_groups, is_behind, format, protocol, members });
+wire!(struct DeletionMark { number, is_deleted });
 wire!(struct Member { id, name, is_learner, peer_urls, client_urls });

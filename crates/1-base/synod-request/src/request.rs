@@ -1,7 +1,9 @@
 //! What a client can ask of a node and what it gets back. Any node takes any request: it forwards to
 //! the leader what only the leader can decide.
 
-use synod_base::{ClusterId, ConsensusProtocol, LeaseId, LogIndex, NodeId, Revision, Term};
+use synod_base::{
+    ClusterId, ConsensusProtocol, FormatVersion, LeaseId, LogIndex, NodeId, Revision, Term,
+};
 use thiserror::Error;
 
 use crate::auth::{AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal};
@@ -92,6 +94,8 @@ pub enum Request {
     Consensus,
     /// Changes the coordination group's protocol. The leader and the term stay the same.
     SetConsensus(ConsensusProtocol),
+    /// Raises the cluster's format to the newest that this node supports.
+    FinishUpgrade,
     /// A change of users and roles.
     ChangeAuth(AuthCommand),
     /// A linearizable query about users and roles.
@@ -156,6 +160,8 @@ pub enum Response {
     Consensus(ConsensusProtocol),
     /// To a `SetConsensus` that changed nothing. It is not a [`RequestError`], whose variants are released.
     ConsensusRefused(UnconfirmedMembers),
+    /// To `FinishUpgrade`: the cluster's new format.
+    Upgrade(Result<FormatVersion, UpgradeRefusal>),
     /// To `ChangeAuth` and `AskAuth`.
     Auth(AuthAnswer),
     Groups(CallResult),
@@ -166,16 +172,31 @@ pub enum Response {
 #[error(
     "the consensus protocol was not changed, because these members run an older version of Synod \
      or are unreachable: {}. Upgrade, start or remove them, and try again",
-    self.names()
+    names(.0)
 )]
 pub struct UnconfirmedMembers(pub Vec<Member>);
 
-impl UnconfirmedMembers {
-    /// A member that has never started has no name.
-    fn names(&self) -> String {
-        let name = |m: &Member| if m.name.is_empty() { m.id.to_string() } else { m.name.clone() };
-        self.0.iter().map(name).collect::<Vec<_>>().join(", ")
-    }
+/// Why the cluster keeps its format.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum UpgradeRefusal {
+    #[error("these members run an older release: {}. Upgrade them first", names(.0))]
+    Outdated(Vec<Member>),
+    #[error("these members do not respond: {}. Start or remove them, and try again", names(.0))]
+    Unreachable(Vec<Member>),
+    #[error(
+        "these members did not record the new format in their data directories: {}. The others \
+         can no longer be rolled back. Check their logs, and try again",
+        names(.0)
+    )]
+    NotStored(Vec<Member>),
+    #[error("a member was added meanwhile. The others can no longer be rolled back. Try again")]
+    MemberAdded,
+}
+
+/// A member that has never started has no name.
+fn names(members: &[Member]) -> String {
+    let name = |m: &Member| if m.name.is_empty() { m.id.to_string() } else { m.name.clone() };
+    members.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
 /// How long a lease has left.

@@ -24,6 +24,9 @@ pub trait CatalogEntries: Send + Sync {
     /// Its ID and its number of partitions.
     fn topic(&self, name: &str) -> Option<(TopicId, i32)>;
 
+    /// Whether the topic is deleted, and can still be undeleted.
+    fn is_deleted(&self, topic: TopicId) -> bool;
+
     /// For the group's members that use KIP-848.
     fn session_timeout_ms(&self, group: &str) -> i32;
 

@@ -272,6 +272,7 @@ impl Group {
     pub fn expired_offsets(&self, before_ms: u64, catalog: &Catalog) -> Vec<PartitionId> {
         let old = self.offsets.0.iter().filter(|(_, offset)| offset.committed_ms < before_ms);
         let mut old = Vec::from_iter(old.map(|(partition, _)| *partition));
+        old.retain(|one| !catalog.entries.is_deleted(one.topic));
         if !self.has_timers() {
             let is_unused = self.updated_ms < before_ms && old.len() == self.offsets.0.len();
             return if is_unused { old } else { Vec::new() };

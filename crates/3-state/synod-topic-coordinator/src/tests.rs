@@ -36,6 +36,10 @@ impl CatalogEntries for OneTopic {
         (name == "t").then_some((PARTITION.topic, 2))
     }
 
+    fn is_deleted(&self, _: TopicId) -> bool {
+        false
+    }
+
     fn session_timeout_ms(&self, _: &str) -> i32 {
         45_000
     }

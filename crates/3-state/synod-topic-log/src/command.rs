@@ -4,6 +4,7 @@ use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::{MAX_BATCH_BYTES, Producer};
+use synod_request::groups::DeletionMark;
 
 use crate::cursors::SourceRange;
 
@@ -39,6 +40,8 @@ pub enum Command {
     /// Like `AppendV2`, for messages from outboxes. It fails with `DUPLICATE_SEQUENCE_NUMBER` if any of them
     /// has been delivered. Since format 4.
     Deliver { ranges: Vec<SourceRange>, append: Append, producer_expiry_ms: i64 },
+    /// The partitions of tables have this command too, with the same encoding.
+    Mark(DeletionMark),
 }
 
 /// What a command returns, or 0.
@@ -124,6 +127,7 @@ wire!(enum Command {
     8 => FinishRewrite { file, replaced }, 9 => SetCleanerState(state),
     10 => AppendV2 { append, producer_expiry_ms },
     20 => Deliver { ranges, append, producer_expiry_ms },
+    50 => Mark(mark),
 });
 wire!(struct Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch });
 wire!(struct CleanerState { clean_offset, tombstone_offset, tombstone_ms, has_tombstones });

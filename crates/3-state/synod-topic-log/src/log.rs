@@ -11,6 +11,7 @@ use bytes::Bytes;
 use synod_base::{LogStart, Wire, wire};
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::{Batch, BatchEncoder, Producer};
+use synod_request::groups::DeletionMark;
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch, WriteOp};
 use synod_storage::files::FileSet;
 
@@ -31,6 +32,7 @@ pub struct Log {
     first_timestamp: Option<(u64, i64)>,
     producers: Producers,
     cursors: Cursors,
+    mark: DeletionMark,
     files: FileSet,
     reader: Arc<LogReader>,
     /// The reader's list differs in more than the last segment's contents.
@@ -82,6 +84,7 @@ impl Log {
             first_timestamp: Section::FirstTimestamp.load(&*engine)?.pop(),
             producers: Producers::load(&*engine)?,
             cursors: Cursors::load(&*engine)?,
+            mark: Section::DeletionMark.load(&*engine)?.pop().unwrap_or_default(),
             reader: Arc::new(LogReader::new(Index::new(engine), &files)),
             files,
             has_new_segments: true,
@@ -106,6 +109,14 @@ impl Log {
     pub fn apply(&mut self, command: Command) -> Result<CommandResult, EngineError> {
         match command {
             Command::Noop => {}
+            Command::Mark(mark) => {
+                self.mark = self.mark.max(mark);
+                Section::DeletionMark.save(0, Some(&self.mark), &mut self.index_changes);
+            }
+            // Transactions still end, so that an undeleted topic has the records of those that committed.
+            _ if self.is_deleted() && !matches!(command, Command::EndTxn { .. }) => {
+                return Ok(Err(DELETED));
+            }
             Command::Append(append) => return Ok(self.append(&append, PRODUCER_EXPIRY_MS, false)),
             Command::AppendV2 { append, producer_expiry_ms } => {
                 return Ok(self.append(&append, producer_expiry_ms, true));
@@ -305,6 +316,7 @@ impl Log {
             (self.bounds(), std::mem::take(&mut self.has_new_segments));
         self.reader.publish(|published| {
             (published.bounds, published.cleaner) = (bounds, self.header.cleaner);
+            published.is_closed = self.mark.is_deleted;
             published.aborted = self.header.aborted_start..self.header.aborted_end;
             let unchanged = if has_new_segments { 0 } else { self.segments.len().max(1) - 1 };
             published.segments.truncate(unchanged);
@@ -358,6 +370,7 @@ impl Log {
     #[must_use]
     pub fn query(&self, query: Query) -> Bytes {
         match query {
+            _ if self.is_deleted() => Err::<bool, _>(DELETED).to_bytes(),
             Query::Fetch(fetch) => self.reader.fetch(fetch).to_bytes(),
             Query::ListOffset { timestamp, read_committed } => {
                 self.reader.list_offset(timestamp, read_committed).to_bytes()
@@ -384,6 +397,12 @@ impl Log {
         Bounds { start, stable, end }
     }
 
+    /// Whether its topic is deleted but kept.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.mark.is_deleted
+    }
+
     /// The size of its files.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
@@ -397,6 +416,8 @@ impl Drop for Log {
     }
 }
 
+/// As from a node without a replica: the client asks for metadata, since the name may have a new topic.
+const DELETED: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;
 /// Retention or another compaction has changed the segments.
 const OUTDATED_REWRITE: ErrorCode = ErrorCode::INVALID_REQUEST;
 /// For `Command::Append`.

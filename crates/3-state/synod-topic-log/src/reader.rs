@@ -38,6 +38,7 @@ pub(crate) struct Published {
     pub cleaner: CleanerState,
     /// Changes whenever a segment or an index entry may have been deleted.
     pub layout_version: u64,
+    /// The replica is removed, or its topic is deleted.
     pub is_closed: bool,
     watchers: BTreeMap<u64, Waker>,
     /// Where recent reads ended: the position of a file's offset. Consumers continue there.

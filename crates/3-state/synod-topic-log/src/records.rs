@@ -13,6 +13,7 @@ pub(crate) enum Section {
     Segments = 1,
     Producers = 2,
     FirstTimestamp = 3,
+    DeletionMark = 4,
     Cursors = 8,
 }
 

@@ -48,6 +48,7 @@ impl Node {
                 }
                 Ok(Item::KvBy(who, command)) => self.apply_if_allowed(now, id, &who, &command),
                 Ok(Item::Auth(who, command)) => self.apply_auth(id, &who, &command),
+                Ok(Item::Format { format, stored_on }) => self.apply_format(id, format, &stored_on),
                 Ok(other) => self.apply_member_item(id, other),
                 Err(error) => return self.stop_on_entry(entry, &error),
             }

@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 use synod_base::disk::Disk;
 use synod_base::{
-    ClusterId, ConsensusProtocol, HardState, Instant, LogIndex, LogStart, NodeId, Term,
+    ClusterId, ConsensusProtocol, FormatVersion, HardState, Instant, LogIndex, LogStart, NodeId,
+    Term,
 };
 use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, new_core};
 pub use synod_groups::Timing;
@@ -33,6 +34,7 @@ use crate::meta::{Applied, MetaError, RecoveryMarkers};
 use crate::node::{Node, NodeParts};
 use crate::rules::Rules;
 use crate::snapshot;
+use crate::version::Versions;
 
 /// A new group's log begins after this position, so that a later member, whose log begins at 0, is
 /// brought up by a snapshot and does not miss the first members.
@@ -92,7 +94,7 @@ impl NodeConfig {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
     /// The first start of a new cluster, with the same initial members on every node. Idempotent.
-    Bootstrap(Vec<Member>, ConsensusProtocol),
+    Bootstrap(Vec<Member>, ConsensusProtocol, FormatVersion),
     /// The first start of a member that was added to a running cluster. Idempotent.
     Join,
     /// Any later start. Fails if the log is missing. A first start that crashed must be repeated as
@@ -165,8 +167,8 @@ pub fn boot(
     let applied = Applied::load(&*engine)?;
     let mut records = Vec::new();
     match start {
-        Start::Bootstrap(members, protocol) => {
-            bootstrap(&*engine, &config, members, protocol, &recovered)?
+        Start::Bootstrap(members, protocol, format) => {
+            bootstrap(&*engine, &config, members, protocol, format, &recovered)?
         }
         Start::Join => join(&applied, &recovered, &mut records)?,
         Start::Restart if !recovered.groups.contains_key(&COORDINATION) => {
@@ -205,8 +207,9 @@ pub fn boot(
     })?;
     let kv = Kv::open(Arc::clone(&engine))?;
     let auth = Auth::open(&*engine)?;
+    let versions = Versions::load(&*engine, &kv, now)?;
     let parts = NodeParts { config, start_number, core, engine, kv, auth, applied, log_start };
-    let mut node = Node::new(parts, groups, now);
+    let mut node = Node::new(parts, groups, versions, now);
     node.on_log_bytes(wal.disk_bytes());
     Ok((node, wal))
 }
@@ -216,6 +219,7 @@ fn bootstrap(
     config: &NodeConfig,
     members: Vec<Member>,
     protocol: ConsensusProtocol,
+    format: FormatVersion,
     recovered: &Recovered,
 ) -> Result<(), BootError> {
     if recovered.groups.contains_key(&COORDINATION) {
@@ -232,7 +236,8 @@ fn bootstrap(
     let members: BTreeMap<NodeId, Member> = members.into_iter().map(|m| (m.id, m)).collect();
     let membership =
         Membership::of_voters(members.keys().copied().collect()).with_protocol(protocol);
-    let applied = Applied { position: BOOTSTRAP, membership, members, demoted: Vec::new() };
+    let format = Some(format).filter(|format| *format > FormatVersion::V4);
+    let applied = Applied { position: BOOTSTRAP, membership, members, demoted: Vec::new(), format };
     let mut batch = WriteBatch::default();
     applied.save_position(&mut batch);
     applied.save_members(&mut batch);

@@ -3,7 +3,7 @@
 //! batch.
 
 use bytes::Bytes;
-use synod_base::NodeId;
+use synod_base::{FormatVersion, NodeId};
 pub use synod_groups::{LogBatch, StopReason};
 use synod_state::kv::{RangePart, RangeReading, RangeRest};
 use synod_storage::engine::EngineError;
@@ -50,6 +50,8 @@ pub struct Effects {
     pub watch: Vec<WatchDelivery>,
     /// Make the engine durable (on any thread), then call `Node::on_engine_persisted` with this.
     pub persist_engine: Option<u64>,
+    /// Make older releases refuse the data directory, durably, then call `Node::on_format_stored`.
+    pub store_format: Option<FormatVersion>,
     /// The member table changed: look at `Node::members` for peers to connect to.
     pub members_changed: bool,
     /// Users or roles changed: look at `Node::auth`.
@@ -68,6 +70,7 @@ impl Effects {
             && self.deferred_reads.is_empty()
             && self.watch.is_empty()
             && self.persist_engine.is_none()
+            && self.store_format.is_none()
             && !self.members_changed
             && !self.auth_changed
             && self.stopped.is_none()

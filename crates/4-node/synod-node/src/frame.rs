@@ -2,7 +2,9 @@
 //! identifies the sender.
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, LeaseId, ProposalId, Term, Wire, wire};
+use synod_base::{
+    DecodeError, Decoder, Encoder, FormatVersion, LeaseId, ProposalId, Term, Wire, wire,
+};
 pub use synod_consensus::Heartbeat;
 
 use crate::request::RequestError;
@@ -76,6 +78,16 @@ pub enum Frame {
         /// Each reason is one of `REFUSALS`.
         items: Vec<(ProposalId, RequestError)>,
     },
+    /// The response to a version poll or to `StoreFormat`, with its number.
+    Format {
+        number: u64,
+        supported: FormatVersion,
+    },
+    /// Asks a member that supports this format to record it in its data directory.
+    StoreFormat {
+        number: u64,
+        format: FormatVersion,
+    },
 }
 
 /// What a leader may refuse a forwarded proposal for, by its number on the wire.
@@ -137,6 +149,8 @@ impl Frame {
             }
             Frame::SnapshotAck { transfer, next } => out.u8(6).var(*transfer).var(*next),
             Frame::SnapshotRefused { transfer } => out.u8(7).var(*transfer),
+            Frame::Format { number, supported } => out.u8(9).var(*number).var(supported.0.into()),
+            Frame::StoreFormat { number, format } => out.u8(10).var(*number).var(format.0.into()),
             Frame::Refuse { items } => {
                 out.u8(8).var(items.len() as u64);
                 for (id, error) in items {
@@ -177,6 +191,14 @@ impl Frame {
             6 => Frame::SnapshotAck { transfer: input.var("transfer")?, next: input.var("next")? },
             7 => Frame::SnapshotRefused { transfer: input.var("transfer")? },
             8 => Frame::Refuse { items: decode_refusals(&mut input)? },
+            9 => Frame::Format {
+                number: input.var("poll")?,
+                supported: FormatVersion(input.var_u32("format")?),
+            },
+            10 => Frame::StoreFormat {
+                number: input.var("poll")?,
+                format: FormatVersion(input.var_u32("format")?),
+            },
             v => return Err(DecodeError::Invalid { what: "frame kind", value: u64::from(v) }),
         };
         input.finish()?;

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
 use synod_base::{
-    ConsensusProtocol, DecodeError, Decoder, Encoder, NodeId, ProposalId, Wire, wire,
+    ConsensusProtocol, DecodeError, Decoder, Encoder, FormatVersion, NodeId, ProposalId, Wire, wire,
 };
 use synod_state::auth::{AuthCommand, Identity};
 use synod_state::kv::Command;
@@ -30,6 +30,8 @@ pub enum Item {
     KvBy(Identity, Command),
     /// A change of users or roles.
     Auth(Identity, AuthCommand),
+    /// Raises the cluster's format, if it is stored in the data directories of all members.
+    Format { format: FormatVersion, stored_on: Vec<NodeId> },
 }
 
 /// A change of membership, as clients ask for it.
@@ -40,7 +42,7 @@ pub enum ChangeOp {
     Remove(NodeId),
     /// A learner becomes a voter.
     Promote(NodeId),
-    /// Older versions cannot decode it (`protocol_change.rs`).
+    /// Older versions cannot decode it (`version/poll.rs`).
     SetProtocol(ConsensusProtocol),
 }
 
@@ -51,6 +53,7 @@ wire!(enum Item {
     3 => Change(op),
     4 => KvBy(who, command),
     5 => Auth(who, command),
+    6 => Format { format, stored_on },
 });
 wire!(enum ChangeOp {
     0 => Add(member), 1 => Remove(node), 2 => Promote(node), 3 => SetProtocol(protocol),

@@ -6,7 +6,6 @@
 //!
 //! The heartbeats of partitions are in `synod-groups/src/host/liveness.rs`.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_base::{Instant, LogIndex, NodeId};
@@ -20,8 +19,6 @@ use crate::node::Node;
 /// When heartbeats are due.
 #[derive(Default)]
 pub(crate) struct Heartbeats {
-    /// The members that were seen to run format 4, which tolerates rare heartbeats.
-    pub upgraded: BTreeSet<NodeId>,
     /// The tick at which the voters need the next one.
     next_to_voters: Instant,
     /// Each round of reads is a heartbeat too, so this limits the rate.
@@ -43,6 +40,7 @@ impl Node {
             is_learner: self.is_learner(self.config.node),
             has_groups: self.groups.is_in_use,
             member_count: self.state.applied.members.len(),
+            format: self.format(),
         }
     }
 
@@ -86,7 +84,7 @@ impl Node {
         let needs_beat = |to: NodeId| {
             (has_news
                 || lagging.iter().any(|follower| follower.node == to)
-                || !self.io.heartbeats.upgraded.contains(&to))
+                || !self.versions.with_format_4.contains(&to))
                 && self.is_alive(to)
         };
         messages.retain(|one| !is_beat(one) || !self.is_learner(one.to) || needs_beat(one.to));
@@ -148,7 +146,7 @@ impl Node {
             || own.barrier.waiting_count() > 0
             || own.lease_queries.len() > 0
             || !own.leader_transfers.is_empty()
-            || own.version_poll.is_some()
+            || self.versions.poll.is_some()
             || own.held.is_some()
             || self.voters.pacing.is_pausing()
             || self.oldest_write().is_some()

@@ -24,7 +24,6 @@ mod membership_gate;
 pub mod meta;
 pub mod node;
 mod proposals;
-mod protocol_change;
 mod queue;
 mod ranges;
 mod requests;
@@ -37,6 +36,7 @@ mod tests;
 mod transfer;
 mod tuning;
 mod txn_reads;
+mod version;
 mod voters;
 pub mod watch;
 

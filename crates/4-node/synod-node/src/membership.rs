@@ -14,6 +14,7 @@ use crate::item::{ChangeOp, Item};
 use crate::member::Member;
 use crate::node::Node;
 use crate::request::{Request, RequestError, RequestToken, Response};
+use crate::version::Goal;
 
 /// A learner may be promoted once it has this share of the leader's log (etcd's rule: 90 %).
 const LEARNER_READY_PERCENT: u64 = 90;
@@ -63,7 +64,10 @@ impl Node {
                 return self.consensus.proposals.push(token, deadline, item, None);
             }
             Request::MoveLeader { to } => return self.move_leader(deadline, token, to),
-            Request::SetConsensus(protocol) => return self.change_protocol(token, protocol),
+            Request::SetConsensus(protocol) => {
+                return self.start_poll(token, Goal::SetProtocol(protocol));
+            }
+            Request::FinishUpgrade => return self.start_poll(token, Goal::StoreFormat),
             _ => return Err(RequestError::MemberNotFound),
         };
         self.submit_change(deadline, token, op)

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, LogStart, NodeId, Wire};
+use synod_base::{DecodeError, Decoder, FormatVersion, LogStart, NodeId, Wire};
 use synod_consensus::Membership;
 use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 use thiserror::Error;
@@ -19,6 +19,7 @@ pub const APPLIED: &[u8] = b"node/applied";
 const MEMBERSHIP: &[u8] = b"node/membership";
 const MEMBERS: &[u8] = b"node/members";
 const DEMOTED: &[u8] = b"node/demoted";
+const FORMAT: &[u8] = b"node/format";
 const BOOTSTRAPPING: &[u8] = b"bootstrapping";
 const INSTALLING: &[u8] = b"installing";
 const INSTALLED: &[u8] = b"installed";
@@ -33,6 +34,8 @@ pub struct Applied {
     pub members: BTreeMap<NodeId, Member>,
     /// The learners that were voters before. The leader may promote them again (`voters/`).
     pub demoted: Vec<NodeId>,
+    /// The cluster's format, from format 5 on (`version/`).
+    pub format: Option<FormatVersion>,
 }
 
 /// Marks the multi-step operations that a crash may have interrupted.
@@ -74,7 +77,9 @@ impl Applied {
             Some(bytes) => Wire::from_bytes(bytes)
                 .map_err(|source| MetaError::Damaged { record: "demoted", source })?,
         };
-        let mut applied = Applied { position, members, demoted, ..Applied::default() };
+        let format = engine.get(Space::Meta, FORMAT)?.map(Wire::from_bytes).transpose();
+        let format = format.map_err(|source| MetaError::Damaged { record: "format", source })?;
+        let mut applied = Applied { position, members, demoted, format, ..Applied::default() };
         // An older version has applied demotions only to the membership.
         applied.set_membership(membership);
         Ok(applied)
@@ -96,9 +101,12 @@ impl Applied {
         batch.put(Space::Meta, APPLIED, self.position.to_bytes());
     }
 
-    /// Adds membership and member table to a batch.
+    /// Adds the membership, the member table and the format to a batch.
     pub fn save_members(&self, batch: &mut WriteBatch) {
         batch.put(Space::Meta, MEMBERSHIP, self.membership.to_bytes());
+        if let Some(format) = self.format {
+            batch.put(Space::Meta, FORMAT, format.to_bytes());
+        }
         match self.demoted.is_empty() {
             true => batch.delete(Space::Meta, DEMOTED),
             false => batch.put(Space::Meta, DEMOTED, self.demoted.to_bytes()),

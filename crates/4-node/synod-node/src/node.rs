@@ -47,7 +47,6 @@ use crate::membership::LeaderTransfer;
 use crate::membership_gate::HeldOutput;
 use crate::meta::Applied;
 use crate::proposals::{BYTES_WHILE_BEHIND, Proposals};
-use crate::protocol_change::VersionPoll;
 use crate::ranges::Ranges;
 use crate::request::{Header, NodeStatus, Reply, RequestError, RequestToken, Response};
 use crate::requests::Read;
@@ -55,6 +54,7 @@ use crate::reserved;
 use crate::snapshot::{Incoming, Outgoing};
 use crate::tuning::{Probe, Tuner};
 use crate::txn_reads::TxnReads;
+use crate::version::Versions;
 use crate::voters::VoterSelection;
 use crate::watch::{WatchDelivery, WatchHub, WatchRequest};
 
@@ -100,6 +100,7 @@ pub struct Node {
     pub(crate) groups: PartitionHost,
     pub(crate) tuner: Tuner,
     pub(crate) voters: VoterSelection,
+    pub(crate) versions: Versions,
 }
 
 /// The node's view of its executor: time, connections, WAL writes, disk space, and buffered output.
@@ -176,7 +177,6 @@ pub(crate) struct ConsensusState {
     pub deferred_removal: Option<(ProposalId, NodeId, Instant)>,
     /// Clients that wait until another member leads.
     pub leader_transfers: Vec<LeaderTransfer>,
-    pub version_poll: Option<VersionPoll>,
 
     /// Snapshots being sent, by follower.
     pub outgoing: BTreeMap<NodeId, Outgoing>,
@@ -221,7 +221,12 @@ pub(crate) struct StateMachine {
 impl Node {
     /// A sole voter campaigns immediately.
     #[must_use]
-    pub(crate) fn new(parts: NodeParts, groups: PartitionHost, now: Instant) -> Self {
+    pub(crate) fn new(
+        parts: NodeParts,
+        groups: PartitionHost,
+        versions: Versions,
+        now: Instant,
+    ) -> Self {
         let NodeParts { config, start_number, mut core, engine, kv, auth, applied, log_start } =
             parts;
         if applied.membership.voters == [config.node] {
@@ -283,7 +288,6 @@ impl Node {
             own_removal: None,
             deferred_removal: None,
             leader_transfers: Vec::new(),
-            version_poll: None,
             outgoing: BTreeMap::new(),
             incoming: None,
             pending_install: None,
@@ -314,7 +318,18 @@ impl Node {
         let (identities, rewritten) = (Identities::default(), BTreeMap::new());
         let tuner = Tuner::new(Tuning::NONE, now);
         let voters = VoterSelection::default();
-        Node { config, io, consensus, state, identities, rewritten, groups, tuner, voters }
+        Node {
+            config,
+            io,
+            consensus,
+            state,
+            identities,
+            rewritten,
+            groups,
+            tuner,
+            voters,
+            versions,
+        }
     }
 
     /// A frame from a peer, whose identity the connection has established.
@@ -330,7 +345,7 @@ impl Node {
             return Ok(());
         }
         let frame = Frame::decode(frame)?;
-        if self.on_clock_frame(now, from, &frame) {
+        if self.on_poll_frame(from, &frame) || self.on_clock_frame(now, from, &frame) {
             return Ok(());
         }
         // A probe does not show that the peer takes part in consensus.
@@ -358,7 +373,6 @@ impl Node {
             Frame::Refuse { items } => {
                 self.on_disk_report(from, &items);
                 self.on_lag_notice(&items);
-                self.on_version_poll(from, &items);
                 self.on_refused(items);
             }
             Frame::LeaseRequest { query, op } => self.on_lease_request(now, from, query, op),
@@ -373,6 +387,8 @@ impl Node {
                 self.on_snapshot_ack(now, from, transfer, next);
             }
             Frame::SnapshotRefused { transfer } => self.on_snapshot_refused(from, transfer),
+            // `on_poll_frame` has handled them.
+            Frame::Format { .. } | Frame::StoreFormat { .. } => {}
         }
         Ok(())
     }
@@ -475,6 +491,7 @@ impl Node {
         effects.deferred_reads.append(&mut self.io.deferred_reads);
         effects.watch.append(&mut self.io.deliveries);
         effects.members_changed |= std::mem::take(&mut self.consensus.members_changed);
+        effects.store_format = effects.store_format.max(self.versions.to_store.take());
         effects.auth_changed |= std::mem::take(&mut self.state.auth_changed);
     }
 
@@ -627,7 +644,7 @@ impl Node {
         let end_of_time = Instant::from_nanos(u64::MAX);
         let tokens = self.consensus.proposals.take_all().into_iter();
         let tokens = tokens.chain(self.consensus.lease_queries.take_all());
-        let tokens = tokens.chain(self.consensus.version_poll.take().map(|poll| poll.token));
+        let tokens = tokens.chain(self.versions.poll.take().map(|poll| poll.token));
         let tokens = tokens.chain(self.take_overdue_hashes(end_of_time));
         let tokens = tokens.chain(self.take_overdue_ranges(end_of_time));
         let tokens = tokens.chain(self.take_held_tokens());

@@ -154,7 +154,9 @@ impl Node {
                 let protocol = Response::Consensus(self.consensus.core.protocol());
                 self.reply(token, Ok((self.header(), protocol)));
             }
-            Request::SetConsensus(_) => self.read(deadline, Read::Change(token, request), true)?,
+            Request::SetConsensus(_) | Request::FinishUpgrade => {
+                self.read(deadline, Read::Change(token, request), true)?
+            }
             Request::DisarmQuota => {
                 let before = Response::Status(self.status());
                 self.io.quota_alarm = false;

@@ -1,12 +1,13 @@
 //! All table requests as one type, which is the unit of transmission and authorization.
 
-use synod_base::{ConsensusProtocol, wire};
+use synod_base::{ConsensusProtocol, GroupId, wire};
 use synod_request::repair::Loss;
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
 use synod_request::tasks::{self, QueueCall};
 
 use crate::catalog::SiteChange;
 use crate::consensus::ConsensusReport;
+use crate::deletion::DeletedTable;
 use crate::overview::Overview;
 use crate::router::QuarantinedReplica;
 use crate::snapshot::{SnapshotCall, TableSnapshot};
@@ -36,6 +37,10 @@ pub enum Ask {
     SetConsensus(ConsensusProtocol),
     Quarantined,
     GiveUp { table: String, partition: u32, dry_run: bool },
+    Deleted,
+    Undelete { table: String, id: Option<GroupId>, replace: bool },
+    Purge { table: String, id: GroupId },
+    FinishUpgrade,
 }
 
 /// The response to an [`Ask`].
@@ -57,6 +62,9 @@ pub enum Reply {
     Consensus(ConsensusReport),
     Quarantined(Vec<QuarantinedReplica>),
     GivenUp(Vec<Loss>),
+    Deleted(Vec<DeletedTable>),
+    /// The response to `FinishUpgrade`: the cluster's format.
+    Format(u32),
 }
 
 impl Ask {
@@ -69,7 +77,7 @@ impl Ask {
             Ask::Scan { .. } | Ask::Describe { .. } | Ask::Overview | Ask::Consensus => true,
             Ask::Queue { call, .. } => matches!(call, QueueCall::Read { .. }),
             Ask::Snapshot { call, .. } => !matches!(call, SnapshotCall::Take { .. }),
-            Ask::Quarantined => true,
+            Ask::Quarantined | Ask::Deleted => true,
             Ask::GiveUp { dry_run, .. } => *dry_run,
             _ => false,
         }
@@ -84,10 +92,12 @@ wire!(enum Ask {
     9 => CreateWith { table, settings, consensus }, 10 => Alter { table, change },
     11 => Consensus, 12 => SetConsensus(protocol), 20 => Commit(txn),
     45 => Quarantined, 46 => GiveUp { table, partition, dry_run },
+    13 => Deleted, 14 => Undelete { table, id, replace }, 15 => Purge { table, id },
+    16 => FinishUpgrade,
 });
 wire!(enum Reply {
     0 => Done, 1 => Txn(result), 2 => Page(page), 3 => Table(table), 4 => Overview(overview),
     5 => Consensus(report), 70 => Queue(answer),
     20 => Commit(result), 58 => Snapshot(snapshot), 59 => NoSnapshot(why),
-    45 => Quarantined(replicas), 46 => GivenUp(losses),
+    45 => Quarantined(replicas), 46 => GivenUp(losses), 6 => Deleted(tables), 7 => Format(format),
 });

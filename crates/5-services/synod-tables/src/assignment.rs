@@ -60,6 +60,8 @@ pub struct TopicLayout {
     /// It has only the nodes' placement settings.
     sites: Catalog,
     manual: BTreeMap<String, ManualAssignments>,
+    /// The IDs of the deleted topics and tables that are kept.
+    pub deleted: BTreeSet<GroupId>,
 }
 
 /// The factor and the previous assignment of those partitions of a topic that have a smaller factor than
@@ -111,7 +113,8 @@ impl TopicLayout {
     pub(crate) fn new(records: &Records) -> Self {
         let ledger = Ledger { sites: records.catalog.ledger.sites.clone(), ..Ledger::default() };
         let sites = Catalog { tables: Vec::new(), ledger };
-        TopicLayout { sites, manual: records.assignments.clone() }
+        let deleted = records.deleted().into_iter().map(|(table, _)| table.id()).collect();
+        TopicLayout { sites, manual: records.assignments.clone(), deleted }
     }
 
     /// One for each partition of this topic.

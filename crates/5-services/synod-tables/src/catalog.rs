@@ -118,14 +118,14 @@ impl Catalog {
 
     /// The partitions whose replicas an operator has assigned.
     pub(crate) fn assigned_groups(&self) -> BTreeSet<GroupId> {
-        let topics = self.tables.iter().filter(|table| table.topic_name().is_some());
+        let topics = self.tables.iter().filter(|table| table.is_topic());
         let partitions = topics.flat_map(|topic| &topic.partitions);
         partitions.filter(|own| own.is_pinned).map(|own| own.group).collect()
     }
 
     /// Returns these partitions of topics to automatic placement.
     pub(crate) fn unassign(&mut self, is_selected: &dyn Fn(&str, &Partition) -> bool) {
-        for topic in self.tables.iter_mut().filter(|table| table.topic_name().is_some()) {
+        for topic in self.tables.iter_mut().filter(|table| table.is_topic()) {
             for partition in &mut topic.partitions {
                 partition.is_pinned &= !is_selected(&topic.name, partition);
             }
@@ -192,13 +192,7 @@ impl Catalog {
         let Err(index) = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)) else {
             return Err(TableError::Exists(name.into()));
         };
-        if self.ledger.removed.iter().any(|removed| removed.name == name) {
-            let why = format!(
-                "table {name} was removed, but members that are down have not processed the \
-                 removal yet"
-            );
-            return Err(TableError::Unavailable(why));
-        }
+        self.check_not_removed(name)?;
         let count = match settings.scheme {
             Scheme::Hash(count) | Scheme::Modulo(count) => count,
             Scheme::Slots(count) => {
@@ -221,10 +215,22 @@ impl Catalog {
         let mut table = Table { name, settings, is_founded: false, partitions, handover: None };
         let replicas = table.wanted_replicas(&Partition::default());
         table.partitions = self.new_partitions(count as usize, replicas, members)?;
-        if table.topic_name().is_some() {
+        if table.is_topic() {
             table.settings.scheme = Scheme::Modulo(0);
         }
         self.tables.insert(index, table);
+        Ok(())
+    }
+
+    /// Fails while a removed table may still serve under this name.
+    pub(crate) fn check_not_removed(&self, name: &str) -> Result<(), TableError> {
+        if self.ledger.removed.iter().any(|removed| removed.name == name) {
+            let why = format!(
+                "table {name} was removed, but members that are down have not processed the \
+                 removal yet"
+            );
+            return Err(TableError::Unavailable(why));
+        }
         Ok(())
     }
 
@@ -268,7 +274,7 @@ impl Catalog {
         let last_group = |table: &Table| table.partitions.last().map(|last| last.group);
         for table in self.tables.iter_mut().filter(|own| last_group(own) == last_group(started)) {
             table.is_founded = true;
-            if table.topic_name().is_some() {
+            if table.is_topic() {
                 table.settings.scheme = Scheme::Modulo(table.partitions.len() as u32);
             }
         }
@@ -278,7 +284,7 @@ impl Catalog {
         let table = self.tables.remove(self.index_of(name)?);
         let fewest = table.all_partitions().map(|partition| partition.nodes.len()).min();
         let (group, minority) = (table.partitions[0].group, fewest.unwrap_or(0) as u32 / 2);
-        self.ledger.removed.push(Removed { name: name.into(), group, minority });
+        self.ledger.removed.push(Removed { name: table.original_name().into(), group, minority });
         self.ledger.retired.extend(table.all_partitions().map(|partition| partition.group));
         Ok(())
     }
@@ -330,6 +336,7 @@ impl Catalog {
         ensure(is_by_range, || {
             format!("table {name} is not partitioned by range: its partitions are fixed")
         })?;
+        ensure(!table.is_deleted(), || format!("table {} is deleted", table.original_name()))?;
         table.check_settled()?;
         Ok((self.index_of(name)?, table.locate(at)?))
     }

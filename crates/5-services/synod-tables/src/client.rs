@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::ConsensusProtocol;
+use synod_base::{ConsensusProtocol, GroupId};
 use synod_request::repair::Loss;
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
 
 use crate::ask::{Ask, Reply};
 use crate::catalog::SiteChange;
 use crate::consensus::ConsensusReport;
+use crate::deletion::DeletedTable;
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::router::QuarantinedReplica;
@@ -133,9 +134,35 @@ pub trait Tables: Clone + Send + Sync + 'static {
         async move { self.ask(Ask::Alter { table: table.into(), change }).await.map(drop) }
     }
 
-    /// Removes a table with all its rows.
+    /// Deletes a table with all its rows. By default it can be undeleted for a day.
     fn remove_table(&self, table: &str) -> impl Future<Output = Result<()>> + Send {
         async move { self.ask(Ask::Remove { table: table.into() }).await.map(drop) }
+    }
+
+    /// Returns the tables and topics that can be undeleted, in the order of their deletion.
+    fn deleted_tables(&self) -> impl Future<Output = Result<Vec<DeletedTable>>> + Send {
+        async {
+            match self.ask(Ask::Deleted).await? {
+                Reply::Deleted(tables) => Ok(tables),
+                _ => Err(TableError::unexpected()),
+            }
+        }
+    }
+
+    /// Restores a deleted table, or the topic `topic:NAME`. Without an ID, it takes the one that was deleted
+    /// last. The name must be free.
+    fn undelete_table(
+        &self,
+        table: &str,
+        id: Option<GroupId>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        let ask = Ask::Undelete { table: table.into(), id, replace: false };
+        async move { self.ask(ask).await.map(drop) }
+    }
+
+    /// Removes a deleted table or topic for good.
+    fn purge_table(&self, table: &str, id: GroupId) -> impl Future<Output = Result<()>> + Send {
+        async move { self.ask(Ask::Purge { table: table.into(), id }).await.map(drop) }
     }
 
     /// Returns a table's settings and partitions.

@@ -9,6 +9,7 @@ mod assignment;
 mod catalog;
 mod client;
 mod consensus;
+mod deletion;
 mod deprecated;
 mod error;
 mod feed;
@@ -34,6 +35,7 @@ pub use assignment::{
 pub use catalog::{CATALOG_PREFIX, Catalog, Ledger, MAX_PARTITIONS, Removed, Site, SiteChange};
 pub use client::Tables;
 pub use consensus::{ConsensusReport, TableConsensus, TableProtocols};
+pub use deletion::{DEFAULT_KEEP_DELETED, DeletedTable};
 #[allow(deprecated, reason = "released names")]
 pub use deprecated::{Report, Standing, Survey, keep};
 pub use error::TableError;

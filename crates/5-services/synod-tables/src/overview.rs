@@ -102,11 +102,12 @@ impl Overview {
         status.report.leads && 2 * up > voters.len()
     }
 
-    /// The number of partitions that cannot serve, not counting those that are being created.
+    /// The number of partitions that cannot serve, not counting those that are being created or are deleted.
     #[must_use]
     pub fn unavailable_partitions(&self) -> usize {
         let statuses = self.group_statuses();
-        let started = self.catalog.tables.iter().flat_map(|t| &t.partitions[..t.started_count()]);
+        let tables = self.catalog.tables.iter().filter(|table| !table.is_deleted());
+        let started = tables.flat_map(|t| &t.partitions[..t.started_count()]);
         let statuses = started.map(|p| statuses.get(&p.group));
         statuses.filter(|status| !status.is_some_and(|status| self.can_serve(status))).count()
     }
@@ -129,7 +130,10 @@ impl Overview {
             let is_led = status.is_some_and(|status| status.report.leads);
             2 * others <= voters.len() && (voters.contains(&node) || !is_led)
         };
-        self.catalog.tables.iter().find(|table| table.all_partitions().any(needs))
+        self.catalog
+            .tables
+            .iter()
+            .find(|table| !table.is_deleted() && table.all_partitions().any(needs))
     }
 
     /// The pending moves. For a dry run, change the members or sites first.

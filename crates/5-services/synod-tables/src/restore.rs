@@ -10,14 +10,15 @@ use synod_request::key_feed::KeyCursor;
 use synod_request::kv::KeyValue;
 use synod_request::rows::{Command, Span};
 
-use crate::catalog::Catalog;
+use crate::catalog::{CATALOG_PREFIX, Catalog};
 use crate::consensus::TableProtocols;
+use crate::deletion::DELETION_PREFIX;
 use crate::error::TableError;
 use crate::feed::FEED_PREFIX;
 use crate::placement::place;
-use crate::router::records::{CONFIG_PREFIX, Records, encode, encode_table, key_of};
+use crate::router::records::{CONFIG_PREFIX, KIND_PREFIX, Records, encode, encode_table, key_of};
 use crate::router::{StoredConfigs, TopicConfig};
-use crate::table::{Scheme, Table};
+use crate::table::{DELETED_PREFIX, Scheme, Table, is_internal};
 
 /// It depends only on the old catalog and the new members, so every member computes the same.
 #[derive(Debug)]
@@ -30,6 +31,7 @@ impl RestoredCatalog {
     /// Places all partitions on these members. Zones and weights stay with the names of the nodes.
     #[must_use]
     pub fn new(mut catalog: Catalog, protocols: TableProtocols, members: &[Member]) -> Self {
+        catalog.tables.retain(|table| !table.is_deleted());
         let ledger = &mut catalog.ledger;
         (ledger.retired, ledger.removed) = Default::default();
         ledger.sites.iter_mut().for_each(|site| site.drained = None);
@@ -64,6 +66,12 @@ impl RestoredCatalog {
         let tables = tables.iter().map(|table| (key_of(&table.name), encode_table(table)));
         let ledger = (*ledger != Default::default()).then(|| (LEDGER_KEY.into(), encode(ledger)));
         tables.chain(ledger).collect()
+    }
+
+    /// The prefixes of the keys that describe deleted tables. A backup lacks their data, so they must go.
+    #[must_use]
+    pub fn deleted_prefixes() -> [String; 3] {
+        [CATALOG_PREFIX, KIND_PREFIX, DELETION_PREFIX].map(|own| format!("{own}{DELETED_PREFIX}"))
     }
 
     /// The topics in a catalog's keys, with their configs.
@@ -108,7 +116,7 @@ impl RestoredCatalog {
     /// The command with which an empty partition takes the place of the one with this index.
     #[must_use]
     pub fn first_command(table: &Table, index: usize) -> Bytes {
-        if table.is_internal() {
+        if is_internal(table.original_name()) {
             return Bytes::from_static(NOOP_COMMAND);
         }
         let span = match table.settings.scheme {

@@ -27,6 +27,9 @@ pub const FILE_CHUNKS_TABLE: &str = "files:chunks";
 /// The partitions of a task queue form a table with this prefix and its name.
 pub const QUEUE_PREFIX: &str = "tasks:";
 
+/// A deleted table that is kept has this prefix, its ID, a colon and its former name.
+pub(crate) const DELETED_PREFIX: &str = "deleted:";
+
 /// The most partitions of a task queue. An idle worker polls each of them.
 pub const MAX_QUEUE_PARTITIONS: u32 = 64;
 
@@ -146,6 +149,30 @@ impl Table {
         released_kind(&self.name, self.settings.scheme)
     }
 
+    /// Its first group, which never changes and is never reused.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn id(&self) -> GroupId {
+        self.partitions[0].group
+    }
+
+    /// Whether it is deleted, and kept under an internal name.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_deleted(&self) -> bool {
+        self.name.starts_with(DELETED_PREFIX)
+    }
+
+    /// Its name, or the one before its deletion.
+    pub(crate) fn original_name(&self) -> &str {
+        original_name(&self.name)
+    }
+
+    /// Whether it holds a topic, even a deleted one.
+    pub(crate) fn is_topic(&self) -> bool {
+        self.original_name().starts_with(TOPIC_PREFIX)
+    }
+
     /// The name of the topic that it holds.
     #[must_use]
     pub fn topic_name(&self) -> Option<&str> {
@@ -169,7 +196,7 @@ impl Table {
     pub fn started_count(&self) -> usize {
         match self.settings.scheme {
             _ if self.is_founded => self.partitions.len(),
-            Scheme::Modulo(count) if self.topic_name().is_some() => count as usize,
+            Scheme::Modulo(count) if self.is_topic() => count as usize,
             _ => 0,
         }
     }
@@ -178,10 +205,10 @@ impl Table {
     #[must_use]
     #[doc(hidden)]
     pub fn wanted_replicas(&self, partition: &Partition) -> usize {
-        match self.topic_name() {
-            Some(_) if partition.is_pinned => replicas_for_factor(partition.nodes.len()),
-            Some(_) => replicas_for_factor(self.settings.replicas as usize),
-            None => self.settings.replicas as usize,
+        match self.is_topic() {
+            true if partition.is_pinned => replicas_for_factor(partition.nodes.len()),
+            true => replicas_for_factor(self.settings.replicas as usize),
+            false => self.settings.replicas as usize,
         }
     }
 
@@ -249,6 +276,12 @@ impl Table {
         }
         Some(handover)
     }
+}
+
+pub(crate) fn original_name(name: &str) -> &str {
+    name.strip_prefix(DELETED_PREFIX)
+        .and_then(|rest| rest.split_once(':'))
+        .map_or(name, |own| own.1)
 }
 
 pub(crate) fn is_internal(name: &str) -> bool {

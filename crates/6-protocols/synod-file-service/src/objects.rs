@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::Wire;
+use synod_base::{FormatVersion, Wire};
 use synod_file_store::{Attempt, IndexCommand, IndexQuery, top_directory};
 use synod_files::objects::{
     Applied, BucketPage, Contents, ListObjects, ObjectCall, ObjectChange, ObjectQuery,
@@ -31,7 +31,10 @@ impl FileService {
     }
 
     async fn change(&self, all: &Partitions, change: ObjectChange) -> Result<Applied, FileError> {
-        self.router.require_upgrade("S3 and moves of files").await.map_err(to_file_error)?;
+        self.router
+            .require_format(FormatVersion::V4, "S3 and moves of files")
+            .await
+            .map_err(to_file_error)?;
         if let ObjectChange::Put { path, contents, .. }
         | ObjectChange::PutPart { upload: Version { path, .. }, contents, .. } = &change
         {

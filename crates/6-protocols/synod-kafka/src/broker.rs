@@ -25,7 +25,6 @@ use crate::placement::PlacementCache;
 use crate::session::{CloseReason, Session};
 use crate::throttle::Usage;
 use crate::topics::{Topic, TopicCache};
-use crate::upgrade::Upgrade;
 
 /// The Kafka broker of one node. Run [`Broker::maintain`] beside its connections.
 pub struct Broker {
@@ -36,7 +35,6 @@ pub struct Broker {
     pub(crate) expired: std::sync::Mutex<ExpiredArrivals>,
     pub(crate) placement: PlacementCache,
     pub(crate) in_sync: InSyncReplicas,
-    pub(crate) upgrade: Upgrade,
     /// Concurrent changes to the catalog would conflict and be repeated.
     pub(crate) catalog_change: Mutex<()>,
     /// Each may need the memory of the largest uncompressed batch.
@@ -86,7 +84,6 @@ impl Broker {
             options,
             placement: PlacementCache::new(router.clone()),
             in_sync: InSyncReplicas::new(router.clone()),
-            upgrade: Upgrade::new(router.clone()),
             router,
             catalog_change: Mutex::default(),
             decompressions: Semaphore::new(MAX_DECOMPRESSIONS).into(),
@@ -136,7 +133,9 @@ impl Broker {
         group: GroupId,
         command: Command,
     ) -> CommandResult {
-        decode(self.call_partition(topic, group, LeaderCall::Write(command.to_bytes())).await?)
+        let answer =
+            self.call_partition(topic, group, LeaderCall::Write(command.to_bytes())).await?;
+        decode(answer).inspect_err(|code| self.topics.on_partition_error(*code))
     }
 
     pub(crate) async fn query<T: Wire>(
@@ -145,7 +144,8 @@ impl Broker {
         group: GroupId,
         query: Query,
     ) -> Result<T, ErrorCode> {
-        decode(self.call_partition(topic, group, LeaderCall::Read(query.to_bytes())).await?)
+        let answer = self.call_partition(topic, group, LeaderCall::Read(query.to_bytes())).await?;
+        decode(answer).inspect_err(|code| self.topics.on_partition_error(*code))
     }
 
     fn call_partition<'a>(

@@ -1,5 +1,6 @@
 //! Passes the topics and the settings of groups to this node's replica of the coordinator.
 
+use synod_base::{FormatVersion, GroupId};
 use synod_topic_coordinator::{Catalog, CatalogEntries, GroupSettings, SharedState, TopicId};
 
 use crate::broker::Broker;
@@ -13,8 +14,8 @@ impl Broker {
         if let Some(topics) = self.topics.latest().await
             && let Some(group) = topics.coordinator
             && let Some(shared) = self.options.readers.get::<SharedState>(group)
-            && let Ok(has_older_peer) = self.router.has_older_peer().await
         {
+            let has_older_peer = !self.router.has_format(FormatVersion::V4).await;
             let settings = group_settings(&topics.settings, has_older_peer);
             let revision = topics.revision.map_or(0, |revision| revision.0);
             let txn_expiry_ms = topics.settings.number("transactional.id.expiration.ms") as u64;
@@ -53,6 +54,10 @@ pub(crate) fn offsets_retention_ms(settings: &Settings) -> u64 {
 impl CatalogEntries for Topics {
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
         self.by_name.get(name).map(|topic| (topic.id, topic.partitions.len() as i32))
+    }
+
+    fn is_deleted(&self, topic: TopicId) -> bool {
+        self.layout.deleted.contains(&GroupId(topic.0))
     }
 
     fn session_timeout_ms(&self, group: &str) -> i32 {

@@ -23,7 +23,6 @@ mod scram;
 mod session;
 mod throttle;
 mod topics;
-mod upgrade;
 
 pub use acl::Acl;
 pub use broker::{Broker, BrokerOptions, Counters};

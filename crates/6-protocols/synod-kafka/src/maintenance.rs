@@ -38,7 +38,6 @@ impl Broker {
                 }
             }
         };
-        let refresh = join(refresh, self.upgrade.record(&self.topics));
         let refresh = join(refresh, self.keep_configs_published());
         let (compaction, retention) = (self.compact_all(), self.enforce_retention());
         Box::pin(join4(refresh, compaction, retention, self.finish_txns())).await;

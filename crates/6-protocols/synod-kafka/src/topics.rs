@@ -1,6 +1,7 @@
 //! This node's copy of the topics in the catalog.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,6 +51,7 @@ pub(crate) struct TopicCache {
     router: Router,
     flags: ConfigFlags,
     topics: Mutex<Arc<Topics>>,
+    is_stale: AtomicBool,
 }
 
 impl Topic {
@@ -123,12 +125,23 @@ impl TopicCache {
     pub fn new(router: Router, flags: ConfigFlags) -> Self {
         let settings = Arc::new(Settings::new(&flags, &StoredConfigs::new()));
         let topics = Mutex::new(Arc::new(Topics { settings, ..Topics::default() }));
-        TopicCache { router, flags, topics }
+        TopicCache { router, flags, topics, is_stale: AtomicBool::new(false) }
     }
 
     /// Maintenance refreshes it every second.
     pub fn cached(&self) -> Arc<Topics> {
         lock(&self.topics).clone()
+    }
+
+    /// Takes an error of a replica itself, which may show that its topic was deleted.
+    pub fn on_partition_error(&self, code: ErrorCode) {
+        self.is_stale.fetch_or(code == ErrorCode::NOT_LEADER_OR_FOLLOWER, Relaxed);
+    }
+
+    pub async fn refresh_if_stale(&self) {
+        if self.is_stale.load(Relaxed) && self.is_stale.swap(false, Relaxed) {
+            self.latest().await;
+        }
     }
 
     /// It includes every change that has completed. `None` if the coordination group does not respond.

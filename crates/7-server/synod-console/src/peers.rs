@@ -9,6 +9,7 @@ use axum::http::header::{CONNECTION, HOST};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::address::host_and_port;
+use synod_base::version::Build;
 use synod_net::http_client::HttpClient;
 use synod_node::Member;
 use tokio::time::timeout;
@@ -23,6 +24,7 @@ pub(super) struct MemberHealth {
     pub is_full: bool,
     pub revision: u64,
     pub disk_bytes: u64,
+    pub build: Option<Build>,
 }
 
 /// Each member by name, with what it says or why it does not.
@@ -44,6 +46,7 @@ async fn ask(page_request: &PageRequest, member: &Member) -> io::Result<MemberHe
             is_full: status.disk_full || status.stored_bytes > status.quota_bytes,
             revision: header.revision.0.unsigned_abs(),
             disk_bytes: status.disk_bytes,
+            build: Some(Build::current()),
         });
     }
     let metrics = fetch(page_request, member, "/metrics").await?;
@@ -62,6 +65,7 @@ async fn ask(page_request: &PageRequest, member: &Member) -> io::Result<MemberHe
         is_full: gauge("synod_disk_full")? == 1 || is_over_quota,
         revision: gauge("synod_revision")?,
         disk_bytes: gauge("synod_disk_bytes")?,
+        build: Build::from_metrics(&metrics),
     })
 }
 

@@ -1,7 +1,7 @@
 //! Determines a node's identity: read from its data directory, derived for a new cluster, or obtained by
 //! joining one.
 
-use synod_base::{ClusterId, ConsensusProtocol};
+use synod_base::{ClusterId, ConsensusProtocol, FormatVersion};
 use synod_node::member::host_and_port;
 use synod_node::{Member, Start};
 
@@ -45,7 +45,7 @@ pub(crate) async fn find_origin(
         .filter(|url| own_urls.iter().all(|u| host_and_port(u) != host_and_port(url)))
         .collect();
     if options.initial_state == InitialState::New {
-        let origin =
+        let mut origin =
             bootstrap_cluster(options, own_urls.clone(), extra.consensus.unwrap_or_default());
         let Identity { cluster, node, .. } = origin.identity;
         let checked = match extra.auto_join {
@@ -53,7 +53,10 @@ pub(crate) async fn find_origin(
             false => check_founder(cluster, node, &others, dialer).await,
         };
         match checked {
-            Ok(()) => {
+            Ok(format) => {
+                if let Start::Bootstrap(.., first_format) = &mut origin.start {
+                    (*first_format, origin.identity.format) = (format, format);
+                }
                 folder.store(&origin.identity)?;
                 return Ok(origin);
             }
@@ -72,6 +75,7 @@ pub(crate) async fn find_origin(
         name: options.name.clone(),
         peer_urls: own_urls,
         stage: Stage::Starting,
+        format: answer.format.max(FormatVersion::V4),
     };
     folder.store(&identity)?;
     Ok(Origin { identity, start: Start::Join, known: answer.members })
@@ -106,6 +110,8 @@ pub(crate) fn bootstrap_cluster(
         name: options.name.clone(),
         peer_urls: own_urls,
         stage: Stage::Starting,
+        format: FormatVersion::CURRENT,
     };
-    Origin { identity, start: Start::Bootstrap(members.clone(), protocol), known: members }
+    let start = Start::Bootstrap(members.clone(), protocol, identity.format);
+    Origin { identity, start, known: members }
 }

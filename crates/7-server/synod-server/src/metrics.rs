@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use synod_base::ConsensusProtocol;
+use synod_base::version::{BUILD_METRIC, Build, CLUSTER_FORMAT_METRIC};
 use synod_net::metrics::AddMetric;
 use synod_node::{Header, NodeStatus};
 use synod_protocol::{ApiMetrics, MetricRegistry};
@@ -65,6 +66,7 @@ pub(crate) struct Metrics {
     pub(crate) apis: ApiMetrics,
     gauges: StatusGauges,
     memory_bytes: Gauge,
+    pub(crate) cluster_format: Gauge,
 }
 
 /// One kind of request.
@@ -111,6 +113,11 @@ impl Metrics {
         );
         let consensus = ConsensusProtocol::ALL
             .map(|own| (own, protocols.get_or_create(&[("protocol", own.name())]).clone()));
+        let builds: Family<[(&str, String); 3], Gauge> = registry
+            .add(BUILD_METRIC, "1, with this node's version, commit and newest supported format");
+        let Build { version, commit, format } = Build::current();
+        let labels = [("version", version), ("commit", commit), ("format", format.to_string())];
+        builds.get_or_create(&labels).set(1);
         let etcd = EtcdMetrics::register(&mut registry, &leader_changes);
         let apis = ApiMetrics::default();
         registry.register_collector(Box::new(apis.clone()));
@@ -142,6 +149,10 @@ impl Metrics {
             requests_waiting: registry
                 .add("synod_requests_waiting", "Requests waiting for a response"),
             watch_streams: registry.add("synod_watch_streams", "Open watch streams"),
+            cluster_format: registry.add(
+                CLUSTER_FORMAT_METRIC,
+                "The format that the cluster uses; `synod upgrade finish` raises it",
+            ),
             consensus,
             etcd,
             calls,

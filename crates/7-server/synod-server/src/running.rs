@@ -226,6 +226,7 @@ impl Startup<'_> {
         let Startup { options, extra, folder, .. } = *self;
         let identity = origin.identity;
         let directories = Directories::open(folder.path(), origin.start != Start::Restart)?;
+        directories.on_format_stored(identity.format);
         let directories = Arc::new(directories);
         let clock = Clock::start();
         let metrics = Arc::new(Metrics::new());
@@ -291,6 +292,7 @@ impl Startup<'_> {
             wal,
             engine: engine.clone(),
             transport,
+            directories: directories.clone(),
             inbox,
             peer_events,
             metrics: metrics.clone(),
@@ -368,7 +370,8 @@ impl Startup<'_> {
                 .with_clock(handle.clock().clone()),
         );
         let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
-        let tables = synod_tables::Router::new(handle.clone());
+        let keep_deleted = protocols::keep_deleted(&self.extra.settings);
+        let tables = synod_tables::Router::new(handle.clone()).with_keep_deleted(keep_deleted);
         let broker =
             broker_options(&self.extra.settings, node.peers.local.node, node.readers.clone());
         let broker = Broker::new(tables.clone(), broker);

@@ -17,6 +17,7 @@ mod connection_flags;
 mod consensus;
 mod counter;
 mod dates;
+mod deleted;
 mod doctor;
 mod elect;
 mod etcd;
@@ -72,6 +73,7 @@ mod threads;
 mod topics;
 mod txn;
 mod up;
+mod upgrade;
 mod watch;
 mod work;
 mod worker;
@@ -80,8 +82,10 @@ mod xds;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use clap::{Parser, Subcommand};
+use synod_base::version::Build;
 
 use crate::allocator;
 use failure::Failure;
@@ -92,11 +96,13 @@ type Outcome = Result<(), Failure>;
 /// A toolkit for distributed systems in one binary: an etcd-compatible key-value store, a
 /// Redis-compatible server, tables, locks, task queues, service discovery and MapReduce.
 #[derive(Parser, Debug)]
-#[command(name = "synod", version, max_term_width = 100, after_help = EXAMPLES)]
+#[command(name = "synod", version = VERSION.as_str(), max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
 }
+
+static VERSION: LazyLock<String> = LazyLock::new(|| Build::current().to_string());
 
 const EXAMPLES: &str = "Examples:
   synod up                                 start a local node with data in ./synod-data
@@ -172,6 +178,7 @@ enum Command {
     Status(status::Status),
     Health(health::Health),
     CanStop(can_stop::CanStop),
+    Upgrade(upgrade::Upgrade),
     Alerts(alerts::AlertsCommand),
     Doctor(doctor::Doctor),
     Explain(explain::Explain),
@@ -252,6 +259,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Status(command) => command.run(),
         Command::Health(command) => command.run(),
         Command::CanStop(command) => command.run(),
+        Command::Upgrade(command) => command.run(),
         Command::Alerts(command) => command.run(),
         Command::Doctor(command) => command.run(),
         Command::Explain(command) => command.run(),

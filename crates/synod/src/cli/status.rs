@@ -1,4 +1,4 @@
-//! `synod status`: members, leader, term, revision, disk, memory and consensus protocol in a table.
+//! `synod status`: members, leader, term, revision, disk, memory, consensus protocol and version in a table.
 
 mod tuning;
 
@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use synod::client::{EndpointStatus, Member, Remote};
 use synod::{ConsensusProtocol, NodeId};
 use synod_base::address::{self, host_and_port};
+use synod_base::version::{Build, cluster_format_in};
 
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
@@ -109,6 +110,7 @@ impl Status {
         let (member, status) = (node.member.as_ref(), answer.map(|answer| &answer.status));
         let metrics = answer.and_then(|answer| answer.metrics.as_deref());
         let id = status.map(|own| own.header.member).or(member.map(|own| own.id));
+        let build = metrics.and_then(Build::from_metrics);
         let mut object = json!({
             "name": member.map(|own| &own.name),
             "id": id.map(|id| id.to_string()),
@@ -121,6 +123,10 @@ impl Status {
             "disk_bytes": status.map(|own| own.disk_bytes),
             "memory_bytes": metrics.and_then(resident_memory),
             "consensus": metrics.and_then(protocol).map(|own| own.to_string()),
+            "version": build.as_ref().map(|own| &own.version),
+            "commit": build.as_ref().map(|own| &own.commit),
+            "format": build.as_ref().map(|own| own.format.0),
+            "cluster_format": metrics.and_then(cluster_format_in).map(|own| own.0),
             "errors": status.map(|own| &own.errors),
         });
         if self.tuning {
@@ -133,7 +139,7 @@ impl Status {
 /// The columns up to the role, which `--tuning` shows too.
 const IDENTITY_COLUMNS: usize = 4;
 
-const HEADING: [&str; 11] = [
+const HEADING: [&str; 14] = [
     "NAME",
     "ID",
     "ENDPOINT",
@@ -144,6 +150,9 @@ const HEADING: [&str; 11] = [
     "DISK",
     "MEMORY",
     "CONSENSUS",
+    "VERSION",
+    "COMMIT",
+    "FORMAT",
     "ERRORS",
 ];
 
@@ -178,6 +187,7 @@ fn row(node: &Node, answer: Option<&Answer>) -> Vec<String> {
         ];
     };
     let (id, role) = (status.header.member, role(status));
+    let [version, commit, format] = build_cells(metrics.as_deref().and_then(Build::from_metrics));
     vec![
         name,
         id.to_string(),
@@ -189,8 +199,17 @@ fn row(node: &Node, answer: Option<&Answer>) -> Vec<String> {
         output::size(status.disk_bytes.max(0).unsigned_abs()),
         metrics.as_deref().and_then(resident_memory).map_or_else(|| "?".to_owned(), output::size),
         consensus(metrics.as_deref().and_then(protocol), role).to_owned(),
+        version,
+        commit,
+        format,
         status.errors.join("; "),
     ]
+}
+
+/// The version, the commit and the format.
+pub(super) fn build_cells(build: Option<Build>) -> [String; 3] {
+    let cells = build.map(|own| [own.version, own.commit, own.format.to_string()]);
+    cells.map_or(["?"; 3].map(String::from), |cells| cells.map(|cell| output::plain(&cell)))
 }
 
 fn role(status: &EndpointStatus) -> &'static str {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_base::disk::{Crash, VirtualDisk};
-use synod_base::{ClusterId, Instant, NodeId, Revision};
+use synod_base::{ClusterId, FormatVersion, Instant, NodeId, Revision};
 use synod_node::{
     BootError, Effects, LogBatch, LogRetention, Member, Node, NodeConfig, PieceSize, RequestToken,
     Rules, Start, Timing, Tuning, VoterPolicy, boot,
@@ -92,6 +92,8 @@ pub struct Host {
     pub id: NodeId,
     pub disk: VirtualDisk,
     pub engine: MemoryEngine,
+    /// That of its data directory.
+    pub format: FormatVersion,
     pub clock: Clock,
     /// How far its wall clock is ahead.
     pub wall_error_days: i64,
@@ -132,6 +134,10 @@ impl Host {
     #[must_use]
     pub fn new(id: NodeId, seed: u64, clock: Clock, first_start: Start, retention: usize) -> Self {
         Host {
+            format: match first_start {
+                Start::Bootstrap(.., format) => format,
+                Start::Join | Start::Restart => FormatVersion::V4,
+            },
             id,
             disk: VirtualDisk::new(seed),
             engine: MemoryEngine::new(),

@@ -11,6 +11,7 @@ mod operator;
 mod programs;
 mod report;
 mod tables;
+mod upgrade;
 mod voters;
 mod watchers;
 
@@ -91,6 +92,7 @@ enum Alarm {
     Tables,
     RemoveHost(NodeId),
     ProtocolChange,
+    FinishUpgrade,
     Fault,
     Recovery(Recovery),
 }
@@ -195,7 +197,11 @@ impl Run {
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
         for member in members(count) {
             let clock = random_clock(&mut rng);
-            let first_start = Start::Bootstrap(members(count), consensus.initial(seed));
+            let first_start = Start::Bootstrap(
+                members(count),
+                consensus.initial(seed),
+                upgrade::first_format(kind, seed),
+            );
             let mut host = Host::new(member.id, rng.u64(..), clock, first_start, retention);
             // Some clusters behave as large ones, and some do while they have more members than now.
             match seed % 7 {
@@ -270,6 +276,7 @@ impl Run {
             | Kind::Tasks => self.tables_tick(),
         }
         self.change_protocol();
+        self.plan_upgrade();
         let at = self.plan.next_at(0);
         self.alarm_at(at, Alarm::Fault);
     }
@@ -350,6 +357,7 @@ impl Run {
                 self.world.remove_host(host);
                 self.disconnect_all(host);
             }
+            Alarm::FinishUpgrade => self.finish_upgrade(),
             Alarm::ProtocolChange => self.change_protocol(),
             Alarm::Fault => self.inject_fault(),
             Alarm::Recovery(recovery) => {

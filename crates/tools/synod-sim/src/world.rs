@@ -4,6 +4,7 @@
 //! injects the faults it is given, and returns replies, watch messages and applied events from
 //! [`World::take_outputs`].
 
+mod formats;
 pub(crate) mod hardware;
 mod tasks;
 mod turns;
@@ -91,6 +92,8 @@ pub struct World {
     pub counts: WorldCounts,
     /// The guarantees violated so far.
     pub violations: Vec<Violation>,
+    /// Some node has used the newest format.
+    pub has_finished_upgrade: bool,
     rng: Rng,
     queue: BTreeMap<(TrueTime, u64), SimEvent>,
     sequence: u64,
@@ -108,6 +111,7 @@ impl World {
             network: Network::new(rng.fork(), quality),
             counts: WorldCounts::default(),
             violations: Vec::new(),
+            has_finished_upgrade: false,
             rng: rng.fork(),
             queue: BTreeMap::new(),
             sequence: 0,

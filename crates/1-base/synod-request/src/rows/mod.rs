@@ -15,6 +15,8 @@ pub use view::{SNAPSHOT_VIEW_TAG, ViewQuery, ViewStatus};
 use bytes::Bytes;
 use synod_base::{GroupId, wire};
 
+use crate::groups::DeletionMark;
+
 /// A change of a partition. Those without a transaction's steps may be repeated, and may come late.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
@@ -75,6 +77,8 @@ pub enum Command {
     CommitAll(Vec<TxnId>),
     /// `Forget` for several transactions.
     ForgetAll(Vec<TxnId>),
+    /// The partitions of topics have this command too, with the same encoding.
+    Mark(DeletionMark),
 }
 
 /// The steps of a handover, in their order.
@@ -231,7 +235,7 @@ wire!(enum Command {
     30 => Reserve { time_ms }, 31 => PreparePart { id, part }, 32 => CommitPart(last),
     33 => Abort(id), 34 => Close { time_ms }, 35 => Reopen { closed_at_ms },
     36 => CommitAll(ids), 37 => ForgetAll(ids),
-    40 => Outbox(command),
+    40 => Outbox(command), 50 => Mark(mark),
 });
 wire!(enum Step { 0 => Expect(span), 1 => Offer(span), 2 => Ingest(chunk), 3 => Seal, 4 => Clear });
 wire!(enum Cursor { 0 => Rows(key), 1 => Journal(count), 30 => Receipts(key) });

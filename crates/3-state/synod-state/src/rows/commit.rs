@@ -58,6 +58,12 @@ impl Admission {
         Answer::Done
     }
 
+    /// From here on, the partition's deletion mark decides whether it serves.
+    pub fn end_removal(&mut self, batch: &mut WriteBatch) {
+        self.closed_at_ms = None;
+        self.store(batch);
+    }
+
     fn may_commit(&self, id: TxnId) -> bool {
         (self.lowest..self.next).contains(&id.number)
     }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::{Wire, wire};
+use synod_request::groups::DeletionMark;
 use synod_request::rows::{
     Answer, Command, Cursor, Key, MAX_PAGE_ROWS, MAX_TXN_BYTES, OutboxCommand, PAGE_BYTES, Page,
     Query, Span, Step, Summary, Txn, TxnId, TxnResult,
@@ -45,6 +46,7 @@ pub struct Rows {
     header: Header,
     prepared: Prepared,
     admission: Admission,
+    mark: DeletionMark,
     receipts: Receipts,
     outbox: Outbox,
     load_sample: LoadSample,
@@ -78,6 +80,7 @@ impl Machine for Rows {
         Ok(Rows {
             outbox: Outbox::load(&*engine)?,
             admission: Admission::load(&*engine)?,
+            mark: engine.get(Space::Meta, MARK)?.map(decode).transpose()?.unwrap_or_default(),
             receipts: Receipts::load(engine.clone())?,
             engine,
             unwritten: BTreeMap::new(),
@@ -138,6 +141,14 @@ impl Machine for Rows {
             Command::Abort(id) => Ok(self.abort(*id, batch)),
             Command::Close { time_ms } => Ok(self.close(*time_ms, batch)),
             Command::Reopen { closed_at_ms } => Ok(self.admission.reopen(*closed_at_ms, batch)),
+            Command::Mark(mark) => {
+                if *mark > self.mark {
+                    self.mark = *mark;
+                    batch.put(Space::Meta, MARK, mark.to_bytes());
+                    self.admission.end_removal(batch);
+                }
+                Ok(Answer::Done)
+            }
             Command::Forget(id) => Ok(self.forget(*id, batch)),
             Command::CommitAll(ids) => {
                 ids.iter().try_for_each(|id| self.decide(*id, true, batch).map(drop))?;
@@ -190,9 +201,16 @@ impl Machine for Rows {
 }
 
 impl Rows {
+    /// Whether its table is deleted but kept.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.mark.is_deleted
+    }
+
     /// Checks a transaction's conditions and performs its reads, without writing.
     fn evaluate(&mut self, txn: &Txn) -> Result<Answer, EngineError> {
-        if !txn.keys().all(|key| self.serves(key)) {
+        // A part may have messages and no keys.
+        if self.is_deleted() || !txn.keys().all(|key| self.serves(key)) {
             return Ok(Answer::Moved);
         }
         if let Some(holder) = txn.keys().find_map(|key| self.prepared.holder_of(key)) {
@@ -217,7 +235,7 @@ impl Rows {
     }
 
     fn scan(&self, wanted: &Span, limit: usize) -> Result<Answer, EngineError> {
-        let Some(own) = self.header.span.as_ref().filter(|own| own.contains(&wanted.from)) else {
+        let Some(own) = self.header.span.as_ref().filter(|_| self.serves(&wanted.from)) else {
             return Ok(Answer::Moved);
         };
         let border = own.to.clone().filter(|end| wanted.contains(end));
@@ -235,7 +253,7 @@ impl Rows {
     }
 
     fn serves(&self, key: &Key) -> bool {
-        self.header.span.as_ref().is_some_and(|span| span.contains(key))
+        !self.is_deleted() && self.header.span.as_ref().is_some_and(|span| span.contains(key))
     }
 
     fn get(&self, key: &Key) -> Result<Option<Bytes>, EngineError> {
@@ -316,6 +334,8 @@ fn decode<T: Wire>(bytes: Bytes) -> Result<T, EngineError> {
 
 /// In `Space::Meta`.
 const HEADER: &[u8] = b"h";
+/// In `Space::Meta`, once its table has been deleted.
+const MARK: &[u8] = b"d";
 
 /// Open transactions that a summary names.
 const REPORTED_TXNS: usize = 32;

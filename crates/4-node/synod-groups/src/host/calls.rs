@@ -313,6 +313,7 @@ impl PartitionHost {
                 let all = led.map(|(group, one)| (*group, one.progress(&self.peers)));
                 Some(Ok(answer(&Vec::from_iter(all))))
             }
+            Call::Room => Some(Ok(answer(&self.room_bytes()))),
             Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.
             Call::ClusterView | Call::KeyChanges(_) => Some(Err(CallError::Malformed)),

@@ -150,10 +150,9 @@ impl PartitionHost {
         was_in_use || accepted_bytes > 0
     }
 
-    /// Whether a live peer runs a version that does not enforce quotas.
-    #[must_use]
-    pub fn has_peer_without_quotas(&self) -> bool {
-        self.peers.alive_nodes().any(|peer| !self.peers.knows_space_limits(peer))
+    /// As of the last measurement.
+    pub(super) fn room_bytes(&self) -> u64 {
+        if self.lacks_room() { 0 } else { self.space.writes.room_bytes }
     }
 
     pub(super) fn on_peer_room(&mut self, now: Instant, from: NodeId, room_bytes: u64) {

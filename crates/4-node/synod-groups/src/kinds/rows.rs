@@ -83,6 +83,7 @@ impl Partition for RowsPartition {
         let outbox = self.rows.outbox_view();
         let queues = outbox.iter().flat_map(|view| view.values());
         let stored_bytes = queues.fold(row_bytes, |sum, own| sum + own.tail.bytes - own.head.bytes);
+        let stored_bytes = if self.rows.is_deleted() { 0 } else { stored_bytes };
         PartitionStatus { summary, stored_bytes, outbox, ..PartitionStatus::default() }
     }
 }

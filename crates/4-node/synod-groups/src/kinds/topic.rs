@@ -78,6 +78,7 @@ impl Partition for TopicPartition {
     fn status(&self) -> PartitionStatus {
         let (bounds, bytes) = (self.0.bounds(), self.0.size_bytes());
         let summary = Summary { rows: bounds.end.abs_diff(bounds.start), bytes, open: Vec::new() };
-        PartitionStatus { summary: summary.to_bytes(), stored_bytes: bytes, ..Default::default() }
+        let stored_bytes = if self.0.is_deleted() { 0 } else { bytes };
+        PartitionStatus { summary: summary.to_bytes(), stored_bytes, ..Default::default() }
     }
 }

@@ -1,7 +1,7 @@
 //! Asks the voters for their clocks, answers such requests, and gives the result to the partitions.
 //!
 //! Both messages are `Refuse` frames that refuse nothing, so they also work in a cluster without partitions.
-//! The request differs from a version poll (`protocol_change.rs`) only in its reason. So 761868b confirms
+//! The request differs from the version poll of 761868b only in its reason. So that release confirms
 //! it as a poll, which shows at once that this peer has no clock to offer.
 
 use std::time::Duration;
@@ -11,8 +11,8 @@ use synod_base::{Instant, NodeId, ProposalId};
 use super::comparison::{ClockStatus, Reading};
 use crate::frame::Frame;
 use crate::node::Node;
-use crate::protocol_change::{CONFIRMATION, POLL};
 use crate::request::RequestError;
+use crate::version::{CONFIRMATION, POLL};
 
 impl Node {
     /// Reports this machine's Unix time. Call it right before each turn. Without it, the time stays at 1970.
@@ -42,7 +42,7 @@ impl Node {
         match (*kind, times.next()) {
             (POLL, None) if *reason == REASON => {
                 clocks.on_version(from, true);
-                self.io.heartbeats.upgraded.insert(from);
+                self.versions.with_format_4.insert(from);
                 // Only the turn has a fresh reading of the wall clock.
                 self.io.clock_requests.insert(from, *round);
             }
@@ -50,6 +50,7 @@ impl Node {
                 clocks.on_version(from, false)
             }
             (READING, Some(wall_clock)) => {
+                self.versions.with_format_4.insert(from);
                 clocks.on_reading(
                     now,
                     from,
@@ -72,7 +73,7 @@ impl Node {
         }
         // For older versions any frame is a sign of life, which a member with a stuck log must not give.
         if let Some(round) = io.clocks.turn(now, voters).filter(|_| !io.log_stuck) {
-            let request = frame_of(POLL, [round]).encode();
+            let request = clock_frame(POLL, [round]).encode();
             let others = voters.iter().filter(|node| **node != self.config.node);
             io.send.extend(others.map(|node| (*node, request.clone())));
         }
@@ -80,13 +81,13 @@ impl Node {
         while let Some((to, round)) = io.clock_requests.pop_first() {
             let times = [wall_clock].into_iter().chain(majority_time);
             let numbers = [round].into_iter().chain(times.map(|time| time.as_micros() as u64));
-            io.send.push((to, frame_of(READING, numbers).encode()));
+            io.send.push((to, clock_frame(READING, numbers).encode()));
         }
         self.groups.on_cluster_time(io.clocks.status(now).map(|status| status.time));
     }
 }
 
-fn frame_of(kind: u32, numbers: impl IntoIterator<Item = u64>) -> Frame {
+pub(crate) fn clock_frame(kind: u32, numbers: impl IntoIterator<Item = u64>) -> Frame {
     let item = |counter| (ProposalId { node: NodeId::NONE, start_number: kind, counter }, REASON);
     Frame::Refuse { items: numbers.into_iter().map(item).collect() }
 }
@@ -95,5 +96,5 @@ fn frame_of(kind: u32, numbers: impl IntoIterator<Item = u64>) -> Frame {
 const VOTER_INTERVAL: Duration = Duration::from_secs(4);
 const LEARNER_INTERVAL: Duration = Duration::from_secs(20);
 
-const READING: u32 = 40;
+pub(crate) const READING: u32 = 40;
 const REASON: RequestError = RequestError::Overloaded;

@@ -10,3 +10,4 @@ mod tests;
 
 pub(crate) use comparison::Comparison;
 pub use comparison::{ClockSource, ClockStatus};
+pub(crate) use exchange::{READING, clock_frame};

@@ -69,15 +69,11 @@ impl Node {
         } else if call == Call::ClusterView {
             let (leads, has_groups) = (self.state.leading.is_some(), self.groups.is_in_use);
             let (protocol, members) = (self.protocol(), self.members());
-            let is_upgraded =
-                |id| id == self.config.node || self.io.heartbeats.upgraded.contains(&id);
             let view = Outcome::ClusterView(ClusterView {
                 leads,
                 has_groups,
                 is_behind: self.is_behind(),
-                has_peer_without_quotas: self.groups.has_peer_without_quotas(),
-                has_seen_all_upgraded: !members.is_empty()
-                    && members.iter().all(|member| is_upgraded(member.id)),
+                format: self.format(),
                 protocol,
                 members,
             });

@@ -34,7 +34,7 @@ impl Node {
         self.detect_log_stall(now);
         self.expire_leases(now);
         self.advance_own_removal();
-        self.advance_version_poll(now);
+        self.advance_poll(now);
         self.resolve_deferred_removal();
         self.select_voters(now);
         self.pace_learners(now);
@@ -46,6 +46,7 @@ impl Node {
         self.start_read_round(now);
         self.send_lease_queries(now);
         self.handle_consensus_output(now, effects);
+        self.detect_format_4(now);
         self.pin_read_history(now);
         self.write_engine(now);
         self.update_view(now);

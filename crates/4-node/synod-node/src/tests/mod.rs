@@ -20,6 +20,7 @@ mod requests;
 mod reserved;
 mod restart;
 mod snapshots;
+mod upgrade;
 mod voters;
 mod world;
 

@@ -14,7 +14,16 @@ fn a_restart_without_a_log_is_refused_also_where_the_state_stands_at_a_start() {
     let engine = MemoryEngine::new();
     let me = Member { id: NodeId(1), peer_urls: vec!["h:1".into()], ..Member::default() };
     let disk = VirtualDisk::new(1);
-    start(&disk, &engine, Start::Bootstrap(vec![me], synod_base::ConsensusProtocol::Raft)).unwrap();
+    start(
+        &disk,
+        &engine,
+        Start::Bootstrap(
+            vec![me],
+            synod_base::ConsensusProtocol::Raft,
+            synod_base::FormatVersion::CURRENT,
+        ),
+    )
+    .unwrap();
     // Nothing has been applied since the bootstrap; votes may have been given.
     start(&disk, &engine, Start::Restart).unwrap();
     assert_eq!(without_log(&engine), LogIndex(10));

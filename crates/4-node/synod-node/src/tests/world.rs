@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use synod_base::disk::{Crash, VirtualDisk};
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
-use synod_base::{ClusterId, Instant, LogIndex, NodeId};
+use synod_base::{ClusterId, FormatVersion, Instant, LogIndex, NodeId};
 use synod_storage::engine::MemoryEngine;
 use synod_storage::wal::{Wal, WalLimits};
 
@@ -41,6 +41,8 @@ pub struct TestHost {
     /// Partition tasks do not finish while set, as if they ran a long command.
     pub tasks_stuck: bool,
     tasks: Vec<crate::Task>,
+    /// What its node has had recorded in its data directory.
+    pub stored_format: Option<FormatVersion>,
     /// Why it stopped by itself.
     pub stopped: Option<StopReason>,
 }
@@ -79,6 +81,16 @@ impl World {
 
     /// The same, with other sizes of log.
     pub fn with_sizes(count: u64, retention: usize, segment_bytes: u64) -> Self {
+        Self::with_format(count, retention, segment_bytes, FormatVersion::CURRENT)
+    }
+
+    /// The same, as if an older release had created it.
+    pub fn with_format(
+        count: u64,
+        retention: usize,
+        segment_bytes: u64,
+        format: FormatVersion,
+    ) -> Self {
         let mut world = World {
             now: Instant::ZERO + Duration::from_secs(1),
             hosts: BTreeMap::new(),
@@ -99,7 +111,7 @@ impl World {
         for member in &members {
             world.add_host(
                 member.id,
-                Start::Bootstrap(members.clone(), synod_base::ConsensusProtocol::Raft),
+                Start::Bootstrap(members.clone(), synod_base::ConsensusProtocol::Raft, format),
             );
         }
         world.until("a leader", |world| world.leader().is_some());
@@ -121,6 +133,7 @@ impl World {
             stuck: VecDeque::new(),
             tasks_stuck: false,
             tasks: Vec::new(),
+            stored_format: None,
             stopped: None,
         };
         self.hosts.insert(id, host);
@@ -336,6 +349,10 @@ impl World {
             if let Some(ticket) = effects.persist_engine {
                 synod_storage::engine::Engine::persist(&host.engine).unwrap();
                 node.on_engine_persisted(ticket);
+            }
+            if let Some(format) = effects.store_format {
+                host.stored_format = Some(format);
+                node.on_format_stored(format);
             }
             self.deliveries.extend(effects.watch);
             let read = |read: DeferredRead| (read.token, read.read().unwrap());

@@ -8,10 +8,10 @@ mod full_replicas;
 mod pace;
 mod planner;
 mod preferred_leaders;
+mod purges;
 mod repairs;
 mod replacement;
 mod scrub;
-mod upgrade;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,12 +26,14 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
+use crate::deletion::DELETION_PREFIX;
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::router::Router;
 use full_replicas::FullReplicas;
 use planner::{Operation, Planner};
 use preferred_leaders::PreferredLeaders;
+use purges::Purges;
 use repairs::Repairs;
 use replacement::DownMembers;
 pub use replacement::REPLACED_PREFIX;
@@ -76,6 +78,10 @@ pub enum ReconcilerEvent {
     Compared { table: String, partition: usize, are_equal: bool },
     /// This member's replica differs from the majority, and is being rebuilt.
     Rebuilding { table: String, partition: usize, member: String },
+    /// A deleted table was removed for good. There is a reason if that was before its time.
+    Purged { table: String, reason: Option<String> },
+    /// Why deleted tables could not be purged. The next round tries again.
+    PurgeFailed(String),
 }
 
 /// Runs the reconciler forever. It does not access the store until a table exists.
@@ -158,7 +164,7 @@ struct Reconciler {
     down: DownMembers,
     scrub: Scrub,
     repairs: Repairs,
-    upgrade: upgrade::UpgradeRecord,
+    purges: Purges,
     /// The last input for which rebalancing changed nothing.
     placed: (Catalog, Vec<Member>),
     tasks: JoinSet<()>,
@@ -174,6 +180,7 @@ struct Reconciler {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Target {
     Table(String),
+    Mark(String),
     Group(GroupId),
     Node(NodeId),
     Txn(GroupId, TxnId),
@@ -224,7 +231,15 @@ impl Reconciler {
         let now = started_at.elapsed();
         let planned = self.planner.plan(now, &overview, &consensus, &self.preferred, &quarantined);
         self.begin_all(router, planned, &overview);
-        Box::pin(self.upgrade.ensure(router, now, &overview)).await;
+        if let Some(records) = router.read_locally(DELETION_PREFIX).await {
+            for (table, _) in records.deletions.iter().filter(|(_, own)| !own.is_marked) {
+                self.begin(router, Operation::Mark(table.clone()));
+            }
+            match Box::pin(self.purges.round(router, now, records, &overview)).await {
+                Ok(events) => events.into_iter().for_each(report),
+                Err(error) => report(ReconcilerEvent::PurgeFailed(error.to_string())),
+            }
+        }
         // The next round tries again.
         drop(router.complete_reassignments(&overview).await);
         Ok(overview)
@@ -263,6 +278,7 @@ impl Reconciler {
             | Operation::Rebuild { group, .. } => Target::Group(*group),
             Operation::RemoveReplicas(node, _) => Target::Node(*node),
             Operation::ResolveTxn { group, id, .. } => Target::Txn(*group, *id),
+            Operation::Mark(table) => Target::Mark(table.clone()),
             Operation::Retire(_) => Target::Retired,
         };
         let kind = std::mem::discriminant(&target);
@@ -292,6 +308,7 @@ impl Reconciler {
 async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
     match operation {
         Operation::Finish(table) => router.finish(&table).await,
+        Operation::Mark(table) => router.mark(&table).await,
         Operation::Retire(groups) => router.retire(groups).await,
         Operation::ResolveTxn { table, group, id } => {
             router.retry_context(&table).resolve_txn(group, id).await

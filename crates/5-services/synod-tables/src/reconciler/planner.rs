@@ -18,6 +18,8 @@ use crate::table::{Partition, Scheme, Splitting, Table};
 pub(super) enum Operation {
     /// Complete the pending creation, split or merge of this table.
     Finish(String),
+    /// Tell the partitions of this table that it is deleted or undeleted.
+    Mark(String),
     Reconfigure {
         table: String,
         group: GroupId,
@@ -118,6 +120,7 @@ impl Planner {
                 _ if !table.is_settled() => {
                     round.operations.push(Operation::Finish(table.name.clone()))
                 }
+                _ if table.is_deleted() => {}
                 Scheme::Range(when) => round.plan_splits_and_merges(table, when),
                 Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => {}
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use synod_base::{GroupId, NodeId, Wire};
+use synod_base::{FormatVersion, GroupId, NodeId, Wire};
 use synod_client::Consistency;
 use synod_request::groups::{Call, Outcome, PartitionKind, VoterProgress};
 use tokio::time::timeout;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::records::{SURVEY_TIMEOUT, TABLES_PER_EDIT};
 use super::{NewTopic, Router};
 use crate::assignment::{AssignmentError, Reassignment};
-use crate::error::{TableError, ensure};
+use crate::error::TableError;
 use crate::overview::Overview;
 
 #[doc(hidden)]
@@ -23,8 +23,8 @@ impl Router {
         lists: &[Vec<NodeId>],
     ) -> Result<(), TableError> {
         let view = self.roster().await?;
-        // Before the first table, this is also how hosts learn each other's versions.
-        self.check_topic_support(&view.members).await?;
+        self.meet_hosts(&view.members).await;
+        self.make_room(self.read_catalog().await?, lists.len()).await?;
         let up = self.survey_for_assignment().await?.responding();
         let created = self.edit_records(|records, members| {
             records.create_topic(new, PartitionKind::TOPIC, view.protocol, members)?;
@@ -44,6 +44,7 @@ impl Router {
         lists: &[Vec<NodeId>],
     ) -> Result<(), TableError> {
         let up = self.survey_for_assignment().await?.responding();
+        self.make_room(self.read_catalog().await?, lists.len()).await?;
         let grown = self.edit_records(|records, members| {
             records.catalog.grow(table, count, members)?;
             records.assign_new(table, lists, members, &up)
@@ -72,11 +73,7 @@ impl Router {
 
     /// Like `survey_members`, but it fails while the reconciler of some member would undo an assignment.
     pub async fn survey_for_assignment(&self) -> Result<Overview, TableError> {
-        // Assignments came with the same version as quotas.
-        ensure(!self.roster().await?.has_peer_without_quotas, || {
-            "a member runs an older version of Synod, without replica assignments: upgrade it first"
-                .into()
-        })?;
+        self.require_format(FormatVersion::V4, "replica assignments").await?;
         self.survey_members().await
     }
 

@@ -22,7 +22,7 @@ use crate::consensus::TableProtocols;
 use crate::error::TableError;
 use crate::overview::Overview;
 
-/// The catalog, and the views of its partitions.
+/// The catalog without its deleted tables, and the views of its partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Capture {
     /// Identifies the views on the nodes.
@@ -63,7 +63,8 @@ enum Wanted<'a> {
 impl Capture {
     /// A capture without views yet. `records` are the catalog's keys, in order.
     pub fn of_catalog(id: u64, records: Vec<KeyValue>) -> Result<Self, TableError> {
-        let Records { catalog, protocols, .. } = Records::decode(records)?;
+        let Records { mut catalog, protocols, .. } = Records::decode(records)?;
+        catalog.tables.retain(|table| !table.is_deleted());
         Ok(Capture { id, catalog, protocols, partitions: Vec::new() })
     }
 
@@ -170,6 +171,7 @@ impl Router {
     ) -> Result<(Capture, V), TableError> {
         let (overview, _) = self.collect_overview().await?;
         let Records { ledger_revision, mut catalog, protocols, .. } = self.read_catalog().await?;
+        catalog.tables.retain(|table| !table.is_deleted());
         if let Wanted::Table(name) = wanted {
             catalog.tables.retain(|table| table.name == name);
         }

@@ -10,7 +10,7 @@ use synod_request::kv::KeyRange;
 
 use super::records::Records;
 use super::{Router, TopicConfig};
-use crate::error::{TableError, ensure};
+use crate::error::TableError;
 use crate::table::Table;
 
 /// By the name of a topic's table. Names that start with a dot belong to no table.
@@ -51,12 +51,5 @@ impl Router {
     /// The members that this node knows. It does not access the store.
     pub async fn member_list(&self) -> Result<Vec<Member>, TableError> {
         Ok(self.roster().await?.members)
-    }
-
-    /// Fails if a live member would ignore the configs of the cluster and of groups.
-    pub async fn check_shared_config_support(&self) -> Result<(), TableError> {
-        ensure(!self.has_older_peer().await?, || {
-            "a member runs an older version of Synod, with only topic configs: upgrade it".into()
-        })
     }
 }

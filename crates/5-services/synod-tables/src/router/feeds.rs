@@ -4,7 +4,7 @@
 
 use futures_util::future::try_join_all;
 use synod_base::secret_tables::SECRET_TABLES;
-use synod_base::{GroupId, Revision, Wire};
+use synod_base::{FormatVersion, GroupId, Revision, Wire};
 use synod_client::{Consistency, Embedded, Kv};
 use synod_request::groups::PartitionKind;
 use synod_request::key_feed::{KEY_FEED_PREFIX, KeyCursor};
@@ -42,7 +42,7 @@ impl Router {
     /// Checks everything about a new feed except its topic.
     pub async fn check_feed(&self, name: &str, settings: &FeedSettings) -> Result<(), TableError> {
         self.read_catalog().await?.check_feed(name, settings)?;
-        self.require_upgrade("feeds").await
+        self.require_format(FormatVersion::V4, "feeds").await
     }
 
     /// Stores a feed that has passed `check_feed`, or returns an equal one.
@@ -198,9 +198,10 @@ impl Records {
 
     /// Fails if these records lack a table or topic of `old` that a feed needs.
     pub(super) fn check_removals(&self, old: &Records) -> Result<(), TableError> {
-        let removed = self.catalog.ledger.removed.iter();
-        let mut new = removed.filter(|table| old.catalog.table(&table.name).is_ok());
-        new.try_for_each(|table| check_unused(self.feeds.values(), &table.name))
+        let mut removed = old.catalog.tables.iter().filter(|table| {
+            !self.catalog.table(&table.name).is_ok_and(|new| new.id() == table.id())
+        });
+        removed.try_for_each(|table| check_unused(self.feeds.values(), &table.name))
     }
 
     /// A feed of a prefix gets and loses its cursor together with its record.

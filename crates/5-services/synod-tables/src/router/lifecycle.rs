@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::future::{join_all, try_join_all};
 use synod_base::{GroupId, NodeId};
 use synod_client::Consistency;
 use synod_request::groups::{Call, CallError, ConsensusProtocol, LeaderCall, PartitionKind};
@@ -31,11 +31,15 @@ impl Router {
         protocol: Option<ConsensusProtocol>,
     ) -> Result<(), TableError> {
         let roster = self.roster().await?;
+        let count = match settings.scheme {
+            Scheme::Hash(count) | Scheme::Modulo(count) | Scheme::Slots(count) => count as usize,
+            Scheme::Range(_) => 1,
+        };
+        let known = self.make_room(self.read_catalog().await?, count).await?;
         // Validate with a dry run first, because the survey starts group traffic between the nodes.
-        let known = self.read_catalog().await?;
         known.catalog.clone().create(name, settings, &roster.members)?;
         let protocol = protocol.unwrap_or(roster.protocol);
-        self.check_support(name, protocol, &roster).await?;
+        self.check_support(protocol, &roster).await?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
         let surveys = self.surveys(&roster.members).await;
         let highest = surveys.iter().map(|(_, survey)| survey.highest.0).max().unwrap_or(0);
@@ -47,12 +51,7 @@ impl Router {
         });
         let (router, table) = (self.clone(), created.await?);
         // If this fails, the reconciler completes it.
-        tokio::spawn(async move {
-            // With the upgrade recorded now, the first transaction does not need all members to be up.
-            let upgrade =
-                async { is_redis || router.require_upgrade("transactions").await.is_ok() };
-            join(router.finish_creation(&table, kind, protocol), upgrade).await
-        });
+        tokio::spawn(async move { router.finish_creation(&table, kind, protocol).await });
         Ok(())
     }
 
@@ -286,7 +285,7 @@ impl RetryContext<'_> {
     }
 }
 
-const MAX_CONCURRENT_ASSIGNMENTS: usize = 128;
+pub(super) const MAX_CONCURRENT_ASSIGNMENTS: usize = 128;
 
 /// A source that changes faster than it is copied is sealed after this many journal chunks.
 const MAX_JOURNAL_CHUNKS: u32 = 1000;

@@ -7,6 +7,7 @@ mod assignments;
 mod capture;
 mod commit;
 mod configs;
+pub(crate) mod deletion;
 mod feeds;
 mod give_up;
 mod keyspace;
@@ -26,6 +27,7 @@ mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use synod_base::{GroupId, MemoryBudget, NodeId, Revision, lock};
 use synod_client::{Embedded, NodeHandle};
@@ -33,6 +35,7 @@ use synod_client::{Embedded, NodeHandle};
 use crate::ask::{Ask, Reply};
 use crate::catalog::check_name;
 use crate::client::Tables;
+use crate::deletion::DEFAULT_KEEP_DELETED;
 use crate::error::TableError;
 use crate::table::{Table, is_internal};
 pub use capture::{Capture, CapturedPartition, Section};
@@ -48,6 +51,7 @@ pub struct Router {
     cache: Arc<Mutex<RouteCache>>,
     quotas: Arc<quotas::QuotaCache>,
     transactions: Arc<transaction::TransactionCache>,
+    pub(crate) keep_deleted: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -55,8 +59,6 @@ struct RouteCache {
     /// Each with the revision of its record.
     tables: BTreeMap<String, (Revision, Arc<Table>)>,
     leaders: BTreeMap<GroupId, NodeId>,
-    /// All members run format 4.
-    is_upgraded: bool,
     /// The tables for which the catalog records that they may have messages.
     outboxes: BTreeSet<String>,
 }
@@ -77,6 +79,7 @@ impl Router {
             cache: Arc::default(),
             quotas: Arc::default(),
             transactions: Arc::default(),
+            keep_deleted: DEFAULT_KEEP_DELETED,
         }
     }
 
@@ -132,18 +135,17 @@ impl Router {
                 return Ok(Reply::Done);
             }
             Ask::Remove { table } => {
-                self.check_no_feed(&table).await?;
-                let closed = self.close_for_removal(&table).await?;
-                let is_closed = closed.as_ref().is_some_and(|closed| closed.is_complete);
-                self.wait_for_empty_outboxes(&table, is_closed).await?;
-                let removed = self.edit(|catalog, _| {
-                    closed.iter().try_for_each(|closed| closed.check(catalog))?;
-                    catalog.remove(&table)
-                });
-                let catalog = removed.await?;
-                // The reconciler retries for members that are unreachable now.
-                drop(self.retire(catalog.ledger.retired).await);
-                return Ok(Reply::Done);
+                return Box::pin(self.delete_table(&table)).await.map(|()| Reply::Done);
+            }
+            Ask::Deleted => return self.list_deleted().await.map(Reply::Deleted),
+            Ask::Undelete { table, id, replace } => {
+                return Box::pin(self.undelete(&table, id, replace)).await.map(|()| Reply::Done);
+            }
+            Ask::Purge { table, id } => {
+                return Box::pin(self.purge_one(&table, id)).await.map(|()| Reply::Done);
+            }
+            Ask::FinishUpgrade => {
+                return self.finish_upgrade().await.map(|own| Reply::Format(own.0));
             }
             Ask::Create { table, settings } => {
                 return self.create(&table, settings, None).await.map(|()| Reply::Done);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_base::GroupId;
 use synod_client::{Consistency, Kv};
-use synod_request::groups::PartitionKind;
-use synod_request::kv::{KeyRange, RangeRequest};
+use synod_request::groups::{LEDGER_KEY, PartitionKind};
+use synod_request::kv::{Change, KeyRange, RangeRequest};
 use synod_request::rows::{Answer, Backlog, Command, OutboxCommand, Query, Step};
 use tokio::time::timeout;
 
@@ -54,6 +54,15 @@ impl Router {
         Box::pin(record).await.map_err(TableError::into_retryable)?;
         self.cache().outboxes.insert(name.to_owned());
         Ok(())
+    }
+
+    /// Stores an empty key in the catalog. Returns false if there is no catalog.
+    async fn put_marker(&self, key: String) -> Result<bool, TableError> {
+        // Only a transaction that compares the ledger may write to the catalog. A comparison of its last
+        // change would fail whenever the catalog changes meanwhile, as it does when a table has started.
+        let (_, Some(ledger)) = self.kv.get(LEDGER_KEY).await? else { return Ok(false) };
+        let change = Change::new().if_created_at(LEDGER_KEY, ledger.create_revision);
+        Ok(self.kv.txn(change.put(key, "").into_txn()).await?.1.succeeded)
     }
 
     async fn has_outbox(&self, name: &str, consistency: Consistency) -> Result<bool, TableError> {
@@ -126,3 +135,48 @@ impl RetryContext<'_> {
 const MAX_CONCURRENT_READS: usize = 1024;
 /// It covers an election.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use synod_base::Revision;
+    use synod_client::{Inbound, NodeHandle};
+    use synod_request::kv::{
+        Command, CommandResult, CompareTarget, KeyValue, RangeResult, TxnResult,
+    };
+    use synod_request::{Header, Request, Response};
+
+    use super::*;
+
+    /// A node whose ledger changes before every request.
+    fn node_with_a_busy_catalog() -> NodeHandle {
+        let (node, mut inbox) = NodeHandle::new(1);
+        let mut ledger = KeyValue { create_revision: Revision(1), ..KeyValue::default() };
+        tokio::spawn(async move {
+            while let Some(Inbound::Request(request, reply)) = inbox.recv().await {
+                ledger.mod_revision.0 += 1;
+                let response = if let Request::Write(Command::Txn(txn)) = request {
+                    let current = [
+                        CompareTarget::Create(ledger.create_revision),
+                        CompareTarget::Mod(ledger.mod_revision),
+                    ];
+                    let succeeded = txn.compare.iter().all(|own| current.contains(&own.target));
+                    Response::Write(CommandResult::Txn(TxnResult { succeeded, responses: vec![] }))
+                } else {
+                    Response::Range(RangeResult {
+                        kvs: vec![ledger.clone()],
+                        more: false,
+                        count: 1,
+                    })
+                };
+                drop(reply.send(Ok((Header::default(), response))));
+            }
+        });
+        node
+    }
+
+    #[tokio::test]
+    async fn a_marker_is_stored_while_the_catalog_changes() {
+        let router = Router::new(node_with_a_busy_catalog());
+        assert_eq!(router.put_marker(outbox_key("t")).await, Ok(true));
+    }
+}

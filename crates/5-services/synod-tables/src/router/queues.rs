@@ -1,7 +1,7 @@
 //! Creates, calls and removes the partitions of task queues.
 
 use futures_util::future::try_join_all;
-use synod_base::{GroupId, Wire};
+use synod_base::{FormatVersion, GroupId, Wire};
 use synod_request::groups::{LeaderCall, PartitionKind};
 use synod_request::tasks::{Answer, Command, Query, QueueCall, Status};
 
@@ -59,9 +59,7 @@ impl Router {
         ensure((1..=MAX_QUEUE_PARTITIONS).contains(&partitions), || {
             format!("a queue can have at most {MAX_QUEUE_PARTITIONS} partitions")
         })?;
-        ensure(self.is_upgrade_recorded().await || self.are_members_upgraded().await, || {
-            "a member is down, or runs an older version of Synod: start or upgrade it first".into()
-        })?;
+        self.require_format(FormatVersion::V4, "partitions of task queues").await?;
         let (replicas, config) = (Settings::default().replicas, Default::default());
         let new = NewTopic { table: name.clone(), partitions, replicas, config };
         match self.create_internal(&[(PartitionKind::TASKS, new)]).await.remove(0) {

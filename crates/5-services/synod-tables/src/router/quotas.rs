@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use synod_base::{GroupId, lock};
+use synod_base::{FormatVersion, GroupId, lock};
 use synod_client::{Consistency, Kv};
 use synod_request::files::check_path;
 use synod_request::groups::PartitionKind;
@@ -51,9 +51,9 @@ impl Router {
         target: &QuotaTarget,
         bytes: Option<u64>,
     ) -> Result<(), TableError> {
-        ensure(bytes.is_none() || !self.roster().await?.has_peer_without_quotas, || {
-            "a member runs an older version of Synod, without quotas: upgrade it first".into()
-        })?;
+        if bytes.is_some() {
+            self.require_format(FormatVersion::V4, "quotas").await?;
+        }
         let edited = self.edit_records(|Records { catalog, quotas, .. }, _| {
             check_target(catalog, target)?;
             match bytes {
@@ -159,7 +159,7 @@ impl Router {
     }
 
     /// Writes to partitions must not wait for an election in the coordination group.
-    async fn read_locally(&self, prefix: &'static str) -> Option<Records> {
+    pub(crate) async fn read_locally(&self, prefix: &'static str) -> Option<Records> {
         let all = RangeRequest { range: KeyRange::prefix(prefix), ..RangeRequest::default() };
         let found = timeout(MAX_AGE, self.kv.range(all, Consistency::Serializable)).await;
         Records::decode(found.ok()?.ok()?.1.kvs).ok()

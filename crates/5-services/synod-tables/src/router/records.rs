@@ -18,6 +18,7 @@ use super::{Router, TopicConfig};
 use crate::assignment::ManualAssignments;
 use crate::catalog::{CATALOG_PREFIX, Catalog, MAX_PARTITIONS, check_table_name};
 use crate::consensus::TableProtocols;
+use crate::deletion::{DELETION_PREFIX, Deletion};
 use crate::error::{TableError, ensure};
 use crate::feed::{FEED_PREFIX, Feed};
 use crate::kinds::TableKinds;
@@ -38,6 +39,8 @@ pub(crate) struct Records {
     /// In bytes, by the catalog name of a `QuotaTarget`.
     pub quotas: BTreeMap<String, u64>,
     pub feeds: BTreeMap<String, Feed>,
+    /// By the current name of a table that is deleted, or is being undeleted.
+    pub deletions: BTreeMap<String, Deletion>,
 }
 
 impl Records {
@@ -60,6 +63,8 @@ impl Records {
                 all.quotas.insert(name.into(), decode(&record)?);
             } else if let Some(name) = key.strip_prefix(FEED_PREFIX) {
                 all.feeds.insert(name.into(), decode(&record)?);
+            } else if let Some(name) = key.strip_prefix(DELETION_PREFIX) {
+                all.deletions.insert(name.into(), decode(&record)?);
             } else {
                 // A stray key is an error for whoever asks for that table, not for all others.
                 all.catalog.tables.extend(decode_table(&record));
@@ -85,6 +90,7 @@ impl Records {
         let released = released_kind(name, settings.scheme);
         let is_valid = kind != UNKNOWN_KIND && [kind, UNKNOWN_KIND].contains(&released);
         ensure(is_valid, || format!("a table of kind {} cannot be named {name}", kind.0))?;
+        self.check_name_released(name)?;
         self.catalog.create(name, settings, members)?;
         let table = self.catalog.table(name)?;
         self.kinds.0.insert(name.into(), (table.partitions[0].group, kind));
@@ -101,6 +107,7 @@ impl Records {
             mut configs,
             mut quotas,
             mut assignments,
+            mut deletions,
             feeds,
             ..
         }: Records,
@@ -109,7 +116,11 @@ impl Records {
         change = change.put(LEDGER_KEY, encode(&catalog.ledger));
         for gone in self.catalog.tables.iter().filter(|old| catalog.table(&old.name).is_err()) {
             change = change.delete(key_of(&gone.name));
-            protocols.set(gone, ConsensusProtocol::Raft);
+            // It may only have been renamed.
+            if catalog.tables.iter().all(|table| table.id() != gone.id()) {
+                protocols.set(gone, ConsensusProtocol::Raft);
+            }
+            deletions.remove(&gone.name);
             quotas.remove(&gone.name);
             configs.remove(&gone.name);
             kinds.0.remove(&gone.name);
@@ -120,6 +131,7 @@ impl Records {
         change = write_difference(change, CONFIG_PREFIX, &self.configs, &configs);
         change = write_difference(change, QUOTA_PREFIX, &self.quotas, &quotas);
         change = write_difference(change, FEED_PREFIX, &self.feeds, &feeds);
+        change = write_difference(change, DELETION_PREFIX, &self.deletions, &deletions);
         change = self.change_cursors(&Vec::from_iter(feeds.values()), change);
         if protocols != self.protocols {
             change = match protocols.is_empty() {
@@ -315,13 +327,17 @@ pub(crate) fn encode(record: &impl Wire) -> Bytes {
 }
 
 pub(crate) fn encode_table(table: &Table) -> Bytes {
-    let format = if table.is_internal() { TOPIC_FORMAT } else { FORMAT };
+    let format = match table.is_internal() {
+        true if table.is_deleted() => DELETED_FORMAT,
+        true => TOPIC_FORMAT,
+        false => FORMAT,
+    };
     [&[format][..], &table.to_bytes()].concat().into()
 }
 
 fn decode<T: Wire>(record: &KeyValue) -> Result<T, TableError> {
-    let body =
-        matches!(record.value[..], [FORMAT | TOPIC_FORMAT, ..]).then(|| record.value.slice(1..));
+    let body = matches!(record.value[..], [FORMAT | TOPIC_FORMAT | DELETED_FORMAT, ..])
+        .then(|| record.value.slice(1..));
     body.and_then(|body| T::from_bytes(body).ok()).ok_or_else(|| unreadable_record(record))
 }
 
@@ -345,7 +361,7 @@ const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";
 
 /// Followed by the name of a table. Older versions skip these keys.
-const KIND_PREFIX: &str = "synod/tables/.kind/";
+pub(crate) const KIND_PREFIX: &str = "synod/tables/.kind/";
 
 /// Followed by the name of a topic's table.
 pub(crate) const CONFIG_PREFIX: &str = "synod/tables/.config/";
@@ -357,10 +373,12 @@ pub(super) const QUOTA_PREFIX: &str = "synod/tables/.quota/";
 const FORMAT: u8 = 1;
 /// That of a table which belongs to topics. Released versions skip it, instead of taking it for rows.
 const TOPIC_FORMAT: u8 = 2;
+/// That of a deleted table. Backups have its record without its data, so older releases must skip it.
+const DELETED_FORMAT: u8 = 3;
 
 const MAX_TRIES: u32 = 50;
 pub(super) const TABLES_PER_EDIT: usize = 32;
-pub(super) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

@@ -92,7 +92,7 @@ impl RetryContext<'_> {
         decode_answer(outcome.map_err(TableError::into_retryable)?)
     }
 
-    /// `None` if the table no longer has the group.
+    /// `None` if no table has the group any more.
     pub(crate) async fn call_leader(
         self,
         group: GroupId,
@@ -158,6 +158,10 @@ impl RetryContext<'_> {
                 let (revision, stored) = self.router.read_table(self.name).await?;
                 nodes = nodes_in(&stored);
                 self.router.cache_table(self.name, revision, stored);
+            }
+            if nodes.is_none() {
+                // Its table may be deleted, and the name reused. Its transactions must still end correctly.
+                nodes = self.router.read_catalog().await?.catalog.tables.iter().find_map(nodes_in);
             }
             let Some(nodes) = nodes else { return Ok(None) };
             if let Some(node) = nodes.into_iter().find(|node| search.is_new(node)) {

@@ -1,6 +1,7 @@
 //! Topics in the catalog, and calls to their partitions. Names here are those of the topics' tables.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
@@ -11,12 +12,14 @@ use synod_request::groups::{
 };
 use synod_request::kv::{KeyRange, RangeRequest};
 use synod_request::{Member, Request};
+use tokio::time::{Instant, sleep};
 
-use super::records::{Records, TABLES_PER_EDIT};
+use super::records::{Records, SURVEY_TIMEOUT, TABLES_PER_EDIT};
 use super::retry::call_result;
 use super::{Router, StoredConfigs};
 use crate::assignment::TopicLayout;
-use crate::error::{TableError, ensure};
+use crate::catalog::Catalog;
+use crate::error::TableError;
 use crate::overview::Overview;
 use crate::table::{Scheme, Settings, Table, released_kind};
 
@@ -120,11 +123,6 @@ impl Router {
         host.replicas.iter().filter(|one| one.leads).map(|one| one.group).collect()
     }
 
-    /// Whether a live peer runs a version before format 4. It does not access the store.
-    pub async fn has_older_peer(&self) -> Result<bool, TableError> {
-        Ok(self.roster().await?.has_peer_without_quotas)
-    }
-
     /// The members and their replicas, without the catalog. It needs no leader.
     pub async fn survey_members(&self) -> Result<Overview, TableError> {
         let view = self.roster().await?;
@@ -159,8 +157,10 @@ impl Router {
         let view = self.roster().await?;
         let known = self.read_catalog().await?;
         if !known.catalog.tables.iter().any(Table::is_internal) {
-            self.check_topic_support(&view.members).await?;
+            self.meet_hosts(&view.members).await;
         }
+        let count = topics.iter().map(|(_, new)| new.partitions as usize).sum();
+        let known = self.make_room(known, count).await?;
         let edited = self.edit_records_from(Some(known), |records, members| {
             let create = |&(kind, ref new): &(PartitionKind, NewTopic)| {
                 Ok((records.create_topic(new, kind, view.protocol, members)?, kind))
@@ -184,23 +184,25 @@ impl Router {
         Ok(results.into_iter().map(|result| result.map(drop)).collect())
     }
 
-    /// Topics came with the same version as Paxos. An older member that is down gets no replicas.
-    pub(super) async fn check_topic_support(&self, members: &[Member]) -> Result<(), TableError> {
-        let started = Vec::from_iter(members.iter().filter(|member| !member.name.is_empty()));
-        let probes =
-            Vec::from_iter(started.iter().map(|m| self.probe(m.id, ConsensusProtocol::Paxos)));
-        started.iter().zip(join_all(probes).await).try_for_each(|(Member { name, .. }, result)| {
-            ensure(!matches!(result, Err(CallError::OutdatedNode(_))), || {
-                format!(
-                    "member {name} runs an older version of Synod, without topics and files: \
-                     upgrade it first"
-                )
-            })
-        })
+    /// Before the first table, hosts have not heard of each other. Waits for those that are up.
+    pub(super) async fn meet_hosts(&self, members: &[Member]) {
+        let deadline = Instant::now() + SURVEY_TIMEOUT;
+        let meet = |node| async move {
+            while self.call(node, Call::Protocols).await == Err(CallError::Unreachable)
+                && Instant::now() < deadline
+            {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let started = members.iter().filter(|member| !member.name.is_empty());
+        join_all(Vec::from_iter(started.map(|member| meet(member.id)))).await;
     }
 
     /// Raises the number of partitions to `count`.
     pub async fn grow_topic(&self, table: &str, count: usize) -> Result<(), TableError> {
+        let known = self.read_catalog().await?;
+        let added = count.saturating_sub(known.catalog.table(table)?.partitions.len());
+        self.make_room(known, added).await?;
         self.edit(|catalog, members| catalog.grow(table, count, members)).await?;
         // If this fails, the reconciler completes it.
         drop(self.finish(table).await);
@@ -209,14 +211,11 @@ impl Router {
 
     /// Deletes the topic whose first partition is `first`.
     pub async fn remove_topic(&self, table: &str, first: GroupId) -> Result<(), TableError> {
-        let edited =
-            self.edit(|catalog, _| match catalog.table(table)?.partitions[0].group == first {
-                true => catalog.remove(table),
-                false => Err(TableError::NoSuchTable(table.into())),
-            });
-        // The reconciler retries for members that are unreachable now.
-        drop(self.retire(edited.await?.ledger.retired).await);
-        Ok(())
+        let is_same = |catalog: &Catalog| match catalog.table(table)?.id() == first {
+            true => Ok(()),
+            false => Err(TableError::NoSuchTable(table.into())),
+        };
+        self.delete(table, Instant::now(), &is_same).await
     }
 
     /// Replaces a topic's config atomically with what `change` makes of it.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use synod_base::FormatVersion;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError, RequestHeader};
 use synod_tables::{ConfigEdit, MAX_PARTITIONS, TOPIC_PREFIX, TopicConfig};
@@ -153,7 +154,9 @@ impl Session<'_> {
         }
         broker.topics.latest().await.ok_or_else(unavailable)?;
         if scope != Scope::Topic {
-            broker.router.check_shared_config_support().await.map_err(from_catalog_error)?;
+            let checked =
+                broker.router.require_format(FormatVersion::V4, "cluster and group configs");
+            checked.await.map_err(from_catalog_error)?;
         }
         let edit = |ConfigEdit { configs, tables, .. }: ConfigEdit<'_>| -> Result<(), KafkaError> {
             let exists = scope != Scope::Topic || tables.iter().any(|table| table.name == record);

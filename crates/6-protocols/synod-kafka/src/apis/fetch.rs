@@ -80,6 +80,13 @@ impl Session<'_> {
                 drop(timeout_at(deadline, watch.signal.0.notified()).await);
             }
         };
+        for code in results
+            .iter()
+            .zip(&*sources)
+            .filter_map(|(result, source)| result.as_ref().err().filter(|_| source.log.is_some()))
+        {
+            self.broker.topics.on_partition_error(*code);
+        }
         let topics = respond(&request.topics, results, |asked, result| match result {
             Err(error) => FetchedPartition { index: asked.index, error, ..Default::default() },
             Ok(Fetched { bounds, batches, aborted, .. }) => FetchedPartition {

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use synod_base::{Encoder, Wire};
+use synod_base::{Encoder, FormatVersion, Wire};
 use synod_kafka_wire::batch::{Batch, BatchError, BatchHeader, MAX_BATCH_BYTES, Producer};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{Compression, ErrorCode, KafkaError, MAX_UNCOMPRESSED_BYTES, RequestHeader};
@@ -42,7 +42,7 @@ impl Session<'_> {
         let request: ProduceRequest = header.decode_body(body)?;
         let (acks, asked) = (request.acks, ByTopic::map(&request.topics, |_, own| own.index));
         self.note_first_batches(&request);
-        self.broker.upgrade.check_once().await;
+        let has_v2 = self.broker.router.has_format(FormatVersion::V4).await;
         let (now_ms, validated) = match self.broker.now_ms().await {
             Ok(now_ms) => (now_ms, self.validate_request(&request, now_ms).await),
             Err(code) => (0, Err(code)),
@@ -66,8 +66,9 @@ impl Session<'_> {
         let cost = batches.iter().flatten().map(|one| one.bytes.len().div_ceil(BYTES_PER_PERMIT));
         let cost = cost.sum::<usize>().min(APPEND_PERMITS) as u32;
         let permits = self.broker.appends.clone().acquire_many_owned(cost).await;
-        let writes =
-            Vec::from_iter(batches.iter_mut().flatten().map(|one| self.append(one, now_ms)));
+        let writes = Vec::from_iter(
+            batches.iter_mut().flatten().map(|one| self.append(one, now_ms, has_v2)),
+        );
         let me = self.broker.options.node;
         let forwarded = batches.iter().flatten().filter(|one| one.route.leader != me).count();
         let may_overtake = self.state().forwarded_batches > 0;
@@ -232,6 +233,7 @@ impl Session<'_> {
         &self,
         valid: &mut ValidBatch,
         now_ms: i64,
+        has_v2: bool,
     ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
         let policy = &valid.route.topic.policy;
         let (segment_bytes, segment_ms) = (policy.segment_bytes, policy.roll_ms(valid.route.group));
@@ -240,7 +242,7 @@ impl Session<'_> {
         let mut command = Encoder::with_capacity(batch.len() + size_of::<Append>());
         let append = Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch };
         let producer_expiry_ms = policy.producer_expiry_ms;
-        match self.broker.upgrade.is_complete() {
+        match has_v2 {
             true => Command::AppendV2 { append, producer_expiry_ms }.put(&mut command),
             false => Command::Append(append).put(&mut command),
         }
@@ -254,7 +256,8 @@ impl Session<'_> {
     ) -> Result<ProducedPartition, KafkaError> {
         let (broker, header) = (self.broker, batch.header);
         let answer = answer.inspect_err(|_| broker.placement.invalidate());
-        let base_offset = decode(answer.map_err(to_kafka_error)?)?;
+        let base_offset = decode(answer.map_err(to_kafka_error)?)
+            .inspect_err(|code| broker.topics.on_partition_error(*code))?;
         self.state().awaiting_first_batch.remove(&batch.key());
         broker.counters.produced_records.fetch_add(header.record_count as u64, Relaxed);
         broker.counters.produced_bytes.fetch_add(header.size_bytes as u64, Relaxed);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use synod_base::FormatVersion;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_tables::ConfigEdit;
@@ -55,7 +56,9 @@ impl Session<'_> {
     }
 
     async fn store_quotas(&self, changes: &Changes) -> Result<(), KafkaError> {
-        if changes.values().any(Option::is_some) && !self.broker.upgrade.check().await {
+        if changes.values().any(Option::is_some)
+            && !self.broker.router.has_format(FormatVersion::V4).await
+        {
             let why = "a member is unreachable, or runs a version of Synod without client quotas";
             return Err(ErrorCode::POLICY_VIOLATION.because(why));
         }

@@ -54,6 +54,7 @@ impl Session<'_> {
                 Ok(Route { topic: topic.clone(), group, leader, required_replicas })
             }))
         };
+        broker.topics.refresh_if_stale().await;
         // A write finds out if this node no longer leads. A read of the local files does not.
         let max_age = if access == Access::Write { Duration::MAX } else { MAX_AGE_FOR_READS };
         let placement = match broker.placement.cached(max_age) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use synod_base::FormatVersion;
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
@@ -133,7 +134,8 @@ impl Session<'_> {
     ) -> Vec<Result<Route, ErrorCode>> {
         let names =
             ByTopic::flatten(asked).into_iter().map(|(name, index)| (name, *index)).collect();
-        let (is_upgraded, mut seen) = (self.broker.upgrade.check().await, BTreeSet::new());
+        let (is_upgraded, mut seen) =
+            (self.broker.router.has_format(FormatVersion::V4).await, BTreeSet::new());
         Vec::from_iter(self.route(names, access, false).await.into_iter().map(|route| {
             let route = route?;
             ErrorCode::INVALID_REQUEST.unless(seen.insert(route.group))?;
@@ -154,7 +156,8 @@ impl Broker {
         let known: Vec<Transaction> = or_empty(self.coordinate(Call::ListTxns(None)).await)?;
         match known.iter().find(|known| known.number == txn).map(|known| (&known.id, known.state)) {
             Some((id, TxnState::Ongoing)) => {
-                ErrorCode::UNSUPPORTED_VERSION.unless(self.upgrade.is_complete())?;
+                ErrorCode::UNSUPPORTED_VERSION
+                    .unless(self.router.has_format(FormatVersion::V4).await)?;
                 self.call_txn(id, producer, TxnCall::EndEpoch { commit: false }).await?;
             }
             Some((_, TxnState::Prepared { commit } | TxnState::Complete { commit })) if commit => {

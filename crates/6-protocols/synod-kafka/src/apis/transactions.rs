@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use synod_base::{GroupId, Wire};
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError, Latest, RequestHeader};
@@ -63,7 +64,7 @@ impl Broker {
         self.coordinate::<bool>(Call::CompleteTxn { id: markers.id.clone(), txn }).await.map(drop)
     }
 
-    /// Skips the partitions of deleted topics.
+    /// The partitions of a deleted topic get only markers, and those of a purged one nothing.
     async fn write_to_all(
         &self,
         partitions: &BTreeSet<PartitionId>,
@@ -73,14 +74,21 @@ impl Broker {
         if partitions.iter().any(|id| topics.by_partition_id(*id).is_none()) {
             topics = self.topics.latest().await.ok_or(NO_COORDINATOR)?;
         }
-        let targets =
-            Vec::from_iter(partitions.iter().filter_map(|id| topics.by_partition_id(*id)));
-        let results = for_all(&targets, |(topic, group)| {
-            Box::pin(self.write(topic, *group, command.clone()))
-        })
-        .await;
-        let is_done = |result| matches!(result, Ok(_) | Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
-        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.unless(results.into_iter().all(is_done))
+        let (topics, partitions) = (&topics, Vec::from_iter(partitions.iter().copied()));
+        let are_done = for_all(&partitions, |id| {
+            Box::pin(async move {
+                if let Some((topic, group)) = topics.by_partition_id(*id) {
+                    match self.write(topic, group, command.clone()).await {
+                        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
+                        result => return result.is_ok(),
+                    }
+                }
+                let (topic, index) = (GroupId(id.topic.0), id.index as usize);
+                !matches!(command, Command::EndTxn { .. })
+                    || self.router.write_to_deleted(topic, index, command.to_bytes()).await.is_ok()
+            })
+        });
+        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.unless(!are_done.await.contains(&false))
     }
 }
 

@@ -1,6 +1,7 @@
 //! ApiVersions: the versions that this broker serves, and the features that all brokers have.
 
 use bytes::Bytes;
+use synod_base::FormatVersion;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{APIS, ErrorCode, Latest, RequestHeader};
 
@@ -10,7 +11,8 @@ impl Session<'_> {
     /// A newer request is answered in version 0, and the client asks again.
     pub async fn api_versions(&self, mut header: RequestHeader, is_known: bool) -> Vec<Bytes> {
         let has_features = is_known && header.version >= 3;
-        let mut response = features(has_features && self.broker.upgrade.check().await);
+        let mut response =
+            features(has_features && self.broker.router.has_format(FormatVersion::V4).await);
         response.versions.apis.extend(APIS.iter().map(|api| ApiVersion {
             key: api.key,
             min_version: api.min_version,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synod_base::FormatVersion;
 use synod_tables::{ConfigEdit, TableError, TopicConfig};
 use tokio::time::{sleep, timeout};
 
@@ -20,10 +21,10 @@ impl Broker {
                 sleep(INTERVAL).await;
                 continue;
             }
-            if !has_warned && self.router.has_older_peer().await == Ok(true) {
+            if !has_warned && !self.router.has_format(FormatVersion::V4).await {
                 has_warned = true;
                 tracing::warn!(
-                    "an older member does not know this cluster's default retention: until it is \
+                    "an older member may not know this cluster's default retention: until it is \
                      upgraded, set the retention on each topic that you create or reconfigure"
                 );
             }

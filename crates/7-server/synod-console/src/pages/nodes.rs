@@ -2,8 +2,9 @@
 
 use std::io;
 
-use synod_base::ConsensusProtocol;
 use synod_base::readable::{count, size};
+use synod_base::version::Build;
+use synod_base::{ConsensusProtocol, FormatVersion};
 use synod_client::{Consistency, Kv};
 use synod_net::html;
 use synod_net::html::Html;
@@ -52,11 +53,18 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let (all, is_root) = (ask_all(request).await, request.is_root().await);
     let protocol = request.protocol().await?;
     let rows = all.iter().map(|(member, health)| row(request, protocol, member, health, is_root));
-    let headings = ["Member", "Role", "State", "Addresses", "Revision", "Disk usage", ""];
+    let headings =
+        ["Member", "Role", "State", "Addresses", "Version", "Revision", "Disk usage", ""];
     let mut body = card("", table(headings, rows, "This node does not know of any members yet."));
     let status = &request.status;
+    let format = request.node.summary().unwrap_or_default().format;
+    let open = aside("The upgrade is open until you run synod upgrade finish.");
     let own = facts([
-        ("Version", text(env!("CARGO_PKG_VERSION"))),
+        ("Version", text(Build::current())),
+        (
+            "Cluster format",
+            html!("{}{}", text(format), open.only_if(format < FormatVersion::CURRENT)),
+        ),
         ("Cluster", code(request.header.cluster)),
         ("Consensus", text(protocol)),
         (if protocol == ConsensusProtocol::Paxos { "Ballot" } else { "Term" }, text(status.term)),
@@ -105,7 +113,7 @@ fn row(
     member: &Member,
     health: &io::Result<MemberHealth>,
     is_root: bool,
-) -> [Html; 7] {
+) -> [Html; 8] {
     let (role, step_up) = match member.is_learner {
         _ if leader(request) == Some(member) => (html!("<b>leader</b>"), Html::default()),
         true => (text("learner"), offer(about(PROMOTE, member), "Promote")),
@@ -126,10 +134,15 @@ fn row(
         html!("{}{}", role, aside(paxos_role).only_if(protocol == ConsensusProtocol::Paxos)),
         html!("{}{}", severity.chip(word), health.as_ref().err().map(aside).unwrap_or_default()),
         html!("{}{}", member.client_urls.join(", "), peers),
+        health.iter().flat_map(|health| &health.build).map(version).collect(),
         health.iter().map(|health| text(count(health.revision))).collect(),
         health.iter().map(|health| text(size(health.disk_bytes))).collect(),
         actions([step_up, removal]).only_if(is_root),
     ]
+}
+
+fn version(Build { version, commit, format }: &Build) -> Html {
+    html!("{}{}", text(version), aside(format!("commit {commit}, format {format}")))
 }
 
 pub(crate) async fn confirm_lead(request: &PageRequest) -> Result<Page, PageError> {

@@ -12,9 +12,9 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SystemRandom, generate};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use synod_base::lock;
 use synod_base::readable::hex;
 use synod_base::secret_tables::S3_KEYS;
+use synod_base::{FormatVersion, lock};
 use synod_client::NodeHandle;
 use synod_net::auth::AuthSnapshot;
 use synod_node::{Identity, Request};
@@ -148,7 +148,7 @@ impl AccessKeys {
 
     async fn create_table(&self) -> Result<(), TableError> {
         // An older node would let other users than root read it.
-        self.tables.require_upgrade("access keys").await?;
+        self.tables.require_format(FormatVersion::V4, "access keys").await?;
         match self
             .tables
             .create_table(S3_KEYS, Settings { replicas: REPLICAS, ..Settings::default() })

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use synod_base::{GroupId, LogStart, NodeId};
 use synod_groups::{ApplyError, ReplicaRestore, RestoredGroup, Storage};
 use synod_state::Machine;
-use synod_state::kv::{Command, EventKind, FrozenKv, KeyValue, Kv, PutRequest};
+use synod_state::kv::{
+    Command, DeleteRangeRequest, EventKind, FrozenKv, KeyRange, KeyValue, Kv, PutRequest,
+};
 use synod_storage::engine::{Engine, EngineError, EngineRead, WriteBatch};
 use synod_tables::{CATALOG_PREFIX, RestoredCatalog, TableKinds};
 
@@ -33,10 +35,20 @@ pub(super) fn put_all(
     engine: &Arc<dyn Engine>,
     records: Vec<(String, bytes::Bytes)>,
 ) -> Result<(), EngineError> {
+    execute_all(engine, records.into_iter().map(put))
+}
+
+fn put((key, value): (String, bytes::Bytes)) -> Command {
+    Command::Put(PutRequest { key: key.into(), value, ..PutRequest::default() })
+}
+
+fn execute_all(
+    engine: &Arc<dyn Engine>,
+    commands: impl Iterator<Item = Command>,
+) -> Result<(), EngineError> {
     let (mut kv, mut batch) = (Kv::load(engine.clone())?, WriteBatch::default());
-    for (key, value) in records {
-        let put = PutRequest { key: key.into(), value, ..PutRequest::default() };
-        kv.execute(&Command::Put(put), &mut batch)?.expect("a put without a lease is not refused");
+    for command in commands {
+        kv.execute(&command, &mut batch)?.expect("a command without a lease is not refused");
     }
     engine.write(batch)
 }
@@ -48,7 +60,10 @@ pub(super) fn write_catalog(
     restored: &RestoredCatalog,
     position_of: impl Fn(GroupId) -> Option<LogStart>,
 ) -> Result<BTreeMap<GroupId, RestoredGroup>, EngineError> {
-    put_all(engine, restored.records())?;
+    let deletes = RestoredCatalog::deleted_prefixes().map(|prefix| {
+        Command::DeleteRange(DeleteRangeRequest { range: KeyRange::prefix(prefix), prev_kv: false })
+    });
+    execute_all(engine, restored.records().into_iter().map(put).chain(deletes))?;
     let kinds = TableKinds::decode(catalog_records(&**engine)?)
         .map_err(|error| EngineError::Damaged(error.to_string()))?;
     let mut groups = BTreeMap::new();
@@ -74,15 +89,17 @@ pub(super) fn start_tables_empty(storage: &Storage, origin: &Origin) -> Result<(
     let engine = &storage.engine;
     let restored = RestoredCatalog::without_data(catalog_records(&**engine)?, &origin.known);
     // Keys that are no catalog, such as those of an etcd's user, stay as they are.
-    let Some(restored) = restored.ok().filter(|own| !own.catalog.tables.is_empty()) else {
+    let Some(restored) = restored.ok().filter(|own| own.catalog != Default::default()) else {
         return Ok(());
     };
     let names = Vec::from_iter(restored.catalog.tables.iter().map(|table| &*table.name));
-    tracing::warn!(
-        "a snapshot has no rows or Redis keys, so these tables are restored empty: {}; `synod \
+    if !names.is_empty() {
+        tracing::warn!(
+            "a snapshot has no rows or Redis keys, so these tables are restored empty: {}; `synod \
          backups` includes them",
-        names.join(", ")
-    );
+            names.join(", ")
+        );
+    }
     restart_feeds(engine, true)?;
     let (node, first_id) = (origin.identity.node, first_unused_sequence(&**engine)?);
     let replicas = ReplicaRestore { storage: storage.clone(), node, first_id };

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use synod_base::{ClusterId, NodeId};
+use synod_base::{ClusterId, FormatVersion, NodeId};
 
 use super::write_durably;
 use crate::error::FolderError;
@@ -32,6 +32,8 @@ pub(crate) struct Identity {
     pub(crate) peer_urls: Vec<String>,
     /// How far the first start came.
     pub(crate) stage: Stage,
+    /// Releases that do not support it refuse the directory. Formats 2 and 3 kept the number 1.
+    pub(crate) format: FormatVersion,
 }
 
 /// The file as it is written. Ids are hexadecimal, as people see them everywhere else.
@@ -65,11 +67,11 @@ impl Identity {
         let damaged = |why: String| FolderError::DamagedIdentity { path: path.clone(), why };
         let version: VersionOnly =
             toml::from_str(&text).map_err(|e| damaged(e.message().to_owned()))?;
-        if version.format_version > FORMAT_VERSION {
+        if version.format_version > FormatVersion::CURRENT.0 {
             return Err(FolderError::NewerFormat {
                 path: folder.to_owned(),
                 found: version.format_version,
-                known: FORMAT_VERSION,
+                known: FormatVersion::CURRENT.0,
             });
         }
         let file: IdentityFile =
@@ -85,13 +87,14 @@ impl Identity {
             name: file.name,
             peer_urls: file.peer_urls,
             stage: file.stage,
+            format: FormatVersion(file.format_version),
         }))
     }
 
     /// Writes it, durably.
     pub(super) fn store(&self, folder: &Path) -> Result<(), FolderError> {
         let file = IdentityFile {
-            format_version: FORMAT_VERSION,
+            format_version: self.format.0,
             cluster_id: format!("{:016x}", self.cluster.0),
             cluster_token: self.cluster_token.clone(),
             member_id: format!("{:016x}", self.node.0),
@@ -104,14 +107,13 @@ impl Identity {
             .map_err(|source| FolderError::Unusable { path: folder.join(FILE_NAME), source })
     }
 
-    /// Writes the file of an older version again, after which that version refuses the folder.
-    pub(super) fn upgrade(folder: &Path) -> Result<(), FolderError> {
-        let text = fs::read_to_string(folder.join(FILE_NAME)).unwrap_or_default();
-        if toml::from_str(&text).is_ok_and(|own: VersionOnly| own.format_version == FORMAT_VERSION)
-        {
-            return Ok(());
+    /// Makes the releases before this format refuse the directory.
+    pub(crate) fn raise_format(folder: &Path, format: FormatVersion) -> Result<(), FolderError> {
+        match Self::load(folder)? {
+            Some(old) if old.format < format => Identity { format, ..old }.store(folder),
+            Some(_) => Ok(()),
+            None => Err(FolderError::LostIdentity { path: folder.to_owned() }),
         }
-        Self::load(folder)?.map_or(Ok(()), |identity| identity.store(folder))
     }
 
     /// Refuses a folder of another member or cluster.
@@ -138,6 +140,3 @@ impl Identity {
 pub(super) const FILE_NAME: &str = "identity.toml";
 /// Its name until it is complete.
 pub(super) const TEMPORARY_NAME: &str = "identity.toml.new";
-/// Raised when older programs must not touch the folder.
-/// Format versions 2 and 3 kept the number 1.
-const FORMAT_VERSION: u32 = 4;

@@ -38,6 +38,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use synod_base::FormatVersion;
 use synod_storage::files;
 
 use crate::error::FolderError;
@@ -105,7 +106,7 @@ impl DataFolder {
 
     /// Call it once the engine has been migrated.
     pub(crate) fn upgrade_format(&self) -> Result<(), FolderError> {
-        Identity::upgrade(&self.path)
+        Identity::raise_format(&self.path, FormatVersion::V4)
     }
 
     /// The files and directories that hold copies of keys and values.

@@ -5,6 +5,7 @@ use synod_base::{ClusterId, NodeId};
 
 fn identity(stage: Stage) -> Identity {
     Identity {
+        format: FormatVersion::CURRENT,
         cluster: ClusterId(0xc1),
         cluster_token: "token \"quoted\"".into(),
         node: NodeId(0xa1),

@@ -36,7 +36,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_base::{Instant, MemoryBudget, NodeId};
+use synod_base::{FormatVersion, Instant, MemoryBudget, NodeId};
 use synod_client::Inbound;
 use synod_net::auth::AuthSnapshot;
 use synod_net::log_limit::LogLimit;
@@ -52,7 +52,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::cluster_time::ClusterTime;
 use crate::error::ServerError;
 use crate::metrics::Metrics;
-use crate::peer::{JoinAnswer, PeerEvent, Transport};
+use crate::peer::{Directories, JoinAnswer, PeerEvent, Transport};
 use crate::threads::Takeover;
 use deferred_reads::DeferredReads;
 use disk_space::DiskMonitor;
@@ -71,6 +71,7 @@ pub(crate) struct LoopParts {
     pub(crate) wal: Wal,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) transport: Transport,
+    pub(crate) directories: Arc<Directories>,
     pub(crate) inbox: mpsc::Receiver<Inbound>,
     pub(crate) peer_events: mpsc::Receiver<PeerEvent>,
     pub(crate) metrics: Arc<Metrics>,
@@ -93,6 +94,8 @@ pub(crate) struct NodeLoop {
     engine: Arc<dyn Engine>,
     log: LogWriter,
     transport: Transport,
+    directories: Arc<Directories>,
+    data: PathBuf,
     inbox: mpsc::Receiver<Inbound>,
     peer_events: mpsc::Receiver<PeerEvent>,
     persisted: mpsc::UnboundedReceiver<Persisted>,
@@ -166,6 +169,8 @@ impl NodeLoop {
             engine: parts.engine,
             log: LogWriter::new(parts.wal, &parts.data),
             transport,
+            directories: parts.directories,
+            data: parts.data.clone(),
             inbox: parts.inbox,
             peer_events: parts.peer_events,
             persisted,
@@ -382,9 +387,9 @@ impl NodeLoop {
                 self.node.on_peer_refused(peer);
             }
             PeerEvent::Join(answer) => {
-                let cluster = self.node.header().cluster;
+                let (cluster, format) = (self.node.header().cluster, self.node.format());
                 // The one who asked may have gone; then nobody is told.
-                drop(answer.send(JoinAnswer { cluster, members: self.node.members() }));
+                drop(answer.send(JoinAnswer { cluster, members: self.node.members(), format }));
             }
         }
     }
@@ -483,9 +488,24 @@ impl NodeLoop {
         if let Some(ticket) = effects.persist_engine.take() {
             self.persist(ticket);
         }
+        if let Some(format) = effects.store_format.take() {
+            self.store_format(format);
+        }
         match effects.stopped.take() {
             Some(reason) => Err(reason.into()),
             None => Ok(()),
+        }
+    }
+
+    /// It happens once in an upgrade, so the loop may wait for the disk.
+    fn store_format(&mut self, format: FormatVersion) {
+        match crate::data_folder::Identity::raise_format(&self.data, format) {
+            Ok(()) => {
+                tracing::info!("the data directory has format {format}; older releases refuse it");
+                self.directories.on_format_stored(format);
+                self.node.on_format_stored(format);
+            }
+            Err(error) => tracing::error!("cannot finish the upgrade: {error}"),
         }
     }
 

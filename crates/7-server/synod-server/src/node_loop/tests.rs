@@ -54,13 +54,18 @@ fn build() -> (NodeLoop, NodeHandle, VirtualDisk, watch::Sender<bool>) {
         Member { id, name: "n1".into(), peer_urls: vec!["h:1".into()], ..Member::default() };
     let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
     let clock = Clock::start();
-    let bootstrap = Start::Bootstrap(vec![member], synod_base::ConsensusProtocol::Raft);
+    let bootstrap = Start::Bootstrap(
+        vec![member],
+        synod_base::ConsensusProtocol::Raft,
+        synod_base::FormatVersion::CURRENT,
+    );
     let (node, wal) = boot(shared, engine.clone(), config, bootstrap, clock.now()).unwrap();
     let (peer_event, peer_events) = mpsc::channel(4);
     let local = Local { cluster: ClusterId(1), node: id };
     let (handle, inbox) = NodeHandle::new(64);
     let (stop, stopped) = watch::channel(false);
     let node_loop = NodeLoop::new(LoopParts {
+        directories: Arc::default(),
         node,
         effects: Effects::default(),
         wal,

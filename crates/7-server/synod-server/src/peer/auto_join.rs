@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use synod_base::Backoff;
+use synod_base::{Backoff, FormatVersion};
 use synod_node::{Request, RequestError};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::dialer::Dialer;
 use super::hello::Hello;
 use super::join::find;
-use super::outdated::{OutdatedJoiner, admit_outdated};
+use super::outdated::{OutdatedNode, check_format};
 use super::replace::{Replacer, request_change};
 use crate::error::JoinError;
 use crate::options::ServerOptions;
@@ -31,7 +31,7 @@ pub(crate) async fn request_addition(
     let hello = Hello::Add {
         cluster_token: options.cluster_token.clone(),
         peer_urls: own_urls.into(),
-        is_outdated: false,
+        format: FormatVersion::CURRENT,
     };
     let added = request_change(&hello, others, dialer, options.join_timeout).await;
     added.map_err(|last| JoinError::NotFound { urls: own_urls.join(", "), last })
@@ -44,7 +44,7 @@ pub(super) enum AddError {
     #[error("other nodes are joining")]
     Busy,
     #[error(transparent)]
-    Outdated(#[from] OutdatedJoiner),
+    Outdated(#[from] OutdatedNode),
     #[error(transparent)]
     Request(#[from] RequestError),
 }
@@ -54,16 +54,14 @@ pub(super) async fn add_learner(
     peer: &Replacer,
     cluster_token: &str,
     peer_urls: Vec<String>,
-    is_outdated: bool,
+    format: FormatVersion,
 ) -> Result<(), AddError> {
     // A stale DNS record may lead to a node of another cluster.
     if cluster_token != peer.cluster_token {
         return Err(AddError::OtherToken);
     }
     let members = peer.members(Request::MemberList { linearizable: true }).await?;
-    if is_outdated {
-        admit_outdated(&peer.dialer, &members).await?;
-    }
+    check_format(format, peer.kv.node().summary().unwrap_or_default().format)?;
     if find(&members, &peer_urls).is_some() {
         return Ok(());
     }

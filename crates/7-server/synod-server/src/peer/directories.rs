@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use synod_base::NodeId;
+use synod_base::{FormatVersion, NodeId};
 use synod_net::log_limit::LogLimit;
 use tokio::sync::{Notify, watch};
 
@@ -35,6 +35,7 @@ pub(crate) struct Directories {
 #[derive(Debug, Default)]
 struct State {
     recorded: Option<DirectoryIds>,
+    format: FormatVersion,
     /// Seen in a handshake, but not recorded yet.
     pending: BTreeMap<NodeId, DirectoryId>,
     /// Members that have lost their data, and when a handshake last showed it.
@@ -64,6 +65,16 @@ impl Directories {
         }
         let state = Mutex::new(State { recorded, ..State::default() });
         Ok(Directories { state, changed: Notify::new() })
+    }
+
+    /// The format of this node's directory.
+    pub(super) fn format(&self) -> FormatVersion {
+        self.state().format.max(FormatVersion::V4)
+    }
+
+    pub(crate) fn on_format_stored(&self, format: FormatVersion) {
+        let mut state = self.state();
+        state.format = state.format.max(format);
     }
 
     /// What to send in a hello to this peer.

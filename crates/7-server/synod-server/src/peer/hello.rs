@@ -1,7 +1,7 @@
 //! The handshake of a peer connection, which identifies and validates both ends.
 
 use bytes::Bytes;
-use synod_base::{ClusterId, DecodeError, Decoder, Encoder, NodeId, Wire};
+use synod_base::{ClusterId, DecodeError, Decoder, Encoder, FormatVersion, NodeId, Wire};
 use synod_node::Member;
 use thiserror::Error;
 
@@ -45,6 +45,8 @@ pub(super) enum Hello {
         peer_url: String,
         /// Released versions neither send nor accept these.
         directories: Option<ExpectedDirectories>,
+        /// That of its data directory, and at least 4.
+        format: FormatVersion,
     },
     /// A peer that will send the frames of state transfers, beside its other connection.
     Transfer {
@@ -53,14 +55,14 @@ pub(super) enum Hello {
         to: NodeId,
         directories: Option<ExpectedDirectories>,
     },
-    /// A new member that asks for the cluster's id and members. `outdated.rs` explains the flag.
-    Join { is_outdated: bool },
+    /// A new member that asks for the cluster's id and members. It supports formats up to this one.
+    Join { format: FormatVersion },
     /// A peer that will exchange gossip (`gossip.rs`).
     Gossip { topic: Topic, cluster: ClusterId, from: NodeId, to: NodeId },
     /// A member with corrupt files asks to be removed, and added again under a new ID (`replace.rs`).
     Replace { cluster: ClusterId, member: NodeId, peer_urls: Vec<String> },
     /// A new node asks to be added as a learner (`auto_join.rs`).
-    Add { cluster_token: String, peer_urls: Vec<String>, is_outdated: bool },
+    Add { cluster_token: String, peer_urls: Vec<String>, format: FormatVersion },
     /// Asks whether the node is healthy (`probe.rs`). If it is not, it closes the connection.
     Probe { cluster: ClusterId, to: NodeId },
     /// Asks for the current services and routes (`registry.rs`).
@@ -83,6 +85,8 @@ pub(crate) struct JoinAnswer {
     pub(crate) cluster: ClusterId,
     /// Its members, as the node that was asked knows them.
     pub(crate) members: Vec<Member>,
+    /// Formats below 4 are sent as 4.
+    pub(crate) format: FormatVersion,
 }
 
 /// Why a handshake is rejected.
@@ -119,12 +123,34 @@ pub(super) enum HelloRefusal {
 }
 
 impl Hello {
+    /// Changes it to the form of the next older release. Returns false if there is none.
+    pub(super) fn downgrade(&mut self) -> bool {
+        match self {
+            Hello::Peer { format, .. } | Hello::Join { format } | Hello::Add { format, .. }
+                if *format > FormatVersion::V4 =>
+            {
+                *format = FormatVersion::V4;
+                true
+            }
+            Hello::Peer { directories, .. } => directories.take().is_some(),
+            Hello::Join { format } | Hello::Add { format, .. } => {
+                std::mem::replace(format, FormatVersion::V3) > FormatVersion::V3
+            }
+            _ => false,
+        }
+    }
+
     /// A frame's body.
     pub(super) fn encode(&self) -> Bytes {
         let mut out = Encoder::new();
         out.u32(MAGIC).u32(PROTOCOL_VERSION);
+        if let Hello::Peer { format, .. } | Hello::Join { format } | Hello::Add { format, .. } =
+            self
+        {
+            put_format(*format, &mut out);
+        }
         match self {
-            Hello::Peer { cluster, from, to, peer_url, directories } => {
+            Hello::Peer { cluster, from, to, peer_url, directories, .. } => {
                 let kind = if directories.is_some() { 4 } else { 0 };
                 out.u8(kind).u64(cluster.0).u64(from.0).u64(to.0).str(peer_url);
                 directories.iter().for_each(|expected| expected.encode(&mut out));
@@ -142,11 +168,13 @@ impl Hello {
             Hello::Registry { cluster, to } => {
                 out.u8(56).u64(cluster.0).u64(to.0);
             }
-            Hello::Join { is_outdated } => {
-                out.u8(if *is_outdated { 1 } else { 58 });
+            Hello::Join { format } => {
+                out.u8(if *format < FormatVersion::V4 { 1 } else { 58 });
             }
-            Hello::Add { cluster_token, peer_urls, is_outdated } => {
-                peer_urls.put(out.u8(if *is_outdated { 7 } else { 59 }).str(cluster_token));
+            Hello::Add { cluster_token, peer_urls, format } => {
+                peer_urls.put(
+                    out.u8(if *format < FormatVersion::V4 { 7 } else { 59 }).str(cluster_token),
+                );
             }
             Hello::Replace { cluster, member, peer_urls } => {
                 peer_urls.put(out.u8(5).u64(cluster.0).u64(member.0));
@@ -168,8 +196,10 @@ impl Hello {
     }
 
     fn decode_rest(mut input: Decoder) -> Result<Self, DecodeError> {
-        let hello = match input.u8("hello kind")? {
-            kind @ (0 | 4) => Hello::Peer {
+        let (format, kind) = take_format_and_kind(&mut input)?;
+        let hello = match kind {
+            0 | 4 => Hello::Peer {
+                format,
                 cluster: ClusterId(input.u64("cluster")?),
                 from: NodeId(input.u64("from")?),
                 to: NodeId(input.u64("to")?),
@@ -188,7 +218,8 @@ impl Hello {
                     _ => Some(ExpectedDirectories::decode(&mut input)?),
                 },
             },
-            kind @ (1 | 58) => Hello::Join { is_outdated: kind == 1 },
+            1 => Hello::Join { format: FormatVersion::V3 },
+            58 => Hello::Join { format },
             55 => Hello::Probe {
                 cluster: ClusterId(input.u64("cluster")?),
                 to: NodeId(input.u64("to")?),
@@ -202,12 +233,12 @@ impl Hello {
                 member: NodeId(input.u64("member")?),
                 peer_urls: Wire::take(&mut input)?,
             },
-            kind @ (7 | 59) => Hello::Add {
-                is_outdated: kind == 7,
+            7 | 59 => Hello::Add {
+                format: if kind == 7 { FormatVersion::V3 } else { format },
                 cluster_token: Wire::take(&mut input)?,
                 peer_urls: Wire::take(&mut input)?,
             },
-            kind @ (2 | 3 | 6) => Hello::Gossip {
+            2 | 3 | 6 => Hello::Gossip {
                 topic: match kind {
                     2 => Topic::Alerts,
                     3 => Topic::Redis,
@@ -272,6 +303,7 @@ impl HelloAnswer {
         match self {
             HelloAnswer::Welcome => out.u8(0),
             HelloAnswer::Members(answer) => {
+                put_format(answer.format, &mut out);
                 answer.members.put(out.u8(1).u64(answer.cluster.0));
                 &mut out
             }
@@ -294,11 +326,13 @@ impl HelloAnswer {
             MAGIC => {}
             v => return Err(DecodeError::Invalid { what: "magic", value: u64::from(v) }),
         }
-        let answer = match input.u8("answer kind")? {
+        let (format, kind) = take_format_and_kind(&mut input)?;
+        let answer = match kind {
             0 => HelloAnswer::Welcome,
             1 => {
                 let cluster = ClusterId(input.u64("cluster")?);
-                HelloAnswer::Members(JoinAnswer { cluster, members: Wire::take(&mut input)? })
+                let members = Wire::take(&mut input)?;
+                HelloAnswer::Members(JoinAnswer { cluster, members, format })
             }
             2 => HelloAnswer::Refused(HelloRefusal::Version(input.u32("version")?)),
             3 => HelloAnswer::Refused(HelloRefusal::OtherCluster(ClusterId(input.u64("cluster")?))),
@@ -314,6 +348,22 @@ impl HelloAnswer {
         Ok(answer)
     }
 }
+
+/// From format 5 on, the format precedes the kind of a hello or of its response.
+fn put_format(format: FormatVersion, out: &mut Encoder) {
+    if format > FormatVersion::V4 {
+        format.put(out.u8(WITH_FORMAT));
+    }
+}
+
+fn take_format_and_kind(input: &mut Decoder) -> Result<(FormatVersion, u8), DecodeError> {
+    match input.u8("kind")? {
+        WITH_FORMAT => Ok((Wire::take(input)?, input.u8("kind")?)),
+        kind => Ok((FormatVersion::V4, kind)),
+    }
+}
+
+const WITH_FORMAT: u8 = 60;
 
 /// A hello is at most this long.
 pub(super) const MAX_HELLO_BYTES: usize = 4 * 1024;
@@ -331,11 +381,12 @@ const MAGIC: u32 = 0x4f4e_5953;
 mod tests {
     use super::*;
 
-    const JOIN: Hello = Hello::Join { is_outdated: false };
+    const JOIN: Hello = Hello::Join { format: FormatVersion::CURRENT };
 
     #[test]
     fn hellos_and_answers_come_back_as_they_went_out() {
         let peer = |directories| Hello::Peer {
+            format: FormatVersion::CURRENT,
             cluster: ClusterId(1),
             from: NodeId(2),
             to: NodeId(3),
@@ -343,13 +394,20 @@ mod tests {
             directories,
         };
         let expecting = |to| peer(Some(ExpectedDirectories { from: DirectoryId(4), to }));
-        for hello in [peer(None), expecting(None), expecting(Some(DirectoryId(5))), JOIN] {
-            assert_eq!(Hello::decode(hello.encode()), Ok(hello));
+        for mut hello in [peer(None), expecting(None), expecting(Some(DirectoryId(5))), JOIN] {
+            assert_eq!(Hello::decode(hello.encode()), Ok(hello.clone()));
+            while hello.downgrade() {
+                assert_eq!(Hello::decode(hello.encode()), Ok(hello.clone()));
+            }
         }
         let members = vec![Member { id: NodeId(7), name: "n".into(), ..Member::default() }];
         for answer in [
             HelloAnswer::Welcome,
-            HelloAnswer::Members(JoinAnswer { cluster: ClusterId(9), members }),
+            HelloAnswer::Members(JoinAnswer {
+                cluster: ClusterId(9),
+                members,
+                format: FormatVersion::CURRENT,
+            }),
             HelloAnswer::Refused(HelloRefusal::Version(4)),
             HelloAnswer::Refused(HelloRefusal::OtherCluster(ClusterId(4))),
             HelloAnswer::Refused(HelloRefusal::OtherNode(NodeId(4))),
@@ -378,6 +436,7 @@ mod tests {
     fn a_hello_for_another_cluster_or_node_is_refused() {
         let local = Local { cluster: ClusterId(1), node: NodeId(2) };
         let hello = |cluster, from, to| Hello::Peer {
+            format: FormatVersion::CURRENT,
             cluster: ClusterId(cluster),
             from: NodeId(from),
             to: NodeId(to),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
 use synod_base::memory::MemoryGauge;
-use synod_base::{MemoryUse, NodeId};
+use synod_base::{FormatVersion, MemoryUse, NodeId};
 use synod_net::accept::{AcceptError, accept_peers};
 use synod_net::log_limit::LogLimit;
 use synod_net::tls::{Acceptor, Stream};
@@ -24,7 +24,7 @@ use super::error::ServeError;
 use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::gossip::Gossip;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
-use super::outdated::admit_outdated;
+use super::outdated::check_format;
 use super::registry::encode_registry;
 use super::replace::Replacer;
 use crate::health::NodeHealth;
@@ -219,17 +219,18 @@ impl Shared {
         }
     }
 
-    async fn list_members(&self, is_outdated: bool) -> Result<HelloAnswer, ServeError> {
+    async fn list_members(&self, format: FormatVersion) -> Result<HelloAnswer, ServeError> {
         let (sender, list) = oneshot::channel();
         self.send_event(PeerEvent::Join(sender)).await?;
-        let list = list.await.map_err(|_| ServeError::NodeStopped)?;
+        let mut list = list.await.map_err(|_| ServeError::NodeStopped)?;
         // A node can join only as a member that was added and has no name yet.
-        if is_outdated && list.members.iter().any(|member| member.name.is_empty()) {
-            let dialer = &self.replacer.get().ok_or(ServeError::NodeStopped)?.dialer;
-            if let Err(why) = admit_outdated(dialer, &list.members).await {
-                return Ok(HelloAnswer::Refused(HelloRefusal::MembersUnchanged(why.to_string())));
-            }
+        if list.members.iter().any(|member| member.name.is_empty())
+            && let Err(outdated) = check_format(format, list.format)
+        {
+            return Ok(outdated.to_answer());
         }
+        // An older release must still be able to read that it has lost its data.
+        list.format = list.format.min(format);
         Ok(HelloAnswer::Members(list))
     }
 
@@ -238,7 +239,17 @@ impl Shared {
         let Some(body) = reader.next().await? else {
             return Ok(Session::Done);
         };
-        let hello = Hello::decode(body).and_then(|hello| {
+        let hello = Hello::decode(body);
+        if let Ok(peer @ Hello::Peer { format, .. }) = &hello
+            && peer.check(&self.local).is_ok()
+            && let Some(node) = self.replacer.get().and_then(|own| own.kv.node().summary())
+            && let Err(outdated) = check_format(*format, node.format)
+        {
+            self.warn(&outdated.to_string());
+            answer(reader, &outdated.to_answer()).await?;
+            return Ok(Session::Done);
+        }
+        let hello = hello.and_then(|hello| {
             hello.check(&self.local)?;
             if let Hello::Peer { from, to, directories: Some(expected), .. }
             | Hello::Transfer { from, to, directories: Some(expected), .. } = hello
@@ -252,8 +263,8 @@ impl Shared {
                 answer(reader, &HelloAnswer::Refused(refusal.clone())).await?;
                 Err(ServeError::Refused(refusal))
             }
-            Ok(Hello::Join { is_outdated }) => {
-                answer(reader, &self.list_members(is_outdated).await?).await?;
+            Ok(Hello::Join { format }) => {
+                answer(reader, &self.list_members(format).await?).await?;
                 Ok(Session::Done)
             }
             Ok(Hello::Replace { member, peer_urls, .. }) => {
@@ -267,9 +278,9 @@ impl Shared {
                 answer(reader, &response).await?;
                 Ok(Session::Done)
             }
-            Ok(Hello::Add { cluster_token, peer_urls, is_outdated }) => {
+            Ok(Hello::Add { cluster_token, peer_urls, format }) => {
                 let replacer = self.replacer.get().ok_or(ServeError::NodeStopped)?;
-                let added = add_learner(replacer, &cluster_token, peer_urls, is_outdated).await;
+                let added = add_learner(replacer, &cluster_token, peer_urls, format).await;
                 let response = match added {
                     Ok(()) => HelloAnswer::Welcome,
                     Err(why) => {

@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod_base::{ClusterId, NodeId};
+use synod_base::{ClusterId, FormatVersion, NodeId};
 use synod_net::log_limit::LogLimit;
 use synod_node::Member;
 use synod_node::member::host_and_port;
@@ -87,14 +87,16 @@ pub(crate) async fn join_cluster(
 
 /// Asks the other first members of a cluster once, before this one founds it with them. Most will not
 /// run yet; but one that does may know that this member has run before, or that it was removed.
+/// Returns the format to start with.
 pub(crate) async fn check_founder(
     cluster: ClusterId,
     own: NodeId,
     others: &[String],
     dialer: &Dialer,
-) -> Result<(), JoinError> {
+) -> Result<FormatVersion, JoinError> {
     let answers = ask_all(others, dialer, FOUNDER_ASK_TIMEOUT).await;
-    check_answers(cluster, own, others, answers).map(drop)
+    let format = first_format(cluster, &answers);
+    check_answers(cluster, own, others, answers).map(|_| format)
 }
 
 /// Like [`check_founder`], but waits until all the others respond. Nodes that are restarted automatically on
@@ -104,19 +106,28 @@ pub(crate) async fn wait_for_founders(
     own: NodeId,
     others: &[String],
     dialer: &Dialer,
-) -> Result<(), JoinError> {
+) -> Result<FormatVersion, JoinError> {
     let mut warnings = LogLimit::new();
     loop {
         let answers = ask_all(others, dialer, ASK_TIMEOUT).await;
+        let format = first_format(cluster, &answers);
         let missing = check_answers(cluster, own, others, answers)?;
         if missing.is_empty() {
-            return Ok(());
+            return Ok(format);
         }
         if warnings.pass().is_some() {
             tracing::warn!("waiting for all initial members: {}", missing.join("; "));
         }
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// The newest, unless the other initial members have created the cluster with an older release.
+fn first_format(cluster: ClusterId, answers: &[Result<JoinAnswer, DialError>]) -> FormatVersion {
+    let running =
+        answers.iter().flatten().filter(|own| own.cluster == cluster && !own.members.is_empty());
+    let format = running.map(|answer| answer.format).min().unwrap_or(FormatVersion::CURRENT);
+    format.clamp(FormatVersion::V4, FormatVersion::CURRENT)
 }
 
 /// Returns the peers that did not respond as initial members of this cluster, each with the reason.
@@ -168,7 +179,7 @@ async fn ask_all(
 }
 
 async fn ask(dialer: &Dialer, url: &str) -> Result<JoinAnswer, DialError> {
-    match ask_any_version(dialer, url, Hello::Join { is_outdated: false }).await? {
+    match ask_any_version(dialer, url, Hello::Join { format: FormatVersion::CURRENT }).await? {
         HelloAnswer::Members(answer) => Ok(answer),
         HelloAnswer::Refused(refusal) => Err(DialError::Refused(refusal)),
         HelloAnswer::Welcome => Err(DialError::UnexpectedResponse { request: "join request" }),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synod_base::FormatVersion;
 use synod_node::Member;
 use tokio::time::timeout;
 
@@ -19,7 +20,7 @@ pub(crate) async fn is_healthy(dialer: &Dialer, local: Local, member: &Member) -
     let probe = async {
         match ask(Hello::Probe { cluster: local.cluster, to: member.id }).await {
             Some(HelloAnswer::Refused(HelloRefusal::Malformed)) => matches!(
-                ask(Hello::Join { is_outdated: true }).await,
+                ask(Hello::Join { format: FormatVersion::V3 }).await,
                 Some(HelloAnswer::Members(answer)) if answer.cluster == local.cluster
             ),
             answer => answer == Some(HelloAnswer::Welcome),

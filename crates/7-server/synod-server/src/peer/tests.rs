@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
-use synod_base::{ClusterId, MemoryBudget, MemoryUse};
+use synod_base::{ClusterId, FormatVersion, MemoryBudget, MemoryUse};
 use synod_node::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -76,6 +76,7 @@ impl Port {
 
 fn hello(cluster: u64, from: u64, to: u64) -> Hello {
     Hello::Peer {
+        format: FormatVersion::CURRENT,
         cluster: ClusterId(cluster),
         from: NodeId(from),
         to: NodeId(to),
@@ -275,7 +276,9 @@ async fn a_member_that_joins_finds_itself_by_its_address() {
     };
     for members in [vec![member(2, "h:4")], vec![member(2, "h:4"), member(3, "h:5")]] {
         let PeerEvent::Join(answer) = port.event().await else { panic!() };
-        answer.send(JoinAnswer { cluster: ClusterId(1), members }).unwrap();
+        answer
+            .send(JoinAnswer { cluster: ClusterId(1), members, format: FormatVersion::CURRENT })
+            .unwrap();
     }
     let (answer, own) = joining.await.unwrap().unwrap();
     assert_eq!((answer.cluster, own.id), (ClusterId(1), NodeId(3)));
@@ -298,7 +301,9 @@ async fn port_listing(members: Vec<Member>) -> String {
         while let Some(event) = port.events.recv().await {
             let PeerEvent::Join(answer) = event else { panic!("{event:?}") };
             let members = members.clone();
-            answer.send(JoinAnswer { cluster: ClusterId(1), members }).unwrap();
+            answer
+                .send(JoinAnswer { cluster: ClusterId(1), members, format: FormatVersion::CURRENT })
+                .unwrap();
         }
     });
     address
@@ -379,7 +384,7 @@ async fn a_port_without_a_node_behind_it_says_so_at_once() {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     tokio::spawn(refuse_all(vec![(socket, None)]));
-    for hello in [Hello::Join { is_outdated: false }, hello(1, 1, 2)] {
+    for hello in [Hello::Join { format: FormatVersion::CURRENT }, hello(1, 1, 2)] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let answer = handshake(&mut stream, &hello).await;
         assert_eq!(answer, HelloAnswer::Refused(HelloRefusal::Starting));

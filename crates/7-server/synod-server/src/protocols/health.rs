@@ -86,6 +86,7 @@ async fn metrics(State((node, metrics)): Server, headers: HeaderMap) -> Response
     if let Ok((_, NodeResponse::Consensus(protocol))) = node.request(Request::Consensus).await {
         metrics.set_consensus(protocol);
     }
+    metrics.cluster_format.set(node.summary().unwrap_or_default().format.0.into());
     let status = node.request(Request::Status).await;
     let node = match &status {
         Ok((header, NodeResponse::Status(status))) => Some((header, status)),

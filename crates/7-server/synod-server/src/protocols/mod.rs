@@ -40,6 +40,7 @@ use synod_protocol::Protocol;
 
 pub(crate) use built_in::{ServerContext, start};
 pub(crate) use peer_exchange::PeerPort;
+pub(crate) use tables::healing::keep_deleted;
 
 /// The protocols that a server runs by default. Flags and start-up lines appear in this order.
 pub const PROTOCOLS: &[Protocol] = &[

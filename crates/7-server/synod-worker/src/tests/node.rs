@@ -53,7 +53,11 @@ impl Executor {
             piece: PieceSize::default(),
         };
         let disk = Arc::new(VirtualDisk::new(1));
-        let start = Start::Bootstrap(vec![member], synod_base::ConsensusProtocol::Raft);
+        let start = Start::Bootstrap(
+            vec![member],
+            synod_base::ConsensusProtocol::Raft,
+            synod_base::FormatVersion::CURRENT,
+        );
         // The node never restarts, so its log is not written.
         let (node, _wal) = boot(disk, engine, config, start, Instant::ZERO).unwrap();
         let started = std::time::Instant::now();

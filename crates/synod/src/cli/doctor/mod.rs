@@ -20,6 +20,8 @@ use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::output::plain;
+use super::upgrade::Versions;
+pub(super) use nodes::examine as examine_nodes;
 
 /// Diagnose problems in a cluster and suggest fixes
 #[derive(Args, Debug)]
@@ -52,6 +54,7 @@ impl Doctor {
         })?;
         let mut findings = examination.findings();
         findings.extend(others.into_iter().flatten());
+        findings.extend(Versions::of(&examination).and_then(|versions| versions.reminder()));
         findings.sort_by_key(|finding| !finding.is_problem);
         let printed = self.print(&examination, &findings);
         // Also if nobody has read to the end.

@@ -13,7 +13,7 @@ use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::http;
 
-pub(super) async fn examine(cluster: &Cluster) -> Result<Diagnostics, Failure> {
+pub async fn examine(cluster: &Cluster) -> Result<Diagnostics, Failure> {
     let access = cluster.access.read()?;
     let (places, unknown) = find(cluster).await?;
     let page = |endpoint| within(cluster.timeout, metrics(endpoint, &access));

@@ -27,14 +27,16 @@ pub(super) async fn examine(
     let overview = within(cluster.timeout, remote.overview()).await;
     // Without tables the call may fail for harmless reasons: the server may be an etcd.
     let overview = if has_tables { all.record_error("tables", overview) } else { overview.ok() };
-    let Some(overview) = overview else { return Ok(Vec::new()) };
+    let Some(mut overview) = overview else { return Ok(Vec::new()) };
+    let (unlisted, of_deleted) = (unlisted_groups(&overview), unavailable_deleted(&overview));
+    overview.catalog.tables.retain(|table| !table.is_deleted());
     let mut findings = findings(&overview);
+    findings.extend(of_deleted);
     // An older version does not know this request, and quarantines nothing.
     let quarantined = within(cluster.timeout, remote.quarantined()).await.unwrap_or_default();
     findings.extend(quarantined.iter().map(quarantine));
     findings.extend(unreplicated(&overview));
     findings.extend(weaker_than_their_factor(&overview));
-    let unlisted = unlisted_groups(&overview);
     // The nodes are asked after the catalog is read, so a partition may just have been created.
     if !unlisted.is_empty()
         && let Ok(again) = within(cluster.timeout, remote.overview()).await
@@ -52,6 +54,21 @@ pub(super) async fn examine(
         });
     }
     Ok(findings)
+}
+
+fn unavailable_deleted(overview: &Overview) -> Option<Finding> {
+    let mut deleted = overview.clone();
+    deleted.catalog.tables.retain(|table| table.is_deleted());
+    let unled =
+        matching_partitions(&deleted, |_, status| !status.is_some_and(|s| overview.can_serve(s)));
+    (!unled.is_empty()).then(|| Finding {
+        is_problem: false,
+        what: format!("Deleted tables or topics have no leader for {}.", listed(&unled)),
+        advice:
+            "They cannot be undeleted or moved now. Start their nodes, or remove them with `synod \
+                 tables delete NAME --purge --id ID`, or the same for topics."
+                .into(),
+    })
 }
 
 fn quarantine(replica: &QuarantinedReplica) -> Finding {

@@ -11,7 +11,10 @@ pub const GROUPS: [(&str, &str); 10] = [
     ("Service", "services gateway mesh xds"),
     ("MapReduce", "run pipeline streaming hadoop jobs worker"),
     ("Access", "users roles auth access-keys"),
-    ("Cluster", "status health doctor alerts members can-stop consensus quotas locate rebalance"),
+    (
+        "Cluster",
+        "status health doctor alerts members can-stop upgrade consensus quotas locate rebalance",
+    ),
     ("Recovery", "backups snapshots restore recover give-up"),
     ("Other", "explain ring generate"),
 ];

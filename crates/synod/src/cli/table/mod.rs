@@ -17,6 +17,7 @@ use synod::tables::{MAX_VALUE_BYTES, TableError, Tables};
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};
+use super::deleted::{Kind, PurgeFlags, Undelete};
 use super::stdin;
 
 pub use import::{resolve_key_flag, write_rows};
@@ -43,14 +44,25 @@ enum Command {
     List(show::List),
     Describe(show::Show),
     /// Delete a table and all its rows; `del` deletes one row
-    #[command(after_help = "Example:\n  synod tables delete users")]
+    #[command(after_help = "It can be undeleted for a day, or for the servers' --keep-deleted.
+
+Examples:
+  synod tables delete users
+  synod tables delete users --purge")]
     Delete {
         /// Succeed if the table does not exist
         #[arg(long)]
         if_exists: bool,
         #[command(flatten)]
+        purge: PurgeFlags,
+        #[command(flatten)]
         named: Named,
     },
+    /// Restore a deleted table with its rows and settings
+    #[command(
+        after_help = "Examples:\n  synod tables list --deleted\n  synod tables undelete users"
+    )]
+    Undelete(Undelete),
     /// Write a row
     #[command(after_help = "Examples:
   synod tables put users 42 ann@example.org
@@ -114,13 +126,16 @@ impl Command {
             Command::Txn(command) => return command.run().await,
             Command::Import(command) => return command.run().await,
             Command::Export(command) => return command.run().await,
-            Command::Delete { if_exists, named: Named { table, cluster } } => {
-                match cluster.connect()?.remove_table(&table).await {
-                    Err(TableError::NoSuchTable(_)) if if_exists => {
-                        format!("table {table} does not exist")
+            Command::Undelete(command) => return command.run(Kind::Table).await,
+            Command::Delete { if_exists, purge, named: Named { table, cluster } } => {
+                let remote = cluster.connect()?;
+                let delete = Box::pin(async {
+                    match remote.remove_table(&table).await {
+                        Err(TableError::NoSuchTable(_)) if if_exists => Ok("does not exist"),
+                        removed => Ok(removed.map(|()| "removed")?),
                     }
-                    removed => removed.map(|_| format!("table {table} removed"))?,
-                }
+                });
+                return purge.run(Kind::Table, &table, &remote, delete).await;
             }
             Command::Put { row: Row { table, key, cluster }, value } => {
                 let value = match value.as_str() {

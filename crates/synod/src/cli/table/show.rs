@@ -13,6 +13,7 @@ use super::Named;
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
 use crate::cli::consensus::describe;
+use crate::cli::deleted::{self, Kind};
 use crate::cli::output::{count, print_table, size};
 use crate::cli::partitions::{heading, keys_of, names, voters};
 
@@ -20,6 +21,9 @@ use crate::cli::partitions::{heading, keys_of, names, voters};
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod tables list")]
 pub struct List {
+    /// List the deleted tables that can be undeleted
+    #[arg(long)]
+    deleted: bool,
     /// Print one JSON object per table
     #[arg(long)]
     json: bool,
@@ -40,6 +44,9 @@ pub struct Show {
 
 impl List {
     pub async fn run(self) -> Outcome {
+        if self.deleted {
+            return deleted::list(Kind::Table, &self.cluster, self.json).await;
+        }
         let remote = self.cluster.connect()?;
         let (overview, report) = (remote.overview().await?, consensus_report(&remote).await);
         let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());

@@ -7,6 +7,7 @@ use synod::topics::{ErrorCode, TopicClient, TopicError, TopicSettings};
 use synod_base::readable::counted;
 
 use crate::cli::connect::Cluster;
+use crate::cli::deleted::{Kind, PurgeFlags};
 use crate::cli::failure::Failure;
 use crate::cli::{Outcome, parse};
 
@@ -39,13 +40,19 @@ pub struct Create {
 
 /// Delete a topic and all its records
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  synod topics delete orders")]
+#[command(after_help = "It can be undeleted for a day, or for the servers' --keep-deleted.
+
+Examples:
+  synod topics delete orders
+  synod topics delete orders --purge")]
 pub struct Delete {
     /// Topic name
     topic: String,
     /// Succeed if the topic does not exist
     #[arg(long)]
     if_exists: bool,
+    #[command(flatten)]
+    purge: PurgeFlags,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -81,16 +88,18 @@ impl Create {
 
 impl Delete {
     pub async fn run(self) -> Outcome {
-        let client = TopicClient::new(self.cluster.connect()?);
-        let result = match client.delete_topic(&self.topic).await {
-            Err(TopicError::Kafka(error))
-                if self.if_exists && error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
-            {
-                "does not exist"
+        let remote = self.cluster.connect()?;
+        let delete = Box::pin(async {
+            match TopicClient::new(remote.clone()).delete_topic(&self.topic).await {
+                Err(TopicError::Kafka(error))
+                    if self.if_exists && error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
+                {
+                    Ok("does not exist")
+                }
+                deleted => Ok(deleted.map(|()| "deleted")?),
             }
-            deleted => deleted.map(|()| "deleted")?,
-        };
-        Ok(writeln!(std::io::stdout(), "topic {} {result}", self.topic)?)
+        });
+        self.purge.run(Kind::Topic, &self.topic, &remote, delete).await
     }
 }
 

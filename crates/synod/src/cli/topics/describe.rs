@@ -9,6 +9,7 @@ use synod_base::readable::counted;
 
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
+use crate::cli::deleted::{self, Kind};
 use crate::cli::output::{cut, plain, print_table, size};
 use crate::cli::partitions::heading;
 
@@ -16,6 +17,9 @@ use crate::cli::partitions::heading;
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod topics list")]
 pub struct List {
+    /// List the deleted topics that can be undeleted
+    #[arg(long)]
+    deleted: bool,
     /// Print one JSON object per topic
     #[arg(long)]
     json: bool,
@@ -38,6 +42,9 @@ pub struct Describe {
 
 impl List {
     pub async fn run(self) -> Outcome {
+        if self.deleted {
+            return deleted::list(Kind::Topic, &self.cluster, self.json).await;
+        }
         let topics = TopicClient::new(self.cluster.connect()?).list_topics().await?;
         let mut out = std::io::stdout().lock();
         let mut lines = heading("TOPIC PARTITIONS REPLICAS SIZE");

@@ -13,6 +13,7 @@ use synod::topics::{ErrorCode, TopicError};
 
 use super::Outcome;
 use super::connect::block_on;
+use super::deleted::{Kind, Undelete};
 use super::failure::Failure;
 use super::output::plain;
 
@@ -35,6 +36,12 @@ enum Command {
     Alter(alter::Alter),
     Defaults(alter::Defaults),
     Delete(create::Delete),
+    /// Restore a deleted topic with its records, its configs and its consumer groups' offsets
+    #[command(after_help = "Examples:
+  synod topics list --deleted
+  synod topics undelete orders
+  synod topics undelete orders --replace    if a producer has created it again")]
+    Undelete(Undelete),
     Produce(produce::Produce),
     Consume(consume::Consume),
     Groups(groups::Groups),
@@ -51,6 +58,7 @@ impl Topics {
                 Command::Alter(command) => command.run().await,
                 Command::Defaults(command) => command.run().await,
                 Command::Delete(command) => command.run().await,
+                Command::Undelete(command) => command.run(Kind::Topic).await,
                 Command::Produce(command) => command.run().await,
                 Command::Consume(command) => command.run().await,
                 Command::Groups(command) => command.run().await,

@@ -25,7 +25,11 @@ impl Cluster {
         cluster.client_interval_nanos = MILLIS;
         // Frames keep their order, as on a connection.
         cluster.world.network.quality.max_delay = cluster.world.network.quality.min_delay;
-        cluster.start_host(new_host(FIRST, rng.u64(..), Start::Bootstrap(members(1), protocol)));
+        cluster.start_host(new_host(
+            FIRST,
+            rng.u64(..),
+            Start::Bootstrap(members(1), protocol, synod_base::FormatVersion::CURRENT),
+        ));
         cluster.run_ms(100);
         let mut zones = Zones::default();
         for number in 0..size {

@@ -30,7 +30,7 @@ impl Cluster {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut cluster = Cluster::new(&mut rng);
         for (id, tuning) in NODES.into_iter().zip(tunings) {
-            let start = Start::Bootstrap(members(3), protocol);
+            let start = Start::Bootstrap(members(3), protocol, synod_base::FormatVersion::CURRENT);
             let mut host = Host::new(id, rng.u64(..), Clock::new(0, 0), start, LOG_BYTES);
             host.tuning = tuning;
             cluster.start_host(host);

@@ -119,6 +119,7 @@ impl World {
             let generation = host.generation;
             self.start_tasks(id, generation, tasks);
             self.report_applied(id);
+            self.store_and_check_format(id, effects.store_format);
             self.send(id, std::mem::take(&mut effects.send));
             for (token, reply) in effects.replies {
                 self.answer(id, token, reply);

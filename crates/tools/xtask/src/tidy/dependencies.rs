@@ -27,7 +27,7 @@ const LEVELS: &[&[&str]] = &[
     &["synod-mysql-shards", "synod-gateway"],
     &["synod-mysql-jobs"],
     &["synod-protocol", "synod-worker", "synod-mysql"],
-    &["synod-console"],
+    &["synod-console", "synod-commit"],
     &["synod-mysql-server", "synod-files-server"],
     &["synod-redis-server", "synod-kafka-server", "synod-archive"],
     &["synod-sites-server", "synod-s3-server"],
@@ -39,7 +39,7 @@ const LEVELS: &[&[&str]] = &[
 const FEATURES: &str = "synod-features";
 
 /// Crates whose tests do without it: they have none, or must build in seconds from nothing.
-const WITHOUT_FEATURES: [&str; 3] = [FEATURES, "synod-testkit", "xtask"];
+const WITHOUT_FEATURES: [&str; 4] = [FEATURES, "synod-commit", "synod-testkit", "xtask"];
 
 /// Linked by programs that are only clients of a cluster, so they must not depend on `NODE_INTERNALS`.
 const CLIENT_CRATES: [&str; 7] = [

@@ -7,6 +7,8 @@ mod messages;
 mod resolution;
 mod run;
 
+pub(super) use resolution::ClosedTable;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Mutex;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use synod_base::GroupId;
+use synod_base::{FormatVersion, GroupId};
 use synod_request::groups::PartitionKind;
 use synod_request::rows::{Answer, Command, TxnId};
 use tokio::time::{Instant, timeout};
@@ -87,9 +87,7 @@ impl Router {
         name: &str,
     ) -> Result<Option<ClosedTable>, TableError> {
         let table = self.read_table(name).await?.1;
-        if table.kind() != PartitionKind::ROWS
-            || self.require_upgrade("transactions").await.is_err()
-        {
+        if table.kind() != PartitionKind::ROWS || !self.confirm_format(FormatVersion::V4).await? {
             return Ok(None);
         }
         let (at, context) = (Instant::now(), self.retry_context(name));

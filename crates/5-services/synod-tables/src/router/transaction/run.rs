@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_base::{GroupId, Wire};
+use synod_base::{FormatVersion, GroupId, Wire};
 use synod_request::rows::{Addition, Answer, Message, Part, PartResult, Query, RequestId};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -27,7 +27,7 @@ impl Router {
             return Ok(TransactionResult::new(PartResult::default(), false));
         };
         let context = self.retry_context(&row.table);
-        self.require_upgrade(FEATURE).await?;
+        self.require_format(FormatVersion::V4, FEATURE).await?;
         self.clock().wait().await?;
         let request = txn.request_id.as_ref().filter(|_| !txn.only_reads()).map(|id| RequestId {
             name: id.clone().into(),

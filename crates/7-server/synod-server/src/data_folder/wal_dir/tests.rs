@@ -14,6 +14,7 @@ fn node(stage: Stage) -> (TempDir, PathBuf, PathBuf) {
     let root = TempDir::new().unwrap();
     let (data, wal) = (root.path().join("data"), root.path().join("disk/wal"));
     let identity = Identity {
+        format: synod_base::FormatVersion::CURRENT,
         cluster: ClusterId(1),
         cluster_token: "token".into(),
         node: NodeId(2),

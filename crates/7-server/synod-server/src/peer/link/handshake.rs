@@ -21,16 +21,15 @@ use crate::peer::wire::Wire;
 impl Route {
     pub(super) async fn connect(&self, address: &PeerAddress) -> Result<Wire, DialError> {
         let Local { cluster, node: from } = self.origin.local;
-        let hello = |directories| {
-            let peer_url = self.origin.own_url.borrow().clone();
-            Hello::Peer { cluster, from, to: self.peer, peer_url, directories }
-        };
-        match self.open(address, hello(self.origin.directories.expected(self.peer))).await {
-            // A released version does not know the hello with directory IDs.
-            Err(DialError::Refused(HelloRefusal::Malformed)) => {
-                self.open(address, hello(None)).await
+        let peer_url = self.origin.own_url.borrow().clone();
+        let directories = self.origin.directories.expected(self.peer);
+        let format = self.origin.directories.format();
+        let mut hello = Hello::Peer { cluster, from, to: self.peer, peer_url, directories, format };
+        loop {
+            match self.open(address, hello.clone()).await {
+                Err(DialError::Refused(HelloRefusal::Malformed)) if hello.downgrade() => {}
+                answered => return answered,
             }
-            answered => answered,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The settings of self-healing, and the log entries and metrics for what the reconciler reports.
+//! The settings of the reconciler, and the log entries and metrics for what it reports.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use synod_base::units;
 use synod_client::Embedded;
 use synod_protocol::{Context, SettingType, Settings, declare_settings, setting_type};
-use synod_tables::{Healing, ReconcilerEvent};
+use synod_tables::{DEFAULT_KEEP_DELETED, Healing, ReconcilerEvent};
 
 use crate::repair_log;
 
@@ -20,7 +20,13 @@ declare_settings! {
     /// Verify the checksums of stored data and compare replicas this often, or `never`; use the
     /// same on all nodes [default: 1d]
     pub SCRUB_EVERY: Option<Duration> = "scrub-every", DURATION;
+    /// Keep deleted tables and topics for this long, so that they can be undeleted; 0s removes them
+    /// at once; use the same on all nodes [default: 1d]
+    pub KEEP_DELETED: Duration = "keep-deleted", ANY_DURATION;
 }
+
+const ANY_DURATION: SettingType<Duration> =
+    setting_type!(Duration, "DURATION", units::duration, |time| format!("{}ns", time.as_nanos()));
 
 const DURATION: SettingType<Option<Duration>> =
     setting_type!(Option<Duration>, "DURATION", duration, |time| {
@@ -33,6 +39,10 @@ pub(crate) fn healing(settings: &Settings) -> Healing {
         replace_after: settings.value(&REPLACE_AFTER).unwrap_or(replace_after),
         scrub_every: settings.value(&SCRUB_EVERY).unwrap_or(scrub_every),
     }
+}
+
+pub(crate) fn keep_deleted(settings: &Settings) -> Duration {
+    settings.value(&KEEP_DELETED).unwrap_or(DEFAULT_KEEP_DELETED)
 }
 
 fn duration(text: &str) -> Result<Option<Duration>, &'static str> {
@@ -84,6 +94,15 @@ impl Events {
             }
             ReconcilerEvent::ReplacementFailed(why) => {
                 return tracing::warn!("cannot replace the members that stay down: {why}");
+            }
+            ReconcilerEvent::Purged { table, reason: None } => {
+                return tracing::info!("purged the deleted table {table}");
+            }
+            ReconcilerEvent::Purged { table, reason: Some(reason) } => {
+                format!("purged the deleted table {table} early, because {reason}")
+            }
+            ReconcilerEvent::PurgeFailed(why) => {
+                return tracing::warn!("cannot purge deleted tables: {why}");
             }
             ReconcilerEvent::Readmitted(name) => {
                 format!("member {name} has returned, and takes replicas again")

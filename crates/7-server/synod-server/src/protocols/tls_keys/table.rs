@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use bytes::Bytes;
+use synod_base::FormatVersion;
 use synod_base::secret_tables::TLS_KEYS;
 use synod_protocol::objects::ObjectError;
 use synod_tables::{Expect, Router, Settings, TableError, Tables, Txn};
@@ -36,7 +37,7 @@ impl KeyTable {
 
     async fn create(&self) -> Result<(), TableError> {
         // An older node would let other users than root read it.
-        self.0.require_upgrade("the mesh and ACME").await?;
+        self.0.require_format(FormatVersion::V4, "the mesh and ACME").await?;
         let settings = Settings { replicas: REPLICAS, ..Settings::default() };
         match self.0.create_table(TLS_KEYS, settings).await {
             Err(TableError::Exists(_)) => Ok(()),

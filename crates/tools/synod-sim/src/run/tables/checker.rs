@@ -62,6 +62,7 @@ pub(super) struct TableChecker {
     pub registers: Registers,
     pub observations: Observations,
     pub topics: Topics,
+    pub deletions: super::deletions::History,
     pub orders: Vec<super::shop::Order>,
     pub files: FileHistory,
     pub tasks: TaskHistory,

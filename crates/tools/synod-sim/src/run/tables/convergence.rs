@@ -11,7 +11,7 @@ use super::corruption::unrepaired;
 use super::damage::allow_once_replicated;
 use super::redis::Endpoint;
 use super::work::{TABLES, audit, scan};
-use super::{feeds, files, queue, topics};
+use super::{deletions, feeds, files, queue, topics};
 
 /// Whose data the last check reads.
 pub(super) enum Workload {
@@ -70,7 +70,7 @@ async fn look(
         }
     }
     match workload {
-        Workload::Rows(None) => {}
+        Workload::Rows(None) => deletions::inspect(router).await?,
         Workload::Rows(Some(relay)) => problems = feeds::inspect(relay, router, checker).await?,
         Workload::Redis(endpoint) => return Ok(Vec::from_iter(endpoint.inspect().await)),
         Workload::Tasks(_) => return Ok(problems),

@@ -10,6 +10,7 @@ mod checker;
 mod convergence;
 mod corruption;
 mod damage;
+mod deletions;
 mod feeds;
 mod files;
 mod queue;
@@ -135,6 +136,11 @@ impl Run {
                     tasks.spawn(work::bank(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::operate(router.clone(), checker.clone(), rng.fork(), nodes));
+                    if !has_feeds {
+                        let (router, checker) = (router.clone(), checker.clone());
+                        tasks.spawn(deletions::write(router.clone(), checker.clone(), rng.fork()));
+                        tasks.spawn(deletions::operate(router, checker, rng.fork(), nodes));
+                    }
                     Workload::Rows(has_feeds.then(|| {
                         let relay = feeds::start_relay(&mut tasks, host, router.clone());
                         let (router, checker) = (router.clone(), checker.clone());

@@ -18,7 +18,8 @@ pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves alterations \
-    backups table_snapshots replacements scanned_rows feed_changes";
+    backups table_snapshots replacements scanned_rows feed_changes undeletions purges \
+    reused_names deleted_splits";
 
 pub(super) const ACCOUNTS: u64 = 8;
 /// Account IDs are multiples of this. The rows of `write_own_rows` lie between them.

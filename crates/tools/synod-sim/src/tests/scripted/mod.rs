@@ -27,7 +27,11 @@ where
     let mut cluster = Cluster::new(&mut rng);
     let ids: [NodeId; N] = std::array::from_fn(|index| NodeId(index as u64 + 1));
     for id in ids {
-        let start = Start::Bootstrap(members(N as u64), ConsensusProtocol::Raft);
+        let start = Start::Bootstrap(
+            members(N as u64),
+            ConsensusProtocol::Raft,
+            synod_base::FormatVersion::CURRENT,
+        );
         cluster.start_host(Host::new(id, rng.u64(..), Clock::new(0, 0), start, LOG_BYTES));
     }
     cluster.run_ms(5_000);

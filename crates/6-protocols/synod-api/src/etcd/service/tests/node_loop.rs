@@ -133,7 +133,10 @@ impl Loop {
             Request::MoveLeader { .. } => return Err(RequestError::BadTransferee),
             // Authentication is disabled.
             Request::ChangeAuth(_) | Request::AskAuth(_) => Response::Auth(AuthAnswer::Yes),
-            Request::Groups { .. } | Request::Consensus | Request::SetConsensus(_) => {
+            Request::Groups { .. }
+            | Request::Consensus
+            | Request::SetConsensus(_)
+            | Request::FinishUpgrade => {
                 panic!("etcd's API asks nothing of groups")
             }
         };

@@ -1,0 +1,120 @@
+//! The cluster's format, and `synod upgrade finish`.
+
+use std::time::Duration;
+
+use synod_base::disk::Crash;
+use synod_base::{FormatVersion, NodeId};
+
+use super::world::World;
+use crate::cluster_time::{READING, clock_frame};
+use crate::frame::Frame;
+use crate::request::{Request, Response, UpgradeRefusal};
+use crate::{RequestToken, Start};
+
+const NEW: FormatVersion = FormatVersion::CURRENT;
+const OLD: FormatVersion = FormatVersion::V4;
+
+fn upgraded() -> (World, NodeId, NodeId) {
+    let world = World::with_format(3, 1 << 20, 256 << 10, OLD);
+    let (leader, follower) = (world.leader().unwrap(), world.follower());
+    (world, leader, follower)
+}
+
+impl World {
+    fn upgrade_result(&mut self, token: RequestToken) -> Result<FormatVersion, UpgradeRefusal> {
+        let Response::Upgrade(result) = self.wait_for(token).unwrap().1 else { panic!() };
+        result
+    }
+
+    fn finish(&mut self, at: NodeId) -> Result<FormatVersion, UpgradeRefusal> {
+        let token = self.request(at, Request::FinishUpgrade);
+        self.upgrade_result(token)
+    }
+
+    fn stored_count(&self) -> usize {
+        self.hosts.values().filter(|host| host.stored_format == Some(NEW)).count()
+    }
+
+    fn add_learner(&mut self, at: NodeId) -> NodeId {
+        let add = Request::MemberAdd { peer_urls: vec!["http://new:1".into()], learner: true };
+        let Response::Members { subject, .. } = self.ask(at, add).unwrap().1 else { panic!() };
+        subject.unwrap().id
+    }
+}
+
+#[test]
+fn the_format_changes_only_on_request_and_reaches_later_members() {
+    let (mut world, leader, follower) = upgraded();
+    assert_eq!((world.node(leader).format(), world.stored_count()), (OLD, 0));
+    assert_eq!((world.finish(follower), world.stored_count()), (Ok(NEW), 3));
+    assert_eq!(world.finish(leader), Ok(NEW));
+    let joiner = world.add_learner(leader);
+    world.add_host(joiner, Start::Join);
+    world.crash(follower, Crash::PowerLoss);
+    world.start(follower);
+    world.until("the format", |own| own.hosts.keys().all(|id| own.node(*id).format() == NEW));
+}
+
+#[test]
+fn a_member_that_is_down_or_older_leaves_all_able_to_roll_back() {
+    let (mut world, leader, follower) = upgraded();
+    world.cut.insert(follower);
+    let refusal = world.finish(leader).unwrap_err();
+    assert!(matches!(refusal, UpgradeRefusal::Unreachable(all) if all[0].id == follower));
+
+    world.cut.clear();
+    world.record_frames = true;
+    world.passes = Some(Box::new(move |from, _, frame| {
+        from != follower || !matches!(frame, Frame::Format { .. })
+    }));
+    let token = world.request(leader, Request::FinishUpgrade);
+    world.advance(Duration::from_millis(300));
+    let number = world.sent.iter().find_map(|(.., bytes)| match Frame::decode(bytes.clone()) {
+        Ok(Frame::Format { number, .. }) => Some(number),
+        _ => None,
+    });
+    // This is how release 0.3.0 responds.
+    world.deliver(follower, leader, clock_frame(READING, [number.unwrap(), 0]).encode());
+    let refusal = world.upgrade_result(token).unwrap_err();
+    assert!(matches!(refusal, UpgradeRefusal::Outdated(all) if all[0].id == follower));
+    assert_eq!((world.node(leader).format(), world.stored_count()), (OLD, 0));
+}
+
+#[test]
+fn the_format_waits_until_every_member_has_stored_it() {
+    let (mut world, leader, follower) = upgraded();
+    world.passes = Some(Box::new(move |_, to, frame| {
+        to != follower || !matches!(frame, Frame::StoreFormat { .. })
+    }));
+    assert!(matches!(world.finish(leader), Err(UpgradeRefusal::NotStored(_))));
+    assert_eq!((world.node(leader).format(), world.stored_count()), (OLD, 2));
+    world.passes = None;
+    assert_eq!(world.finish(leader), Ok(NEW));
+}
+
+#[test]
+fn a_member_that_is_added_before_the_entry_keeps_the_old_format() {
+    let (mut world, leader, follower) = upgraded();
+    world.record_frames = true;
+    world.passes = Some(Box::new(|_, _, frame| !matches!(frame, Frame::Propose { .. })));
+    let token = world.request(follower, Request::FinishUpgrade);
+    world.advance(Duration::from_millis(500));
+    world.add_learner(leader);
+    let is_proposal = |bytes| matches!(Frame::decode(bytes), Ok(Frame::Propose { .. }));
+    let delayed =
+        world.sent.iter().find(|(.., bytes)| is_proposal(bytes.clone())).unwrap().2.clone();
+    world.passes = None;
+    world.deliver(follower, leader, delayed);
+    assert_eq!(world.upgrade_result(token), Err(UpgradeRefusal::MemberAdded));
+    assert_eq!(world.node(leader).format(), OLD);
+}
+
+#[test]
+fn format_4_is_remembered_while_a_member_is_down() {
+    let (mut world, leader, follower) = upgraded();
+    world.cut.insert(follower);
+    synod_storage::engine::Engine::persist(&world.hosts[&leader].engine).unwrap();
+    world.crash(leader, Crash::PowerLoss);
+    world.start(leader);
+    assert_eq!(world.node(leader).format(), OLD);
+}

@@ -1,0 +1,184 @@
+//! Deleted tables and topics that are kept, so that they can be undeleted. This file changes a copy of the
+//! catalog; `router/deletion.rs` stores it and marks the partitions.
+//!
+//! A deleted table stays in the catalog under an internal name, so it is replicated, moved and repaired like
+//! any other. Nodes may still have it cached under its former name. So its partitions are marked to refuse
+//! requests, and no other table serves under that name until all of them are.
+
+use std::time::Duration;
+
+use synod_base::{GroupId, wire};
+use synod_request::groups::{DeletionMark, PartitionKind};
+
+use crate::assignment::ManualAssignments;
+use crate::catalog::MAX_PARTITIONS;
+use crate::error::TableError;
+use crate::router::TopicConfig;
+use crate::router::records::Records;
+use crate::table::{DELETED_PREFIX, Table, original_name};
+
+/// How long a deleted table or topic is kept, unless that is configured.
+pub const DEFAULT_KEEP_DELETED: Duration = Duration::from_hours(24);
+
+/// Followed by the current name of a table.
+pub(crate) const DELETION_PREFIX: &str = "synod/tables/.deletion/";
+
+/// Every change of the catalog reads all of them.
+const MAX_DELETED_TABLES: usize = 4096;
+
+/// A table that can be undeleted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DeletedTable {
+    /// That of a topic starts with `topic:`.
+    pub name: String,
+    /// Tells apart the tables that had the same name.
+    pub id: GroupId,
+    /// In milliseconds since 1970.
+    pub deleted_ms: u64,
+    /// When it is purged, unless its space is needed earlier.
+    pub purge_ms: u64,
+    /// The size of one replica. `None` if a partition does not respond.
+    pub bytes: Option<u64>,
+}
+
+/// The record of a table that is deleted, or is being undeleted.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Deletion {
+    pub mark: DeletionMark,
+    /// All partitions have the mark. The record of an undeleted table is removed instead.
+    pub is_marked: bool,
+    pub deleted_ms: u64,
+    config: Option<TopicConfig>,
+    quota: Option<u64>,
+    assignments: Option<ManualAssignments>,
+}
+
+wire!(struct DeletedTable { name, id, deleted_ms, purge_ms, bytes });
+wire!(struct Deletion { mark, is_marked, deleted_ms, config, quota, assignments });
+
+impl Deletion {
+    pub fn purge_ms(&self, keep: Duration) -> u64 {
+        self.deleted_ms.saturating_add(keep.as_millis().try_into().unwrap_or(u64::MAX))
+    }
+}
+
+impl Records {
+    /// The deleted tables, in the order of their deletion.
+    pub fn deleted(&self) -> Vec<(&Table, &Deletion)> {
+        let deleted = self.deletions.iter().filter(|(_, own)| own.mark.is_deleted);
+        let with_table =
+            deleted.filter_map(|(name, own)| Some((self.catalog.table(name).ok()?, own)));
+        let mut all = Vec::from_iter(with_table);
+        synod_base::sort::by_key(&mut all, |(_, own)| own.mark.number);
+        all
+    }
+
+    /// Whether its partitions can be marked, and it may have data.
+    pub fn can_keep(&self, table: &Table) -> bool {
+        [PartitionKind::ROWS, PartitionKind::TOPIC].contains(&self.kinds.of(table))
+            && table.started_count() > 0
+    }
+
+    /// Deletes a table, and returns its new name unless it is removed for good.
+    pub fn delete(&mut self, name: &str, now_ms: u64) -> Result<Option<String>, TableError> {
+        let table = self.catalog.table(name)?;
+        let (can_keep, new_name) = (self.can_keep(table), deleted_name(name, table.id()));
+        let deletion = Deletion {
+            mark: DeletionMark { number: self.catalog.next_number(), is_deleted: true },
+            is_marked: false,
+            deleted_ms: now_ms,
+            config: self.configs.remove(name),
+            quota: self.quotas.remove(name),
+            assignments: self.assignments.remove(name),
+        };
+        if !can_keep {
+            return self.catalog.remove(name).map(|()| None);
+        }
+        self.rename(name, &new_name, deletion)?;
+        Ok(Some(new_name))
+    }
+
+    /// Gives a deleted table its name back.
+    pub fn undelete(&mut self, name: &str, id: GroupId) -> Result<(), TableError> {
+        let deleted_name = deleted_name(name, id);
+        let old = self.deletions.get(&deleted_name).cloned();
+        let old = old.ok_or_else(|| TableError::NoSuchTable(deleted_name.clone()))?;
+        let mark = DeletionMark { number: self.catalog.next_number(), is_deleted: false };
+        self.rename(&deleted_name, name, Deletion { mark, ..Deletion::default() })?;
+        self.configs.extend(old.config.map(|config| (name.into(), config)));
+        self.quotas.extend(old.quota.map(|quota| (name.into(), quota)));
+        self.assignments.extend(old.assignments.map(|all| (name.into(), all)));
+        Ok(())
+    }
+
+    fn rename(&mut self, old: &str, new: &str, deletion: Deletion) -> Result<(), TableError> {
+        if self.catalog.table(new).is_ok() {
+            return Err(TableError::Exists(new.into()));
+        }
+        let mut table = self.catalog.tables.remove(self.catalog.index_of(old)?);
+        self.kinds.0.insert(new.into(), (table.id(), self.kinds.of(&table)));
+        self.deletions.remove(old);
+        self.deletions.insert(new.into(), deletion);
+        table.name = new.into();
+        let index = self.catalog.tables.partition_point(|other| other.name < table.name);
+        self.catalog.tables.insert(index, table);
+        Ok(())
+    }
+
+    /// All partitions of this table have got this mark.
+    pub fn on_marked(&mut self, name: &str, mark: DeletionMark) {
+        match self.deletions.get_mut(name).filter(|own| own.mark == mark) {
+            Some(deletion) if mark.is_deleted => deletion.is_marked = true,
+            Some(_) => drop(self.deletions.remove(name)),
+            None => {}
+        }
+    }
+
+    /// Fails while a deleted table may still serve under this name.
+    pub fn check_name_released(&self, name: &str) -> Result<(), TableError> {
+        let mut open =
+            self.deletions.iter().filter(|(_, own)| own.mark.is_deleted && !own.is_marked);
+        match open.any(|(deleted, _)| original_name(deleted) == name) {
+            false => Ok(()),
+            true => Err(TableError::Unavailable(format!(
+                "table {name} was deleted, but some of its partitions have not processed that yet; \
+                 start their nodes, or delete it with --purge"
+            ))),
+        }
+    }
+
+    /// Removes a deleted table for good. Returns false if that deletion has been undone or purged.
+    pub fn purge(&mut self, mark: DeletionMark) -> Result<bool, TableError> {
+        let found = self.deletions.extract_if(.., |_, own| own.mark == mark).next();
+        let Some((name, deletion)) = found else { return Ok(false) };
+        self.catalog.remove(&name)?;
+        if deletion.is_marked {
+            // Its former name need not wait for the members that are down.
+            self.catalog.ledger.removed.pop();
+        }
+        Ok(true)
+    }
+
+    /// The oldest deleted tables that exceed the catalog's limits, with this many further partitions.
+    pub fn over_limits(&self, added: usize) -> Vec<DeletionMark> {
+        let all = self.catalog.tables.iter().flat_map(Table::all_partitions).count();
+        let (deleted, mut excess) = (self.deleted(), (all + added).saturating_sub(MAX_PARTITIONS));
+        if excess > deleted.iter().flat_map(|(table, _)| table.all_partitions()).count() {
+            // The new partitions are refused anyway.
+            excess = 0;
+        }
+        let mut marks = Vec::new();
+        for (table, deletion) in &deleted {
+            if excess > 0 || deleted.len() - marks.len() > MAX_DELETED_TABLES {
+                excess = excess.saturating_sub(table.all_partitions().count());
+                marks.push(deletion.mark);
+            }
+        }
+        marks
+    }
+}
+
+pub(crate) fn deleted_name(name: &str, id: GroupId) -> String {
+    format!("{DELETED_PREFIX}{}:{name}", id.0)
+}

@@ -1,0 +1,211 @@
+//! Deletes, undeletes and purges tables and topics (`../deletion.rs`). The reconciler completes what a node
+//! leaves unfinished.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use synod_base::{FormatVersion, GroupId, Wire};
+use synod_request::groups::{DeletionMark, LeaderCall};
+use synod_request::rows::Command;
+use tokio::time::{Instant, timeout_at};
+
+use super::Router;
+use super::lifecycle::MAX_CONCURRENT_ASSIGNMENTS;
+use super::records::Records;
+use super::transaction::ClosedTable;
+use crate::catalog::Catalog;
+use crate::deletion::{DeletedTable, deleted_name};
+use crate::error::TableError;
+
+type Result<T> = std::result::Result<T, TableError>;
+
+#[doc(hidden)]
+impl Router {
+    /// Sets how long deleted tables and topics are kept. With zero, they are removed at once.
+    #[must_use]
+    pub fn with_keep_deleted(self, keep_deleted: Duration) -> Self {
+        Router { keep_deleted, ..self }
+    }
+
+    pub(super) async fn delete_table(&self, name: &str) -> Result<()> {
+        let (started_at, closed) = (Instant::now(), self.prepare_deletion(name).await?);
+        let check = |catalog: &Catalog| closed.iter().try_for_each(|own| own.check(catalog));
+        self.delete(name, started_at, &check).await
+    }
+
+    /// Ends what other tables, topics and queues still need from a table.
+    async fn prepare_deletion(&self, name: &str) -> Result<Option<ClosedTable>> {
+        self.check_no_feed(name).await?;
+        let closed = self.close_for_removal(name).await?;
+        let is_closed = closed.as_ref().is_some_and(|closed| closed.is_complete);
+        self.wait_for_empty_outboxes(name, is_closed).await?;
+        Ok(closed)
+    }
+
+    /// Deletes a table if `check` accepts the catalog.
+    pub(super) async fn delete(
+        &self,
+        name: &str,
+        started_at: Instant,
+        check: &(dyn Fn(&Catalog) -> Result<()> + Sync),
+    ) -> Result<()> {
+        let keeps = !self.keep_deleted.is_zero() && self.confirm_format(FormatVersion::V5).await?;
+        let now_ms = if keeps { Some(self.now_ms().await?) } else { None };
+        let edited = self.edit_records(|records, _| {
+            check(&records.catalog)?;
+            let kept = match now_ms {
+                Some(now_ms) => records.delete(name, now_ms)?,
+                None => records.catalog.remove(name).map(|()| None)?,
+            };
+            Ok((kept, records.catalog.ledger.retired.clone()))
+        });
+        // The reconciler retries for the partitions and members that are unreachable now.
+        match edited.await? {
+            (Some(kept), _) => drop(timeout_at(started_at + TIMEOUT, self.mark(&kept)).await),
+            (None, retired) => drop(self.retire(retired).await),
+        }
+        self.cache().tables.remove(name);
+        Ok(())
+    }
+
+    /// Without an ID, it takes the table that was deleted last. `replace` deletes one that has the name now.
+    pub(super) async fn undelete(
+        &self,
+        name: &str,
+        id: Option<GroupId>,
+        replace: bool,
+    ) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        self.require_format(FormatVersion::V5, "undelete").await?;
+        let known = self.read_catalog().await?;
+        let named = known.deleted().into_iter().filter(|(own, _)| own.original_name() == name);
+        let found = named.map(|(own, _)| own.id()).rfind(|own| id.is_none_or(|id| id == *own));
+        let id = found.ok_or_else(|| TableError::NoSuchTable(name.into()))?;
+        let replaces = replace && known.catalog.table(name).is_ok();
+        let closed = if replaces { self.prepare_deletion(name).await? } else { None };
+        let now_ms = self.now_ms().await?;
+        let edited = self.edit_records_from(Some(known), |records, _| {
+            closed.iter().try_for_each(|own| own.check(&records.catalog))?;
+            let replaced = if replaces { records.delete(name, now_ms)? } else { None };
+            records.undelete(name, id).map(|()| replaced)
+        });
+        let replaced = edited.await?;
+        let marked = timeout_at(deadline, async {
+            if let Some(replaced) = replaced {
+                self.mark(&replaced).await?;
+            }
+            self.mark(name).await
+        });
+        let why = match marked.await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(TableError::Unavailable(why))) => why,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "some partitions have not responded".into(),
+        };
+        Err(TableError::Unknown(format!("{name} is undeleted, but does not serve yet: {why}")))
+    }
+
+    /// Tells a table's partitions that it is deleted or undeleted, and records that they know.
+    pub(crate) async fn mark(&self, name: &str) -> Result<()> {
+        let known = self.read_catalog().await?;
+        let Some(mark) = known.deletions.get(name).map(|own| own.mark) else { return Ok(()) };
+        // Two tables must never serve under one name.
+        known.check_name_released(name)?;
+        known.catalog.check_not_removed(name)?;
+        let groups =
+            Vec::from_iter(known.catalog.table(name)?.all_partitions().map(|own| own.group));
+        let (call, mut result) = (LeaderCall::Write(Command::Mark(mark).to_bytes()), Ok(()));
+        // An unavailable partition does not keep the mark from the others.
+        for some in groups.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
+            let context = self.retry_context(name);
+            let calls = some.iter().map(|group| context.call_leader(*group, call.clone(), false));
+            let results = join_all(Vec::from_iter(calls)).await;
+            result = result.and(results.into_iter().try_for_each(|one| one.map(drop)));
+        }
+        result?;
+        let recorded = self.edit_records_from(Some(known), |records, _| {
+            records.on_marked(name, mark);
+            Ok(())
+        });
+        recorded.await
+    }
+
+    pub(super) async fn list_deleted(&self) -> Result<Vec<DeletedTable>> {
+        let (records, overview) = (self.read_catalog().await?, self.survey_members().await?);
+        let statuses = overview.group_statuses();
+        let size_of = |group| Some(statuses.get(&group)?.summary().bytes);
+        let all = records.deleted().into_iter().map(|(table, deletion)| DeletedTable {
+            name: table.original_name().into(),
+            id: table.id(),
+            deleted_ms: deletion.deleted_ms,
+            purge_ms: deletion.purge_ms(self.keep_deleted),
+            bytes: table.partitions.iter().map(|own| size_of(own.group)).sum(),
+        });
+        Ok(all.collect())
+    }
+
+    pub(super) async fn purge_one(&self, name: &str, id: GroupId) -> Result<()> {
+        let deletion = self.read_catalog().await?.deletions.remove(&deleted_name(name, id));
+        match deletion {
+            Some(deletion) if !self.purge(&[deletion.mark]).await?.is_empty() => {
+                // The reconciler retries for the members that are unreachable now.
+                if let Ok(records) = self.read_catalog().await {
+                    drop(self.retire(records.catalog.ledger.retired).await);
+                }
+                Ok(())
+            }
+            _ => Err(TableError::NoSuchTable(name.into())),
+        }
+    }
+
+    /// Retires the partitions of the tables that still have these marks, and returns those marks.
+    pub(crate) async fn purge(&self, marks: &[DeletionMark]) -> Result<Vec<DeletionMark>> {
+        let mut all = Vec::new();
+        for some in marks.chunks(PURGES_PER_EDIT) {
+            let edited = self.edit_records(|records, _| {
+                let mut purged = Vec::new();
+                for mark in some {
+                    purged.extend(records.purge(*mark)?.then_some(*mark));
+                }
+                Ok(purged)
+            });
+            all.extend(edited.await?);
+        }
+        Ok(all)
+    }
+
+    /// Purges deleted tables if this many new partitions need their place. Returns the catalog afterwards.
+    pub(super) async fn make_room(&self, known: Records, count: usize) -> Result<Records> {
+        let marks = known.over_limits(count);
+        if marks.is_empty() {
+            return Ok(known);
+        }
+        Box::pin(self.purge(&marks)).await.map_err(TableError::into_retryable)?;
+        self.read_catalog().await
+    }
+
+    /// Sends an idempotent command to a partition of the table with this ID, unless that is purged.
+    pub async fn write_to_deleted(&self, id: GroupId, index: usize, command: Bytes) -> Result<()> {
+        let Records { catalog, deletions, .. } = self.read_catalog().await?;
+        let Some(table) = catalog.tables.iter().find(|own| own.id() == id) else { return Ok(()) };
+        let Some(partition) = table.partitions.get(index) else { return Ok(()) };
+        let context = self.retry_context(&table.name);
+        let is_unmarked =
+            table.is_deleted() && deletions.get(&table.name).is_some_and(|own| !own.is_marked);
+        match context.call_leader(partition.group, LeaderCall::Write(command), false).await {
+            // Deleting a topic that has lost its nodes must let the transactions in other topics end.
+            Err(TableError::Unavailable(_)) if is_unmarked => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    pub(crate) async fn now_ms(&self) -> Result<u64> {
+        Ok(self.clock().wait().await?.as_millis() as u64)
+    }
+}
+
+/// It covers an election, and is below the clients' timeout.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// Each deletes three keys in one transaction.
+pub(crate) const PURGES_PER_EDIT: usize = 32;
