@@ -50,7 +50,7 @@ fn the_format_changes_only_on_request_and_reaches_later_members() {
     assert_eq!(world.finish(leader), Ok(NEW));
     let joiner = world.add_learner(leader);
     world.add_host(joiner, Start::Join);
-    world.crash(follower, Crash::PowerLoss);
+    world.crash(follower, Crash::LoseUnsynced);
     world.start(follower);
     world.until("the format", |own| own.hosts.keys().all(|id| own.node(*id).format() == NEW));
 }
@@ -114,7 +114,7 @@ fn format_4_is_remembered_while_a_member_is_down() {
     let (mut world, leader, follower) = upgraded();
     world.cut.insert(follower);
     synod_storage::engine::Engine::persist(&world.hosts[&leader].engine).unwrap();
-    world.crash(leader, Crash::PowerLoss);
+    world.crash(leader, Crash::LoseUnsynced);
     world.start(leader);
     assert_eq!(world.node(leader).format(), OLD);
 }

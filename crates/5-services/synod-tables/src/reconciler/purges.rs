@@ -155,3 +155,82 @@ const SPACE_INTERVAL: Duration = Duration::from_secs(5);
 /// It covers several elections.
 const LOST_AFTER: Duration = Duration::from_secs(15);
 const MAX_PER_ROUND: usize = 8 * PURGES_PER_EDIT;
+
+#[cfg(test)]
+mod tests {
+    use synod_base::ConsensusProtocol::Raft;
+    use synod_request::Member;
+    use synod_request::groups::{HostReport, PartitionKind, ReplicaReport};
+    use synod_request::rows::Summary;
+
+    use super::*;
+    use crate::catalog::MAX_PARTITIONS;
+    use crate::table::Scheme;
+
+    const NODE: NodeId = NodeId(1);
+
+    /// One node with three deleted tables of 100 bytes, and their marks.
+    fn cluster() -> (Records, Overview, Vec<DeletionMark>) {
+        let members = vec![Member { id: NODE, name: "n".into(), ..Member::default() }];
+        let (mut records, mut host) = (Records::default(), HostReport::default());
+        let settings = Scheme::Hash(1).into();
+        let tables = ["a", "b", "c"].map(|name| {
+            records.create(name, PartitionKind::ROWS, settings, Raft, &members).unwrap()
+        });
+        for table in tables.iter().rev() {
+            records.catalog.mark_bootstrapped(table);
+            records.delete(&table.name, 0).unwrap();
+        }
+        host.replicas.extend(tables.iter().map(|table| ReplicaReport {
+            group: table.id(),
+            leads: true,
+            rests: true,
+            remembers: true,
+            applied: Default::default(),
+            voters: vec![NODE],
+            learners: Vec::new(),
+            calls: 0,
+            summary: Summary { bytes: 100, ..Summary::default() }.to_bytes(),
+        }));
+        assert_eq!(records.deleted()[0].0.original_name(), "c");
+        let marks = records.deleted().iter().map(|(_, own)| own.mark).collect();
+        let catalog = records.catalog.clone();
+        (records, Overview { catalog, members, surveys: vec![(NODE, host)] }, marks)
+    }
+
+    #[test]
+    fn a_short_disk_purges_the_oldest_and_then_waits_for_their_space() {
+        let (records, overview, marks) = cluster();
+        for (room_bytes, count) in [(u64::MAX, 0), (300, 0), (299, 1), (0, 2)] {
+            let (mut purges, rooms) = (Purges::default(), [(NODE, room_bytes)]);
+            let mut plan = || purges.plan_early(Duration::ZERO, &records, &overview, &rooms);
+            assert_eq!(Vec::from_iter(plan().into_keys()), marks[..count]);
+            assert!(plan().is_empty());
+        }
+    }
+
+    #[test]
+    fn new_partitions_take_the_place_of_the_oldest_only_if_they_then_fit() {
+        let (records, _, marks) = cluster();
+        for (spare, count) in [(4, 0), (3, 1), (1, 3), (0, 0)] {
+            assert_eq!(records.over_limits(MAX_PARTITIONS + 1 - spare), marks[..count]);
+        }
+    }
+
+    #[test]
+    fn only_an_unmarked_table_that_waits_for_no_member_is_taken_for_lost() {
+        let (mut records, mut overview, marks) = cluster();
+        let oldest = records.deleted()[0].0.name.clone();
+        records.on_marked(&oldest, marks[0]);
+        let lost = |overview: &Overview| {
+            let mut purges = Purges::default();
+            assert!(purges.plan_early(Duration::ZERO, &records, overview, &[]).is_empty());
+            Vec::from_iter(purges.plan_early(LOST_AFTER, &records, overview, &[]).into_keys())
+        };
+        assert_eq!(lost(&overview), []);
+        overview.surveys[0].1.replicas.clear();
+        assert_eq!(lost(&overview), marks[1..]);
+        overview.surveys.clear();
+        assert_eq!(lost(&overview), []);
+    }
+}

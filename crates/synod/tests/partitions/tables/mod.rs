@@ -13,4 +13,5 @@ mod ranges;
 mod replication;
 mod restarts;
 mod transactions;
+mod undelete;
 mod writers;

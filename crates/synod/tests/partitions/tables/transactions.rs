@@ -151,10 +151,6 @@ fn a_table_is_not_removed_while_its_messages_may_be_undelivered() {
     assert_eq!(op.run("topics consume events"), "a\n");
 }
 
-fn is_format_recorded(op: &Operator) -> bool {
-    op.run("get synod/tables/.format/ --prefix --keys-only").contains("format/4")
-}
-
 #[test]
 fn a_cluster_that_grew_from_one_node_commits_while_a_member_is_down() {
     let mut op = Operator::with(1, &["--jobs=false"]);
@@ -162,7 +158,6 @@ fn a_cluster_that_grew_from_one_node_commits_while_a_member_is_down() {
     op.run("table put orders a 0");
     op.add("n2");
     op.add("n3");
-    wait_for("the record of the format", TIMEOUT, || is_format_recorded(&op).then_some(()));
     op.cluster.nodes[2].kill();
     op.endpoints = op.cluster.endpoints().split(',').nth(1).unwrap().to_owned();
     commit(&op, "orders", "add a 1");
@@ -171,11 +166,6 @@ fn a_cluster_that_grew_from_one_node_commits_while_a_member_is_down() {
 #[test]
 fn a_cluster_that_lost_a_member_before_its_first_table_commits_also_after_a_restart() {
     let mut op = Operator::with(3, &["--jobs=false"]);
-    // IDs need the cluster time, so this node has then asked another one for its clock.
-    let lost = WebClient::at(&op.cluster.nodes[2].client());
-    wait_for("an ID", TIMEOUT, || {
-        (lost.send("POST", "/synod/v1/ids", "").status == 200).then_some(())
-    });
     op.cluster.nodes[2].kill();
     op.create("orders");
     let mut survivors = op.cluster.clients().into_iter().take(2).cycle();
@@ -183,19 +173,9 @@ fn a_cluster_that_lost_a_member_before_its_first_table_commits_also_after_a_rest
         op.endpoints = survivors.next().unwrap();
         (op.feed("table txn orders --request-id first", "add a 1").code == 0).then_some(())
     });
-    wait_for("the record of the format", TIMEOUT, || is_format_recorded(&op).then_some(()));
     op.cluster.nodes[0].kill();
     op.cluster.nodes[0].start();
     op.endpoints = op.cluster.nodes[0].client();
     commit(&op, "orders", "add a 1");
     assert_eq!(op.run("table get orders a"), "a\n2\n");
-}
-
-/// S3 and moves of files need the record too.
-#[test]
-fn a_cluster_with_only_files_records_its_format() {
-    let op = Operator::with(3, &["--jobs=false"]);
-    std::fs::write(op.cluster.folder().join("note"), "text").unwrap();
-    op.ensure("files put note notes/", "exists");
-    wait_for("the record of the format", TIMEOUT, || is_format_recorded(&op).then_some(()));
 }

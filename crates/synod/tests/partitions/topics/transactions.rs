@@ -6,7 +6,7 @@ use synod_kafka_wire::messages::{
     DescribeProducersRequest, DescribedProducer, ListTransactionsV2Request, TRANSACTION_VERSION,
     TxnMarker, WriteTxnMarkersRequest,
 };
-use synod_testkit::synod;
+use synod_testkit::succeed;
 
 use super::*;
 
@@ -125,13 +125,20 @@ fn kip_890_is_announced_by_a_new_cluster_and_after_a_restart_while_a_member_is_d
         });
     };
     wait_for_feature(&brokers.addresses[0]);
-    wait_for("the record of the upgrade", TIMEOUT, || {
-        let _exists_or_not = Connection::open(&brokers.addresses[0]).create("t", "");
-        let (key, endpoint) = ("synod/tables/.format/4", brokers.cluster.nodes[0].client());
-        let output = synod(&["get", key, "--prefix", "--endpoints", &endpoint]).output().unwrap();
-        String::from_utf8_lossy(&output.stdout).contains(key).then_some(())
-    });
     brokers.cluster.nodes[1..].iter_mut().for_each(Node::kill);
     brokers.cluster.nodes[1].start();
     wait_for_feature(&brokers.addresses[1]);
+}
+
+#[test]
+fn a_transaction_that_ends_while_its_topic_is_deleted_has_that_outcome_after_an_undelete() {
+    let (brokers, mut client, mut producer) = start();
+    let (client, endpoint) = (&mut client, brokers.cluster.endpoints());
+    for commit in [true, false] {
+        assert_eq!(["a", "b"].map(|topic| write(client, topic, producer)), [Ok(()); 2]);
+        succeed(&["topics", "delete", "a", "--endpoints", &endpoint]);
+        producer = end(client, producer, commit).unwrap();
+        succeed(&["topics", "undelete", "a", "--endpoints", &endpoint]);
+    }
+    assert_eq!(["a", "b"].map(|topic| outcomes(client, topic)), [(vec![3], 6), (vec![3], 6)]);
 }

@@ -61,6 +61,29 @@ fn a_topic_that_fills_the_disk_stops_no_lock_and_can_be_deleted_without_free_spa
 }
 
 #[test]
+fn deleted_topics_give_way_to_new_records_oldest_first() {
+    let Some((disks, _ports)) = start(&[400]) else { return };
+    let (runtime, clients) = (runtime(), [disks[0].node.client()]);
+    let names = Vec::from_iter((0..24).map(|number| format!("logs-{number}")));
+    // Together they are larger than the disk.
+    for name in &names {
+        run(&disks[0], &format!("topics create {name}"));
+        runtime.block_on(async {
+            let mut producer = TopicClient::new(remote(&clients)).producer(name).await.unwrap();
+            let record = Record { value: Some(vec![7; 500_000].into()), ..Record::default() };
+            for _ in 0..40 {
+                producer.send(record.clone()).await.unwrap();
+            }
+            producer.flush().await.unwrap();
+        });
+        run(&disks[0], &format!("topics delete {name}"));
+    }
+    let list = succeed(&["topics", "list", "--deleted", "--endpoints", &clients[0]]);
+    let kept = Vec::from_iter(list.lines().skip(1).filter_map(|line| line.split(' ').next()));
+    assert!(!kept.is_empty() && kept == names[names.len() - kept.len()..], "{list}");
+}
+
+#[test]
 fn a_full_follower_keeps_its_reserve_and_recovers_when_files_are_removed() {
     let Some((disks, _ports)) = start(&[900, 900, 200]) else { return };
     let (small, runtime) = (&disks[2], runtime());
