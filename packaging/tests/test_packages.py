@@ -1,15 +1,59 @@
-"""Installs what `cargo xtask package` has built, on overlays that only this test sees."""
+"""Installs what `cargo xtask release` has built, on overlays that only this test sees."""
 
 import filecmp
 import os
+import platform
+import re
 import shutil
 import socket
+import sys
+import tomllib
 from pathlib import Path
 
-from processes import TARGET, TIMEOUT_SECONDS, IsolatedTest, Process, get, main, run, wait_for
+from processes import ROOT, TARGET, TIMEOUT_SECONDS, IsolatedTest, Process, get, main, run, wait_for
 
 CONFIG = Path("/etc/synod/synod.toml")
 UNIT = Path("/usr/lib/systemd/system/synod.service")
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+BINARY = TARGET / f"dist/synod-{VERSION}-{platform.machine()}-linux"
+WHEEL = TARGET / f"dist/synod_client-{VERSION}-py3-none-any.whl"
+LICENSES = ["LICENSE", "THIRD-PARTY-LICENSES.txt", "RUST-LICENSES.html"]
+
+
+class Release(IsolatedTest):
+    def test_exactly_the_documented_files_exist_and_have_checksums(self) -> None:
+        architecture = run("dpkg", "--print-architecture").strip()
+        names = [BINARY.name, WHEEL.name, f"synod_{VERSION}-1_{architecture}.deb"]
+        names += [f"{BINARY.name}.{suffix}" for suffix in ["tar.gz", *LICENSES]]
+        self.assertCountEqual(os.listdir(TARGET / "dist"), [*names, "SHA256SUMS"])
+        checked = run("env", "-C", TARGET / "dist", "LC_ALL=C", "sha256sum", "--check", "SHA256SUMS")
+        self.assertCountEqual(checked.splitlines(), [f"{name}: OK" for name in names])
+
+    def test_the_binary_is_stripped_and_prints_its_version(self) -> None:
+        self.assertNotIn(".symtab", run("readelf", "--sections", BINARY))
+        self.assertRegex(run(BINARY, "--version"), rf"^synod {re.escape(VERSION)}( \(commit \S+, format \d+\))?$")
+
+    def test_the_wheel_installs_with_its_license_and_talks_to_the_binary(self) -> None:
+        site = self.directory / "site"
+        run(sys.executable, "-m", "pip", "install", "--no-index", "--target", site, WHEEL)
+        [text] = site.glob("*.dist-info/licenses/LICENSE")
+        self.assertEqual(text.read_text(), (ROOT / "LICENSE").read_text())
+        Process(self, BINARY, "server", "--data", self.directory / "data")
+        wait_for("the node", run, BINARY, "health")
+        program = "import synod; print(synod.Client().counter('visits').add(5))"
+        self.assertEqual(run("env", "-C", site, sys.executable, "-S", "-c", program), "5\n")
+
+    def test_the_licenses_cover_the_crates_and_vendored_code_in_the_binary(self) -> None:
+        page = Path(f"{BINARY}.THIRD-PARTY-LICENSES.txt").read_text()
+        listed = {"-".join(crate) for crate in re.findall(r"^(\S+) (\d\S+): ", page, re.MULTILINE)}
+        standard_library = Path(f"{BINARY}.RUST-LICENSES.html").read_text()
+        self.assertIn("The Rust Project Developers", standard_library)
+        # Panic messages have the paths of their source files.
+        linked = {name.decode() for name in re.findall(rb"/registry/src/[^/]+/([\w.+-]+)/", BINARY.read_bytes())}
+        self.assertGreater(len(linked), 100)
+        self.assertEqual([name for name in linked - listed if name not in standard_library], [])
+        for holder in ["Lua.org", "Meta Platforms", "Yuta Mori", "Daan Leijen", "fiat-crypto authors", "Google Inc"]:
+            self.assertTrue(re.search(f"Copyright.*{holder}", page), holder)
 
 
 class Packages(IsolatedTest):
@@ -74,7 +118,9 @@ class Packages(IsolatedTest):
         self.assertIn("is ready", run("/usr/local/bin/synod", "health"))
 
     def check_files(self, prefix: Path) -> None:
-        self.assertNotIn(".symtab", run("readelf", "--sections", prefix / "bin/synod"))
+        self.assertTrue(filecmp.cmp(prefix / "bin/synod", BINARY, shallow=False))
+        for name in LICENSES:
+            self.assertTrue(filecmp.cmp(prefix / "share/doc/synod" / name, f"{BINARY}.{name}", shallow=False), name)
         self.assertIn("--learner", run("env", "LC_ALL=C", "man", "synod-members-add"))
         for pattern in ["bash-completion/*/synod", "zsh/*/_synod", "fish/*/synod.fish", "doc/synod/docs/tutorial.md"]:
             self.assertTrue(list((prefix / "share").glob(pattern)), pattern)

@@ -3,6 +3,7 @@
 //! It links no product crate, so it starts at once after any edit. The simulator and the benchmarks are
 //! binaries of their own, which `launch` builds and runs. Exit codes: 0, 1 (failed), 2 (usage error).
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -11,6 +12,7 @@ mod check;
 mod launch;
 mod package;
 mod planted;
+mod release;
 mod step;
 mod test;
 mod tidy;
@@ -35,6 +37,13 @@ enum Command {
     Check(check::Arguments),
     /// Format the code and apply the lints' suggestions.
     Fix,
+    /// Write the licenses of everything in the binary to a directory.
+    Licenses {
+        directory: PathBuf,
+        /// The binary's features beyond the default ones, such as wasm.
+        #[arg(long, value_delimiter = ',')]
+        features: Vec<String>,
+    },
     /// Build a tarball and a Debian package in target/dist. Needs cargo-deb.
     Package(package::Arguments),
     /// Check that the simulator and the tests detect every planted bug.
@@ -46,6 +55,8 @@ enum Command {
     },
     /// Run Redis's test suite against `synod`. Needs Tcl and the source of Redis.
     RedisSuite(launch::Forwarded),
+    /// Build the binary, both packages, the wheel, licenses and checksums in target/dist.
+    Release(release::Arguments),
     /// Simulate one cluster per seed under faults, and check every guarantee.
     #[command(disable_help_flag = true)]
     Sim {
@@ -71,11 +82,15 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => launch::bench(&arguments),
         Command::Check(arguments) => check::check(&arguments),
         Command::Fix => check::fix(),
+        Command::Licenses { directory, features } => {
+            package::licenses::write(&directory, &features)
+        }
         Command::Package(arguments) => package::package(&arguments),
         Command::Planted { only } | Command::Sim { planted: true, only, .. } => {
             planted::planted(only.as_deref())
         }
         Command::RedisSuite(arguments) => launch::redis_suite(&arguments),
+        Command::Release(arguments) => release::release(&arguments),
         Command::Sim { arguments, optimized, .. } => launch::sim(&arguments, optimized),
         Command::Test(arguments) => test::test(&arguments),
         Command::Tidy => tidy::tidy(&step::root()),
