@@ -1,12 +1,17 @@
-# docker build -t synod:0.4.0 .
+# docker build --build-arg SYNOD_COMMIT="$(git rev-parse --short HEAD)" -t synod:0.4.0 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
+RUN cargo run --locked -p xtask -- licenses target/licenses
+# For `synod --version`. The build context has no git history.
+ARG SYNOD_COMMIT
 RUN cargo build --locked --release -p synod && strip target/release/synod
 
 FROM debian:bookworm-slim
 # For S3, webhooks and health checks over HTTPS.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
+COPY --from=build /source/target/licenses /usr/share/doc/synod/
 COPY --from=build /source/target/release/synod /usr/local/bin/
 RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/synod
 # A number, so that Kubernetes can verify that it is not root.
