@@ -28,7 +28,7 @@ impl TableRows {
         let table = reader.manifest.capture.catalog.table(name)?.clone();
         if table.kind() != PartitionKind::ROWS {
             let why = format!(
-                "table {name} has no rows; restore it with --topic, --directory or a whole cluster"
+                "table {name} has no rows; restore it with --redis, --topic, --directory or a whole cluster"
             );
             return Err(TableError::Invalid(why).into());
         }

@@ -16,9 +16,12 @@ mod process;
 mod protocol;
 mod rdb_export;
 mod rdb_files;
+mod rdb_sources;
+mod rdb_stream;
 mod rules;
 mod server;
 
 pub use permissions::access;
 pub use protocol::{ADVERTISE_REDIS, LISTENER, PROTOCOL, REDIS_MODE};
+pub use rdb_stream::RdbStream;
 use server::RedisServer;

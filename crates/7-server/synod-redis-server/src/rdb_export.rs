@@ -17,6 +17,8 @@ use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 
+use crate::rdb_sources::key_sources;
+
 #[derive(Debug, Error)]
 pub(crate) enum ExportError {
     #[error(transparent)]
@@ -80,29 +82,12 @@ impl Export<'_> {
         let partitions = tables.filter(|table| matches!(table.settings.scheme, Scheme::Slots(_)));
         let partitions = partitions.flat_map(|table| &table.partitions);
         let partitions = Vec::from_iter(partitions.filter_map(|p| self.capture.partition(p.group)));
-        let (mut all_lent, mut all_committed) = (Vec::new(), Vec::new());
+        let mut responses = Vec::new();
         for partition in &partitions {
-            let response = self.ask(partition, Request::Transactions).await?;
-            let Response::Transactions { lent, committed } = response else {
-                return Err(unexpected());
-            };
-            all_lent.push(lent);
-            all_committed.extend(committed.into_iter().map(|(id, keys)| (**partition, id, keys)));
+            responses.push((**partition, self.ask(partition, Request::Transactions).await?));
         }
         let mut sources = Vec::from_iter(partitions.first().map(|p| (**p, Source::Libraries)));
-        for (partition, lent) in partitions.into_iter().zip(all_lent) {
-            let mut outdated = Vec::new();
-            for (id, keys) in lent {
-                let Some((home, _, changed)) = all_committed.iter().find(|txn| txn.1 == id) else {
-                    continue;
-                };
-                for key in keys.into_iter().filter(|key| changed.contains(key)) {
-                    outdated.push(key.clone());
-                    sources.push((*home, Source::Borrowed { id, key }));
-                }
-            }
-            sources.push((*partition, Source::KeysExcept(outdated)));
-        }
+        sources.extend(key_sources(responses).ok_or_else(unexpected)?);
         Ok(sources)
     }
 
@@ -153,7 +138,7 @@ impl Export<'_> {
     }
 }
 
-fn unexpected() -> ExportError {
+pub(crate) fn unexpected() -> ExportError {
     ExportError::Partition("unexpected response".into())
 }
 

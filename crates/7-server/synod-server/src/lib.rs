@@ -28,10 +28,11 @@ mod timed_engine;
 mod worker;
 
 pub use backup::{
-    BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedTopic,
-    HashCheck, RecoverError, RestoreFailure, RestoreOptions, Restored, RestoredBackup, SaveError,
-    Scratch, SnapshotError, SnapshotStatus, recover, recover_for, restore, restore_backup,
-    restore_with, save_snapshot, snapshot_status,
+    BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedKey,
+    ExtractedKeys, ExtractedTopic, HashCheck, RecoverError, RestoreFailure, RestoreOptions,
+    Restored, RestoredBackup, SaveError, Scratch, SnapshotError, SnapshotStatus,
+    extract_redis_keys, recover, recover_for, restore, restore_backup, restore_with, save_snapshot,
+    snapshot_status,
 };
 #[doc(hidden)]
 pub use config::flags;

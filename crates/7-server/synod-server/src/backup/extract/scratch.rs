@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use crate::backup::BackupRestoreError;
 
-/// Why a topic or directory cannot be read from a backup.
+/// Why a part of a backup cannot be read.
 #[derive(Debug, Error)]
 pub enum ExtractError {
     #[error(transparent)]

@@ -1,0 +1,31 @@
+//! The Redis keys of a backup.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+
+use synod_archive::{Part, Reader};
+use synod_redis_server::RdbStream;
+use synod_tables::{REDIS_TABLE, Scheme};
+
+use super::{ExtractError, Scratch};
+
+/// Returns an RDB file that is encoded from the scratch directory. A partition that the backup lacks is empty.
+pub fn extract_redis_keys(
+    mut backup: Reader,
+    mut scratch: Scratch<'_>,
+) -> Result<impl Read + use<>, ExtractError> {
+    let capture = &backup.manifest.capture;
+    let table = (capture.catalog.tables.iter())
+        .find(|own| own.name == REDIS_TABLE && matches!(own.settings.scheme, Scheme::Slots(_)))
+        .ok_or_else(|| ExtractError::NotFound("Redis keys".into()))?;
+    let mut groups = BTreeSet::new();
+    for partition in table.partitions.iter().filter_map(|own| capture.partition(own.group)) {
+        if partition.is_damaged() {
+            return Err(ExtractError::Damaged("the Redis keys".into()));
+        }
+        groups.insert(partition.group);
+    }
+    let is_wanted = |part| matches!(part, Part::Keys(group) if groups.contains(&group));
+    scratch.load(&mut backup, &is_wanted, &|_, _, _| Ok(()))?;
+    Ok(RdbStream::new(groups.into_iter().map(|group| scratch.state(group)).collect())?)
+}
