@@ -27,10 +27,10 @@ use crate::cli::failure::Failure;
 use crate::cli::output::plain;
 
 pub struct PartCopy<'a> {
-    path: String,
+    pub path: String,
     size_bytes: u64,
     key: Option<BackupKey>,
-    cluster: &'a Cluster,
+    pub cluster: &'a Cluster,
     scratch: TempDir,
 }
 
@@ -48,11 +48,11 @@ impl<'a> PartCopy<'a> {
         Ok(PartCopy { path, size_bytes, key, cluster, scratch })
     }
 
-    fn reader(&self) -> Result<Reader, BackupError> {
+    pub fn reader(&self) -> Result<Reader, BackupError> {
         Ok(Location::open_backup_with(&self.path, self.key.clone())?.0)
     }
 
-    fn extract<T>(
+    pub fn extract<T>(
         &self,
         load: impl FnOnce(Scratch<'_>) -> Result<T, ExtractError>,
     ) -> Result<T, Failure> {

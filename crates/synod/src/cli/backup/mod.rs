@@ -2,6 +2,8 @@
 
 pub mod bar;
 mod copy;
+mod key_selection;
+mod keys;
 mod restore;
 
 use std::io::Write;

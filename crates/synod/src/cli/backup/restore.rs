@@ -1,6 +1,8 @@
 //! `synod backups restore`: the data directory of a new cluster's member, or a part of a live cluster.
 
+use std::ffi::OsString;
 use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
 
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
@@ -9,10 +11,13 @@ use synod::client::Remote;
 use synod::server::{BackupRestore, BackupRestoreError, ServerOptions, restore_backup};
 use synod::tables::{Key, MAX_TXN_STEPS, Tables};
 use synod_base::readable::counted;
+use synod_resp::limits::DATABASES;
 use tokio::runtime::Handle;
 
 use super::bar::Bar;
 use super::copy::PartCopy;
+use super::key_selection::KeySelection;
+use super::keys::KeyRestore;
 use super::{KeyFile, blocking, failure, open, time_of, warn_if_stale};
 use crate::allocator;
 use crate::cli::Outcome;
@@ -23,8 +28,8 @@ use crate::cli::restore::MemberFlags;
 use crate::cli::server::start_log;
 use crate::cli::table::{with_retries, write_rows};
 
-/// Create the data directory of a new cluster's member, or copy one table, topic or directory
-/// into a live cluster
+/// Create the data directory of a new cluster's member, or copy a table, a topic, a directory or
+/// keys into a live cluster
 #[derive(Args, Debug)]
 #[command(
     after_help = "The new cluster may have any number of members. Run this once for each, with the same backup
@@ -36,9 +41,18 @@ Examples:
     --initial-cluster n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380
   synod backups restore backups --table users --as old_users
   synod backups restore backups --topic orders --as old_orders
-  synod backups restore backups --directory reports --as old/reports"
+  synod backups restore backups --directory reports --as old/reports
+  synod backups restore backups --redis redis://127.0.0.1:6379 --database 0
+  synod backups restore backups --etcd --prefix /config/ --replace"
 )]
 #[command(group(ArgGroup::new("part").conflicts_with_all(MEMBER_FLAGS)))]
+#[command(group(ArgGroup::new("keys").args(["redis", "etcd"])))]
+#[command(group(
+    ArgGroup::new("key_flags")
+        .args(["prefix", "database", "replace"])
+        .multiple(true)
+        .requires("keys")
+))]
 pub struct Restore {
     /// Backup file, or a location for its newest backup
     backup: String,
@@ -55,7 +69,7 @@ pub struct Restore {
     without_auth: bool,
     /// Set retention.ms of all topics to -1, so that the records of an old backup are not deleted;
     /// give it for all members or none
-    #[arg(long, conflicts_with_all = ["table", "directory"])]
+    #[arg(long, conflicts_with_all = ["table", "directory", "keys"])]
     keep_records: bool,
     /// Restore only this table, into the running cluster at --endpoints
     #[arg(long, value_name = "NAME", group = "part")]
@@ -66,7 +80,26 @@ pub struct Restore {
     /// Restore only the files below this directory; needs their space in TMPDIR
     #[arg(long, value_name = "PATH", group = "part")]
     directory: Option<String>,
-    /// Name of the copy, which must not exist [default: the name in the backup]
+    /// Restore only Redis keys, to this Redis port of a running node instead of --endpoints; needs the
+    /// space of all Redis keys in TMPDIR
+    #[arg(long, value_name = "URL", group = "part")]
+    redis: Option<String>,
+    /// Restore only keys of the key-value store, except those with a lease or under synod/; needs
+    /// twice the store's space in TMPDIR
+    #[arg(long, group = "part")]
+    etcd: bool,
+    /// With --redis or --etcd: only the keys that start with this
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<OsString>,
+    /// With --redis: only the keys of these databases
+    #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with = "etcd")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..u64::from(DATABASES)))]
+    database: Vec<u64>,
+    /// With --redis or --etcd: overwrite existing keys instead of keeping them
+    #[arg(long)]
+    replace: bool,
+    /// Name of the copy, which must not exist; for keys, the prefix that takes the place of --prefix
+    /// [default: the name in the backup]
     #[arg(long = "as", value_name = "NAME", requires = "part")]
     new_name: Option<String>,
     #[command(flatten)]
@@ -83,7 +116,24 @@ impl Restore {
                 copy()?.topic(topic, new_name.unwrap_or(topic), self.keep_records)
             }
             (.., Some(directory)) => copy()?.directory(directory, new_name.unwrap_or(directory)),
-            (None, None, None) => self.restore_member(),
+            _ if self.redis.is_some() || self.etcd => self.restore_keys(copy()?),
+            _ => self.restore_member(),
+        }
+    }
+
+    fn restore_keys(&self, copy: PartCopy<'_>) -> Outcome {
+        if self.new_name.is_some() && self.prefix.is_none() {
+            let why = "for keys, --as needs the --prefix that it replaces, which may be ''";
+            return Err(Failure::WrongUse(why.into()));
+        }
+        allocator::avoid_huge_pages();
+        let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
+        let new_prefix = self.new_name.as_ref().map_or(prefix, String::as_bytes);
+        let selection = KeySelection { prefix, new_prefix, databases: &self.database };
+        let restore = KeyRestore { copy, selection, replace: self.replace };
+        match &self.redis {
+            Some(url) => restore.redis(url),
+            None => restore.etcd(),
         }
     }
 

@@ -45,8 +45,8 @@ impl Address {
         let place = place.trim_end_matches('/');
         if place.contains(['/', '?']) {
             return Err(wrong(
-                "must end with the port, without a database or options: all databases are copied \
-                 and keep their numbers",
+                "must end with the port, without a database or options: all databases keep \
+                 their numbers",
             ));
         }
         let parts = place.rsplit_once(':').filter(|_| !place.ends_with(']'));

@@ -36,9 +36,7 @@ impl Connection {
     /// Connects, and logs in.
     pub fn open(address: &Address) -> Result<Connection, Failure> {
         let socket = connect(address).map_err(|error| {
-            Failure::Failed(format!(
-                "cannot reach {address}: {error}; see `synod import redis --help`"
-            ))
+            Failure::Failed(format!("cannot reach {address}: {error}; check its URL"))
         })?;
         let name = address.to_string();
         let mut connection =

@@ -1,7 +1,7 @@
 //! `synod import redis`: copies an RDB file or a running Redis to a node's Redis port.
 //!
 //! `live.rs` and `snapshot.rs` produce records, `target.rs` writes them, and `summary.rs` counts the
-//! results.
+//! results. `synod backups restore` writes and counts keys with the same code.
 
 mod address;
 mod connection;
@@ -21,10 +21,12 @@ use synod::client::tls::{Tls, Trust, authorities, certified_key};
 
 use super::access::AccessFlags;
 use super::{Failure, Outcome, parse};
-use address::Address;
-use connection::Connection;
+pub use address::Address;
+pub use connection::{Connection, shown};
+pub use meter::ProgressMeter;
 use snapshot::Snapshot;
-use target::Target;
+pub use summary::{Reason, Summary};
+pub use target::Target;
 
 /// Import data from another system
 #[derive(Args, Debug)]
@@ -120,13 +122,7 @@ impl Redis {
     fn fill(&self, to: &Address, copy: impl FnOnce(&mut Target) -> Outcome) -> Outcome {
         let mut target = Target::new(Connection::open(to)?, self.replace);
         let outcome = copy(&mut target).and_then(|()| target.flush());
-        let printed = target.summary.print();
-        match outcome {
-            Err(Failure::Failed(why)) => Err(Failure::Failed(format!(
-                "{why}; the import is incomplete and can be run again"
-            ))),
-            other => other.and(target.summary.verdict()).and(printed),
-        }
+        target.summary.report(outcome, "import", "imported")
     }
 
     fn source_tls(&self) -> Result<Option<Tls>, Failure> {

@@ -1,4 +1,4 @@
-//! [`Summary`]: what was imported, what was left out and why, and whether that is a failure.
+//! [`Summary`]: what was imported or restored, what was left out and why, and whether that is a failure.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -23,6 +23,10 @@ pub enum Reason {
     Existed,
     /// Its slot was being migrated to the source, and still belonged to another master.
     Migrating,
+    /// An etcd key that was attached to a lease.
+    Leased,
+    /// An etcd key under `synod/`.
+    Reserved,
     Foreign(String),
     Unreadable(String),
     Database,
@@ -35,7 +39,8 @@ pub enum Reason {
 
 impl Reason {
     fn is_loss(&self) -> bool {
-        !matches!(self, Reason::Expired | Reason::Existed | Reason::Migrating)
+        use Reason::{Existed, Expired, Leased, Migrating, Reserved};
+        !matches!(self, Expired | Existed | Migrating | Leased | Reserved)
     }
 
     fn text(&self) -> String {
@@ -44,6 +49,8 @@ impl Reason {
             Reason::Existed => "existed already, see --replace".into(),
             Reason::Foreign(kind) => format!("of the type {kind}, a module's or a newer Redis's"),
             Reason::Migrating => "in a slot that still belongs to another master".into(),
+            Reason::Leased => "attached to a lease".into(),
+            Reason::Reserved => "the prefix synod/ is reserved".into(),
             Reason::Unreadable(why) => format!("unreadable: {why}"),
             Reason::Database => format!("in a database above {}", DATABASES - 1),
             Reason::LongName => format!("name longer than {} bytes", count(MAX_KEY_BYTES as u64)),
@@ -89,8 +96,23 @@ impl Summary {
         }
     }
 
-    /// On stdout.
-    pub fn print(&self) -> Outcome {
+    /// How many items were written or left out.
+    pub fn total(&self) -> u64 {
+        self.keys + self.libraries + self.left_out.values().map(|(number, _)| number).sum::<u64>()
+    }
+
+    /// Prints it on stdout, and returns the command's result. The words are such as "import" and "imported".
+    pub fn report(&self, outcome: Outcome, action: &str, done: &str) -> Outcome {
+        let printed = self.print(done);
+        match outcome {
+            Err(Failure::Failed(why)) => Err(Failure::Failed(format!(
+                "{why}; the {action} is incomplete and can be run again"
+            ))),
+            other => other.and(self.verdict(done)).and(printed),
+        }
+    }
+
+    fn print(&self, done: &str) -> Outcome {
         let mut out = io::stdout().lock();
         let keys = if self.keys == 1 { "key" } else { "keys" };
         let libraries = match self.libraries {
@@ -99,7 +121,7 @@ impl Summary {
             more => format!(" and {} libraries", count(more)),
         };
         let took = duration(self.began.elapsed());
-        writeln!(out, "imported {} {keys}{libraries} in {took}", count(self.keys))?;
+        writeln!(out, "{done} {} {keys}{libraries} in {took}", count(self.keys))?;
         for (reason, (number, examples)) in &self.left_out {
             let more = if *number > examples.len() as u64 { ", .." } else { "" };
             let (number, examples) = (count(*number), examples.join(", "));
@@ -113,12 +135,12 @@ impl Summary {
     }
 
     /// A failure if the target lacks something that the source has.
-    pub fn verdict(&self) -> Outcome {
+    fn verdict(&self, done: &str) -> Outcome {
         let lost = self.left_out.iter().filter(|(reason, _)| reason.is_loss());
         match lost.map(|(_, (number, _))| number).sum() {
             0 => Ok(()),
             lost => Err(Failure::Failed(format!(
-                "{} could not be imported; everything else was imported",
+                "{} could not be {done}; everything else was {done}",
                 count(lost)
             ))),
         }

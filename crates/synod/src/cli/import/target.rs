@@ -1,6 +1,7 @@
 //! [`Target`]: writes records to a server so that every key appears whole or not at all.
 //!
 //! A small key is one `RESTORE`. A large one is built as a [`TemporaryKey`] under another name, and renamed.
+//! The merging keys of a site refuse both, and are then written by the script `merging.lua`.
 
 use std::hash::{DefaultHasher, Hasher};
 use std::mem;
@@ -19,13 +20,15 @@ use super::{Connection, Failure, Outcome};
 const WINDOW_COMMANDS: usize = 1000;
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 
+const MERGING_SCRIPT: &[u8] = include_bytes!("merging.lua");
+
 /// The server that is filled.
 pub struct Target {
     connection: Connection,
     replace: bool,
     database: u64,
-    /// Whose `RESTORE` has no reply yet.
-    awaited: Vec<Key>,
+    /// The keys whose `RESTORE` has no reply yet, with their payloads.
+    awaited: Vec<(Key, Vec<u8>)>,
     /// `None` also while the rest of a key that is left out goes by.
     temporary: Option<TemporaryKey>,
     /// The slots that were being migrated to the source.
@@ -102,12 +105,35 @@ impl Target {
 
     /// Waits for all that is under way.
     pub fn flush(&mut self) -> Outcome {
-        for key in mem::take(&mut self.awaited) {
+        let mut merging = Vec::new();
+        for (key, payload) in mem::take(&mut self.awaited) {
+            match self.connection.reply()? {
+                reply if is_merging_error(&reply) => merging.push((key, payload)),
+                reply => self.note_reply(&key, reply)?,
+            }
+        }
+        for (key, payload) in &merging {
+            self.send_merging(key, Some(payload));
+        }
+        for (key, _) in &merging {
             let reply = self.connection.reply()?;
-            let written = self.check_reply(reply).map(|_| self.summary.keys += 1);
-            self.note(&key.name, written)?;
+            self.note_reply(key, reply)?;
         }
         Ok(())
+    }
+
+    /// Without a payload, the temporary key must have the value.
+    fn send_merging(&mut self, key: &Key, payload: Option<&[u8]>) {
+        let (temporary, at) = (temporary_name(&key.name), key.expires_at.unwrap_or(0).to_string());
+        let mut words = vec![&b"EVAL"[..], MERGING_SCRIPT, b"2", temporary.as_bytes(), &key.name];
+        words.extend([if self.replace { &b"1"[..] } else { b"0" }, at.as_bytes()]);
+        words.extend(payload);
+        self.connection.send(&words);
+    }
+
+    fn note_reply(&mut self, key: &Key, reply: Reply) -> Outcome {
+        let written = self.check_reply(reply).map(|_| self.summary.keys += 1);
+        self.note(&key.name, written)
     }
 
     fn note(&mut self, name: &[u8], written: Result<(), Stop>) -> Outcome {
@@ -119,7 +145,7 @@ impl Target {
         Ok(())
     }
 
-    /// `ERR` is about one value. Other codes (`OOM`, `TRYAGAIN`, `NOPERM`) would meet the next ones too.
+    /// `ERR` and `MERGING` are about one value. Others (`OOM`, `TRYAGAIN`, `NOPERM`) would meet the next too.
     fn check_reply(&self, reply: Reply) -> Result<Reply, Stop> {
         let Reply::Error(why) = &reply else { return Ok(reply) };
         Err(
@@ -127,7 +153,7 @@ impl Target {
                 || (why.starts_with(b"ERR Library") && why.ends_with(b"exists"))
             {
                 Stop::Key(Reason::Existed)
-            } else if why.starts_with(b"ERR") {
+            } else if why.starts_with(b"ERR") || is_merging_error(&reply) {
                 Stop::Key(Reason::Refused(shown(why)))
             } else {
                 Stop::Import(self.connection.unexpected("a write", &reply))
@@ -160,7 +186,7 @@ impl Target {
                 unless(value.is_empty_collection(), Reason::Expired)?;
                 let payload = synod_rdb::dump(value);
                 if payload.len() <= COMMAND_BYTES {
-                    return Ok(self.restore(key, &payload)?);
+                    return Ok(self.restore(key, payload)?);
                 }
             }
             let name = temporary_name(&key.name);
@@ -198,12 +224,12 @@ impl Target {
         Ok(())
     }
 
-    fn restore(&mut self, key: &Key, payload: &[u8]) -> Outcome {
+    fn restore(&mut self, key: &Key, payload: Vec<u8>) -> Outcome {
         let at = key.expires_at.unwrap_or(0).to_string();
-        let mut words = vec![&b"RESTORE"[..], &key.name, at.as_bytes(), payload, b"ABSTTL"];
+        let mut words = vec![&b"RESTORE"[..], &key.name, at.as_bytes(), &payload, b"ABSTTL"];
         words.extend(self.replace.then_some(&b"REPLACE"[..]));
         self.connection.send(&words);
-        self.awaited.push(key.clone());
+        self.awaited.push((key.clone(), payload));
         if self.is_full(self.awaited.len()) { self.flush() } else { Ok(()) }
     }
 
@@ -239,7 +265,13 @@ impl Target {
             self.call(&["PEXPIREAT", temporary, &at.to_string()])?;
         }
         let rename = if self.replace { "RENAME" } else { "RENAMENX" };
-        match self.connection.call(&[rename.as_bytes(), temporary.as_bytes(), &key.name])? {
+        let mut reply =
+            self.connection.call(&[rename.as_bytes(), temporary.as_bytes(), &key.name])?;
+        if is_merging_error(&reply) {
+            self.send_merging(key, None);
+            reply = self.connection.reply()?;
+        }
+        match reply {
             Reply::Error(why) if why == "ERR no such key" => Err(Stop::Key(Reason::Expired)),
             Reply::Int(0) => Err(Stop::Key(Reason::Existed)),
             reply => self.check_reply(reply).map(|_| self.summary.keys += 1),
@@ -249,6 +281,10 @@ impl Target {
 
 fn unless(is_so: bool, reason: Reason) -> Result<(), Stop> {
     if is_so { Err(Stop::Key(reason)) } else { Ok(()) }
+}
+
+fn is_merging_error(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(why) if why.starts_with(b"MERGING"))
 }
 
 fn is_past(time: Option<u64>) -> bool {

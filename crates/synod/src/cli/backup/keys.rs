@@ -1,0 +1,132 @@
+//! `synod backups restore --redis` and `--etcd`: writes keys of a backup into a running cluster, as an
+//! ordinary client with that client's rights.
+//!
+//! All of them are verified before the first write. Each is written atomically and no other key is deleted,
+//! so an interrupted restore can be repeated.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use synod::client::{ClientError, Kv, Remote, RequestError};
+use synod::kv::{Change, PutRequest, Refusal};
+use synod_base::Revision;
+use synod_server::{ExtractedKey, ExtractedKeys, extract_redis_keys};
+
+use super::copy::PartCopy;
+use super::key_selection::KeySelection;
+use crate::cli::Outcome;
+use crate::cli::connect::block_on;
+use crate::cli::failure::Failure;
+use crate::cli::import::{Address, Connection, ProgressMeter, Reason, Summary, Target};
+use crate::cli::output::count;
+
+pub struct KeyRestore<'a> {
+    pub copy: PartCopy<'a>,
+    pub selection: KeySelection<'a>,
+    pub replace: bool,
+}
+
+impl KeyRestore<'_> {
+    pub fn redis(&self, url: &str) -> Outcome {
+        let copy = &self.copy;
+        let to = Address::parse("target", url, copy.cluster.access.read()?, copy.cluster.timeout)?;
+        // Reading a backup can take long, so a wrong address or password is reported first.
+        Connection::open(&to)?;
+        let mut file = copy.extract(|into| extract_redis_keys(copy.reader()?, into))?;
+        let mut target = Target::new(Connection::open(&to)?, self.replace);
+        let outcome = self.write_redis(&mut file, &mut target);
+        self.report("Redis", &target.summary, outcome)
+    }
+
+    fn write_redis(&self, file: &mut dyn Read, target: &mut Target) -> Outcome {
+        let unreadable = |error| Failure::Failed(format!("{}: {error}", self.copy.path));
+        let mut meter = progress_meter();
+        for record in synod_rdb::Reader::new(file).map_err(unreadable)? {
+            if let Some(record) = self.selection.redis_record(record.map_err(unreadable)?) {
+                target.take(record)?;
+            }
+            meter.show(target.summary.total());
+        }
+        target.flush()
+    }
+
+    pub fn etcd(&self) -> Outcome {
+        if self.selection.is_reserved() {
+            let why = "the keys under synod/ are Synod's own records, which can be restored only \
+                       with a whole cluster";
+            return Err(Failure::WrongUse(why.into()));
+        }
+        let (copy, prefix) = (&self.copy, self.selection.prefix);
+        let keys = copy.extract(|into| ExtractedKeys::load(copy.reader()?, prefix, into))?;
+        let mut summary = Summary::new();
+        let outcome = block_on(self.write_etcd(keys, &mut summary));
+        self.report("etcd", &summary, outcome)
+    }
+
+    async fn write_etcd(&self, mut keys: ExtractedKeys, summary: &mut Summary) -> Outcome {
+        let (remote, mut meter) = (self.copy.cluster.connect()?, progress_meter());
+        while let Some(page) = keys.next_page()? {
+            let results = join_all(page.iter().map(|key| self.write_etcd_key(&remote, key))).await;
+            // The whole page is counted before its first error ends the restore.
+            let mut outcome = Ok(());
+            for (key, result) in page.iter().zip(results) {
+                match result {
+                    Ok(None) => summary.keys += 1,
+                    Ok(Some(reason)) => summary.leave_out(reason, &key.name),
+                    Err(error) => outcome = outcome.and(Err(error)),
+                }
+            }
+            outcome?;
+            meter.show(summary.total());
+        }
+        Ok(())
+    }
+
+    /// Returns why the key was left out, if it was.
+    async fn write_etcd_key(
+        &self,
+        remote: &Remote,
+        key: &ExtractedKey,
+    ) -> Result<Option<Reason>, ClientError> {
+        let name = match self.selection.etcd_name(key) {
+            Ok(name) => name,
+            Err(reason) => return Ok(Some(reason)),
+        };
+        match self.put(remote, name, key.value.clone()).await {
+            Ok(is_written) => Ok((!is_written).then_some(Reason::Existed)),
+            Err(error) if concerns_one_key(&error) => Ok(Some(Reason::Refused(error.to_string()))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns false if an existing key was kept.
+    async fn put(&self, remote: &Remote, key: Bytes, value: Bytes) -> Result<bool, ClientError> {
+        if self.replace {
+            remote.put(PutRequest { key, value, ..PutRequest::default() }).await?;
+            return Ok(true);
+        }
+        let change = Change::new().if_created_at(key.clone(), Revision(0)).put(key, value);
+        Ok(remote.txn(change.into_txn()).await?.1.succeeded)
+    }
+
+    fn report(&self, kind: &str, summary: &Summary, outcome: Outcome) -> Outcome {
+        let path = &self.copy.path;
+        if outcome.is_ok() && summary.total() == 0 {
+            let keys = self.selection.describe();
+            return Err(Failure::Failed(format!(
+                "{path}: the backup has no {kind} {keys}; for older backups, see `synod backups list`"
+            )));
+        }
+        summary.report(outcome, "restore", "restored")
+    }
+}
+
+fn concerns_one_key(error: &ClientError) -> bool {
+    use RequestError::{Refused, TooLarge};
+    matches!(error, ClientError::Request(TooLarge | Refused(Refusal::EmptyKey)))
+}
+
+fn progress_meter() -> ProgressMeter {
+    ProgressMeter::new("restoring", None, |keys| format!("{} keys", count(keys)))
+}
