@@ -4,7 +4,7 @@
 //! All of them are verified before the first write. Each is written atomically and no other key is deleted,
 //! so an interrupted restore can be repeated.
 
-use std::io::Read;
+use std::io::{Read, Write};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -118,7 +118,9 @@ impl KeyRestore<'_> {
                 "{path}: the backup has no {kind} {keys}; for older backups, see `synod backups list`"
             )));
         }
-        summary.report(outcome, "restore", "restored")
+        // A location does not tell which of its backups was used.
+        let printed = writeln!(std::io::stdout(), "read {path}").map_err(Failure::from);
+        summary.report(outcome, "restore", "restored").and(printed)
     }
 }
 
