@@ -193,6 +193,12 @@ fn a_backup_under_load_and_a_failover_restores_every_earlier_write_onto_other_no
         has(&new.run("consensus show"), "table accounts paxos");
         has(&new.run("rebalance --patience 60s"), "nothing has to move");
     }
+
+    let live = Nodes::start(1);
+    let (mut redis, backup) = (live.client(0), backups.path().display());
+    succeed(&words(&format!("backup restore {backup} --redis {} --prefix a", live.address(0))));
+    let keys = (0..8).map(|n| integer(&mut redis, &["incrby", &format!("a{n}"), "0"]));
+    assert_eq!(keys.sum::<i64>(), 0);
 }
 
 #[test]
@@ -308,6 +314,7 @@ fn a_backup_goes_to_s3_needs_the_root_role_and_restores_the_users() {
     let Some(s3) = S3::start(op.cluster.folder()).filter(|_| cfg!(feature = "s3")) else { return };
     let Some(etcdctl) = Etcdctl::find(&op.endpoints) else { return };
     op.create("t");
+    op.run("put key value");
     // Random, so that the upload has several parts.
     for id in 0..10 {
         let value = Vec::from_iter(std::iter::repeat_with(|| fastrand::u8(..)).take(1 << 20));
@@ -335,6 +342,7 @@ fn a_backup_goes_to_s3_needs_the_root_role_and_restores_the_users() {
     has(&run("backup create s3://jobs/i --incremental --user root:r"), "KiB to s3://jobs/i/");
     has(&run("backup prune s3://jobs/i --keep 1"), ".backup deleted 0 unused pieces");
     has(&run("backup verify s3://jobs/i"), "is intact");
+    has(&run("backup restore s3://jobs/i --etcd --replace --user root:r"), "restored 1 key");
 
     let mut node = Node::new("new", op.cluster.folder());
     let peer = format!("--initial-advertise-peer-urls={}", node.peer());

@@ -6,6 +6,7 @@ mod commands;
 mod feeds;
 mod healing;
 mod incremental_backups;
+mod key_restores;
 mod lost_nodes;
 mod members;
 mod operator;
