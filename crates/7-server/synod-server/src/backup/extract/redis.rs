@@ -9,7 +9,7 @@ use synod_tables::{REDIS_TABLE, Scheme};
 
 use super::{ExtractError, Scratch};
 
-/// Returns an RDB file that is encoded from the scratch directory. A partition that the backup lacks is empty.
+/// Returns an RDB file that is encoded from the scratch directory. A missing partition is empty.
 pub fn extract_redis_keys(
     mut backup: Reader,
     mut scratch: Scratch<'_>,
