@@ -26,6 +26,9 @@ pub(crate) const DELETION_PREFIX: &str = "synod/tables/.deletion/";
 /// Every change of the catalog reads all of them.
 const MAX_DELETED_TABLES: usize = 4096;
 
+/// Why [`Records::over_limits`] purges.
+pub(crate) const TOO_MANY: &str = "the cluster has too many tables or partitions";
+
 /// A table that can be undeleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]

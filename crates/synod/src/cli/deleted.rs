@@ -165,3 +165,25 @@ impl PurgeFlags {
         }
     }
 }
+
+/// Deletes an incomplete copy, and purges it so that `undelete` does not take it for the original.
+pub async fn discard<E>(
+    kind: Kind,
+    name: &str,
+    remote: &Remote,
+    delete: impl Future<Output = Result<(), E>>,
+) {
+    let (table, noun) = (kind.catalog_name(name), kind.noun());
+    let found = remote.describe_table(&table).await;
+    let is_gone = match (delete.await, found) {
+        // An older release keeps nothing, and does not know the request.
+        (Ok(()), Ok(copy)) => matches!(
+            remote.purge_table(&table, copy.id()).await,
+            Ok(()) | Err(TableError::NoSuchTable(_) | TableError::Invalid(_))
+        ),
+        _ => false,
+    };
+    if !is_gone {
+        eprintln!("synod: {noun} {name} is incomplete; run `synod {noun}s delete {name} --purge`");
+    }
+}

@@ -1,7 +1,7 @@
 //! Asks all members which format they support, before a change that an older release could not follow.
 //!
-//! The question is a clock request (`cluster_time/exchange.rs`) with a number that no clock round has. So every
-//! release since 0.2.0 responds, each in its own way, and an older member is told from one that is down.
+//! The question is a clock request (`cluster_time/exchange.rs`) with a number that no clock round has. So
+//! every release since 0.2.0 responds in its own way, which tells an older member from one that is down.
 
 use std::collections::BTreeMap;
 

@@ -10,6 +10,7 @@ use synod_request::groups::{Call, DeletionMark, Outcome};
 use tokio::time::timeout;
 
 use super::ReconcilerEvent;
+use crate::deletion::TOO_MANY;
 use crate::error::TableError;
 use crate::overview::{GroupStatus, Overview};
 use crate::router::Router;
@@ -66,7 +67,7 @@ impl Purges {
         let mut plan = Plan::new();
         // A split needs one more partition.
         for mark in records.over_limits(1) {
-            plan.insert(mark, Some("the cluster has too many tables or partitions".into()));
+            plan.insert(mark, Some(TOO_MANY.into()));
         }
         let (statuses, earlier) = (overview.group_statuses(), std::mem::take(&mut self.lost_since));
         for (table, deletion) in records.deleted() {

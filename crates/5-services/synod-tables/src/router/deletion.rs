@@ -15,8 +15,8 @@ use super::lifecycle::MAX_CONCURRENT_ASSIGNMENTS;
 use super::records::Records;
 use super::transaction::ClosedTable;
 use crate::catalog::Catalog;
-use crate::deletion::{DeletedTable, deleted_name};
-use crate::error::TableError;
+use crate::deletion::{DeletedTable, TOO_MANY, deleted_name};
+use crate::error::{TableError, ensure};
 
 type Result<T> = std::result::Result<T, TableError>;
 
@@ -88,6 +88,9 @@ impl Router {
         let edited = self.edit_records_from(Some(known), |records, _| {
             closed.iter().try_for_each(|own| own.check(&records.catalog))?;
             let replaced = if replaces { records.delete(name, now_ms)? } else { None };
+            ensure(replaces == replaced.is_some(), || {
+                format!("the current {name} could not be undeleted in turn, so delete it yourself")
+            })?;
             records.undelete(name, id).map(|()| replaced)
         });
         let replaced = edited.await?;
@@ -181,7 +184,11 @@ impl Router {
         if marks.is_empty() {
             return Ok(known);
         }
-        Box::pin(self.purge(&marks)).await.map_err(TableError::into_retryable)?;
+        let purged = Box::pin(self.purge(&marks)).await.map_err(TableError::into_retryable)?;
+        for (table, _) in known.deleted().iter().filter(|(_, own)| purged.contains(&own.mark)) {
+            let name = table.original_name();
+            tracing::warn!("purged the deleted table {name} early, because {TOO_MANY}");
+        }
         self.read_catalog().await
     }
 

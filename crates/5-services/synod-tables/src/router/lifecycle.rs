@@ -31,13 +31,12 @@ impl Router {
         protocol: Option<ConsensusProtocol>,
     ) -> Result<(), TableError> {
         let roster = self.roster().await?;
-        let count = match settings.scheme {
-            Scheme::Hash(count) | Scheme::Modulo(count) | Scheme::Slots(count) => count as usize,
-            Scheme::Range(_) => 1,
-        };
-        let known = self.make_room(self.read_catalog().await?, count).await?;
         // Validate with a dry run first, because the survey starts group traffic between the nodes.
-        known.catalog.clone().create(name, settings, &roster.members)?;
+        let known = self.read_catalog().await?;
+        let mut trial = known.catalog.clone();
+        trial.tables.retain(|table| !table.is_deleted());
+        trial.create(name, settings, &roster.members)?;
+        let known = self.make_room(known, trial.table(name)?.partitions.len()).await?;
         let protocol = protocol.unwrap_or(roster.protocol);
         self.check_support(protocol, &roster).await?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.

@@ -159,7 +159,8 @@ impl Router {
         if !known.catalog.tables.iter().any(Table::is_internal) {
             self.meet_hosts(&view.members).await;
         }
-        let count = topics.iter().map(|(_, new)| new.partitions as usize).sum();
+        let missing = topics.iter().filter(|(_, new)| known.catalog.table(&new.table).is_err());
+        let count = missing.map(|(_, new)| new.partitions as usize).sum();
         let known = self.make_room(known, count).await?;
         let edited = self.edit_records_from(Some(known), |records, members| {
             let create = |&(kind, ref new): &(PartitionKind, NewTopic)| {

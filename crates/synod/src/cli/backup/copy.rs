@@ -23,6 +23,7 @@ use super::bar::Bar;
 use super::{open, warn_if_stale};
 use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
+use crate::cli::deleted::{Kind, discard};
 use crate::cli::failure::Failure;
 use crate::cli::output::plain;
 
@@ -72,10 +73,9 @@ impl<'a> PartCopy<'a> {
             let client = TopicClient::new(self.cluster.connect()?);
             create_topic(&client, name, topic.settings.clone()).await?;
             let copied = copy_records(&client, topic, name).await;
-            if copied.is_err() && client.delete_topic(name).await.is_err() {
-                eprintln!(
-                    "synod: topic {name} is incomplete; delete it with `synod topics delete`"
-                );
+            if copied.is_err() {
+                let remote = self.cluster.connect()?;
+                Box::pin(discard(Kind::Topic, name, &remote, client.delete_topic(name))).await;
             }
             copied
         })?;

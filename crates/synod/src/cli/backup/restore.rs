@@ -23,6 +23,7 @@ use crate::allocator;
 use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
 use crate::cli::dates::Date;
+use crate::cli::deleted::{Kind, discard};
 use crate::cli::failure::Failure;
 use crate::cli::restore::MemberFlags;
 use crate::cli::server::start_log;
@@ -193,10 +194,9 @@ impl Restore {
             let (target, new_name) = (remote.clone(), name.to_owned());
             let copied =
                 blocking(move || copy_rows(rows, &path, bytes, &target, &new_name)).await?;
-            if copied.is_err() && with_retries(|| remote.remove_table(name)).await.is_err() {
-                eprintln!(
-                    "synod: table {name} is incomplete; remove it with `synod tables delete`"
-                );
+            if copied.is_err() {
+                let delete = with_retries(|| remote.remove_table(name));
+                Box::pin(discard(Kind::Table, name, &remote, delete)).await;
             }
             copied
         })?;

@@ -45,6 +45,8 @@ enum Command {
     Describe(show::Show),
     /// Delete a table and all its rows; `del` deletes one row
     #[command(after_help = "It can be undeleted for a day, or for the servers' --keep-deleted.
+That needs a finished upgrade to 0.4.0 (see `synod upgrade`).
+The table `redis` cannot be undeleted.
 
 Examples:
   synod tables delete users

@@ -41,6 +41,7 @@ pub struct Create {
 /// Delete a topic and all its records
 #[derive(Args, Debug)]
 #[command(after_help = "It can be undeleted for a day, or for the servers' --keep-deleted.
+That needs a finished upgrade to 0.4.0 (see `synod upgrade`).
 
 Examples:
   synod topics delete orders

@@ -54,6 +54,8 @@ impl Broker {
         let address = addresses[0];
         let (program, arguments) = if system == System::Synod {
             let mut arguments = synod_arguments(0, &folder, &addresses[1..2], &addresses[2..]);
+            // As with Kafka below, the files of one run must be gone before the next.
+            arguments.push("--keep-deleted=0s".to_owned());
             arguments.extend(["--listen-kafka".to_owned(), address.to_string()]);
             (synod.to_owned(), arguments)
         } else {

@@ -1,5 +1,5 @@
-//! Some clusters start with the previous format, and finish their upgrade during faults and changes of members.
-//! `world/formats.rs` checks them.
+//! Some clusters start with the previous format, and finish their upgrade during faults and changes of
+//! members. `world/formats.rs` checks them.
 
 use synod_base::FormatVersion;
 use synod_node::{Request, RequestToken};

@@ -1,5 +1,5 @@
-//! Stores the format of each host's data directory, and checks that none could be rolled back once the cluster
-//! uses the new format.
+//! Stores the format of each host's data directory, and checks that none could be rolled back once the
+//! cluster uses the new format.
 
 use synod_base::{FormatVersion, NodeId};
 

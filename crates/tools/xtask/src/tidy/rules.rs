@@ -236,6 +236,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-tables/src/reconciler/scrub.rs", &["clock"], "limits the rate of a comparison"),
     ("synod-tables/src/client.rs", &["clock"], "as above"),
     ("synod-tables/src/reconciler/preferred_leaders.rs", &["clock"], "the deadline of a call"),
+    ("synod-tables/src/reconciler/purges.rs", &["clock"], "the deadline of a call"),
     ("synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),
     ("synod-kafka/src/", &["clock"], "timeouts of clients, and periodic maintenance"),
     ("synod-feeds/src/", &["clock"], "pauses between rounds, and the lag"),
