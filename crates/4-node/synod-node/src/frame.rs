@@ -82,6 +82,8 @@ pub enum Frame {
     Format {
         number: u64,
         supported: FormatVersion,
+        /// As far as the sender knows.
+        cluster: FormatVersion,
     },
     /// Asks a member that supports this format to record it in its data directory.
     StoreFormat {
@@ -149,7 +151,9 @@ impl Frame {
             }
             Frame::SnapshotAck { transfer, next } => out.u8(6).var(*transfer).var(*next),
             Frame::SnapshotRefused { transfer } => out.u8(7).var(*transfer),
-            Frame::Format { number, supported } => out.u8(9).var(*number).var(supported.0.into()),
+            Frame::Format { number, supported, cluster } => {
+                out.u8(9).var(*number).var(supported.0.into()).var(cluster.0.into())
+            }
             Frame::StoreFormat { number, format } => out.u8(10).var(*number).var(format.0.into()),
             Frame::Refuse { items } => {
                 out.u8(8).var(items.len() as u64);
@@ -194,6 +198,7 @@ impl Frame {
             9 => Frame::Format {
                 number: input.var("poll")?,
                 supported: FormatVersion(input.var_u32("format")?),
+                cluster: FormatVersion(input.var_u32("format")?),
             },
             10 => Frame::StoreFormat {
                 number: input.var("poll")?,

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use synod_base::{GroupId, wire};
 use synod_request::groups::{DeletionMark, PartitionKind};
 
@@ -52,13 +53,15 @@ pub(crate) struct Deletion {
     /// All partitions have the mark. The record of an undeleted table is removed instead.
     pub is_marked: bool,
     pub deleted_ms: u64,
+    /// The transaction markers that a topic's partitions have missed, in order. An undelete writes them.
+    pub missed: Vec<(GroupId, Bytes)>,
     config: Option<TopicConfig>,
     quota: Option<u64>,
     assignments: Option<ManualAssignments>,
 }
 
 wire!(struct DeletedTable { name, id, deleted_ms, purge_ms, bytes });
-wire!(struct Deletion { mark, is_marked, deleted_ms, config, quota, assignments });
+wire!(struct Deletion { mark, is_marked, deleted_ms, missed, config, quota, assignments });
 
 impl Deletion {
     pub fn purge_ms(&self, keep: Duration) -> u64 {
@@ -79,8 +82,8 @@ impl Records {
 
     /// Whether its partitions can be marked, and it may have data.
     pub fn can_keep(&self, table: &Table) -> bool {
-        [PartitionKind::ROWS, PartitionKind::TOPIC].contains(&self.kinds.of(table))
-            && table.started_count() > 0
+        let kind = self.kinds.of(table);
+        kind == PartitionKind::ROWS || (kind == PartitionKind::TOPIC && table.started_count() > 0)
     }
 
     /// Deletes a table, and returns its new name unless it is removed for good.
@@ -91,6 +94,7 @@ impl Records {
             mark: DeletionMark { number: self.catalog.next_number(), is_deleted: true },
             is_marked: false,
             deleted_ms: now_ms,
+            missed: Vec::new(),
             config: self.configs.remove(name),
             quota: self.quotas.remove(name),
             assignments: self.assignments.remove(name),

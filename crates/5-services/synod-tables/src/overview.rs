@@ -152,7 +152,9 @@ impl Overview {
                 from.retain(|node| !new.nodes.contains(node));
                 let to: Vec<_> =
                     new.nodes.iter().copied().filter(|n| !voters.contains(n)).collect();
-                if !from.is_empty() || !to.is_empty() {
+                // Nobody should wait for a deleted partition that is unavailable.
+                let counts = !table.is_deleted() || status.is_some_and(|own| self.can_serve(own));
+                if counts && (!from.is_empty() || !to.is_empty()) {
                     let bytes = status.map_or(0, |status| status.summary().bytes);
                     let (table, group) = (table.name.clone(), old.group);
                     moves.push(Move { table, partition, group, from, to, bytes });

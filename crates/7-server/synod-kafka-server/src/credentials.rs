@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring::digest::{SHA256, digest};
+use synod_base::Wire;
 use synod_base::readable::hex;
 use synod_base::secret_tables::KAFKA_SECRETS;
-use synod_base::{FormatVersion, Wire};
 use synod_kafka::{Credential, CredentialChanges, Mechanism, ScramLogin};
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_net::auth::AuthSnapshot;
@@ -102,7 +102,7 @@ impl CredentialTable {
             found => return found.map(drop),
         }
         // An older node would let other users than root read it.
-        self.tables.require_format(FormatVersion::V4, "SCRAM").await?;
+        self.tables.check_versions("cannot use SCRAM").await?;
         let settings = Settings { replicas: REPLICAS, ..Settings::default() };
         match self.tables.create_table(KAFKA_SECRETS, settings).await {
             Err(TableError::Exists(_)) => Ok(()),

@@ -110,9 +110,12 @@ fn a_member_that_is_added_before_the_entry_keeps_the_old_format() {
 }
 
 #[test]
-fn format_4_is_remembered_while_a_member_is_down() {
+fn format_4_is_remembered_and_passed_on_while_a_member_is_down() {
     let (mut world, leader, follower) = upgraded();
+    let joiner = world.add_learner(leader);
     world.cut.insert(follower);
+    world.add_host(joiner, Start::Join);
+    world.until("the format", |own| own.node(joiner).format() == OLD);
     synod_storage::engine::Engine::persist(&world.hosts[&leader].engine).unwrap();
     world.crash(leader, Crash::LoseUnsynced);
     world.start(leader);

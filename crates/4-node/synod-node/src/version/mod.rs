@@ -32,6 +32,8 @@ pub(crate) struct Versions {
     /// The peers that were seen to support format 4 or later.
     pub with_format_4: BTreeSet<NodeId>,
     all_have_format_4: bool,
+    /// A peer has seen that, perhaps before a member went down.
+    is_format_4_reported: bool,
     next_detection: Instant,
     pub poll: Option<Poll>,
     /// What the executor has recorded in the data directory since the node started.
@@ -88,15 +90,17 @@ impl Node {
         if self.format() >= FormatVersion::V4 || !members.contains_key(&me) {
             return;
         }
-        let is_unknown = |id: &NodeId| *id != me && !self.versions.with_format_4.contains(id);
-        let unknown = Vec::from_iter(members.keys().copied().filter(is_unknown));
-        if unknown.is_empty() {
+        let peers = members.keys().copied().filter(|id| *id != me);
+        let is_seen = |id: &NodeId| self.versions.with_format_4.contains(id);
+        if self.versions.is_format_4_reported || peers.clone().all(|id| is_seen(&id)) {
             self.record_format_4();
         } else if self.versions.next_detection <= now {
+            let voters = &self.state.applied.membership.voters;
+            let asked = Vec::from_iter(peers.filter(|id| !is_seen(id) || voters.contains(id)));
             self.versions.next_detection = now + DETECTION_INTERVAL;
             match has_marker(&self.state.kv) {
                 Ok(true) => self.record_format_4(),
-                Ok(false) => unknown.into_iter().for_each(|peer| self.ask_format(peer, 0)),
+                Ok(false) => asked.into_iter().for_each(|peer| self.ask_format(peer, 0)),
                 Err(error) => self.stop_on(error),
             }
         }
@@ -118,4 +122,5 @@ fn has_marker(kv: &Kv) -> Result<bool, EngineError> {
 
 /// In `Space::Local`, where release 0.3.0 ignores it.
 const FORMAT_4: &[u8] = b"format-4";
-const DETECTION_INTERVAL: Duration = Duration::from_secs(1);
+/// Not that of the clock rounds, because release 0.3.0 answers only one request of a peer in each turn.
+const DETECTION_INTERVAL: Duration = Duration::from_millis(1300);

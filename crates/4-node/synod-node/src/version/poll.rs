@@ -128,11 +128,14 @@ impl Node {
 
     /// Returns whether the frame belongs to a poll.
     pub(crate) fn on_poll_frame(&mut self, from: NodeId, frame: &Frame) -> bool {
-        let supported = FormatVersion::CURRENT;
+        let (supported, cluster) = (FormatVersion::CURRENT, self.format());
         match *frame {
-            Frame::Format { number, supported } => self.on_poll_response(from, number, supported),
+            Frame::Format { number, supported, cluster } => {
+                self.versions.is_format_4_reported |= cluster >= FormatVersion::V4;
+                self.on_poll_response(from, number, supported);
+            }
             Frame::StoreFormat { number, format } if format <= self.versions.stored => {
-                self.send_frame(from, &Frame::Format { number, supported });
+                self.send_frame(from, &Frame::Format { number, supported, cluster });
             }
             // The sender repeats it until it is confirmed.
             Frame::StoreFormat { format, .. } => {
@@ -151,7 +154,7 @@ impl Node {
                         self.send_frame(from, &Frame::Refuse { items: vec![(id, reason.clone())] });
                     }
                     _ if number < FIRST_NUMBER => return false,
-                    POLL => self.send_frame(from, &Frame::Format { number, supported }),
+                    POLL => self.send_frame(from, &Frame::Format { number, supported, cluster }),
                     CONFIRMATION => self.on_poll_response(from, number, FormatVersion::V3),
                     READING => self.on_poll_response(from, number, FormatVersion::V4),
                     _ => return false,

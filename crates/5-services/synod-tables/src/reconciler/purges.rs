@@ -1,11 +1,12 @@
 //! Decides which deleted tables are removed for good: those whose time is over, the oldest on a disk that
-//! runs short, and those that were deleted because they had lost a partition.
+//! runs short, and those that have lost a partition.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod_base::{GroupId, NodeId, Wire};
+use synod_request::Member;
 use synod_request::groups::{Call, DeletionMark, Outcome};
 use tokio::time::timeout;
 
@@ -71,7 +72,7 @@ impl Purges {
         }
         let (statuses, earlier) = (overview.group_statuses(), std::mem::take(&mut self.lost_since));
         for (table, deletion) in records.deleted() {
-            if !deletion.is_marked && has_lost_partition(table, overview, &statuses) {
+            if has_lost_partition(table, deletion.is_marked, overview, &statuses) {
                 let since = earlier.get(&deletion.mark).copied().unwrap_or(now);
                 self.lost_since.insert(deletion.mark, since);
                 if now - since >= LOST_AFTER {
@@ -103,22 +104,31 @@ async fn rooms(router: &Router, overview: &Overview) -> Vec<(NodeId, u64)> {
     join_all(overview.responding().into_iter().map(ask)).await.into_iter().flatten().collect()
 }
 
-/// Whether a partition cannot serve although it waits for no member: each is up, drained or removed.
+/// Whether a partition is gone for good. For a table that was already unavailable at its deletion, and so
+/// blocks its name, it is enough that a partition cannot serve while each member is up, drained or removed.
 fn has_lost_partition(
     table: &Table,
+    is_marked: bool,
     overview: &Overview,
     statuses: &BTreeMap<GroupId, GroupStatus<'_>>,
 ) -> bool {
-    let down = overview.members.iter().filter(|member| {
+    let awaited = overview.members.iter().filter(|member| {
         overview.survey(member.id).is_none()
-            && overview.catalog.site(&member.name).drained != Some(member.id)
+            && (is_marked || overview.catalog.site(&member.name).drained != Some(member.id))
     });
-    table.all_partitions().any(|partition| match statuses.get(&partition.group) {
-        Some(status) => {
-            let voters = &status.report.voters;
-            !overview.can_serve(status) && !down.clone().any(|own| voters.contains(&own.id))
+    table.all_partitions().any(|partition| {
+        let Some(status) = statuses.get(&partition.group) else {
+            return awaited.clone().count() == 0;
+        };
+        let voters = &status.report.voters;
+        let is_voter = |member: &&Member| voters.contains(&member.id);
+        match is_marked {
+            true => {
+                awaited.clone().count() == 0
+                    && 2 * overview.members.iter().filter(is_voter).count() <= voters.len()
+            }
+            false => !overview.can_serve(status) && awaited.clone().filter(is_voter).count() == 0,
         }
-        None => down.clone().next().is_none(),
     })
 }
 
@@ -160,7 +170,6 @@ const MAX_PER_ROUND: usize = 8 * PURGES_PER_EDIT;
 #[cfg(test)]
 mod tests {
     use synod_base::ConsensusProtocol::Raft;
-    use synod_request::Member;
     use synod_request::groups::{HostReport, PartitionKind, ReplicaReport};
     use synod_request::rows::Summary;
 
@@ -219,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unmarked_table_that_waits_for_no_member_is_taken_for_lost() {
+    fn only_a_table_that_waits_for_no_member_is_taken_for_lost() {
         let (mut records, mut overview, marks) = cluster();
         let oldest = records.deleted()[0].0.name.clone();
         records.on_marked(&oldest, marks[0]);
@@ -229,8 +238,10 @@ mod tests {
             Vec::from_iter(purges.plan_early(LOST_AFTER, &records, overview, &[]).into_keys())
         };
         assert_eq!(lost(&overview), []);
-        overview.surveys[0].1.replicas.clear();
+        overview.surveys[0].1.replicas.iter_mut().for_each(|replica| replica.leads = false);
         assert_eq!(lost(&overview), marks[1..]);
+        overview.surveys[0].1.replicas.clear();
+        assert_eq!(lost(&overview), marks);
         overview.surveys.clear();
         assert_eq!(lost(&overview), []);
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use synod_base::{FormatVersion, GroupId, NodeId, Wire};
+use synod_base::{GroupId, NodeId, Wire};
 use synod_client::Consistency;
 use synod_request::groups::{Call, Outcome, PartitionKind, VoterProgress};
 use tokio::time::timeout;
@@ -73,7 +73,7 @@ impl Router {
 
     /// Like `survey_members`, but it fails while the reconciler of some member would undo an assignment.
     pub async fn survey_for_assignment(&self) -> Result<Overview, TableError> {
-        self.require_format(FormatVersion::V4, "replica assignments").await?;
+        self.check_versions("cannot use replica assignments").await?;
         self.survey_members().await
     }
 

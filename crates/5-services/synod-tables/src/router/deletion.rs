@@ -79,13 +79,27 @@ impl Router {
         let deadline = Instant::now() + TIMEOUT;
         self.require_format(FormatVersion::V5, "undelete").await?;
         let known = self.read_catalog().await?;
-        let named = known.deleted().into_iter().filter(|(own, _)| own.original_name() == name);
-        let found = named.map(|(own, _)| own.id()).rfind(|own| id.is_none_or(|id| id == *own));
-        let id = found.ok_or_else(|| TableError::NoSuchTable(name.into()))?;
+        let found = known
+            .deleted()
+            .into_iter()
+            .rfind(|(own, _)| own.original_name() == name && id.is_none_or(|id| id == own.id()));
+        let (table, deletion) = found.ok_or_else(|| TableError::NoSuchTable(name.into()))?;
         let replaces = replace && known.catalog.table(name).is_ok();
+        if replaces {
+            // A table that serves is not replaced by one that cannot.
+            self.mark(&table.name).await.map_err(TableError::into_retryable)?;
+        }
+        for (group, marker) in &deletion.missed {
+            let call = LeaderCall::Write(marker.clone());
+            let written = self.retry_context(&table.name).call_leader(*group, call, false).await;
+            written.map_err(TableError::into_retryable)?;
+        }
         let closed = if replaces { self.prepare_deletion(name).await? } else { None };
-        let now_ms = self.now_ms().await?;
-        let edited = self.edit_records_from(Some(known), |records, _| {
+        let (id, now_ms) = (table.id(), self.now_ms().await?);
+        let edited = self.edit_records(|records, _| {
+            if records.deletions.get(&table.name).is_some_and(|own| own.missed != deletion.missed) {
+                return Err(TableError::Unavailable("transactions are still ending".into()));
+            }
             closed.iter().try_for_each(|own| own.check(&records.catalog))?;
             let replaced = if replaces { records.delete(name, now_ms)? } else { None };
             ensure(replaces == replaced.is_some(), || {
@@ -192,19 +206,29 @@ impl Router {
         self.read_catalog().await
     }
 
-    /// Sends an idempotent command to a partition of the table with this ID, unless that is purged.
-    pub async fn write_to_deleted(&self, id: GroupId, index: usize, command: Bytes) -> Result<()> {
+    /// Writes a transaction marker to a partition of the topic with this ID, unless that is purged. If the
+    /// partition is unavailable, the catalog keeps the marker, so that the transaction can end.
+    pub async fn write_to_deleted(&self, id: GroupId, index: usize, marker: Bytes) -> Result<()> {
         let Records { catalog, deletions, .. } = self.read_catalog().await?;
         let Some(table) = catalog.tables.iter().find(|own| own.id() == id) else { return Ok(()) };
-        let Some(partition) = table.partitions.get(index) else { return Ok(()) };
-        let context = self.retry_context(&table.name);
-        let is_unmarked =
-            table.is_deleted() && deletions.get(&table.name).is_some_and(|own| !own.is_marked);
-        match context.call_leader(partition.group, LeaderCall::Write(command), false).await {
-            // Deleting a topic that has lost its nodes must let the transactions in other topics end.
-            Err(TableError::Unavailable(_)) if is_unmarked => Ok(()),
-            result => result.map(drop),
+        let Some(group) = table.partitions.get(index).map(|own| own.group) else { return Ok(()) };
+        // A marker must not overtake an earlier one.
+        if deletions.get(&table.name).is_none_or(|own| own.missed.is_empty()) {
+            let call = LeaderCall::Write(marker.clone());
+            let written = self.retry_context(&table.name).call_leader(group, call, false).await;
+            if written.is_ok() || !table.is_deleted() {
+                return written.map(drop);
+            }
         }
+        let recorded = self.edit_records(|records, _| {
+            let changed = || TableError::Unavailable("the topic was undeleted or purged".into());
+            let missed = &mut records.deletions.get_mut(&table.name).ok_or_else(changed)?.missed;
+            if !missed.contains(&(group, marker.clone())) {
+                missed.push((group, marker.clone()));
+            }
+            Ok(())
+        });
+        recorded.await
     }
 
     pub(crate) async fn now_ms(&self) -> Result<u64> {

@@ -1,7 +1,7 @@
 //! Creates, calls and removes the partitions of task queues.
 
 use futures_util::future::try_join_all;
-use synod_base::{FormatVersion, GroupId, Wire};
+use synod_base::{GroupId, Wire};
 use synod_request::groups::{LeaderCall, PartitionKind};
 use synod_request::tasks::{Answer, Command, Query, QueueCall, Status};
 
@@ -59,7 +59,7 @@ impl Router {
         ensure((1..=MAX_QUEUE_PARTITIONS).contains(&partitions), || {
             format!("a queue can have at most {MAX_QUEUE_PARTITIONS} partitions")
         })?;
-        self.require_format(FormatVersion::V4, "partitions of task queues").await?;
+        self.check_versions("cannot use partitions of task queues").await?;
         let (replicas, config) = (Settings::default().replicas, Default::default());
         let new = NewTopic { table: name.clone(), partitions, replicas, config };
         match self.create_internal(&[(PartitionKind::TASKS, new)]).await.remove(0) {

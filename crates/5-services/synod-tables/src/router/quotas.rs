@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use synod_base::{FormatVersion, GroupId, lock};
+use synod_base::{GroupId, lock};
 use synod_client::{Consistency, Kv};
 use synod_request::files::check_path;
 use synod_request::groups::PartitionKind;
@@ -52,7 +52,7 @@ impl Router {
         bytes: Option<u64>,
     ) -> Result<(), TableError> {
         if bytes.is_some() {
-            self.require_format(FormatVersion::V4, "quotas").await?;
+            self.check_versions("cannot use quotas").await?;
         }
         let edited = self.edit_records(|Records { catalog, quotas, .. }, _| {
             check_target(catalog, target)?;

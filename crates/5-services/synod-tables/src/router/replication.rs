@@ -2,7 +2,7 @@
 //! of replicas. A table's change is only recorded here. The reconciler applies it to each partition.
 
 use futures_util::future::join_all;
-use synod_base::{ConsensusProtocol, FormatVersion};
+use synod_base::ConsensusProtocol;
 use synod_client::ClientError;
 use synod_request::groups::{Call, ClusterView, Outcome};
 use synod_request::{Request, Response};
@@ -60,7 +60,7 @@ impl Router {
         if protocol == ConsensusProtocol::Raft || protocol == view.protocol {
             return Ok(());
         }
-        self.require_format(FormatVersion::V4, protocol.name()).await
+        self.check_versions(&format!("cannot use {protocol}")).await
     }
 
     /// Whether this node leads the coordination group, as far as it knows.
@@ -69,7 +69,8 @@ impl Router {
     }
 
     pub(super) async fn consensus_report(&self) -> Result<ConsensusReport, TableError> {
-        let (overview, desired) = self.collect_overview().await?;
+        let (mut overview, desired) = self.collect_overview().await?;
+        overview.catalog.tables.retain(|table| !table.is_deleted());
         let tables = self.table_consensus(&overview, &desired).await;
         Ok(ConsensusReport { coordination: self.roster().await?.protocol, tables })
     }

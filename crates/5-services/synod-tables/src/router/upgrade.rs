@@ -5,7 +5,7 @@ use synod_client::ClientError;
 use synod_request::{Request, Response};
 
 use super::Router;
-use crate::error::TableError;
+use crate::error::{TableError, ensure};
 
 #[doc(hidden)]
 impl Router {
@@ -34,10 +34,9 @@ impl Router {
         match self.confirm_format(format).await? {
             true => Ok(()),
             // The cluster reaches this format by itself.
-            false if format <= FormatVersion::V4 => Err(TableError::Unavailable(format!(
-                "cannot use {feature}: a member runs an older version of Synod than 0.3.0, or has \
-                 not responded since the upgrade"
-            ))),
+            false if format <= FormatVersion::V4 => {
+                Err(TableError::Unavailable(format!("cannot use {feature}: {BELOW_FORMAT_4}")))
+            }
             false => Err(TableError::Invalid(format!(
                 "cannot use {feature} before the cluster has format {format}: upgrade all members, \
                  and run `synod upgrade finish`"
@@ -45,10 +44,10 @@ impl Router {
         }
     }
 
-    /// Fails, with `refusal` and the reason, unless every member is known to support format 4.
+    /// Like `require_format` with format 4, for an operator's request: clients do not retry after its error.
     pub async fn check_versions(&self, refusal: &str) -> Result<(), TableError> {
-        let result = self.require_format(FormatVersion::V4, "this feature").await;
-        result.map_err(|error| TableError::Invalid(format!("{refusal}: {error}")))
+        let has_format = self.confirm_format(FormatVersion::V4).await?;
+        ensure(has_format, || format!("{refusal}: {BELOW_FORMAT_4}"))
     }
 
     pub(super) async fn finish_upgrade(&self) -> Result<FormatVersion, TableError> {
@@ -61,3 +60,6 @@ impl Router {
         }
     }
 }
+
+const BELOW_FORMAT_4: &str =
+    "a member runs an older version of Synod than 0.3.0, or has not responded since the upgrade";

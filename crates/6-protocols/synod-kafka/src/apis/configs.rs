@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use synod_base::FormatVersion;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError, RequestHeader};
 use synod_tables::{ConfigEdit, MAX_PARTITIONS, TOPIC_PREFIX, TopicConfig};
@@ -154,8 +153,7 @@ impl Session<'_> {
         }
         broker.topics.latest().await.ok_or_else(unavailable)?;
         if scope != Scope::Topic {
-            let checked =
-                broker.router.require_format(FormatVersion::V4, "cluster and group configs");
+            let checked = broker.router.check_versions("cannot use cluster and group configs");
             checked.await.map_err(from_catalog_error)?;
         }
         let edit = |ConfigEdit { configs, tables, .. }: ConfigEdit<'_>| -> Result<(), KafkaError> {

@@ -10,8 +10,9 @@ use super::link::exchange;
 
 #[derive(Debug, Error)]
 #[error(
-    "the connecting node has format {node}, but the cluster uses format {cluster}: upgrade it and \
-     start it again, with an empty data directory if it has never taken part"
+    "the connecting node has format {node}, but the node that it contacted uses format {cluster}. If \
+     it runs an older release, upgrade it and start it again. If the initial members were first \
+     started with different releases, see docs/operations/upgrades.md"
 )]
 pub(super) struct OutdatedNode {
     node: FormatVersion,

@@ -27,13 +27,18 @@ fn settled<R: Request>(
 fn start() -> (Brokers, Connection, Producer) {
     let (brokers, mut client) = one_node();
     assert_eq!(["a", "b"].map(|topic| client.create(topic, "")), [Ok(()); 2]);
+    let producer = init_producer(&mut client);
+    (brokers, client, producer)
+}
+
+fn init_producer(client: &mut Connection) -> Producer {
     let request = InitProducerIdRequest {
         transactional_id: Some(ID.into()),
         transaction_timeout_ms: 600_000,
         ..Default::default()
     };
-    let response = settled(&mut client, &request, |own| own.error).unwrap();
-    (brokers, client, Producer { id: response.producer_id, epoch: response.producer_epoch })
+    let response = settled(client, &request, |own| own.error).unwrap();
+    Producer { id: response.producer_id, epoch: response.producer_epoch }
 }
 
 /// The first batch of an epoch.
@@ -141,4 +146,32 @@ fn a_transaction_that_ends_while_its_topic_is_deleted_has_that_outcome_after_an_
         succeed(&["topics", "undelete", "a", "--endpoints", &endpoint]);
     }
     assert_eq!(["a", "b"].map(|topic| outcomes(client, topic)), [(vec![3], 6), (vec![3], 6)]);
+}
+
+#[test]
+fn a_commit_reaches_a_topic_that_was_deleted_while_its_only_node_was_down() {
+    let mut brokers = Brokers::start(3, &[]);
+    let endpoints = brokers.cluster.endpoints();
+    let run = |line: &str| {
+        let words = Vec::from_iter(line.split(' ').chain(["--endpoints", &endpoints]));
+        wait_for(line, TIMEOUT, || {
+            let output = synod_testkit::synod(&words).output().unwrap();
+            output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+        })
+    };
+    run("topics create a --replicas 1 --if-not-exists");
+    let placed = run("tables describe topic:a --json");
+    let nodes = &mut brokers.cluster.nodes;
+    let host = nodes.iter().position(|node| placed.contains(&format!("{:?}", node.name))).unwrap();
+    let [own, other] =
+        &mut [host, (host + 1) % 3].map(|at| Connection::open(&brokers.addresses[at]));
+    let producer = init_producer(own);
+    write(own, "a", producer).unwrap();
+    nodes[host].kill();
+    run("topics delete a --if-exists");
+    end(other, producer, true).unwrap();
+    nodes[host].start();
+    nodes[host].wait_ready();
+    run("topics undelete a");
+    assert_eq!(outcomes(&mut Connection::open(&brokers.addresses[host]), "a"), (vec![], 3));
 }
