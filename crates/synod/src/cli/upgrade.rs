@@ -127,15 +127,17 @@ impl Versions {
         let (mut format, mut members) = (None, Vec::new());
         for node in &examination.nodes {
             let page = node.pages.as_ref().map_or("", |[_, last]| &last.0);
-            format = format.max(cluster_format_in(page));
+            let build = Build::from_metrics(page);
+            let own = cluster_format_in(page).or(build.as_ref().map(|build| build.format));
+            // A node without a leader may never have taken part.
+            format = format.max(own.map(|own| (node.has_leader(), own)));
             let name = node.member.as_ref().map_or(node.endpoint.clone(), |member| {
                 if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
             });
-            members.push((name, Build::from_metrics(page)));
+            members.push((name, build));
         }
         members.sort_by(|a, b| a.0.cmp(&b.0));
-        let oldest = members.iter().flat_map(|(_, build)| build).map(|own| own.format).min();
-        Some(Versions { format: format.or(oldest)?, members })
+        Some(Versions { format: format?.1, members })
     }
 
     /// `None` unless an upgrade is open.

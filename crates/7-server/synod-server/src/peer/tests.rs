@@ -331,13 +331,13 @@ async fn a_member_that_one_of_the_others_has_seen_running_does_not_start_anew() 
         check_founder(ClusterId(cluster), NodeId(own), others, &Dialer::default()).await
     };
     assert_eq!(founds(1, 3, &others).await, Err(ran_before));
-    assert_eq!(founds(1, 3, &others[..1]).await, Ok(()));
+    assert_eq!(founds(1, 3, &others[..1]).await, Ok(FormatVersion::CURRENT));
     let removed = JoinError::Removed { peer: lags, member: NodeId(4) };
     assert_eq!(founds(1, 4, &others).await, Err(removed));
     // Another cluster, a node that has not been brought up, and one that is away say nothing.
-    assert_eq!(founds(7, 3, &others).await, Ok(()));
+    assert_eq!(founds(7, 3, &others).await, Ok(FormatVersion::CURRENT));
     let silent = [port_listing(Vec::new()).await, closed_port()];
-    assert_eq!(founds(1, 3, &silent).await, Ok(()));
+    assert_eq!(founds(1, 3, &silent).await, Ok(FormatVersion::CURRENT));
 }
 
 #[tokio::test(flavor = "current_thread")]
