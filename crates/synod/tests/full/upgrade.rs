@@ -1,31 +1,31 @@
-//! A rolling upgrade of three nodes, under load, from a released version to this one.
+//! Rolling upgrades of three nodes, under load, from a released version to this one, and rollbacks.
 //!
 //! The tests in `from_COMMIT` need `target/released/COMMIT/synod`, which `.ci/install` builds.
 
 mod cluster;
 mod from_761868b;
 mod from_9d10359;
+mod joining;
+mod workloads;
 mod writers;
 
-use std::collections::BTreeMap;
 use std::fs;
 
 use synod::topics::{Record, TopicClient};
 use synod_kafka_wire::Latest;
 use synod_kafka_wire::messages::{ApiVersionsRequest, TRANSACTION_VERSION};
-use synod_testkit::load::{self, Load, WriteOutcome};
+use synod_testkit::load;
 use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
 
 use cluster::{Cluster, NODES, Stop};
-use writers::{TABLE, Workload, Writer};
+use workloads::TABLE;
+use writers::Writers;
 
 /// Calls `check` with the number of upgraded nodes, from none to all.
 fn upgrade_under_load(mut cluster: Cluster, check: fn(&Cluster, usize)) {
-    cluster.released_cli(0, "table create redis --slots 4");
-    cluster.released_cli(0, &format!("table create {TABLE} --partitions 3 --consensus paxos"));
     cluster.released_cli(0, "topics create events --partitions 1");
     cluster.released_cli(0, "topics create orders --partitions 1");
-    let mut clients = Clients::start(&cluster);
+    let clients = Writers::start(&cluster, &workloads::prepare_basic(&cluster), WRITES_PER_STATE);
     clients.require_progress("before the upgrade");
     check(&cluster, 0);
 
@@ -52,56 +52,6 @@ fn upgrade_under_load(mut cluster: Cluster, check: fn(&Cluster, usize)) {
     clients.stop_and_verify(&cluster);
     for node in 0..NODES {
         check_released_cli(&cluster, node);
-    }
-}
-
-/// One client for each combination of node and workload.
-struct Clients {
-    keys: Load,
-    round: u32,
-    writers: Vec<Writer>,
-}
-
-impl Clients {
-    fn start(cluster: &Cluster) -> Clients {
-        let endpoints: Vec<String> = (0..NODES).map(|node| cluster.address(node).client).collect();
-        let on_node = |node| {
-            Workload::ALL.map(|workload| Writer::start(workload, node, cluster.address(node)))
-        };
-        let writers = (0..NODES).flat_map(on_node).collect();
-        Clients { keys: Load::start(NODES, &endpoints), round: 0, writers }
-    }
-
-    /// Waits until every client has had more writes acknowledged.
-    fn require_progress(&mut self, state: &str) {
-        self.round += 1;
-        self.keys.begin_round(self.round);
-        self.keys.expect_pause();
-        let before: Vec<usize> = self.writers.iter().map(Writer::acknowledged).collect();
-        wait_for(&format!("writes of keys {state}"), TIMEOUT, || {
-            let all_resumed = self.keys.resumed().iter().all(Option::is_some);
-            (all_resumed && self.keys.acknowledged(self.round) >= WRITES_PER_STATE).then_some(())
-        });
-        for (writer, before) in self.writers.iter().zip(before) {
-            wait_for(&format!("writes of {writer} {state}"), TIMEOUT, || {
-                (writer.acknowledged() >= before + WRITES_PER_STATE).then_some(())
-            });
-        }
-    }
-
-    /// Compares what each node returns with the replies that the clients received.
-    fn stop_and_verify(self, cluster: &Cluster) {
-        let outcomes: BTreeMap<String, WriteOutcome> = self.keys.stop();
-        let histories: Vec<_> = self.writers.into_iter().map(Writer::stop).collect();
-        for node in 0..NODES {
-            let address = cluster.address(node);
-            // A key that was written twice would not have the acknowledged revision.
-            let stored = load::read_all(std::slice::from_ref(&address.client), "load/");
-            assert_eq!(load::check_against(&outcomes, &stored), Ok(()), "on node {node}");
-            for history in &histories {
-                history.verify(&address);
-            }
-        }
     }
 }
 
@@ -166,5 +116,5 @@ fn check_released_cli(cluster: &Cluster, node: usize) {
     assert!(run("status".to_owned()).contains(&format!("n{node}")));
 }
 
-/// Enough for each client to write to every partition.
-const WRITES_PER_STATE: usize = 32;
+/// Enough for the clients of a workload to write to every partition.
+const WRITES_PER_STATE: usize = 8;

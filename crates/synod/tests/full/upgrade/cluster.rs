@@ -7,15 +7,17 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
-use synod_testkit::{TIMEOUT, binary, http, target_dir, wait_for};
+use synod_testkit::{TIMEOUT, binary, http, refused, succeed, target_dir, wait_for};
 use tempfile::TempDir;
 
 pub const NODES: usize = 3;
+const PROTOCOLS: [&str; 4] = ["redis", "kafka", "mysql", "s3"];
 
 pub struct Cluster {
     nodes: Vec<Node>,
-    redis_ports: Vec<Ports>,
-    released: PathBuf,
+    /// For each node, in the order of `PROTOCOLS`.
+    ports: Vec<Ports>,
+    release: Release,
     /// Declared last, so that it is removed after the nodes have exited.
     _directory: TempDir,
 }
@@ -25,49 +27,103 @@ pub struct Cluster {
 pub struct Address {
     pub client: String,
     pub redis_port: u16,
+    pub kafka: String,
+    pub mysql: String,
+    pub s3: String,
 }
 
-/// How the released binary is stopped.
+impl Address {
+    /// Runs a command of the binary under test, and returns its standard output.
+    pub fn cli(&self, command: &str) -> String {
+        succeed(&self.arguments(command))
+    }
+
+    /// The same for a command that prints one JSON object per line.
+    pub fn objects(&self, command: &str) -> Vec<Value> {
+        self.cli(command).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// The same for a command that must fail. Returns its error.
+    pub fn refusal(&self, command: &str) -> String {
+        refused(&self.arguments(command), 1)
+    }
+
+    fn arguments<'a>(&'a self, command: &'a str) -> Vec<&'a str> {
+        command.split(' ').chain(["--endpoints", &self.client]).collect()
+    }
+}
+
+/// How a node is stopped.
 #[derive(Clone, Copy)]
 pub enum Stop {
     Graceful,
     Kill,
 }
 
+impl Stop {
+    pub fn apply(self, node: &mut Node) -> &mut Node {
+        assert!(node.process().is_running(), "{} has exited by itself", node.name);
+        if let Stop::Graceful = self {
+            assert!(node.process().interrupt().success(), "{} did not stop cleanly", node.name);
+        }
+        node.kill();
+        node
+    }
+}
+
 impl Cluster {
-    /// Starts a new cluster in which every node runs the released binary.
+    /// Starts a new cluster in which every node runs the released binary, with the Redis port open.
     pub fn start_released(release: Release) -> Cluster {
-        let released = release.binary();
+        Cluster::configure(release, NODES, &PROTOCOLS[..1]).start_all()
+    }
+
+    /// The same with all ports of an [`Address`] open.
+    pub fn start_with_all_ports(release: Release) -> Cluster {
+        Cluster::configure(release, NODES, &PROTOCOLS).start_all()
+    }
+
+    /// Has the released binary restore a backup to a single node, and run it.
+    pub fn restore(release: Release, backup: &Path) -> Cluster {
+        let cluster = Cluster::configure(release, 1, &PROTOCOLS);
+        let (node, mut command) = (&cluster.nodes[0], Command::new(release.binary()));
+        command.args(["backups", "restore", "--name", &node.name, &node.arguments[0]]);
+        let output = command.arg(backup).arg("--data").arg(node.data()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        cluster.start_all()
+    }
+
+    fn configure(release: Release, count: usize, protocols: &[&str]) -> Cluster {
         let directory = TempDir::new().unwrap();
-        let redis_ports: Vec<Ports> = (0..NODES).map(|_| Ports::claim(1)).collect();
+        let ports: Vec<Ports> = (0..count).map(|_| Ports::claim(PROTOCOLS.len() as u16)).collect();
         let mut nodes: Vec<Node> =
-            (0..NODES).map(|node| Node::new(&format!("n{node}"), directory.path())).collect();
+            (0..count).map(|node| Node::new(&format!("n{node}"), directory.path())).collect();
         let members: Vec<String> =
             nodes.iter().map(|node| format!("{}=http://{}", node.name, node.peer())).collect();
-        for (node, redis) in nodes.iter_mut().zip(&redis_ports) {
+        for (node, ports) in nodes.iter_mut().zip(&ports) {
             node.wrapper = release.wrapper();
-            node.arguments = vec![
-                format!("--initial-cluster={}", members.join(",")),
-                format!("--listen-redis={}", redis.address(0)),
-            ];
-            node.start();
+            node.arguments = vec![format!("--initial-cluster={}", members.join(","))];
+            for (index, protocol) in (0..).zip(protocols) {
+                node.arguments.push(format!("--listen-{protocol}={}", ports.address(index)));
+            }
         }
-        for node in &mut nodes {
-            wait_until_running(node, &released);
+        Cluster { nodes, ports, release, _directory: directory }
+    }
+
+    fn start_all(mut self) -> Cluster {
+        self.nodes.iter_mut().for_each(Node::start);
+        for node in &mut self.nodes {
+            wait_until_running(node, &self.release.binary());
         }
-        Cluster { nodes, redis_ports, released, _directory: directory }
+        self
     }
 
     /// Stops a node, and starts the binary under test on its data directory.
     pub fn upgrade(&mut self, node: usize, stop: Stop) {
-        let node = &mut self.nodes[node];
-        if let Stop::Graceful = stop {
-            assert!(node.process().interrupt().success(), "{} did not stop cleanly", node.name);
-        }
-        node.kill();
-        node.wrapper.clear();
-        node.start();
-        wait_until_running(node, &binary());
+        start_new(self.stop(node, stop));
+    }
+
+    pub fn stop(&mut self, node: usize, stop: Stop) -> &mut Node {
+        stop.apply(&mut self.nodes[node])
     }
 
     /// Makes a node the leader of the key-value store. Partitions choose their own leaders.
@@ -88,7 +144,7 @@ impl Cluster {
 
     /// Runs a command of the released binary against one node, and returns its standard output.
     pub fn released_cli(&self, node: usize, command: &str) -> String {
-        let output = Command::new(&self.released)
+        let output = Command::new(self.release.binary())
             .args(command.split(' '))
             .env("SYNOD_ENDPOINTS", self.nodes[node].client())
             .stdin(Stdio::null())
@@ -100,7 +156,9 @@ impl Cluster {
     }
 
     pub fn address(&self, node: usize) -> Address {
-        Address { client: self.nodes[node].client(), redis_port: self.redis_ports[node].number(0) }
+        let ports = &self.ports[node];
+        let [kafka, mysql, s3] = [1, 2, 3].map(|index| ports.address(index));
+        Address { client: self.nodes[node].client(), redis_port: ports.number(0), kafka, mysql, s3 }
     }
 
     pub fn post(&self, node: usize, path: &str, body: &Value) -> Option<Value> {
@@ -114,6 +172,13 @@ impl Cluster {
 pub struct Release(pub &'static str);
 
 impl Release {
+    /// Starts a stopped node with this release, and waits until it is ready.
+    pub fn start(self, node: &mut Node) {
+        node.wrapper = self.wrapper();
+        node.start();
+        wait_until_running(node, &self.binary());
+    }
+
     /// It receives a node's whole command line, and replaces the program in it.
     pub fn wrapper(self) -> Vec<String> {
         let released = self.binary();
@@ -128,6 +193,13 @@ impl Release {
             panic!("{path:?}: {error}; `.ci/install` builds it from the git history")
         })
     }
+}
+
+/// Starts a stopped node with the binary under test, and waits until it is ready.
+pub fn start_new(node: &mut Node) {
+    node.wrapper.clear();
+    node.start();
+    wait_until_running(node, &binary());
 }
 
 /// Waits until the node is ready, and checks which program it is.

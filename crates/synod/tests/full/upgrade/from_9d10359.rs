@@ -1,5 +1,10 @@
 //! Tests that need the binary of 9d10359, the first release of format 4.
 
+mod deletions;
+mod joining;
+mod rollback;
+mod versions;
+
 use serde_json::{Value, json};
 use synod_testkit::{TIMEOUT, wait_for};
 

@@ -1,11 +1,10 @@
 //! Nodes of both versions join during and after an upgrade.
 
-use std::path::Path;
-
 use synod_testkit::cluster::Node;
-use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, succeed, wait_for};
 
 use super::RELEASE;
+use crate::upgrade::joining::{assert_refused, list_members, nodes, wait_for_roles};
 
 #[test]
 fn a_released_node_joins_only_while_another_released_member_runs() {
@@ -24,14 +23,20 @@ fn a_released_node_joins_only_while_another_released_member_runs() {
         node.start();
         node.wait_ready();
     }
+    // Each node finds out by itself that no released member is left.
+    for node in [&n1, &n2, &n3] {
+        wait_for("format 4", TIMEOUT, || {
+            http::get(&node.client(), "/metrics")?.1.find("\nsynod_cluster_format 4\n")
+        });
+    }
 
     n4.arguments.push("--join-timeout-ms=3000".into());
-    assert_refused(&mut n4);
+    assert_refused(RELEASE, &mut n4);
     wait_for_roles(&n2, 3, 0);
     succeed(&["member", "add", "n4", &n4.peer(), "--endpoints", &n2.client()]);
     n4.arguments[0] = format!("--initial-cluster=n1={},n4={}", n1.peer(), n4.peer());
     n4.arguments[1] = "--initial-cluster-state=existing".into();
-    assert_refused(&mut n4);
+    assert_refused(RELEASE, &mut n4);
     n4.wrapper.clear();
     n4.start();
     wait_for_roles(&n4, 4, 0);
@@ -63,39 +68,8 @@ fn a_released_voter_follows_the_replacement_of_another() {
     wait_for_roles(&released, 3, 1);
 }
 
-/// The first creates the cluster.
-fn nodes(folder: &Path) -> [Node; 4] {
-    let mut nodes = ["n1", "n2", "n3", "n4"].map(|name| Node::new(name, folder));
-    let initial = format!("--initial-cluster=n1={}", nodes[0].peer());
-    for node in &mut nodes {
-        let advertised = format!("--advertise-peer={}", node.peer());
-        node.arguments = vec![initial.clone(), "--auto-join".into(), advertised];
-    }
-    nodes
-}
-
 fn start_released(node: &mut Node) -> &mut Node {
     node.wrapper = RELEASE.wrapper();
     node.start();
     node
-}
-
-fn assert_refused(node: &mut Node) {
-    assert!(!start_released(node).process().wait(TIMEOUT).success());
-    let log = node.process().stderr();
-    assert!(log.contains("upgrade it and start it again"), "{log}");
-    node.kill();
-}
-
-fn wait_for_roles(node: &Node, voters: usize, learners: usize) {
-    wait_for(&format!("{voters} voters and {learners} learners"), TIMEOUT, || {
-        let list = list_members(node)?;
-        let counts = ["voter", "learner"].map(|role| list.matches(role).count());
-        (counts == [voters, learners]).then_some(())
-    });
-}
-
-fn list_members(node: &Node) -> Option<String> {
-    let output = synod(&["member", "list", "--endpoints", &node.client()]).output().unwrap();
-    output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
 }

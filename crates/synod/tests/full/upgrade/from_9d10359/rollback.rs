@@ -1,0 +1,88 @@
+//! Three nodes are upgraded, rolled back, upgraded again and finished, under writes to every API.
+
+use super::{RELEASE, deletions, versions};
+use crate::sql_support::Server;
+use crate::upgrade::cluster::{Cluster, NODES, Stop, start_new};
+use crate::upgrade::workloads;
+use crate::upgrade::writers::Writers;
+
+#[test]
+fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_finished() {
+    let database = Server::start().expect("`.ci/install upgrade` installs the database server");
+    let mut cluster = Cluster::start_with_all_ports(RELEASE);
+    let writers =
+        Writers::start(&cluster, &workloads::prepare_all(&cluster, &database), WRITES_PER_STATE);
+    writers.require_progress("before the upgrade");
+    let error = cluster.address(0).refusal("upgrade finish");
+    assert!(error.contains("the node runs an older release"), "{error}");
+
+    upgrade(&mut cluster, &writers, [0, 1, 2]);
+    deletions::check_before_finish(&cluster);
+    let (backup, positions) = (tempfile::tempdir().unwrap(), writers.positions());
+    cluster.address(1).cli(&format!("backups create {}", backup.path().display()));
+
+    roll_back(&mut cluster, &writers);
+    deletions::check_after_rollback(&cluster);
+
+    upgrade(&mut cluster, &writers, [2, 0, 1]);
+    finish(&mut cluster, &writers);
+    let histories = writers.stop_and_verify(&cluster);
+
+    // The restored node uses the same MySQL shards.
+    drop(cluster);
+    let restored = Cluster::restore(RELEASE, backup.path());
+    for (history, position) in histories.into_iter().zip(positions) {
+        history.verify_restored(restored.address(0), position);
+    }
+}
+
+/// The leader is first a released node, and then a new one.
+fn upgrade(cluster: &mut Cluster, writers: &Writers, order: [usize; NODES]) {
+    for (step, node) in order.into_iter().enumerate() {
+        cluster.upgrade(node, Stop::Graceful);
+        cluster.move_leader_to(order[1]);
+        writers.require_progress(&format!("after upgrading node {node}"));
+        let old = &order[step + 1..];
+        versions::check_reports(&cluster.address(node), old, 4);
+        if !old.is_empty() {
+            versions::check_finish_refused(&cluster.address(node), "run an older release", old);
+        }
+    }
+}
+
+/// Begins with a kill of the leader, so that the released binary recovers from the new one's log.
+fn roll_back(cluster: &mut Cluster, writers: &Writers) {
+    let last = cluster.address(2);
+    cluster.move_leader_to(0);
+    let killed = cluster.stop(0, Stop::Kill);
+    versions::check_finish_refused(&last, "do not respond", &[0]);
+    RELEASE.start(killed);
+    writers.require_progress("after killing and rolling back node 0");
+    // The others have seen this member with the new binary, which must no longer count.
+    versions::check_finish_refused(&last, "run an older release", &[0]);
+    versions::check_reports(&last, &[0], 4);
+    for node in 1..NODES {
+        RELEASE.start(cluster.stop(node, Stop::Graceful));
+        cluster.move_leader_to(0);
+        writers.require_progress(&format!("after rolling back node {node}"));
+    }
+    versions::check_reports(&last, &[0, 1, 2], 4);
+}
+
+fn finish(cluster: &mut Cluster, writers: &Writers) {
+    cluster.move_leader_to(0);
+    let output = cluster.address(1).cli("upgrade finish");
+    assert_eq!(output, "the upgrade is finished: the cluster uses format 5\n");
+    deletions::check_after_finish(cluster);
+    writers.require_progress("after the upgrade is finished");
+    for number in 0..NODES {
+        let node = cluster.stop(number, Stop::Graceful);
+        versions::check_directory_refused(node);
+        start_new(node);
+        writers.require_progress(&format!("after restarting node {number}"));
+    }
+    versions::check_reports(&cluster.address(0), &[], 5);
+    assert_eq!(cluster.address(2).cli("upgrade finish"), output);
+}
+
+const WRITES_PER_STATE: usize = 4;
