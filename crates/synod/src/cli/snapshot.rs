@@ -10,7 +10,7 @@ use synod::server::{HashCheck, save_snapshot, snapshot_status};
 use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::output::{print_objects, size};
-use super::partitions::has_tables;
+use super::partitions::has_live_tables;
 
 /// Save a snapshot of a running cluster, or inspect a snapshot file
 #[derive(Args, Debug)]
@@ -61,7 +61,7 @@ impl Snapshot {
                 let snapshot = remote.snapshot().await?;
                 let bytes = save_snapshot(snapshot, &file).await?;
                 writeln!(std::io::stdout(), "saved {} to {}", size(bytes), file.display())?;
-                if has_tables(&remote).await == Ok(true) {
+                if has_live_tables(&remote).await == Ok(true) {
                     eprintln!(
                         "synod: the snapshot does not include table rows, Redis keys, topics, files or the \
                          tasks in partitions; use `synod backups create`"

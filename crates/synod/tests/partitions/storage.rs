@@ -93,7 +93,7 @@ fn the_last_row_with_a_key_wins_although_an_import_overlaps_its_batches() {
 }
 
 #[test]
-fn removing_a_table_gives_the_space_back() {
+fn purging_a_table_gives_the_space_back() {
     let nodes = Nodes::start(1);
     let (node, file) = (&nodes.nodes[0], nodes.folder().join("rows.jsonl"));
     let (mut rows, mut rng) = (String::new(), fastrand::Rng::with_seed(1));
@@ -104,7 +104,7 @@ fn removing_a_table_gives_the_space_back() {
     fs::write(&file, rows).unwrap();
     run(node, "table create large");
     run(node, &format!("table import large {}", file.display()));
-    assert_engine_shrinks(node, || drop(run(node, "table remove large")));
+    assert_engine_shrinks(node, || drop(run(node, "table remove large --purge")));
 }
 
 /// Also checks that another table's row, which shares the engine's files, is kept.

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use synod::alerts::doctor::{Diagnostics, Finding};
-use synod_tables::{GroupId, Overview, Partition, QuarantinedReplica, Tables};
+use synod_tables::{GroupId, Overview, Partition, QuarantinedReplica, Table, Tables};
 
 use super::within;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
-use crate::cli::partitions::{has_tables, listed, matching_partitions, voters};
+use crate::cli::partitions::{has_tables, listed, matching_partitions, partitions_of, voters};
 
 pub(super) async fn examine(
     cluster: &Cluster,
@@ -57,10 +57,9 @@ pub(super) async fn examine(
 }
 
 fn unavailable_deleted(overview: &Overview) -> Option<Finding> {
-    let mut deleted = overview.clone();
-    deleted.catalog.tables.retain(|table| table.is_deleted());
-    let unled =
-        matching_partitions(&deleted, |_, status| !status.is_some_and(|s| overview.can_serve(s)));
+    let unled = partitions_of(overview, Table::is_deleted, |_, status| {
+        !status.is_some_and(|s| overview.can_serve(s))
+    });
     (!unled.is_empty()).then(|| Finding {
         is_problem: false,
         what: format!("Deleted tables or topics have no leader for {}.", listed(&unled)),

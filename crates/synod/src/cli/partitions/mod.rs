@@ -23,14 +23,26 @@ use super::output::plain;
 
 /// Whether the asked node tells of a table. It needs no leader for that, and may be an etcd.
 pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {
-    let count = |prefix: String| {
-        let range = KeyRange::prefix(prefix);
+    // Keys that start with a dot can outlive the tables.
+    has_catalog_keys_besides(remote, &["."]).await
+}
+
+/// The same without the deleted tables.
+pub async fn has_live_tables(remote: &Remote) -> Result<bool, ClientError> {
+    has_catalog_keys_besides(remote, &[".", "deleted:"]).await
+}
+
+async fn has_catalog_keys_besides(remote: &Remote, ignored: &[&str]) -> Result<bool, ClientError> {
+    let count = |prefix: &str| {
+        let range = KeyRange::prefix(format!("{CATALOG_PREFIX}{prefix}"));
         let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
         remote.range(request, Consistency::Serializable)
     };
-    // Keys that start with a dot can outlive the tables.
-    let (_, others) = count(format!("{CATALOG_PREFIX}.")).await?;
-    Ok(count(CATALOG_PREFIX.into()).await?.1.count > others.count)
+    let mut others = 0;
+    for prefix in ignored {
+        others += count(prefix).await?.1.count;
+    }
+    Ok(count("").await?.1.count > others)
 }
 
 /// Who has a partition; if no replica says so, who should.
@@ -38,13 +50,22 @@ pub fn voters<'a>(partition: &'a Partition, standing: Option<&GroupStatus<'a>>) 
     standing.map_or(&partition.nodes, |standing| &standing.report.voters)
 }
 
-/// The partitions of which this holds, each as `users/3`.
+/// The partitions of which this holds, each as `users/3`. Those of deleted tables are left out.
 pub fn matching_partitions(
     overview: &Overview,
     holds: impl Fn(&Partition, Option<&GroupStatus<'_>>) -> bool,
 ) -> Vec<String> {
+    partitions_of(overview, |table| !table.is_deleted(), holds)
+}
+
+/// The same for these tables.
+pub fn partitions_of(
+    overview: &Overview,
+    is_wanted: fn(&Table) -> bool,
+    holds: impl Fn(&Partition, Option<&GroupStatus<'_>>) -> bool,
+) -> Vec<String> {
     let (standings, mut found) = (overview.group_statuses(), Vec::new());
-    for table in &overview.catalog.tables {
+    for table in overview.catalog.tables.iter().filter(|table| is_wanted(table)) {
         for (place, partition) in table.partitions.iter().enumerate() {
             if holds(partition, standings.get(&partition.group)) {
                 found.push(format!("{}/{place}", table.name));

@@ -48,12 +48,8 @@ fn mistakes_are_explained_and_a_cluster_that_is_no_site_stores_nothing() {
 }
 
 #[test]
-fn a_cluster_becomes_a_site_only_if_the_version_of_every_member_is_known() {
+fn a_cluster_becomes_a_site_while_a_member_is_down() {
     let mut cluster = Site::start(3, &[]);
     cluster.nodes.kill(2);
-    super::site::wait_until("the refusal", || {
-        let output = cluster.output("site init a");
-        assert!(!output.status.success());
-        String::from_utf8_lossy(&output.stderr).contains("member n3 is unreachable")
-    });
+    super::site::wait_until("the site", || cluster.output("site init a").status.success());
 }

@@ -99,6 +99,20 @@ fn a_dead_member_with_the_only_copy_of_rows_is_removed_only_by_force() {
 }
 
 #[test]
+fn a_deleted_table_does_not_keep_a_dead_member_in_the_cluster() {
+    let mut op = three();
+    op.create("frail --partitions 3 --replicas 1");
+    op.run(REBALANCE);
+    assert!(op.held("frail", "n3") > 0);
+    op.ensure("table remove frail", "does not exist");
+    op.cluster.nodes[2].kill();
+    op.endpoints = op.cluster.clients()[..2].join(",");
+    op.remove("n3", "");
+    op.run(REBALANCE);
+    wait_for("the purge", TIMEOUT, || op.json("tables list --deleted").is_empty().then_some(()));
+}
+
+#[test]
 fn the_replicas_of_a_member_that_stays_down_are_rebuilt_and_it_takes_some_again_when_it_returns() {
     let mut op = Operator::with(4, &["--replace-after", "3s"]);
     op.cluster.nodes.iter().for_each(|node| drop(op.id_of(&node.name)));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod::ConsensusProtocol::{Paxos, Raft};
-use synod::tables::{TableError, Tables};
+use synod::tables::Tables;
 use synod_testkit::load::{self, Load};
 use synod_testkit::{TIMEOUT, http, wait_for};
 
@@ -105,27 +105,19 @@ fn a_live_table_changes_its_protocol_and_goes_from_one_replica_to_three_and_back
 }
 
 #[test]
-fn a_change_is_refused_while_a_member_cannot_confirm_its_version() {
+fn only_the_coordination_group_needs_all_members_to_choose_paxos() {
     let mut op = three("raft");
     op.create("t");
     op.cluster.nodes[2].kill();
     op.endpoints = op.cluster.clients()[..2].join(",");
-    for (line, reason) in [
-        ("consensus set paxos", "or are unreachable: n3."),
-        ("table alter t --consensus paxos", "member n3 is unreachable"),
-        ("table create u --consensus paxos", "member n3 is unreachable"),
-    ] {
-        // Until a new leader is elected, the reason is another.
-        wait_for(reason, TIMEOUT, || {
-            let end = op.feed(line, "");
-            assert_eq!(end.code, 1, "{end:?}");
-            end.err.contains(reason).then_some(())
-        });
-    }
-    has(&op.run("consensus show"), "coordination raft table t raft");
-    let missing = load::runtime()
-        .block_on(async { load::remote(&op.cluster.clients()).describe_table("u").await });
-    assert_eq!(missing, Err(TableError::NoSuchTable("u".into())));
+    // Until a new leader is elected, the reason is another.
+    wait_for("the refusal", TIMEOUT, || {
+        let end = op.feed("consensus set paxos", "");
+        assert_eq!(end.code, 1, "{end:?}");
+        end.err.contains("or are unreachable: n3.").then_some(())
+    });
+    op.create("u --consensus paxos");
+    has(&op.run("consensus show"), "coordination raft table t raft table u paxos");
 }
 
 #[test]
@@ -142,7 +134,7 @@ fn the_flag_applies_only_to_a_new_cluster_and_http_clients_can_choose_too() {
     assert_eq!(send("PATCH", json!({ "consensus": "paxos", "replicas": 1 })).0, 200);
     assert_eq!(send("GET", json!({})), (200, json!("paxos")));
     runs(&op, "t", "paxos");
-    op.run("table remove t");
+    op.run("table remove t --purge");
     assert_eq!(op.run("get synod/tables/.consensus"), "");
 
     op.run("consensus set raft");

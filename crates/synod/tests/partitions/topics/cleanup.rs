@@ -24,6 +24,7 @@ fn retention_and_deletion_free_the_files_and_keep_the_offsets() {
 
     let topics = vec![DeletableTopic { name: Some("size".into()), topic_id: 0 }];
     client.call(&DeleteTopicsRequest { topics, ..Default::default() });
+    synod_testkit::succeed(&["topics", "delete", "size", "--purge", "--endpoints", &node.client()]);
     wait_for("the deletion", TIMEOUT, || segment_files(node).is_empty().then_some(()));
     client.create("size", "").unwrap();
     assert_eq!(
