@@ -38,7 +38,7 @@ use crate::version::Versions;
 
 /// A new group's log begins after this position, so that a later member, whose log begins at 0, is
 /// brought up by a snapshot and does not miss the first members.
-const BOOTSTRAP: LogStart = LogStart { index: LogIndex(10), term: Term(1) };
+pub(crate) const BOOTSTRAP: LogStart = LogStart { index: LogIndex(10), term: Term(1) };
 
 /// Folder of the log on the node's disk.
 const WAL_DIR: &str = "wal";

@@ -95,16 +95,15 @@ fn the_format_waits_until_every_member_has_stored_it() {
 #[test]
 fn a_member_that_is_added_before_the_entry_keeps_the_old_format() {
     let (mut world, leader, follower) = upgraded();
-    world.record_frames = true;
-    world.passes = Some(Box::new(|_, _, frame| !matches!(frame, Frame::Propose { .. })));
+    let (delay, delayed) = std::sync::mpsc::channel();
+    world.passes = Some(Box::new(move |_, _, frame| {
+        !matches!(frame, Frame::Propose { .. }) || delay.send(frame.encode()).is_err()
+    }));
     let token = world.request(follower, Request::FinishUpgrade);
     world.advance(Duration::from_millis(500));
     world.add_learner(leader);
-    let is_proposal = |bytes| matches!(Frame::decode(bytes), Ok(Frame::Propose { .. }));
-    let delayed =
-        world.sent.iter().find(|(.., bytes)| is_proposal(bytes.clone())).unwrap().2.clone();
     world.passes = None;
-    world.deliver(follower, leader, delayed);
+    world.deliver(follower, leader, delayed.try_recv().unwrap());
     assert_eq!(world.upgrade_result(token), Err(UpgradeRefusal::MemberAdded));
     assert_eq!(world.node(leader).format(), OLD);
 }
@@ -120,4 +119,22 @@ fn format_4_is_remembered_and_passed_on_while_a_member_is_down() {
     world.crash(leader, Crash::LoseUnsynced);
     world.start(leader);
     assert_eq!(world.node(leader).format(), OLD);
+}
+
+#[test]
+fn only_an_initial_member_that_has_never_taken_part_takes_the_format_of_all_others() {
+    let mut world = World::new(3);
+    let used = NodeId(1);
+    assert_eq!(
+        [2, 3].map(|id| world.node_mut(used).on_older_peer(NodeId(id)).unwrap()),
+        [false; 2]
+    );
+
+    let (fresh, members) = (NodeId(7), [7, 8, 9].map(super::world::member).into());
+    world.add_host(fresh, Start::Bootstrap(members, synod_base::ConsensusProtocol::Raft, NEW));
+    let results = [8, 8, 2, 9].map(|id| world.node_mut(fresh).on_older_peer(NodeId(id)).unwrap());
+    assert_eq!(results, [false, false, false, true]);
+    world.crash(fresh, Crash::LoseUnsynced);
+    world.start(fresh);
+    assert!(world.node(fresh).format() < NEW);
 }

@@ -20,8 +20,10 @@ use std::time::Duration;
 
 use synod_base::{ConsensusProtocol, FormatVersion, Instant, NodeId, ProposalId};
 use synod_state::kv::{KeyRange, Kv, RangeRequest};
-use synod_storage::engine::{EngineError, EngineRead, Space};
+use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 
+use crate::boot::BOOTSTRAP;
+use crate::meta;
 use crate::node::Node;
 use crate::request::{Response, UpgradeRefusal};
 pub(crate) use poll::{CONFIRMATION, Goal, POLL, Poll};
@@ -35,6 +37,8 @@ pub(crate) struct Versions {
     /// A peer has seen that, perhaps before a member went down.
     is_format_4_reported: bool,
     next_detection: Instant,
+    /// The members that were refused because their data directories have format 4.
+    older: BTreeSet<NodeId>,
     pub poll: Option<Poll>,
     /// What the executor has recorded in the data directory since the node started.
     stored: FormatVersion,
@@ -71,6 +75,27 @@ impl Node {
     /// The executor has carried out [`Effects::store_format`](crate::Effects::store_format).
     pub fn on_format_stored(&mut self, format: FormatVersion) {
         self.versions.stored = self.versions.stored.max(format);
+    }
+
+    /// A peer was refused because it has format 4. An initial member that has reached no other at its first
+    /// start assumes the newest format. If all others turn out to be older, that format cannot have had a
+    /// majority, and this node durably takes theirs. Returns whether it has.
+    pub fn on_older_peer(&mut self, peer: NodeId) -> Result<bool, EngineError> {
+        let (applied, older) = (&mut self.state.applied, &mut self.versions.older);
+        let has_taken_part = self.consensus.core.status().last_index > BOOTSTRAP.index;
+        if has_taken_part || applied.format.is_none() || !applied.members.contains_key(&peer) {
+            return Ok(false);
+        }
+        older.insert(peer);
+        if applied.members.keys().any(|id| *id != self.config.node && !older.contains(id)) {
+            return Ok(false);
+        }
+        let mut batch = WriteBatch::default();
+        batch.delete(Space::Meta, meta::FORMAT);
+        self.state.engine.write(batch)?;
+        self.state.engine.persist()?;
+        applied.format = None;
+        Ok(true)
     }
 
     pub(crate) fn apply_format(&mut self, id: ProposalId, format: FormatVersion, on: &[NodeId]) {

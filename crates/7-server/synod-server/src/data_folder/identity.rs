@@ -107,13 +107,18 @@ impl Identity {
             .map_err(|source| FolderError::Unusable { path: folder.join(FILE_NAME), source })
     }
 
-    /// Makes the releases before this format refuse the directory.
-    pub(crate) fn raise_format(folder: &Path, format: FormatVersion) -> Result<(), FolderError> {
-        match Self::load(folder)? {
-            Some(old) if old.format < format => Identity { format, ..old }.store(folder),
-            Some(_) => Ok(()),
-            None => Err(FolderError::LostIdentity { path: folder.to_owned() }),
+    /// Returns the new format.
+    pub(crate) fn change_format(
+        folder: &Path,
+        change: impl FnOnce(FormatVersion) -> FormatVersion,
+    ) -> Result<FormatVersion, FolderError> {
+        let old =
+            Self::load(folder)?.ok_or_else(|| FolderError::LostIdentity { path: folder.into() })?;
+        let format = change(old.format);
+        if format != old.format {
+            Identity { format, ..old }.store(folder)?;
         }
+        Ok(format)
     }
 
     /// Refuses a folder of another member or cluster.

@@ -106,7 +106,7 @@ impl DataFolder {
 
     /// Call it once the engine has been migrated.
     pub(crate) fn upgrade_format(&self) -> Result<(), FolderError> {
-        Identity::raise_format(&self.path, FormatVersion::V4)
+        Identity::change_format(&self.path, |old| old.max(FormatVersion::V4)).map(drop)
     }
 
     /// The files and directories that hold copies of keys and values.

@@ -60,9 +60,9 @@ fn a_folder_in_use_is_refused_and_the_user_is_named() {
 fn a_newer_format_is_refused_even_if_its_other_fields_are_unknown() {
     let dir = tempfile::tempdir().unwrap();
     let folder = DataFolder::open(dir.path()).unwrap();
-    fs::write(dir.path().join("identity.toml"), "format_version = 5\nshape = \"new\"\n").unwrap();
+    fs::write(dir.path().join("identity.toml"), "format_version = 6\nshape = \"new\"\n").unwrap();
     match folder.identity() {
-        Err(FolderError::NewerFormat { found: 5, known: 4, .. }) => {}
+        Err(FolderError::NewerFormat { found: 6, known: 5, .. }) => {}
         other => panic!("{other:?}"),
     }
 }

@@ -16,6 +16,7 @@ mod batching;
 mod clock;
 mod deferred_reads;
 mod disk_space;
+mod format;
 mod log_writer;
 mod partition_tasks;
 mod peer_traffic;
@@ -36,7 +37,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_base::{FormatVersion, Instant, MemoryBudget, NodeId};
+use synod_base::{Instant, MemoryBudget, NodeId};
 use synod_client::Inbound;
 use synod_net::auth::AuthSnapshot;
 use synod_net::log_limit::LogLimit;
@@ -386,6 +387,7 @@ impl NodeLoop {
                 self.metrics.peer_refusals.inc();
                 self.node.on_peer_refused(peer);
             }
+            PeerEvent::Outdated(peer) => self.on_older_peer(peer),
             PeerEvent::Join(answer) => {
                 let (cluster, format) = (self.node.header().cluster, self.node.format());
                 // The one who asked may have gone; then nobody is told.
@@ -494,18 +496,6 @@ impl NodeLoop {
         match effects.stopped.take() {
             Some(reason) => Err(reason.into()),
             None => Ok(()),
-        }
-    }
-
-    /// It happens once in an upgrade, so the loop may wait for the disk.
-    fn store_format(&mut self, format: FormatVersion) {
-        match crate::data_folder::Identity::raise_format(&self.data, format) {
-            Ok(()) => {
-                tracing::info!("the data directory has format {format}; older releases refuse it");
-                self.directories.on_format_stored(format);
-                self.node.on_format_stored(format);
-            }
-            Err(error) => tracing::error!("cannot finish the upgrade: {error}"),
         }
     }
 

@@ -73,8 +73,7 @@ impl Directories {
     }
 
     pub(crate) fn on_format_stored(&self, format: FormatVersion) {
-        let mut state = self.state();
-        state.format = state.format.max(format);
+        self.state().format = format;
     }
 
     /// What to send in a hello to this peer.

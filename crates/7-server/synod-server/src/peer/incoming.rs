@@ -240,12 +240,13 @@ impl Shared {
             return Ok(Session::Done);
         };
         let hello = Hello::decode(body);
-        if let Ok(peer @ Hello::Peer { format, .. }) = &hello
+        if let Ok(peer @ Hello::Peer { from, format, .. }) = &hello
             && peer.check(&self.local).is_ok()
             && let Some(node) = self.replacer.get().and_then(|own| own.kv.node().summary())
             && let Err(outdated) = check_format(*format, node.format)
         {
             self.warn(&outdated.to_string());
+            self.send_event(PeerEvent::Outdated(*from)).await?;
             answer(reader, &outdated.to_answer()).await?;
             return Ok(Session::Done);
         }

@@ -65,6 +65,8 @@ pub(crate) enum PeerEvent {
     Unreachable(NodeId),
     /// A connection has just closed, and its address refuses new ones: the peer's process has ended.
     Refused(NodeId),
+    /// A peer was refused, because its data directory has an older format than the cluster.
+    Outdated(NodeId),
     /// A member that joins asks who is there.
     Join(oneshot::Sender<JoinAnswer>),
 }

@@ -7,7 +7,7 @@ use super::{COLLECTIONS, VERBS, command};
 
 /// Commands with subcommands that are not collections, and so are not plural.
 const SUBSYSTEMS: &str =
-    "auth, consensus, gateway, generate, import, mesh, sql, xds, alerts webhook";
+    "auth, consensus, gateway, generate, import, mesh, sql, upgrade, xds, alerts webhook";
 
 /// The verbs and commands that need no `--json`.
 const NOT_REPORTS: &[&str] = &[
@@ -18,7 +18,7 @@ const NOT_REPORTS: &[&str] = &[
     "gateway apply, gateway rollback, tables split, tables merge, topics produce, import redis",
     "sql add-shard, sql set-url, sql remove-shard, sql accept-loss, sql restore-map, sql shard",
     "sql unshard, sites init, sites link, members promote, backups prune, alerts silence",
-    "mesh allow, mesh deny, mesh init, mesh rotate, mesh identity",
+    "mesh allow, mesh deny, mesh init, mesh rotate, mesh identity, undelete, upgrade finish",
     // They run a server or other programs.
     "up, server, etcd, worker, work, lock, elect, streaming, hadoop, pipeline, sql demo",
     "services check, leases keep-alive, mesh proxy",

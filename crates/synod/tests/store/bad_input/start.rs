@@ -99,7 +99,7 @@ fn data_of_a_newer_format_is_refused_and_not_touched() {
     node.kill();
     let identity = node.data().join("identity.toml");
     let ours = fs::read_to_string(&identity).unwrap();
-    let newer = ours.replace("format_version = 4", "format_version = 99");
+    let newer = ours.replace("format_version = 5", "format_version = 99");
     assert_ne!(ours, newer);
     fs::write(&identity, &newer).unwrap();
     let before = files(&node.data());

@@ -49,6 +49,26 @@ fn an_initial_member_that_first_starts_with_the_new_binary_can_go_back() {
 }
 
 #[test]
+fn an_initial_member_that_starts_before_the_released_ones_can_go_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut nodes = ["n1", "n2", "n3"].map(|name| Node::new(name, folder.path()));
+    let members = nodes.each_ref().map(|node| format!("{}={}", node.name, node.peer())).join(",");
+    nodes.iter_mut().for_each(|node| node.arguments = vec![format!("--initial-cluster={members}")]);
+    let [first, later @ ..] = &mut nodes;
+    first.start();
+    synod_testkit::wait_for("its first start", synod_testkit::TIMEOUT, || {
+        first.data().join("identity.toml").exists().then_some(())
+    });
+    for node in later {
+        node.wrapper = RELEASE.wrapper();
+        node.start();
+    }
+    first.wait_ready();
+    run(first, "tables create t --partitions 1");
+    check_rollback(first);
+}
+
+#[test]
 fn a_released_node_joins_only_until_the_upgrade_is_finished() {
     let folder = tempfile::tempdir().unwrap();
     let [mut n1, mut n2, mut n3, _] = nodes(folder.path());
