@@ -52,16 +52,24 @@ impl Router {
     ) -> Result<()> {
         let keeps = !self.keep_deleted.is_zero() && self.confirm_format(FormatVersion::V5).await?;
         let now_ms = if keeps { Some(self.now_ms().await?) } else { None };
-        let edited = self.edit_records(|records, _| {
-            check(&records.catalog)?;
-            let kept = match now_ms {
-                Some(now_ms) => records.delete(name, now_ms)?,
-                None => records.catalog.remove(name).map(|()| None)?,
-            };
-            Ok((kept, records.catalog.ledger.retired.clone()))
-        });
+        let edit = |now_ms: Option<u64>| {
+            self.edit_records(move |records, _| {
+                check(&records.catalog)?;
+                let kept = match now_ms {
+                    Some(now_ms) => records.delete(name, now_ms)?,
+                    None => records.catalog.remove(name).map(|()| None)?,
+                };
+                Ok((kept, records.catalog.ledger.retired.clone()))
+            })
+        };
+        let mut edited = edit(now_ms).await;
+        // A full disk takes no new record, and deleting is how an operator frees it.
+        if keeps && edited == Err(TableError::NoRoom) {
+            tracing::warn!("the deleted table {name} is not kept, because a disk is full");
+            edited = edit(None).await;
+        }
         // The reconciler retries for the partitions and members that are unreachable now.
-        match edited.await? {
+        match edited? {
             (Some(kept), _) => drop(timeout_at(started_at + TIMEOUT, self.mark(&kept)).await),
             (None, retired) => drop(self.retire(retired).await),
         }

@@ -109,7 +109,8 @@ pub fn scan(from: &Address, target: &mut Target) -> Outcome {
         }
         let mut cursor = Some(Bytes::from("0"));
         while let Some(at) = cursor {
-            let reply = connection.call(&[b"SCAN", &at[..], b"COUNT", SCAN_COUNT.as_bytes()])?;
+            let reply =
+                connection.call(&[b"SCAN".as_slice(), &at[..], b"COUNT", SCAN_COUNT.as_bytes()])?;
             let [Reply::Bulk(next), Reply::Array(names)] = items(&reply) else {
                 return Err(connection.unexpected("SCAN", &reply));
             };
@@ -130,7 +131,7 @@ fn keys(
 ) -> Outcome {
     let names = || names.iter().filter_map(bulk);
     // The times first and apart, so that they do not grow old behind large values.
-    names().for_each(|name| connection.send(&[b"PTTL", &name[..]]));
+    names().for_each(|name| connection.send(&[b"PTTL".as_slice(), &name[..]]));
     let mut keys = Vec::new();
     for name in names().cloned() {
         let expires_at = match connection.reply()? {
@@ -147,7 +148,7 @@ fn keys(
         };
         keys.push(Key { database, name, expires_at });
     }
-    keys.iter().for_each(|key| connection.send(&[b"DUMP", &key.name[..]]));
+    keys.iter().for_each(|key| connection.send(&[b"DUMP".as_slice(), &key.name[..]]));
     for key in keys {
         match connection.reply()? {
             Reply::Nil => {}

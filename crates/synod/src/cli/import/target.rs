@@ -191,7 +191,8 @@ impl Target {
             }
             let name = temporary_name(&key.name);
             self.call(&["UNLINK", &name])?;
-            let is_kept = !self.replace && self.call(&[b"EXISTS", &key.name[..]])? != Reply::Int(0);
+            let is_kept = !self.replace
+                && self.call(&[b"EXISTS".as_slice(), &key.name[..]])? != Reply::Int(0);
             unless(is_kept, Reason::Existed)?;
             self.temporary =
                 Some(TemporaryKey { name, length: 0, measure: large_values::measure(value) });
