@@ -7,8 +7,10 @@
 
 mod blob;
 mod compaction;
+mod cursor;
 mod error;
 mod flush;
+mod gaps;
 mod keys;
 mod memtable;
 mod migration;

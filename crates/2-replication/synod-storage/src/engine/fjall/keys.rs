@@ -47,7 +47,7 @@ impl<'a> StoredRange<'a> {
 }
 
 /// Selects the stored keys from this one on. fjall panics on a bound that is too long for a key.
-fn lower_bound(from: &[u8]) -> Bound<&[u8]> {
+pub(super) fn lower_bound(from: &[u8]) -> Bound<&[u8]> {
     match from.len() > MAX_STORED_KEY_BYTES {
         true => Bound::Excluded(&from[..MAX_STORED_KEY_BYTES]),
         false => Bound::Included(from),

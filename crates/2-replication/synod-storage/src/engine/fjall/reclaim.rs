@@ -1,7 +1,8 @@
 //! Returns the space of deleted keys to the file system.
 //!
 //! A delete only adds a tombstone, and only new writes cause the compaction that drops the old value. So a
-//! *reclaim pass* follows many deletes, and runs whenever the disk is full. It:
+//! *reclaim pass* follows many deletes, and runs whenever the disk is full or scans have wasted as much work on
+//! tombstones as it costs. It:
 //!
 //! 1. flushes the memtable;
 //! 2. if space is short, drops the tables whose keys are all deleted, which needs none;
@@ -54,7 +55,11 @@ impl ReclaimTimer {
             self.last_delete = Instant::now();
         }
         let waited = self.last_pass.elapsed();
-        if version.disk_bytes() < MIN_TREE_BYTES || waited < QUIET + 4 * self.last_pass_took {
+        if waited < QUIET + 4 * self.last_pass_took {
+            return false;
+        } else if tree.have_scans_paid_for_a_pass() && tree.can_reclaim_more() {
+            return true;
+        } else if version.disk_bytes() < MIN_TREE_BYTES {
             return false;
         }
         let entries: u64 = version.tables().map(|table| table.metadata.item_count).sum();
@@ -73,6 +78,12 @@ impl Tree {
         if self.can_reclaim_more() { self.reclaim_now(cancelled) } else { Ok(()) }
     }
 
+    pub fn have_scans_paid_for_a_pass(&self) -> bool {
+        let version = self.version();
+        let cost_bytes = version.table_bytes() + version.memtable_bytes() + MIB;
+        version.gaps.wasted_steps.load(Relaxed) > cost_bytes / BYTES_PER_STEP
+    }
+
     fn can_reclaim_more(&self) -> bool {
         let above = lock(&self.state).compactions.reclaim_above_bytes;
         self.deletes.load(Relaxed) > 0 || above.is_some_and(|bytes| self.room_bytes() >= bytes)
@@ -82,6 +93,11 @@ impl Tree {
         let _compacting = lock(&self.compacting);
         self.deletes.store(0, Relaxed);
         let result = self.run_pass(cancelled);
+        let gaps = self.version().gaps.clone();
+        gaps.wasted_steps.store(0, Relaxed);
+        if matches!(result, Ok(true)) {
+            gaps.clear();
+        }
         let above = match result {
             Ok(true) => None,
             Ok(false) => Some((self.room_bytes() / 8).saturating_mul(9).saturating_add(MIB)),
@@ -203,6 +219,9 @@ const QUIET: Duration = Duration::from_secs(2);
 
 /// After few deletes, passes rewrite no more than this on average.
 const BYTES_PER_SECOND: u64 = 32 * 1024;
+
+/// A pass rewrites at least this much in the time that a scan takes to step over a tombstone.
+const BYTES_PER_STEP: u64 = 4;
 
 const MIN_TREE_BYTES: u64 = 2 * MIB;
 

@@ -92,7 +92,7 @@ impl OpenTree {
         let active = FilteredMemtable::new(lsm.active_memtable(), options.memtable_bytes);
         let tree = Arc::new(Tree {
             current: Mutex::new((
-                Arc::new(Version::newest(&lsm, active, None, descriptors)),
+                Arc::new(Version::newest(&lsm, active, None, descriptors, Arc::default())),
                 seqno,
             )),
             deletes: AtomicU64::new(lsm.tombstone_count()),
@@ -167,6 +167,11 @@ impl Tree {
         let _writing = lock(&self.writing);
         let View { version, seqno, .. } = self.view();
         let (size_before, mut deletes) = (version.active.entries.size(), 0);
+        let puts = ops.clone().filter_map(|op| match op {
+            WriteOp::Put(space, key, _) => Some(stored_key(*space, key)),
+            WriteOp::Delete(..) => None,
+        });
+        version.gaps.on_puts(puts, seqno);
         for op in ops {
             let (key, value, kind) = match op {
                 WriteOp::Put(_, key, value) => (key, &value[..], ValueType::Value),
@@ -195,7 +200,8 @@ impl Tree {
             entries if Arc::ptr_eq(&entries, &old.active.entries) => old.active.clone(),
             entries => FilteredMemtable::new(entries, self.options.memtable_bytes),
         };
-        let new = Arc::new(Version::newest(&self.lsm, active, sealed, descriptors));
+        let new =
+            Arc::new(Version::newest(&self.lsm, active, sealed, descriptors, old.gaps.clone()));
         retired.push(old);
         let _writing = lock(&self.writing);
         let mut current = lock(&self.current);

@@ -11,6 +11,7 @@ use lsm_tree::{AbstractTree, BlobTree, DescriptorTable, InternalValue, SeqNo, Ta
 
 use super::blob::Blobs;
 use super::error::from_tree;
+use super::gaps::Gaps;
 use super::memtable::FilteredMemtable;
 use crate::engine::EngineError;
 
@@ -34,6 +35,8 @@ pub(super) struct Version {
     pub blob_bytes: u64,
     /// The part of `blob_bytes` to which no table points.
     pub stale_blob_bytes: u64,
+    /// Shared by all versions of the tree.
+    pub gaps: Arc<Gaps>,
     iterate: Iterate,
 }
 
@@ -43,6 +46,7 @@ impl Version {
         active: FilteredMemtable,
         sealed: Option<FilteredMemtable>,
         descriptors: Arc<DescriptorTable>,
+        gaps: Arc<Gaps>,
     ) -> Self {
         let (files, whole) = loop {
             let files = tree.current_version();
@@ -62,6 +66,7 @@ impl Version {
             blobs: Blobs { tree: tree.id(), files: blobs.collect(), descriptors },
             blob_bytes: files.blob_files.on_disk_size(),
             stale_blob_bytes: files.gc_stats().stale_bytes(),
+            gaps,
             iterate: Box::new(move |bounds, seqno| {
                 let range = lsm_tree::Tree::create_internal_range::<&[u8], _>;
                 Box::new(range(whole.clone(), &bounds, seqno, None))

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use lsm_tree::{InternalValue, SeqNo};
 
+use super::cursor::Cursor;
 use super::error::from_tree;
 use super::keys::{StoredRange, prefix, stored_key};
-use super::version::{Entries, Version};
+use super::version::Version;
 use crate::engine::{EngineError, EngineRead, Space, Visit, VisitKey};
 
 pub(super) struct View {
@@ -26,7 +27,7 @@ struct StoppedScan {
     to: Option<Vec<u8>>,
     /// The entry at which the visitor stopped.
     last: InternalValue,
-    rest: Entries,
+    rest: Cursor,
 }
 
 impl View {
@@ -44,17 +45,21 @@ impl View {
         let Some(range) = StoredRange::new(space, from, to) else { return Ok(()) };
         let continues =
             |scan: &StoppedScan| scan.to == range.to && *scan.last.key.user_key == *range.from;
-        let (first, mut rest) = match self.stopped.take().filter(continues) {
-            Some(scan) => (Some(Ok(scan.last)), scan.rest),
-            None => (None, self.version.entries(range.bounds(), self.seqno)),
+        let (mut next, mut rest) = match self.stopped.take().filter(continues) {
+            Some(scan) => (Some(scan.last), scan.rest),
+            None => {
+                let cursor = Cursor::new(&self.version, range.bounds(), self.seqno);
+                let mut cursor = cursor.map_err(from_tree)?;
+                (cursor.next_live().map_err(from_tree)?, cursor)
+            }
         };
         let skip = usize::from(prefix(space).is_some());
-        for entry in first.into_iter().chain(&mut rest) {
-            let last = entry.map_err(from_tree)?;
+        while let Some(last) = next {
             if visit(&last.key.user_key[skip..], &last)?.is_break() {
                 self.stopped.set(Some(StoppedScan { to: range.to, last, rest }));
                 break;
             }
+            next = rest.next_live().map_err(from_tree)?;
         }
         Ok(())
     }
