@@ -27,6 +27,14 @@ pub enum BackupError {
     Damaged { offset: u64, what: String },
     #[error("there is no backup")]
     NoBackup,
+    /// Has the path of the newest backup of each cluster or timeline, oldest first.
+    #[error(
+        "it has backups of {} clusters, or of one that was created again, restored or copied; \
+         which one do you mean? Give its file. `synod backups list` shows their contents, and the \
+         newest of each are: {}",
+        .0.len(), .0.join(" ")
+    )]
+    Ambiguous(Vec<String>),
     #[error("the backup is encrypted; give its key with --key-file")]
     NeedsKey,
     #[error("wrong key: the backup was encrypted with another one")]

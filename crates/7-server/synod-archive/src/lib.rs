@@ -4,7 +4,8 @@
 //! bucket, `download` fetches one from a node, and `rows` reads a table from one. `synod-server/src/backup`
 //! produces the stream and restores data directories. Reading and writing block.
 //!
-//! An `envelope` around the file adds `encryption`, or makes it `incremental`.
+//! An `envelope` around the file adds `encryption`, or makes it `incremental`. The `history` of a
+//! location's `owner` tells `retention` which backups it may delete.
 
 mod directory;
 mod download;
@@ -12,10 +13,13 @@ mod encryption;
 mod envelope;
 mod error;
 mod format;
+mod history;
 mod incremental;
 mod location;
 mod name;
 mod order;
+mod owner;
+mod retention;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -26,6 +30,8 @@ pub use error::BackupError;
 pub use format::{BlockEncoder, Manifest, Part, Reader, Record};
 pub use incremental::{Collected, Source, VIEWS_PATH, ViewRead, ViewRequest};
 pub use location::{Listed, Location, Trigger};
+pub use owner::ForeignBackups;
+pub use retention::Pruned;
 pub use rows::TableRows;
 
 /// The key that holds the time of the last complete backup, in seconds since 1970.
@@ -33,3 +39,6 @@ pub const LAST_BACKUP_KEY: &str = "synod/backup/last";
 
 /// Exists while the newest backup is partial. Its value is that backup's time, as for [`LAST_BACKUP_KEY`].
 pub const PARTIAL_BACKUP_KEY: &str = "synod/backup/partial";
+
+/// The time of the last scheduled backup, as for [`LAST_BACKUP_KEY`].
+pub const SCHEDULED_BACKUP_KEY: &str = "synod/backup/scheduled";

@@ -14,8 +14,9 @@ use crate::envelope::{Envelope, Input};
 use crate::error::BackupError;
 use crate::format::{Manifest, Reader};
 use crate::incremental::{PieceReader, Pieces};
-use crate::name::{self, SUFFIX};
+use crate::name::{self, SUFFIX, Series};
 use crate::order::{self, BackupFile};
+use crate::owner::HistoryStore;
 
 /// Where backups are stored.
 pub struct Location {
@@ -23,6 +24,7 @@ pub struct Location {
     prefix: String,
     pub(crate) folder: Arc<dyn Folder>,
     pub(crate) key: Option<BackupKey>,
+    pub(crate) owner: Option<Box<dyn HistoryStore>>,
 }
 
 /// Who takes a backup. Retention deletes only scheduled ones.
@@ -45,7 +47,7 @@ impl Location {
     /// Opens a directory, which need not exist yet, or `s3://BUCKET/PREFIX`.
     pub fn open(location: &str) -> Result<Self, BackupError> {
         let prefix = location.trim_end_matches('/').to_owned();
-        Ok(Location { prefix, folder: open_folder(location)?, key: None })
+        Ok(Location { prefix, folder: open_folder(location)?, key: None, owner: None })
     }
 
     /// Encrypts the backups that it saves with this key, and decrypts those that it reads.
@@ -56,7 +58,7 @@ impl Location {
     }
 
     /// Opens a backup file, or the newest backup in a location; a partial one only if there is no other.
-    /// Returns its path and size too.
+    /// Returns its path and size too. A location with the backups of several clusters or timelines is an error.
     pub fn open_backup(backup: &str) -> Result<(Reader, String, u64), BackupError> {
         Location::open_backup_with(backup, None)
     }
@@ -75,10 +77,8 @@ impl Location {
             None if is_file => (Location::open(".")?, backup.to_owned()),
             _ => {
                 let location = Location::open(backup)?;
-                let files = location.files()?.into_iter();
-                let newest =
-                    files.max_by_key(|file| (!name::is_partial(&file.name), file.sequence));
-                (location, newest.ok_or(BackupError::NoBackup)?.name)
+let name = location.newest()?;
+(location, name)
             }
         };
         let location = location.with_key(key);
@@ -94,6 +94,22 @@ impl Location {
         Ok((reader, location.path_of(&name), bytes))
     }
 
+    fn newest(&self) -> Result<String, BackupError> {
+        let series_of = |name: &str| {
+            let cluster = || self.manifest_of(name).map_or(0, |manifest| manifest.cluster);
+            name::series(name).or_else(|| Some(Series { cluster: cluster(), timeline: 0 }))
+        };
+        let files = self.files()?;
+        let newest = order::by_series(&files, series_of).into_iter().filter_map(|(_, own)| {
+            own.into_iter().max_by_key(|file| (!name::is_partial(&file.name), file.sequence))
+        });
+        match &Vec::from_iter(newest)[..] {
+            [] => Err(BackupError::NoBackup),
+            [only] => Ok(only.name.clone()),
+            all => Err(BackupError::Ambiguous(all.iter().map(|file| self.path_of(&file.name)).collect())),
+        }
+    }
+
     /// Stores the backup that `input` delivers, verifying it on the way. `progress` gets the bytes done and
     /// expected, both before compression.
     pub fn save(
@@ -103,18 +119,13 @@ impl Location {
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<Listed, BackupError> {
         let mut reader = Reader::new(Box::new(input))?;
-        let (name, expected) =
-            (self.new_name(&reader.manifest, trigger), reader.manifest.expected_bytes);
-        let bytes = self.write_file(&name, Envelope::new(self.key.as_ref()), &mut |out| {
-            reader.copy_to(out, &mut |done| progress(done, expected.max(done)))
+        let manifest = reader.manifest.clone();
+        let (path, bytes) = self.add(&manifest, trigger, |name| {
+            self.write_file(name, Envelope::new(self.key.as_ref()), &mut |out| {
+                reader.copy_to(out, &mut |done| progress(done, manifest.expected_bytes.max(done)))
+            })
         })?;
-        Ok(Listed { path: self.path_of(&name), bytes, manifest: Ok(reader.manifest) })
-    }
-
-    pub(crate) fn new_name(&self, manifest: &Manifest, trigger: Trigger) -> String {
-        // A directory may not exist yet, and a bucket's credentials may only allow writes.
-        let sequence = order::next_sequence(&self.files().unwrap_or_default(), manifest.revision);
-        name::of(manifest, sequence, trigger)
+        Ok(Listed { path, bytes, manifest: Ok(manifest) })
     }
 
     /// Returns its size.
@@ -145,38 +156,10 @@ impl Location {
         Ok(listed.collect())
     }
 
-    /// Like [`Location::prune`], for the manual and scheduled backups of each cluster together.
+    /// The paths of all backups, oldest first.
     #[doc(hidden)]
-    pub fn prune_all(&self, keep: usize) -> Result<Vec<String>, BackupError> {
-        let (mut by_cluster, mut paths) = (BTreeMap::<u64, Vec<_>>::new(), Vec::new());
-        for file in self.files()? {
-            if let Some(cluster) = name::cluster(&file.name) {
-                by_cluster.entry(cluster).or_default().push(file);
-            }
-        }
-        for name in by_cluster.values().flat_map(|own| order::expired(own, keep)) {
-            self.folder.delete(name)?;
-            paths.push(self.path_of(name));
-        }
-        Ok(paths)
-    }
-
-    /// Deletes a cluster's scheduled backups except the newest `keep` and the newest `keep` complete ones,
-    /// and the unfinished files that killed nodes left before the newest. Returns their paths.
-    pub fn prune(&self, cluster: u64, keep: usize) -> Result<Vec<String>, BackupError> {
-        let (listing, mut own) = (self.folder.list()?, self.files()?);
-        own.retain(|file| name::is_scheduled_by(&file.name, cluster));
-        let is_abandoned = |stem: &str| {
-            name::is_scheduled_by(stem, cluster)
-                && own.last().is_some_and(|newest| name::sequence(stem) <= Some(newest.sequence))
-        };
-        let names = listing.iter().map(|(name, _)| name.as_str());
-        let unfinished = names.filter(|name| name.strip_suffix(".part").is_some_and(is_abandoned));
-        let delete = |name: &str| {
-            self.folder.delete(name)?;
-            Ok(self.path_of(name))
-        };
-        order::expired(&own, keep).into_iter().chain(unfinished).map(delete).collect()
+    pub fn paths(&self) -> Result<Vec<String>, BackupError> {
+        Ok(self.files()?.iter().map(|file| self.path_of(&file.name)).collect())
     }
 
     fn manifest_of(&self, name: &str) -> Result<Manifest, BackupError> {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::format::Manifest;
-use crate::name;
+use crate::name::{self, Series};
 
 /// Sorts oldest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -50,15 +50,37 @@ pub(crate) fn next_sequence(files: &[BackupFile], revision: u64) -> u64 {
     files.last().map_or(0, |newest| newest.sequence.saturating_add(1)).max(revision)
 }
 
-/// The sorted files that have `keep` newer ones. Partial backups do not count against a complete one.
-pub(crate) fn expired(files: &[BackupFile], keep: usize) -> Vec<&str> {
-    let (mut expired, mut newer_complete) = (Vec::new(), 0);
-    for (newer, file) in files.iter().rev().enumerate() {
+/// Groups the sorted files that have a series. The group with the newest file is last.
+pub(crate) fn by_series(
+    files: &[BackupFile],
+    series_of: impl Fn(&str) -> Option<Series>,
+) -> Vec<(Series, Vec<&BackupFile>)> {
+    let mut groups = BTreeMap::<Series, Vec<_>>::new();
+    for file in files {
+        if let Some(series) = series_of(&file.name) {
+            groups.entry(series).or_default().push(file);
+        }
+    }
+    let mut groups = Vec::from_iter(groups);
+    groups.sort_unstable_by_key(|(_, files)| files.last().copied());
+    groups
+}
+
+/// The sorted files that have `keep` newer, intact ones. Partial backups do not count against a complete one.
+pub(crate) fn expired<'a>(
+    files: &[&'a BackupFile],
+    keep: usize,
+    mut is_intact: impl FnMut(&str) -> bool,
+) -> Vec<&'a str> {
+    let (mut expired, mut newer, mut newer_complete) = (Vec::new(), 0, 0);
+    for file in files.iter().rev() {
         let is_partial = name::is_partial(&file.name);
         if newer_complete >= keep || (is_partial && newer >= keep) {
             expired.push(file.name.as_str());
+        } else if is_intact(&file.name) {
+            newer += 1;
+            newer_complete += usize::from(!is_partial);
         }
-        newer_complete += usize::from(!is_partial);
     }
     expired.reverse();
     expired

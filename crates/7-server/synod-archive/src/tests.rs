@@ -1,5 +1,7 @@
 //! The file format and the retention of backups.
 
+mod owners;
+
 use std::io::Cursor;
 
 use bytes::Bytes;
@@ -66,7 +68,7 @@ fn an_interrupted_backup_leaves_no_file_and_retention_deletes_only_its_own() {
     assert_eq!(location.prune(1, 2).unwrap().len(), 2);
     let times = location.list().unwrap().into_iter().map(|one| one.manifest.unwrap().time_ms);
     assert_eq!(Vec::from_iter(times), [1, 2, 4, 5]);
-    assert_eq!(Location::open_backup(path).unwrap().0.manifest.time_ms, 5);
+    assert!(matches!(Location::open_backup(path), Err(BackupError::Ambiguous(_))));
 }
 
 /// A location whose backups are identified by their times.
@@ -101,8 +103,17 @@ impl Scheduled {
         location.list().unwrap().into_iter().map(|one| one.manifest.unwrap().time_ms).collect()
     }
 
+    /// What a restore takes, or offers.
+    fn choices(&self) -> Vec<u64> {
+        let time = |path: &str| Location::open_backup(path).map(|opened| opened.0.manifest.time_ms);
+        match time(self.path()) {
+            Err(BackupError::Ambiguous(paths)) => paths.iter().map(|path| time(path).unwrap()).collect(),
+            only => vec![only.unwrap()],
+        }
+    }
+
     fn newest(&self) -> u64 {
-        Location::open_backup(self.path()).unwrap().0.manifest.time_ms
+        *self.choices().last().unwrap()
     }
 }
 
@@ -142,4 +153,20 @@ fn partial_backups_displace_only_each_other() {
     assert_eq!((backups.keep_two(1), backups.newest()), (vec![1, 2, 4, 5], 2));
     backups.save(1, 6, 6);
     assert_eq!((backups.keep_two(1), backups.newest()), (vec![2, 5, 6], 6));
+}
+
+#[test]
+fn a_damaged_backup_displaces_no_intact_one_and_expires_in_its_turn() {
+    let intact = parts(1, 2).concat();
+    let mut flipped = intact.clone();
+    flipped[intact.len() - 20] ^= 1;
+    for damaged in [&flipped[..], &intact[..intact.len() - 1], &parts(1, 1).concat()] {
+        let backups = Scheduled::new();
+        let paths = [1, 2, 3].map(|time_ms| backups.save(1, time_ms, time_ms));
+        std::fs::write(&paths[1], damaged).unwrap();
+        let pruned = Location::open(backups.path()).unwrap().prune_all(2).unwrap();
+        assert!(pruned.deleted.is_empty() && pruned.damaged[0].0 == paths[1]);
+        backups.save(1, 4, 4);
+        assert_eq!(backups.keep_two(1), [3, 4]);
+    }
 }

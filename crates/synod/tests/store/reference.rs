@@ -80,7 +80,8 @@ const INTRODUCTION: &str = "# Metrics
 A node serves these at `/metrics`; see [monitoring](../operations/monitoring.md).
 Some appear only once their feature is in use.
 In addition, the gauge `synod_member_lost_data` appears, as 1, for each member
-that runs under its old ID after losing its data directory.
+that runs under its old ID after losing its data directory. The gauges `synod_backup_foreign` and
+`synod_backup_damaged` name such backups in the location of `--backup-to`.
 
 | Name | Type | Meaning |
 |---|---|---|

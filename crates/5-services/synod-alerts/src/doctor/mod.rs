@@ -3,6 +3,7 @@
 //! `nodes.rs` checks the nodes' metrics, which are available without a leader or a password. `workloads.rs`
 //! checks services, task queues and alerts.
 
+mod backup_files;
 mod clocks;
 mod nodes;
 mod workloads;

@@ -41,6 +41,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
              give-up`, and take another backup.",
         ));
     }
+    found.extend(super::backup_files::findings(nodes));
     found.extend(even_voters(voters(nodes).count()));
     found.extend(leader.or(answers().next()).and_then(|[_, scrape]| history(scrape)));
     found

@@ -15,6 +15,7 @@ mod save;
 mod tests;
 mod writer;
 
+pub(crate) use entry::Entry;
 pub(crate) use pieces::{PieceSizes, Pieces};
 pub(crate) use reader::PieceReader;
 pub use request::{Source, VIEWS_PATH, ViewRead, ViewRequest};

@@ -59,9 +59,8 @@ impl Location {
         // If this fails, the views expire.
         drop(io::copy(&mut source(ViewRequest::Release(run.views.clone())), &mut io::sink()));
         copied.inspect_err(|_| run.writer.discard())?;
-        let name = self.new_name(&manifest, trigger);
-        let bytes = self.complete(&name, &manifest, run, &existing)?;
-        Ok(Listed { path: self.path_of(&name), bytes, manifest: Ok(manifest) })
+        let (path, bytes) = self.add(&manifest, trigger, |name| self.complete(name, &manifest, run, &existing))?;
+        Ok(Listed { path, bytes, manifest: Ok(manifest) })
     }
 
     /// From the cluster's newest incremental backups with this key, back to one that has all partitions.

@@ -288,3 +288,21 @@ fn a_reader_that_wants_nothing_still_gets_all_metadata() {
     }
     assert_eq!(spaces, [4; 200]);
 }
+
+#[test]
+fn the_last_backup_before_a_damaged_piece_outlives_all_that_share_the_piece() {
+    let mut f = Fixture::new(Some(BackupKey([1; 32])));
+    let (first, old, shared) = (f.save(), f.state.clone(), f.pieces());
+    f.state.files.insert(5, noise(100));
+    f.save();
+    f.save();
+    let piece = f.pieces().into_iter().find(|piece| !shared.contains(piece)).unwrap();
+    let mut bytes = fs::read(&piece).unwrap();
+    bytes[60] ^= 1;
+    fs::write(&piece, bytes).unwrap();
+    assert_eq!(f.location().prune_all(1).unwrap().damaged.len(), 2);
+    assert!(f.read(&first.path).unwrap() == old);
+    fs::remove_file(&piece).unwrap();
+    f.save();
+    assert_eq!(f.location().prune_all(1).unwrap().deleted.len(), 3);
+}

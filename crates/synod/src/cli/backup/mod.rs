@@ -95,6 +95,8 @@ enum Command {
         /// First delete all but the newest N backups of each cluster, manual or scheduled
         #[arg(long, value_name = "N")]
         keep: Option<NonZeroUsize>,
+        #[command(flatten)]
+        key_file: KeyFile,
     },
     Restore(Box<restore::Restore>),
 }
@@ -124,7 +126,7 @@ impl Backup {
                 })
             }
             Command::List { location, json, key_file } => list(&location, key_file.read()?, json),
-            Command::Prune { location, keep } => prune(&location, keep),
+            Command::Prune { location, keep, key_file } => prune(&location, keep, key_file.read()?),
             Command::Verify { backup, json, key_file } => {
                 let (path, manifest) = verify(&backup, key_file.read()?)?;
                 warn_if_stale(&manifest);
@@ -160,7 +162,7 @@ async fn create(
                 bar.show(done, all);
             };
             let saved = Location::open(&target).and_then(|target| {
-                let target = target.with_key(key);
+                let target = target.with_key(key).with_owner(remote.clone());
                 if incremental {
                     let source = |request| Download::of_views(&remote, &request);
                     return target.save_incremental(&source, stale, Trigger::Manual, &mut progress);
@@ -204,10 +206,14 @@ async fn create(
     if manifest.is_partial() { Err(Failure::Code(1)) } else { Ok(()) }
 }
 
-fn prune(location: &str, keep: Option<NonZeroUsize>) -> Outcome {
+fn prune(location: &str, keep: Option<NonZeroUsize>, key: Option<BackupKey>) -> Outcome {
     let (failed, mut out) = (|error| failure(location, error), std::io::stdout().lock());
-    let opened = Location::open(location).map_err(failed)?;
-    for path in opened.prune_all(keep.map_or(usize::MAX, NonZeroUsize::get)).map_err(failed)? {
+    let opened = Location::open(location).map_err(failed)?.with_key(key);
+    let pruned = opened.prune_all(keep.map_or(usize::MAX, NonZeroUsize::get)).map_err(failed)?;
+    for (path, error) in pruned.damaged {
+        eprintln!("synod: warning: {} does not count for --keep: {error}", plain(&path));
+    }
+    for path in pruned.deleted {
         writeln!(out, "deleted {}", plain(&path))?;
     }
     match opened.delete_unused_pieces().map_err(failed)? {
@@ -248,7 +254,16 @@ fn list(location: &str, key: Option<BackupKey>, json: bool) -> Outcome {
 
 /// Reads a backup to its end. Returns its path and manifest.
 fn verify(backup: &str, key: Option<BackupKey>) -> Result<(String, Manifest), Failure> {
-    let (mut reader, path, bytes) = open(backup, key)?;
+    let (mut reader, path, bytes) = match Location::open_backup_with(backup, key.clone()) {
+        // Verifying changes nothing, so it need not ask.
+        Err(BackupError::Ambiguous(mut paths)) => {
+            let newest = paths.pop().unwrap_or_default();
+            let others = plain(&paths.join(" "));
+            eprintln!("synod: warning: the backups of other clusters are not verified: {others}");
+            open(&newest, key)?
+        }
+        opened => opened.map_err(|error| failure(backup, error))?,
+    };
     let mut bar = Bar::new("verifying");
     while reader.next_record().map_err(|error| failure(&path, error))?.is_some() {
         bar.show(reader.offset(), bytes);

@@ -1,6 +1,7 @@
 //! Backups of the whole cluster: the gRPC method that streams one, the schedule, and their metrics.
 
 mod console;
+mod location_report;
 mod schedule;
 mod status;
 
@@ -28,6 +29,7 @@ use super::ServerContext;
 use super::tables::permissions;
 use crate::backup::Backups;
 use crate::settings::{BACKUP_INCREMENTAL, BACKUP_KEY_FILE};
+use location_report::LocationReport;
 use schedule::Scheduler;
 use status::BackupStatus;
 
@@ -46,6 +48,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             schedule,
             is_incremental,
             key_file,
+            report: context.metrics.with(LocationReport::new),
             kv,
             backups: backups.clone(),
             status: status.clone(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_archive::{
     BackupError, BackupKey, BackupRequest, Collected, Download, LAST_BACKUP_KEY, Listed, Location,
-    PARTIAL_BACKUP_KEY, Trigger,
+    PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger,
 };
 use synod_client::single_node::while_locked;
 use synod_client::{ClientError, Embedded, Kv, OwnershipError};
@@ -17,6 +17,7 @@ use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 
+use super::location_report::LocationReport;
 use super::status::{BackupStatus, time_in};
 use crate::backup::Backups;
 use crate::extra_options::BackupSchedule;
@@ -25,6 +26,7 @@ pub(super) struct Scheduler {
     pub schedule: BackupSchedule,
     pub is_incremental: bool,
     pub key_file: Option<PathBuf>,
+    pub report: LocationReport,
     pub kv: Embedded,
     pub backups: Backups,
     pub status: BackupStatus,
@@ -60,12 +62,21 @@ impl Scheduler {
                 Ok(wait) => wait.min(longest_wait),
                 Err(_) => LOCK_RETRY_INTERVAL,
             };
-            sleep(wait).await;
+            // Credentials may only allow writes, and a backup reports an unusable location.
+            if let (Err(error), ()) = tokio::join!(self.update_report(), sleep(wait)) {
+                tracing::debug!("cannot list the backups: {error}");
+            }
         }
     }
 
+    async fn update_report(&self) -> Result<(), ScheduleError> {
+        let (location, kv, report) = (self.schedule.location.clone(), self.kv.clone(), self.report.clone());
+        let update = move || report.update(&Location::open(&location)?.with_owner(kv));
+        Ok(spawn_blocking(update).await??)
+    }
+
     async fn time_until_due(&self) -> Result<Duration, ClientError> {
-        let last = Duration::from_secs(time_in(self.kv.get(SCHEDULED_KEY).await?.1.as_ref()));
+        let last = Duration::from_secs(time_in(self.kv.get(SCHEDULED_BACKUP_KEY).await?.1.as_ref()));
         let now = self.kv.cluster_clock().wait().await?;
         // A time far in the future comes from a wrong clock, and must not stop all backups.
         let wait = last.saturating_add(self.schedule.interval).saturating_sub(now);
@@ -90,12 +101,12 @@ impl Scheduler {
     async fn take_backup(&self) -> Result<(), ScheduleError> {
         let BackupSchedule { location, keep, .. } = self.schedule.clone();
         let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
-        let key_file = self.key_file.clone();
+        let (key_file, kv, report) = (self.key_file.clone(), self.kv.clone(), self.report.clone());
         let saved = spawn_blocking(move || {
             // It is read each time, so that the key can change without a restart.
             let key = key_file.map(|path| BackupKey::read(&path)).transpose();
             let key = key.map_err(|why| io::Error::other(format!("--backup-key-file: {why}")))?;
-            let location = Location::open(&location)?.with_key(key);
+            let location = Location::open(&location)?.with_key(key).with_owner(kv);
             let Listed { path, manifest, .. } = if is_incremental {
                 let source = |request| Download::new(backups.answer(request));
                 location.save_incremental(&source, false, Trigger::Schedule, &mut |_, _| {})?
@@ -105,19 +116,11 @@ impl Scheduler {
             };
             let manifest = manifest?;
             tracing::info!("saved the backup {path}");
-            // If the listing failed while it was named, it may sort as old, and must not be deleted at once.
-            let pruned = location.list().and_then(|all| {
-                let is_own = |one: &&Listed| {
-                    one.manifest.as_ref().is_ok_and(|own| own.cluster == manifest.cluster)
-                };
-                match all.iter().rfind(is_own).is_some_and(|newest| newest.path == path) {
-                    true => location.prune(manifest.cluster, keep.get()),
-                    false => Ok(Vec::new()),
-                }
-            });
-            match pruned {
-                Ok(paths) => {
-                    paths.iter().for_each(|old| tracing::info!("deleted the backup {old}"))
+            match location.prune_own(&path, keep.get()) {
+                Ok(Pruned { deleted, damaged }) => {
+                    deleted.iter().for_each(|old| tracing::info!("deleted the backup {old}"));
+                    damaged.iter().for_each(|(path, error)| tracing::warn!("{path}: {error}"));
+                    report.set_damaged(damaged.into_iter().map(|(path, _)| path).collect());
                 }
                 Err(error) => tracing::warn!("cannot delete old backups: {error}"),
             }
@@ -126,7 +129,7 @@ impl Scheduler {
         });
         let manifest = saved.await??;
         let time = (manifest.time_ms / 1000).to_string();
-        let mut change = Change::new().put(SCHEDULED_KEY, time.clone());
+        let mut change = Change::new().put(SCHEDULED_BACKUP_KEY, time.clone());
         if manifest.is_partial() {
             tracing::warn!("the backup is partial: {}", manifest.gaps().join("; "));
             change = change.put(PARTIAL_BACKUP_KEY, time);
@@ -149,8 +152,6 @@ fn delete_unused_pieces(location: &Location) {
     }
 }
 
-/// The time of the last scheduled backup, in seconds since 1970.
-const SCHEDULED_KEY: &str = "synod/backup/scheduled";
 const LOCK_NAME: &[u8] = b"synod/backup/lock";
 const LOCK_TTL_SECONDS: i64 = 15;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,0 +1,106 @@
+//! Several clusters with one ID and one location.
+
+use std::sync::{Arc, Mutex};
+
+use synod_base::Revision;
+use synod_client::Consistency;
+
+use super::*;
+use crate::history::History;
+use crate::owner::{HistoryStore, Stored};
+
+#[derive(Clone, Default)]
+struct Cluster {
+    stored: Arc<Mutex<Stored>>,
+    is_full: bool,
+}
+
+impl HistoryStore for Cluster {
+    fn read(&self, _: Consistency) -> Result<Stored, BackupError> {
+        Ok(Stored { cluster: 1, ..self.stored.lock().unwrap().clone() })
+    }
+
+    fn write(&self, _: Revision, history: &History) -> Result<(), BackupError> {
+        if self.is_full {
+            return Err(BackupError::Unavailable("no space".into()));
+        }
+        self.stored.lock().unwrap().history = Some(history.clone());
+        Ok(())
+    }
+}
+
+impl Cluster {
+    fn copy_of_disks(&self) -> Self {
+        let stored = self.stored.lock().unwrap().clone();
+        Cluster { stored: Arc::new(stored.into()), is_full: false }
+    }
+
+    fn at(&self, backups: &Scheduled) -> Location {
+        let mut location = Location::open(backups.path()).unwrap();
+        location.owner = Some(Box::new(self.clone()));
+        location
+    }
+
+    /// Takes scheduled backups at these seconds and keeps two. Returns the seconds of all in the location.
+    fn run(&self, backups: &Scheduled, seconds: impl IntoIterator<Item = u64>) -> Vec<u64> {
+        let location = self.at(backups);
+        for second in seconds {
+            let file = Cursor::new(parts(1, 1000 * second).concat());
+            let saved = location.save(file, Trigger::Schedule, &mut |_, _| {}).unwrap();
+            location.prune_own(&saved.path, 2).unwrap();
+            self.record_time(second);
+        }
+        let all = location.list().unwrap().into_iter();
+        all.map(|one| one.manifest.unwrap().time_ms / 1000).collect()
+    }
+
+    fn run_released(&self, backups: &Scheduled, second: u64) {
+        backups.save(1, 1, 1000 * second + 7);
+        self.record_time(second);
+    }
+
+    fn record_time(&self, second: u64) {
+        self.stored.lock().unwrap().times_seconds = vec![second];
+    }
+}
+
+#[test]
+fn a_cluster_that_is_created_again_keeps_and_reports_the_backups_of_the_lost_ones() {
+    let (backups, new) = (Scheduled::new(), Cluster::default());
+    Cluster::default().run_released(&backups, 1);
+    Cluster::default().run(&backups, 2..=4);
+    assert_eq!(new.run(&backups, 5..=8), [1, 3, 4, 7, 8]);
+    assert!(new.at(&backups).prune_all(2).unwrap().deleted.is_empty());
+    assert_eq!(backups.choices(), [1007, 4000, 8000]);
+    let foreign = new.at(&backups).foreign().unwrap();
+    assert_eq!(Vec::from_iter(foreign.iter().map(|series| series.count)), [1, 2]);
+}
+
+#[test]
+fn a_copy_of_a_cluster_leaves_the_timeline_of_its_original_also_after_many_failures() {
+    let (backups, original) = (Scheduled::new(), Cluster::default());
+    original.run(&backups, 1..=2);
+    let copy = original.copy_of_disks();
+    original.run(&backups, [3]);
+    let elsewhere = Scheduled::new();
+    for second in 4..80 {
+        let cut = Cursor::new(parts(1, 1000 * second).remove(0));
+        copy.at(&elsewhere).save(cut, Trigger::Schedule, &mut |_, _| {}).unwrap_err();
+    }
+    assert_eq!(copy.run(&backups, 80..=82), [2, 3, 81, 82]);
+    assert_eq!(original.run(&backups, 83..=84), [81, 82, 83, 84]);
+}
+
+#[test]
+fn a_series_continues_through_an_upgrade_a_rollback_a_full_store_and_other_locations() {
+    let (backups, cluster) = (Scheduled::new(), Cluster::default());
+    (1..=2).for_each(|second| cluster.run_released(&backups, second));
+    cluster.run(&Scheduled::new(), [3]);
+    assert_eq!(cluster.run(&backups, [4]), [2, 4]);
+    (5..=6).for_each(|second| cluster.run_released(&backups, second));
+    assert_eq!(cluster.run(&backups, [7]), [6, 7]);
+    assert_eq!(Cluster { is_full: true, ..cluster.clone() }.run(&backups, [8]), [7, 8]);
+    cluster.run(&Scheduled::new(), 9..80);
+    assert_eq!(cluster.run(&backups, [80]), [8, 80]);
+    assert_eq!((backups.choices(), cluster.at(&backups).foreign().unwrap()), (vec![80_000], vec![]));
+}
