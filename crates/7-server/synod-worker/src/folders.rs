@@ -49,13 +49,23 @@ pub(super) async fn strip_all(jobs: PathBuf) -> BTreeSet<JobId> {
     let strip_all = move || {
         let mut left = BTreeSet::new();
         for entry in std::fs::read_dir(&jobs).into_iter().flatten().flatten() {
+            let id = entry.file_name().to_str().and_then(submitted_id);
+            if id.is_none() || !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                continue;
+            }
             strip(&entry.path());
-            let id = entry.file_name().to_str().and_then(|name| name.parse().ok());
             left.extend(id.filter(|_| entry.path().exists()));
         }
         left
     };
     tokio::task::spawn_blocking(strip_all).await.unwrap_or_default()
+}
+
+/// Only the form that a submission generates, because `jobs` may also have the operator's own directories.
+fn submitted_id(name: &str) -> Option<JobId> {
+    let (time, random) = name.split_once('-')?;
+    let is_hex = |word: &str, length| word.len() == length && u64::from_str_radix(word, 16).is_ok();
+    name.parse().ok().filter(|_| is_hex(time, 12) && is_hex(random, 8))
 }
 
 /// What cannot be removed now is removed at the next start.
@@ -74,4 +84,19 @@ fn strip(folder: &Path) {
     }
     // Succeeds only if the folder is empty, that is, has no logs.
     let _ = std::fs::remove_dir(folder);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_start_empties_only_the_folders_of_jobs() {
+        let jobs = tempfile::tempdir().unwrap();
+        let names = [crate::submit::new_job_id(1 << 40).to_string(), "word-count".into()];
+        let paths = names.map(|name| jobs.path().join(name).join("input"));
+        paths.iter().for_each(|path| std::fs::create_dir_all(path).unwrap());
+        assert!(strip_all(jobs.path().into()).await.is_empty());
+        assert_eq!(paths.map(|path| path.exists()), [false, true]);
+    }
 }

@@ -284,7 +284,7 @@ fn for_cluster(spec: &JobSpec, jobs: &Jobs) -> Result<JobSpec, JobError> {
 }
 
 /// Jobs sort by the time of their submission.
-fn new_job_id(now_ms: u64) -> JobId {
+pub(crate) fn new_job_id(now_ms: u64) -> JobId {
     let name = format!("{now_ms:012x}-{:08x}", fastrand::u32(..));
     name.parse().expect("it holds hexadecimal digits and a dash")
 }

@@ -82,9 +82,10 @@ pub async fn set_next_id(primary: &mut Link, table: &Move, next_id: u64) -> Resu
 }
 
 pub async fn drop_areas(link: &mut Link, record: &Reshard) -> Result<(), SqlError> {
-    if !record.phase.is_decided() {
-        // A server that has lost its last commits may have the only table hidden again.
-        restore(link, record).await?;
+    // A server that has lost its last commits may have the only table in an area again.
+    match record.phase.is_decided() {
+        true => install(link, record).await?,
+        false => restore(link, record).await?,
     }
     link.drop_area(Area::New).await?;
     if record.difference.is_some() && record.old_holders().contains(&link.shard) {
