@@ -56,7 +56,8 @@ impl History {
         for (stamp, _) in &own[..released.map_or(0, |last| last + 1)] {
             self.known_until = self.known_until.max(*stamp);
         }
-        let is_known = |entry: &(Stamp, u32)| entry.0 <= self.known_until || self.recent.contains(entry);
+        let is_known =
+            |entry: &(Stamp, u32)| entry.0 <= self.known_until || self.recent.contains(entry);
         own.iter().all(is_known).then_some(self)
     }
 

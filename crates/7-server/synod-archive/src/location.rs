@@ -77,8 +77,8 @@ impl Location {
             None if is_file => (Location::open(".")?, backup.to_owned()),
             _ => {
                 let location = Location::open(backup)?;
-let name = location.newest()?;
-(location, name)
+                let name = location.newest()?;
+                (location, name)
             }
         };
         let location = location.with_key(key);
@@ -106,7 +106,9 @@ let name = location.newest()?;
         match &Vec::from_iter(newest)[..] {
             [] => Err(BackupError::NoBackup),
             [only] => Ok(only.name.clone()),
-            all => Err(BackupError::Ambiguous(all.iter().map(|file| self.path_of(&file.name)).collect())),
+            all => Err(BackupError::Ambiguous(
+                all.iter().map(|file| self.path_of(&file.name)).collect(),
+            )),
         }
     }
 

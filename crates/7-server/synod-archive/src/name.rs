@@ -43,7 +43,13 @@ impl Stamp {
 }
 
 /// `20261227T130405.123Z-s4711-t51c0ffee0ddba115-8e9e05c52164694d.backup`.
-pub(crate) fn of(manifest: &Manifest, sequence: u64, timeline: u64, is_recorded: bool, trigger: Trigger) -> String {
+pub(crate) fn of(
+    manifest: &Manifest,
+    sequence: u64,
+    timeline: u64,
+    is_recorded: bool,
+    trigger: Trigger,
+) -> String {
     let timeline = if timeline == 0 { String::new() } else { format!("-t{timeline:016x}") };
     let mark = if is_recorded { "" } else { UNRECORDED };
     let end = ending(manifest.cluster, trigger, manifest.is_partial());
@@ -88,7 +94,8 @@ pub(crate) fn is_partial(name: &str) -> bool {
 
 /// `None` for a manual backup.
 pub(crate) fn scheduled_series(name: &str) -> Option<Series> {
-    series(name).filter(|own| name.ends_with(&ending(own.cluster, Trigger::Schedule, is_partial(name))))
+    series(name)
+        .filter(|own| name.ends_with(&ending(own.cluster, Trigger::Schedule, is_partial(name))))
 }
 
 /// The partial mark is last, so that the retention of 761868b does not count such a file.

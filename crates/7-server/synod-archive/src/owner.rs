@@ -74,7 +74,10 @@ impl Location {
     }
 
     /// The owner's cluster ID, and its series unless another cluster has written to that.
-    pub(crate) fn own_series(&self, files: &[BackupFile]) -> Result<(u64, Option<Series>), BackupError> {
+    pub(crate) fn own_series(
+        &self,
+        files: &[BackupFile],
+    ) -> Result<(u64, Option<Series>), BackupError> {
         let Some(owner) = &self.owner else { return Ok((0, None)) };
         let stored = owner.read(Consistency::Linearizable)?;
         Ok((stored.cluster, stored.verified(files).map(|history| history.series)))
@@ -94,7 +97,8 @@ impl Location {
             && name::is_recorded(&name)
             && self.folder.open(&name).is_err()
             && let Some(owner) = &self.owner
-            && let Ok(Stored { history: Some(mut history), revision, .. }) = owner.read(Consistency::Linearizable)
+            && let Ok(Stored { history: Some(mut history), revision, .. }) =
+                owner.read(Consistency::Linearizable)
         {
             history.remove(&name);
             // This only keeps repeated failures from filling the history.
@@ -107,7 +111,8 @@ impl Location {
         // A directory may not exist yet, and a bucket's credentials may only allow writes.
         let files = self.files().unwrap_or_default();
         let sequence = order::next_sequence(&files, manifest.revision);
-        let name_on = |timeline, is_recorded| name::of(manifest, sequence, timeline, is_recorded, trigger);
+        let name_on =
+            |timeline, is_recorded| name::of(manifest, sequence, timeline, is_recorded, trigger);
         let Some(owner) = &self.owner else { return Ok(name_on(0, true)) };
         let timeline = u64::from_le_bytes(random()?).max(1);
         let new = History::new(Series { cluster: manifest.cluster, timeline });
@@ -136,7 +141,10 @@ struct KvStore<K> {
 }
 
 impl<K> KvStore<K> {
-    fn wait<T>(&self, call: impl Future<Output = Result<T, ClientError>>) -> Result<T, BackupError> {
+    fn wait<T>(
+        &self,
+        call: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, BackupError> {
         let answer = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, call).await });
         answer.map_err(unavailable)?.map_err(unavailable)
     }
@@ -144,7 +152,8 @@ impl<K> KvStore<K> {
 
 impl<K: Kv> HistoryStore for KvStore<K> {
     fn read(&self, consistency: Consistency) -> Result<Stored, BackupError> {
-        let request = RangeRequest { range: KeyRange::prefix("synod/backup/"), ..RangeRequest::default() };
+        let request =
+            RangeRequest { range: KeyRange::prefix("synod/backup/"), ..RangeRequest::default() };
         let (header, found) = self.wait(self.kv.range(request, consistency))?;
         let find = |key: &str| found.kvs.iter().find(|record| record.key == key);
         let time = |record: &KeyValue| str::from_utf8(&record.value).ok()?.parse().ok();

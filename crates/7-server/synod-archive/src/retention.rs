@@ -65,8 +65,9 @@ impl Location {
     ) -> Result<(), BackupError> {
         self.delete_expired(files, keep, pruned)?;
         let newest = files.last().map(|file| file.sequence);
-        let is_abandoned =
-            |stem: &str| name::scheduled_series(stem) == Some(series) && name::sequence(stem) <= newest;
+        let is_abandoned = |stem: &str| {
+            name::scheduled_series(stem) == Some(series) && name::sequence(stem) <= newest
+        };
         for (name, _) in self.folder.list()? {
             if name.strip_suffix(".part").is_some_and(is_abandoned) {
                 self.folder.delete(&name)?;
@@ -76,7 +77,12 @@ impl Location {
         Ok(())
     }
 
-    fn delete_expired(&self, files: &[&BackupFile], keep: usize, pruned: &mut Pruned) -> Result<(), BackupError> {
+    fn delete_expired(
+        &self,
+        files: &[&BackupFile],
+        keep: usize,
+        pruned: &mut Pruned,
+    ) -> Result<(), BackupError> {
         let pieces_of = |name: &str| {
             // If it is unreadable, more pieces are verified.
             let pieces = self.open_file(name).ok().and_then(|(envelope, ..)| envelope.pieces);

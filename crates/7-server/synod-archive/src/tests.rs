@@ -107,7 +107,9 @@ impl Scheduled {
     fn choices(&self) -> Vec<u64> {
         let time = |path: &str| Location::open_backup(path).map(|opened| opened.0.manifest.time_ms);
         match time(self.path()) {
-            Err(BackupError::Ambiguous(paths)) => paths.iter().map(|path| time(path).unwrap()).collect(),
+            Err(BackupError::Ambiguous(paths)) => {
+                paths.iter().map(|path| time(path).unwrap()).collect()
+            }
             only => vec![only.unwrap()],
         }
     }

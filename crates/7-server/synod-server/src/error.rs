@@ -182,7 +182,7 @@ pub enum JoinError {
 /// How a member that lost what it had becomes one again.
 const REJOIN_ADVICE: &str = "Remove the member with `member remove` if it is still listed, add it again \
     with `member add`, and start it with an empty data directory and --initial-cluster-state \
-    existing";
+    existing. If no other member has the data, restore a backup";
 
 /// Why a server does not start, or stopped.
 #[derive(Debug, Error)]

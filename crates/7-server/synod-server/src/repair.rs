@@ -96,7 +96,8 @@ pub(crate) async fn prepare(
             return Ok(None);
         }
         identity.check(data, &options.name, &options.cluster_token)?;
-        let replaced = request_replacement(&identity, &own, &others, dialer, options.join_timeout);
+        let replaced =
+            request_replacement(data, &identity, &own, &others, dialer, options.join_timeout);
         replaced.await.map_err(|why| {
             refused(format!(
                 "its files are corrupt, and the member cannot be rebuilt now ({why}). Start it \
@@ -104,6 +105,9 @@ pub(crate) async fn prepare(
                 Rebuild::Repair.file_name()
             ))
         })?;
+    } else if DataFolder::stored_identity(data)?.is_none() {
+        // Clearing deletes the identity last. So this fails for state that no peer has released.
+        folder.identity()?;
     }
     folder.clear()?;
     Ok(Some(ServerOptions {

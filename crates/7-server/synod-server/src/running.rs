@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 
 use crate::backup::Snapshots;
 use crate::bootstrap::{Origin, find_origin};
-use crate::data_folder::{DataFolder, Identity, Rebuild, Stage};
+use crate::data_folder::{DataFolder, Rebuild};
 use crate::error::{OptionsError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::health::NodeHealth;
@@ -80,6 +80,7 @@ impl Running {
         let client_tls = client_tls(&options, &extra, &folder)?;
         let peer_tls = peer_tls(&options, &folder)?;
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
+        crate::peer::refuse_running_copy(&options, folder.path(), &dialer).await?;
         let early = peer_sockets(&listeners, peer_tls.as_ref())?;
         let origin = async {
             let rejoining = repair::prepare(&options, &folder, &dialer).await?;
@@ -260,9 +261,7 @@ impl Startup<'_> {
                  to change the protocol, run `synod consensus set {wanted}`"
             );
         }
-        if identity.stage != Stage::Started {
-            folder.store(&Identity { stage: Stage::Started, ..identity.clone() })?;
-        }
+        folder.confirm_identity()?;
 
         let (peer_event, peer_events) = mpsc::channel(PEER_EVENTS_WAITING);
         let peer_url = identity.peer_urls.first().cloned().unwrap_or_default();

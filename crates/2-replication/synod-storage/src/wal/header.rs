@@ -16,6 +16,14 @@ pub struct WalIdentity {
 }
 
 impl WalIdentity {
+    /// The owner of the segment file that starts with these bytes, if its header is intact.
+    #[must_use]
+    pub fn of_segment(start: &[u8]) -> Option<Self> {
+        let bytes: &[u8; HEADER_BYTES] = start.first_chunk()?;
+        let (cluster, node) = (ClusterId(u64_at(bytes, 16)), NodeId(u64_at(bytes, 24)));
+        (u32_at(bytes, CRC_AT) == crc32c(&bytes[..CRC_AT])).then_some(WalIdentity { cluster, node })
+    }
+
     /// What every frame's checksum starts from.
     pub(super) fn checksum_seed(self) -> u32 {
         let mut bytes = [0; 16];

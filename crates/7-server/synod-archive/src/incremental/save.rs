@@ -59,7 +59,8 @@ impl Location {
         // If this fails, the views expire.
         drop(io::copy(&mut source(ViewRequest::Release(run.views.clone())), &mut io::sink()));
         copied.inspect_err(|_| run.writer.discard())?;
-        let (path, bytes) = self.add(&manifest, trigger, |name| self.complete(name, &manifest, run, &existing))?;
+        let (path, bytes) =
+            self.add(&manifest, trigger, |name| self.complete(name, &manifest, run, &existing))?;
         Ok(Listed { path, bytes, manifest: Ok(manifest) })
     }
 

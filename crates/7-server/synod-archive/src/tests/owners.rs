@@ -102,5 +102,8 @@ fn a_series_continues_through_an_upgrade_a_rollback_a_full_store_and_other_locat
     assert_eq!(Cluster { is_full: true, ..cluster.clone() }.run(&backups, [8]), [7, 8]);
     cluster.run(&Scheduled::new(), 9..80);
     assert_eq!(cluster.run(&backups, [80]), [8, 80]);
-    assert_eq!((backups.choices(), cluster.at(&backups).foreign().unwrap()), (vec![80_000], vec![]));
+    assert_eq!(
+        (backups.choices(), cluster.at(&backups).foreign().unwrap()),
+        (vec![80_000], vec![])
+    );
 }

@@ -333,7 +333,10 @@ impl Attempt<'_> {
             };
         if let Err(error) = opened.and(dropped) {
             let job = &mut self.runner.job;
-            job.add_note(&format!("drop any database _synod_{:x}_* by hand, once every table is in place ({error})", job.token));
+            job.add_note(&format!(
+                "drop any database _synod_{:x}_* by hand, once every table is in place ({error})",
+                job.token
+            ));
         } else if record.phase.is_decided() && !shards.is_empty() {
             let primary = self.writers.get(ShardId::PRIMARY);
             if let Ok(Some(warning)) = hidden_programs(&self.runner.cluster, primary).await {

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use synod_base::NodeId;
 
-use super::write_durably;
+use super::mirrored::Mirrored;
 use crate::error::FolderError;
 
 /// Distinguishes the data directories that one member has had. Never 0.
@@ -37,34 +36,44 @@ impl DirectoryIds {
 
     /// `None` if the directory has no such file: released versions do not write one.
     pub(crate) fn load(folder: &Path) -> Result<Option<Self>, FolderError> {
-        let path = folder.join(FILE_NAME);
-        let text = match fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => return Err(FolderError::Unusable { path, source }),
-        };
-        let damaged = |why: String| FolderError::DamagedIdentity { path: path.clone(), why };
-        let id = |hex: &str| match u64::from_str_radix(hex, 16) {
-            Ok(id) if id != 0 => Ok(id),
-            _ => Err(damaged(format!("invalid ID {hex:?}"))),
-        };
-        let file: File = toml::from_str(&text).map_err(|e| damaged(e.message().to_owned()))?;
-        let mut peers = BTreeMap::new();
-        for (member, directory) in &file.peers {
-            peers.insert(NodeId(id(member)?), DirectoryId(id(directory)?));
-        }
-        Ok(Some(DirectoryIds { own: DirectoryId(id(&file.directory_id)?), peers }))
+        Self::read(folder)
     }
 
     /// Replaces the file atomically and durably.
     pub(crate) fn store(&self, folder: &Path) -> Result<(), FolderError> {
-        let hex = |id: u64| format!("{id:016x}");
-        let peers = self.peers.iter().map(|(member, id)| (hex(member.0), hex(id.0))).collect();
-        let file = File { directory_id: hex(self.own.0), peers };
-        let text = toml::to_string(&file).expect("a string and a map are valid TOML");
-        write_durably(folder, FILE_NAME, &text)
-            .map_err(|source| FolderError::Unusable { path: folder.join(FILE_NAME), source })
+        self.write(folder)
     }
 }
 
-const FILE_NAME: &str = "directory-ids.toml";
+impl Mirrored for DirectoryIds {
+    const NAMES: [&str; 2] = ["directory-ids.toml", "directory-ids.toml.copy"];
+
+    fn parse(path: &Path, text: &str) -> Result<Self, FolderError> {
+        let damaged = |why: String| FolderError::DamagedIdentity { path: path.into(), why };
+        let id = |hex: &str| match u64::from_str_radix(hex, 16) {
+            Ok(id) if id != 0 => Ok(id),
+            _ => Err(damaged(format!("invalid ID {hex:?}"))),
+        };
+        let file: File = toml::from_str(text).map_err(|e| damaged(e.message().to_owned()))?;
+        let mut peers = BTreeMap::new();
+        for (member, directory) in &file.peers {
+            peers.insert(NodeId(id(member)?), DirectoryId(id(directory)?));
+        }
+        Ok(DirectoryIds { own: DirectoryId(id(&file.directory_id)?), peers })
+    }
+
+    fn to_toml(&self) -> String {
+        let hex = |id: u64| format!("{id:016x}");
+        let peers = self.peers.iter().map(|(member, id)| (hex(member.0), hex(id.0))).collect();
+        let file = File { directory_id: hex(self.own.0), peers };
+        toml::to_string(&file).expect("a string and a map are valid TOML")
+    }
+
+    fn merge(self, mut copy: Self) -> Self {
+        if self.own != copy.own {
+            return self;
+        }
+        copy.peers.extend(self.peers);
+        copy
+    }
+}

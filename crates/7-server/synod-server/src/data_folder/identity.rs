@@ -2,12 +2,11 @@
 //! temporary file, synced, renamed, directory synced.
 
 use std::path::Path;
-use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use synod_base::{ClusterId, FormatVersion, NodeId};
 
-use super::write_durably;
+use super::mirrored::Mirrored;
 use crate::error::FolderError;
 
 /// How far the folder's first start came.
@@ -55,32 +54,27 @@ struct VersionOnly {
     format_version: u32,
 }
 
-impl Identity {
-    /// Reads a folder's identity; `None` if it has none.
-    pub(super) fn load(folder: &Path) -> Result<Option<Self>, FolderError> {
-        let path = folder.join(FILE_NAME);
-        let text = match fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => return Err(FolderError::Unusable { path, source }),
-        };
-        let damaged = |why: String| FolderError::DamagedIdentity { path: path.clone(), why };
+impl Mirrored for Identity {
+    const NAMES: [&str; 2] = [FILE_NAME, COPY_NAME];
+
+    fn parse(path: &Path, text: &str) -> Result<Self, FolderError> {
+        let damaged = |why: String| FolderError::DamagedIdentity { path: path.into(), why };
         let version: VersionOnly =
-            toml::from_str(&text).map_err(|e| damaged(e.message().to_owned()))?;
+            toml::from_str(text).map_err(|e| damaged(e.message().to_owned()))?;
         if version.format_version > FormatVersion::CURRENT.0 {
             return Err(FolderError::NewerFormat {
-                path: folder.to_owned(),
+                path: path.parent().unwrap_or(path).to_owned(),
                 found: version.format_version,
                 known: FormatVersion::CURRENT.0,
             });
         }
         let file: IdentityFile =
-            toml::from_str(&text).map_err(|e| damaged(e.message().to_owned()))?;
+            toml::from_str(text).map_err(|e| damaged(e.message().to_owned()))?;
         let id = |what: &str, hex: &str| match u64::from_str_radix(hex, 16) {
             Ok(id) if id != 0 => Ok(id),
             _ => Err(damaged(format!("invalid ID for {what}: {hex:?}"))),
         };
-        Ok(Some(Identity {
+        Ok(Identity {
             cluster: ClusterId(id("cluster_id", &file.cluster_id)?),
             cluster_token: file.cluster_token,
             node: NodeId(id("member_id", &file.member_id)?),
@@ -88,11 +82,10 @@ impl Identity {
             peer_urls: file.peer_urls,
             stage: file.stage,
             format: FormatVersion(file.format_version),
-        }))
+        })
     }
 
-    /// Writes it, durably.
-    pub(super) fn store(&self, folder: &Path) -> Result<(), FolderError> {
+    fn to_toml(&self) -> String {
         let file = IdentityFile {
             format_version: self.format.0,
             cluster_id: format!("{:016x}", self.cluster.0),
@@ -102,9 +95,31 @@ impl Identity {
             peer_urls: self.peer_urls.clone(),
             stage: self.stage,
         };
-        let text = toml::to_string(&file).expect("strings, numbers and a list are valid TOML");
-        write_durably(folder, FILE_NAME, &text)
-            .map_err(|source| FolderError::Unusable { path: folder.join(FILE_NAME), source })
+        toml::to_string(&file).expect("strings, numbers and a list are valid TOML")
+    }
+
+    fn merge(self, copy: Self) -> Self {
+        match self.stage {
+            // The state is deleted only if neither says that the member has run.
+            Stage::Starting => copy,
+            Stage::Started if (self.cluster, self.node) == (copy.cluster, copy.node) => {
+                Identity { format: self.format.max(copy.format), ..self }
+            }
+            Stage::Started => self,
+        }
+    }
+}
+
+impl Identity {
+    /// Reads a folder's identity; `None` if it has none.
+    pub(super) fn load(folder: &Path) -> Result<Option<Self>, FolderError> {
+        // A release that does not know the copy leaves it behind when it clears the directory.
+        let is_absent = |name: &str| matches!(folder.join(name).try_exists(), Ok(false));
+        if [FILE_NAME, "engine"].into_iter().all(is_absent) {
+            Ok(None)
+        } else {
+            Identity::read(folder)
+        }
     }
 
     /// Returns the new format.
@@ -116,7 +131,7 @@ impl Identity {
             Self::load(folder)?.ok_or_else(|| FolderError::LostIdentity { path: folder.into() })?;
         let format = change(old.format);
         if format != old.format {
-            Identity { format, ..old }.store(folder)?;
+            Identity { format, ..old }.write(folder)?;
         }
         Ok(format)
     }
@@ -143,5 +158,4 @@ impl Identity {
 
 /// The file's name.
 pub(super) const FILE_NAME: &str = "identity.toml";
-/// Its name until it is complete.
-pub(super) const TEMPORARY_NAME: &str = "identity.toml.new";
+pub(super) const COPY_NAME: &str = "identity.toml.copy";

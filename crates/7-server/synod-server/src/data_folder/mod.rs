@@ -3,8 +3,8 @@
 //! ```text
 //! LOCK               flock'ed by the process that uses the folder; holds its pid
 //! identity.toml      format version, cluster, member; see `identity.rs`
-//! identity.toml.new  the same, while it is written
 //! directory-ids.toml the IDs of this directory and of the peers'; see `directory_ids.rs`
+//! *.toml.copy        copies of these two; see `mirrored.rs`
 //! peer-urls.txt      where the other members are; see `rebuild.rs`
 //! repair.toml, recovery.toml  a rebuild of the directory is in progress
 //! dump.rdb           the Redis keys, after `BGSAVE`
@@ -20,8 +20,10 @@
 //! again. Anything else in the folder is left alone.
 
 mod directory_ids;
+mod foreign;
 mod identity;
 mod lock;
+mod mirrored;
 mod presence;
 mod rebuild;
 mod wal_dir;
@@ -43,6 +45,7 @@ use synod_storage::files;
 
 use crate::error::FolderError;
 use lock::FolderLock;
+use mirrored::Mirrored;
 
 /// A data folder that this process holds.
 #[derive(Debug)]
@@ -141,14 +144,35 @@ impl DataFolder {
                 self.remove_own()?;
                 Ok(None)
             }
-            None if self.other_names()?.is_empty() => Ok(None),
-            None => Err(FolderError::LostIdentity { path: self.path.clone() }),
+            None if self.has_state()? => Err(FolderError::LostIdentity { path: self.path.clone() }),
+            // A rebuild keeps the other files, such as the node's own `dump.rdb`.
+            None if Rebuild::is_any_pending(&self.path) => Ok(None),
+            None => foreign::refuse(&self.path).map(|()| None),
+        }
+    }
+
+    fn has_state(&self) -> Result<bool, FolderError> {
+        Ok(self.other_names()?.iter().any(|path| !path.ends_with(identity::COPY_NAME)))
+    }
+
+    /// Records that the member has started, and repairs the identity's files. Call it once the log is open,
+    /// whose headers confirm the identity.
+    pub(crate) fn confirm_identity(&self) -> Result<(), FolderError> {
+        let lost = || FolderError::LostIdentity { path: self.path.clone() };
+        let stored = Identity::load(&self.path)?.ok_or_else(lost)?;
+        match self.store(&Identity { stage: Stage::Started, ..stored.clone() }) {
+            // A node must be able to restart on a full disk.
+            Err(error) if stored.stage == Stage::Started => {
+                tracing::warn!("cannot keep two copies of the identity: {error}");
+                Ok(())
+            }
+            result => result,
         }
     }
 
     /// Makes an identity durable.
     pub(crate) fn store(&self, identity: &Identity) -> Result<(), FolderError> {
-        identity.store(&self.path)
+        identity.write(&self.path)
     }
 
     /// Bytes that an unprivileged process can still write to the folder's file system.
@@ -221,7 +245,7 @@ fn sync_dir(path: &Path) -> io::Result<()> {
 
 /// What a start makes in the folder, in the order in which it may be removed again.
 const OWN_NAMES: [&str; 5] =
-    ["engine", files::DIRECTORY, "wal", identity::TEMPORARY_NAME, identity::FILE_NAME];
+    ["engine", files::DIRECTORY, "wal", identity::COPY_NAME, identity::FILE_NAME];
 
 #[cfg(test)]
 mod tests;

@@ -53,6 +53,14 @@ impl Rebuild {
 
     /// `None` unless it is in progress.
     pub(crate) fn load(self, folder: &Path) -> Result<Option<FormerMember>, FolderError> {
+        // That the file exists says enough while the member still has its identity.
+        self.read_record(folder).or_else(|error| match Identity::load(folder)? {
+            Some(identity) if self.is_pending(folder) => Ok(Some(FormerMember::from(&identity))),
+            _ => Err(error),
+        })
+    }
+
+    fn read_record(self, folder: &Path) -> Result<Option<FormerMember>, FolderError> {
         let Some(text) = read(folder, self.file_name())? else { return Ok(None) };
         let path = folder.join(self.file_name());
         toml::from_str(&text)

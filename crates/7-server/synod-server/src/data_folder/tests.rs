@@ -73,7 +73,9 @@ fn a_damaged_identity_is_refused_and_left_as_it_is() {
     let folder = DataFolder::open(dir.path()).unwrap();
     folder.store(&identity(Stage::Started)).unwrap();
     let path = dir.path().join("identity.toml");
-    let good = fs::read_to_string(&path).unwrap();
+    // As releases up to 0.3.0 store it.
+    let good = identity(Stage::Started).to_toml();
+    fs::remove_file(dir.path().join("identity.toml.copy")).unwrap();
     for bad in [
         "",
         "format_version = 1\n",
@@ -128,5 +130,61 @@ fn a_folder_that_cannot_be_made_is_refused() {
     fs::write(&file, "in the way").unwrap();
     for path in [file.clone(), file.join("below")] {
         assert!(matches!(DataFolder::open(&path), Err(FolderError::Unusable { .. })));
+    }
+}
+
+/// Also leaves each file damaged once, to see that writing repairs it.
+fn survives_any_damage<T: Mirrored + PartialEq + std::fmt::Debug>(older: &T, current: &T) {
+    let dir = tempfile::tempdir().unwrap();
+    let [old, good] = [older, current].map(|value| {
+        value.write(dir.path()).unwrap();
+        fs::read(dir.path().join(T::NAMES[0])).unwrap()
+    });
+    for path in T::NAMES.map(|name| dir.path().join(name)) {
+        let cut = (0..good.len()).map(|length| good[..length].to_vec());
+        let flipped = (0..good.len()).map(|at| {
+            let mut bytes = good.clone();
+            bytes[at] ^= 1 << (at % 8);
+            bytes
+        });
+        for bytes in cut.chain(flipped).chain([old.clone()]) {
+            fs::remove_file(&path).unwrap();
+            assert_eq!(T::read(dir.path()).unwrap().as_ref(), Some(current));
+            fs::write(&path, bytes).unwrap();
+            assert_eq!(T::read(dir.path()).unwrap().as_ref(), Some(current));
+        }
+        current.write(dir.path()).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), good);
+    }
+}
+
+#[test]
+fn the_identity_and_the_directory_ids_survive_any_damage_to_one_file() {
+    survives_any_damage(&identity(Stage::Starting), &identity(Stage::Started));
+    let older = DirectoryIds { own: DirectoryId(7), peers: [].into() };
+    let current = DirectoryIds { peers: [(NodeId(2), DirectoryId(8))].into(), ..older };
+    survives_any_damage(&older, &current);
+}
+
+#[test]
+fn a_crash_while_the_first_identity_is_written_leaves_a_new_folder() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("identity.toml.new"), "# crc").unwrap();
+    assert_eq!(DataFolder::open(dir.path()).unwrap().identity().unwrap(), None);
+}
+
+#[test]
+fn only_a_first_start_refuses_the_data_of_another_system() {
+    for name in ["member/snap", "dump.rdb", "meta.properties", "raft/raft.db", ".minio.sys"] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join(name)).unwrap();
+        let folder = DataFolder::open(dir.path()).unwrap();
+        assert!(folder.identity().unwrap_err().to_string().contains(name));
+        let own = identity(Stage::Started);
+        folder.store(&own).unwrap();
+        assert!(folder.identity().unwrap().is_some());
+        Rebuild::Repair.begin(dir.path(), &FormerMember::from(&own)).unwrap();
+        folder.clear().unwrap();
+        assert_eq!(folder.identity().unwrap(), None);
     }
 }

@@ -9,15 +9,15 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
-use synod_storage::wal::segment_number;
+use synod_storage::wal::{WalIdentity, segment_number};
 use thiserror::Error;
 
 use super::lock::LockedFile;
-use super::{DataFolder, Rebuild, make, sync_dir};
+use super::{DataFolder, Identity, Rebuild, make, sync_dir};
 use crate::error::FolderError;
 
 /// Why a directory cannot hold the write-ahead log. No log was lost or changed.
@@ -66,7 +66,7 @@ pub enum WalDirError {
     #[error(
         "this node has run before, but WAL directory {path} contains no log; mount its disk or \
          correct the path. If the log is lost, remove the member, empty its data directory, and \
-         add it again"
+         add it again; a single node needs `synod backups restore`"
     )]
     Missing {
         /// The requested directory.
@@ -151,8 +151,26 @@ pub(super) fn clear_linked(data: &Path) -> io::Result<()> {
     if let Some(owner) = other_owner(&resolve(&path)?, &resolve(data)?) {
         return Err(io::Error::other(format!("its log belongs to {}", owner.display())));
     }
-    segments(&path)?.iter().try_for_each(|name| fs::remove_file(path.join(name)))?;
+    let names = segments(&path)?;
+    // The link cannot tell swapped disks apart, because all machines may use the same paths.
+    if let Some(Identity { cluster, node, .. }) = Identity::load(data).map_err(io::Error::other)?
+        && let Some(other) = names
+            .iter()
+            .filter_map(|name| writer_of(&path.join(name)))
+            .find(|found| *found != WalIdentity { cluster, node })
+    {
+        let why = format!("{} has the log of member {}", path.display(), other.node);
+        return Err(io::Error::other(why));
+    }
+    names.iter().try_for_each(|name| fs::remove_file(path.join(name)))?;
     sync_dir(&path)
+}
+
+/// `None` if the segment's header is damaged or unreadable.
+fn writer_of(segment: &Path) -> Option<WalIdentity> {
+    let mut start = Vec::new();
+    File::open(segment).ok()?.take(4096).read_to_end(&mut start).ok()?;
+    WalIdentity::of_segment(&start)
 }
 
 /// Keeps a restart from using an empty mount point, or the log of another data directory.
@@ -170,7 +188,7 @@ pub(super) fn check_linked_is_own(data: &Path) -> Result<(), FolderError> {
         if segments(&path)?.is_empty() {
             return Err(io::Error::other(
                 "this node has run before, but its WAL directory contains no log; its disk may not \
-                 be mounted",
+                 be mounted. If the log is lost, replace the member or restore a backup",
             ));
         }
         claim(&path, &data)

@@ -33,7 +33,7 @@ pub(crate) async fn request_addition(
         peer_urls: own_urls.into(),
         format: FormatVersion::CURRENT,
     };
-    let added = request_change(&hello, others, dialer, options.join_timeout).await;
+    let added = request_change(&hello, None, others, dialer, options.join_timeout).await;
     added.map_err(|last| JoinError::NotFound { urls: own_urls.join(", "), last })
 }
 

@@ -54,6 +54,9 @@ impl Directories {
     /// Reads the IDs. A first start gets a new one, and so does a directory of a released version.
     pub(crate) fn open(folder: &Path, is_first_start: bool) -> Result<Self, FolderError> {
         let mut recorded = if is_first_start { None } else { DirectoryIds::load(folder)? };
+        if let Some(Err(error)) = recorded.as_ref().map(|ids| ids.store(folder)) {
+            tracing::warn!("cannot keep two copies of the directory IDs: {error}");
+        }
         if recorded.is_none() {
             let new = DirectoryIds::generate();
             match new.store(folder) {

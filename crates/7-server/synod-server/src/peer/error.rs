@@ -38,6 +38,8 @@ pub(super) enum DialError {
     UnexpectedResponse { request: &'static str },
     #[error("timed out waiting for a response")]
     JoinTimeout,
+    #[error("this member has never been connected to it, so it may have other data")]
+    UnknownDirectory,
 }
 
 impl DialError {

@@ -4,6 +4,7 @@
 //! It needs a new ID because it may have lost votes and acknowledged entries. It deletes nothing before a
 //! peer has confirmed that every group has a majority without it. The request can be repeated at any peer.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,15 +21,16 @@ use tokio::time::{Instant, sleep, timeout};
 use super::auto_join::AddError;
 use super::dialer::Dialer;
 use super::error::DialError;
-use super::hello::{Hello, HelloAnswer, HelloRefusal};
+use super::hello::{ExpectedDirectories, Hello, HelloAnswer, HelloRefusal};
 use super::join::find;
 use super::outdated::ask_any_version;
 use super::{GossipClient, Local, Topic};
-use crate::data_folder::Identity;
+use crate::data_folder::{DirectoryIds, Identity};
 use crate::repair_log;
 
 /// Asks the peers in turn until one has replaced this member. The error lists their last responses.
 pub(crate) async fn request_replacement(
+    data: &Path,
     identity: &Identity,
     peer_urls: &[String],
     others: &[String],
@@ -37,12 +39,38 @@ pub(crate) async fn request_replacement(
 ) -> Result<(), String> {
     let (cluster, member) = (identity.cluster, identity.node);
     let hello = Hello::Replace { cluster, member, peer_urls: peer_urls.to_vec() };
-    request_change(&hello, others, dialer, time_limit).await
+    let ids = DirectoryIds::load(data).map_err(|error| error.to_string())?;
+    request_change(&hello, ids.as_ref(), others, dialer, time_limit).await
+}
+
+/// Fails unless the peer has the data directory that this member knows. A cluster that was created again has
+/// the same IDs, and would let the member delete the last copy of the old data.
+async fn check_directory(
+    dialer: &Dialer,
+    url: &str,
+    local: Local,
+    ids: &DirectoryIds,
+) -> Result<(), DialError> {
+    let Local { cluster, node: from } = local;
+    // The refusal names the member at this address.
+    let to = match ask(dialer, url, &Hello::Probe { cluster, to: NodeId::NONE }).await {
+        Err(DialError::Refused(HelloRefusal::OtherNode(id))) => id,
+        // Release 0.2.0 cannot be asked.
+        Err(DialError::Refused(HelloRefusal::Malformed)) => return Ok(()),
+        other => return other,
+    };
+    let known = ids.peers.get(&to).copied();
+    if known.is_none() && !ids.peers.is_empty() {
+        return Err(DialError::UnknownDirectory);
+    }
+    let directories = Some(ExpectedDirectories { from: ids.own, to: known });
+    ask(dialer, url, &Hello::Transfer { cluster, from, to, directories }).await
 }
 
 /// Sends a request for a membership change to the peers in turn, until one has made the change.
 pub(super) async fn request_change(
     hello: &Hello,
+    ids: Option<&DirectoryIds>,
     others: &[String],
     dialer: &Dialer,
     time_limit: Duration,
@@ -51,7 +79,13 @@ pub(super) async fn request_change(
     loop {
         let mut reasons = Vec::new();
         for other in others {
-            let answer = timeout(ASK_TIMEOUT, ask(dialer, other, hello)).await;
+            let request = async {
+                if let (&Hello::Replace { cluster, member: node, .. }, Some(ids)) = (hello, ids) {
+                    check_directory(dialer, other, Local { cluster, node }, ids).await?;
+                }
+                ask(dialer, other, hello).await
+            };
+            let answer = timeout(ASK_TIMEOUT, request).await;
             match answer.unwrap_or(Err(DialError::JoinTimeout)) {
                 Ok(()) => return Ok(()),
                 // Waiting behind other nodes does not count against the limit.

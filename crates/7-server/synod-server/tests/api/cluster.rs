@@ -320,6 +320,8 @@ async fn first_starts_that_came_to_nothing_are_done_again_beside_those_that_run(
     let path = cluster.dirs[1].path().join("identity.toml");
     let identity = fs::read_to_string(&path).unwrap();
     assert!(identity.contains("\"started\""), "{identity}");
+    let (_checksum, identity) = identity.split_once('\n').unwrap();
+    fs::remove_file(path.with_extension("toml.copy")).unwrap();
     fs::write(&path, identity.replace("\"started\"", "\"starting\"")).unwrap();
     for i in [2, 1] {
         cluster.servers[i] = Some(Server::start(cluster.options[i].clone()).unwrap());

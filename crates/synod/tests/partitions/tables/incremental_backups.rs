@@ -164,7 +164,8 @@ fn a_schedule_continues_the_backups_of_a_cluster_whose_segment_now_has_other_rec
     // One for each history. Retention has deleted a third, with the rest that did not fit.
     assert_eq!(fs::read_dir(format!("{saved}/pieces")).unwrap().count(), 2);
 
-    let restore = |from: &str| format!("backup restore {from} --key-file {key} --topic t --as copy");
+    let restore =
+        |from: &str| format!("backup restore {from} --key-file {key} --topic t --as copy");
     op.feed(&restore(&saved), "").is_refusal(1, "which one do you mean?");
     let newest = op.json(&format!("backup list {saved}")).pop().unwrap();
     op.run(&restore(newest["path"].as_str().unwrap()));

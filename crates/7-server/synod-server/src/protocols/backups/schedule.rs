@@ -70,13 +70,15 @@ impl Scheduler {
     }
 
     async fn update_report(&self) -> Result<(), ScheduleError> {
-        let (location, kv, report) = (self.schedule.location.clone(), self.kv.clone(), self.report.clone());
+        let (location, kv, report) =
+            (self.schedule.location.clone(), self.kv.clone(), self.report.clone());
         let update = move || report.update(&Location::open(&location)?.with_owner(kv));
         Ok(spawn_blocking(update).await??)
     }
 
     async fn time_until_due(&self) -> Result<Duration, ClientError> {
-        let last = Duration::from_secs(time_in(self.kv.get(SCHEDULED_BACKUP_KEY).await?.1.as_ref()));
+        let last =
+            Duration::from_secs(time_in(self.kv.get(SCHEDULED_BACKUP_KEY).await?.1.as_ref()));
         let now = self.kv.cluster_clock().wait().await?;
         // A time far in the future comes from a wrong clock, and must not stop all backups.
         let wait = last.saturating_add(self.schedule.interval).saturating_sub(now);
