@@ -36,6 +36,13 @@ pub const BUSY: &str =
 /// A pseudo-setting that stands for `CONFIG RESETSTAT`.
 pub const RESET_STATS: &str = "resetstat";
 
+/// How a node spells `SCRIPT LOAD`'s subcommand when it sends the script of an `EVAL` to all partitions,
+/// which may evict it. Older leaders ignore the case, but would refuse a further argument.
+pub const LOAD_FOR_EVAL: &str = "lOaD";
+
+/// The scripts of `EVAL` that a partition keeps, as in Redis.
+pub const MAX_EVAL_SCRIPTS: usize = 500;
+
 /// A request addressed to a partition leader.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Call {

@@ -40,3 +40,5 @@ pub(crate) const EPOCHS: Tree = Tree(12);
 
 /// The `CONFIG` settings that are not in the header, by name.
 pub(crate) const SETTINGS: Tree = Tree(13);
+/// The queue of the scripts that may be evicted: each by its position, and its position by SHA-1.
+pub(crate) const EVAL_SCRIPTS: Tree = Tree(14);

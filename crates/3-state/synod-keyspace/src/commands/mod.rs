@@ -23,6 +23,7 @@ mod scripts;
 mod sets;
 mod sort;
 mod sorted_sets;
+mod stored_scripts;
 mod streams;
 mod strings;
 

@@ -1,17 +1,21 @@
 //! Scripts and functions. Their source is stored in cells, so every leader has it. The interpreter caches
 //! those that this leader has used.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use synod_lua::{Entry, Host, Library, Limits, Scripts, Sha};
 use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, NO_SCRIPT, Spec, WRITE};
+use synod_resp::partition::LOAD_FOR_EVAL;
 use synod_resp::{Protocol, Reply, glob};
 
 use super::admission::check_writable;
 use super::args::{Args, Family};
 use super::dispatch::run_spec;
+use super::stored_scripts::{note_use, store, store_evictable};
 use crate::db::{Db, ScriptCache};
 use crate::error::{CommandError, Halt, Result, ensure};
-use crate::system_trees::{LIBRARIES, SCRIPTS};
+use crate::system_trees::{EVAL_SCRIPTS, LIBRARIES, SCRIPTS};
 use crate::tree::Tree;
 
 pub(super) const COMMANDS: Family = &[
@@ -22,10 +26,15 @@ pub(super) const COMMANDS: Family = &[
     ("fcall", |db, args| with_lua(db, args, by_name)),
     ("fcall_ro", |db, args| with_lua(db, args, by_name)),
     ("script|load", |db, args| {
-        with_lua(db, args, |db, args, lua| load(db, lua, args.word()?).map(Reply::bulk))
+        with_lua(db, args, |db, args, lua| {
+            let is_for_eval = args.words[1] == LOAD_FOR_EVAL;
+            load(db, lua, args.word()?, is_for_eval).map(Reply::bulk)
+        })
     }),
     ("script|exists", exist),
-    ("script|flush", |db, args| flush(db, args, SCRIPTS)),
+    ("script|flush", |db, args| {
+        db.delete_tree(EVAL_SCRIPTS).and_then(|()| flush(db, args, SCRIPTS))
+    }),
     ("function|flush", |db, args| flush(db, args, LIBRARIES)),
     ("function|load", |db, args| with_lua(db, args, load_library)),
     ("function|list", |db, args| with_lua(db, args, list_libraries)),
@@ -47,7 +56,7 @@ fn with_lua(
             for library in LIBRARIES.all(db)? {
                 scripts.load_library(&library.value, true)?;
             }
-            Box::new(ScriptCache { scripts, version: db.header.scripts })
+            Box::new(ScriptCache { scripts, used: BTreeSet::new(), version: db.header.scripts })
         }
     };
     let done = work(db, args, &mut lua);
@@ -55,18 +64,21 @@ fn with_lua(
     done
 }
 
-fn load(db: &mut Db, lua: &mut ScriptCache, text: &[u8]) -> Result<Sha> {
+fn load(db: &mut Db, lua: &mut ScriptCache, text: &[u8], is_for_eval: bool) -> Result<Sha> {
     let sha = lua.scripts.compile(text)?;
     let may_store =
         db.caller.permissions.as_ref().is_none_or(|permissions| !permissions.write.0.is_empty());
     if may_store && !db.is_full {
-        SCRIPTS.put(db, &sha, text)?;
+        match is_for_eval {
+            true => store_evictable(db, &sha, text, &mut lua.used)?,
+            false => store(db, &sha, text)?,
+        }
     }
     Ok(sha)
 }
 
 fn by_text(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
-    let sha = load(db, lua, args.word()?)?;
+    let sha = load(db, lua, args.word()?, true)?;
     run(db, args, lua, Entry::Script(&sha))
 }
 
@@ -76,6 +88,7 @@ fn by_hash(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Re
     if lua.scripts.flags(Entry::Script(&sha)).is_none() {
         lua.scripts.compile(&SCRIPTS.get(db, &sha)?.ok_or(UNKNOWN)?)?;
     }
+    note_use(&mut lua.used, &sha);
     run(db, args, lua, Entry::Script(&sha))
 }
 

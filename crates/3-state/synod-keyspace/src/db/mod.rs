@@ -19,7 +19,7 @@ pub(crate) use events::{EventClass, parse_events, print_events};
 pub(crate) use merging::{KeyRecord, Refusal};
 pub(crate) use object::Object;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
@@ -114,6 +114,8 @@ pub(crate) struct Caller {
 
 pub(crate) struct ScriptCache {
     pub scripts: Scripts,
+    /// The hashes that `EVALSHA` has run recently.
+    pub used: BTreeSet<Vec<u8>>,
     /// The value of `Header::scripts` for which this cache is valid.
     pub version: u64,
 }

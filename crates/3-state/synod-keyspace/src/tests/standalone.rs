@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use synod_base::{Decoder, Encoder, Wire};
 use synod_resp::partition::{
-    Answer, Batch, Combined, Mode, NameRanges, Permissions, Request, Ticket,
+    Answer, Batch, Combined, LOAD_FOR_EVAL, Mode, NameRanges, Permissions, Request, Ticket,
 };
 use synod_resp::{Protocol, Reply, commands};
 
@@ -131,4 +131,26 @@ fn batches_that_may_wait_cannot_come_together() {
     let answer = partition.request(combined_request(&["incr n", "blpop jobs 0"], &Mode::Wait));
     assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
     assert_eq!(partition.run(&words("exists n")), Reply::Int(0));
+}
+
+#[test]
+fn only_unused_scripts_of_eval_are_evicted() {
+    let mut partition = Partition::new(Protocol::Resp3, WALL_CLOCK_MS);
+    let mut run = |line: &str| partition.run(&words(line));
+    let hashes = [("load", 1), (LOAD_FOR_EVAL, 2), (LOAD_FOR_EVAL, 3), (LOAD_FOR_EVAL, 4)].map(
+        |(load, number)| match run(&format!("script {load} return({number})")) {
+            Reply::Bulk(sha) => commands::printable(&sha),
+            other => panic!("{other:?}"),
+        },
+    );
+    run("eval return(1) 0");
+    run("script load return(2)");
+    for number in 10..1100 {
+        assert_eq!(run(&format!("eval return({number}) 0")), Reply::Int(number));
+        if number % 200 == 0 {
+            run(&format!("evalsha {} 0", hashes[2]));
+        }
+    }
+    let exist = run(&format!("script exists {}", hashes.join(" ")));
+    assert_eq!(exist, Reply::array([1, 1, 1, 0].map(Reply::Int)));
 }

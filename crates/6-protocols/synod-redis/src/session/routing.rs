@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use synod_base::memory::{LARGE_BYTES, Reservation};
 use synod_resp::commands::{Spec, WRITE};
-use synod_resp::partition::{Answer, Executed, Mode};
+use synod_resp::partition::{Answer, Executed, LOAD_FOR_EVAL, MAX_EVAL_SCRIPTS, Mode};
 use synod_resp::{Reply, number, slot};
 use tokio::time::Instant;
 
@@ -192,7 +192,7 @@ impl Session<'_> {
                 && super::is(&words[0], "eval")
                 && !self.loaded_scripts.contains(&words[1])
             {
-                let load = vec!["script".into(), "load".into(), words[1].clone()];
+                let load = vec!["script".into(), LOAD_FOR_EVAL.into(), words[1].clone()];
                 self.broadcast(
                     partition_client,
                     &Vec::from_iter(0..partition_client.partitions()),
@@ -200,8 +200,9 @@ impl Session<'_> {
                 )
                 .await
                 .map_err(CommandError::into_retryable)?;
-                if self.loaded_scripts.iter().map(Bytes::len).sum::<usize>()
-                    > MAX_LOADED_SCRIPT_BYTES
+                if self.loaded_scripts.len() >= MAX_EVAL_SCRIPTS
+                    || self.loaded_scripts.iter().map(Bytes::len).sum::<usize>()
+                        > MAX_LOADED_SCRIPT_BYTES
                 {
                     self.loaded_scripts.clear();
                 }
