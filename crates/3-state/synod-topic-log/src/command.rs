@@ -40,6 +40,9 @@ pub enum Command {
     /// Like `AppendV2`, for messages from outboxes. It fails with `DUPLICATE_SEQUENCE_NUMBER` if any of them
     /// has been delivered. Since format 4.
     Deliver { ranges: Vec<SourceRange>, append: Append, producer_expiry_ms: i64 },
+    /// Forgets the aborted transactions that ended before this offset. Compaction must have removed their
+    /// records. Since format 5.
+    ForgetAborted(i64),
     /// The partitions of tables have this command too, with the same encoding.
     Mark(DeletionMark),
 }
@@ -125,7 +128,7 @@ wire!(enum Command {
     3 => EndTxn { producer, txn, commit, now_ms }, 4 => DeleteBefore(offset), 5 => Roll(file),
     6 => StartRewrite, 7 => AddRewritten { file, position, batches },
     8 => FinishRewrite { file, replaced }, 9 => SetCleanerState(state),
-    10 => AppendV2 { append, producer_expiry_ms },
+    10 => AppendV2 { append, producer_expiry_ms }, 11 => ForgetAborted(offset),
     20 => Deliver { ranges, append, producer_expiry_ms },
     50 => Mark(mark),
 });

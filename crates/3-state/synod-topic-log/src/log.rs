@@ -152,6 +152,7 @@ impl Log {
                 return Ok(self.finish_rewrite(file, &replaced).ok_or(OUTDATED_REWRITE));
             }
             Command::SetCleanerState(state) => self.header.cleaner = state,
+            Command::ForgetAborted(offset) => self.forget_aborted(offset)?,
         }
         Ok(Ok(0))
     }
@@ -249,19 +250,28 @@ impl Log {
     }
 
     fn delete_before(&mut self, offset: i64) -> Result<CommandResult, EngineError> {
-        let Header { start_offset, end_offset, aborted_start, aborted_end, .. } = self.header;
+        let Header { start_offset, end_offset, .. } = self.header;
         let start = match offset {
             -1 => end_offset,
             _ if (0..=end_offset).contains(&offset) => offset.max(start_offset),
             _ => return Ok(Err(ErrorCode::OFFSET_OUT_OF_RANGE)),
         };
         self.replace_segments(0..self.segments.partition_point(|s| s.end_offset <= start), None);
-        let is_deleted = |txn: &AbortedTxn| txn.marker_offset < start;
+        self.forget_aborted(start)?;
+        self.header.start_offset = start;
+        Ok(Ok(start))
+    }
+
+    fn forget_aborted(&mut self, before_offset: i64) -> Result<(), EngineError> {
+        let Header { aborted_start, aborted_end, .. } = self.header;
+        let is_deleted = |txn: &AbortedTxn| txn.marker_offset < before_offset;
         let index = &self.reader.index;
         let first_kept = index.partition_point(ABORTED, aborted_start..aborted_end, is_deleted)?;
         Index::delete(ABORTED, aborted_start..first_kept, &mut self.index_changes);
-        (self.header.start_offset, self.header.aborted_start) = (start, first_kept);
-        Ok(Ok(start))
+        self.header.aborted_start = first_kept;
+        // A fetch that misses one of these entries must start again.
+        self.has_new_segments = true;
+        Ok(())
     }
 
     fn add_rewritten(&mut self, file: u64, position: u64, batches: &[u8]) -> Option<i64> {

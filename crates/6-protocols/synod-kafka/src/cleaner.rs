@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use synod_base::FormatVersion;
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::{AbortedFilter, Batch, BatchError, MAX_BATCH_BYTES};
 use synod_topic_log::{CleanerState, Command, Fetch, LogReader, Segment};
@@ -28,6 +29,8 @@ struct Pass {
     /// The tombstones below it have expired.
     tombstone_offset: i64,
     has_tombstones: bool,
+    /// The abort markers below it are no longer in the list of aborted transactions.
+    aborted_offset: i64,
     /// The record before it is the last one for consumers of committed records.
     stable_offset: i64,
     /// The IDs of the producers whose current transaction has kept a record.
@@ -67,6 +70,11 @@ impl Broker {
             offsets: old.clean_offset.max(bounds.start)..last.end_offset,
             ..Pass::default()
         };
+        if old.clean_offset > 0 && self.router.has_format(FormatVersion::V5).await {
+            // The last pass has removed their records.
+            write(Command::ForgetAborted(old.clean_offset)).await?;
+            pass.aborted_offset = old.clean_offset;
+        }
         while !pass.offsets.is_empty() && pass.last_offsets.len() < MAX_KEYS {
             pass = self.step(partition, pass, Pass::note_keys).await?;
         }
@@ -158,7 +166,9 @@ impl Pass {
             _ if ends_kept_records || record.offset + 1 == self.stable_offset => true,
             _ if is_aborted => false,
             // Consumers need an abort marker to end an entry in the list of aborted transactions.
-            Some(marker_type) if header.is_control() => marker_type == [0; 4],
+            Some(marker_type) if header.is_control() => {
+                marker_type == [0; 4] && record.offset >= self.aborted_offset
+            }
             Some(key) if self.last_offsets.get(&hash(key)) > Some(&record.offset) => false,
             Some(_) if record.value.is_none() => {
                 let is_kept = record.offset >= self.tombstone_offset;
@@ -245,6 +255,13 @@ mod tests {
         let mut pass = Pass { tombstone_offset: 3, ..Pass::default() };
         assert_eq!(compact(&mut pass, &log, Some(7)), [(4, 1), (5, 1), (6, 1), (8, 1)]);
         assert!(pass.has_tombstones);
+    }
+
+    #[test]
+    fn the_markers_of_forgotten_aborts_are_removed() {
+        let log = [marker(false), marker(false), put("a", Some("last")), marker(true)];
+        let mut pass = Pass { aborted_offset: 1, ..Pass::default() };
+        assert_eq!(compact(&mut pass, &log, None), [(1, 1), (2, 1), (3, 1)]);
     }
 
     #[test]

@@ -56,3 +56,20 @@ fn segments_roll_by_timestamp_across_restarts_but_not_for_the_command_of_format_
     });
     assert_eq!(ends, [vec![4, 7, 8], vec![8]]);
 }
+
+#[test]
+fn only_the_transactions_that_were_aborted_before_an_offset_are_forgotten() {
+    let (mut replica, producer) = (Replica::new(), Producer { id: 1, epoch: 0 });
+    for txn in 1..=3 {
+        replica.apply(Command::BeginTxn { producer, txn, now_ms: 1 }).unwrap();
+        let encoder = BatchEncoder { is_transactional: true, ..by(1, 0, txn as i32 - 1) };
+        replica.append(encoder, &[Record::default()]).unwrap();
+        replica.apply(Command::EndTxn { producer, txn, commit: false, now_ms: 1 }).unwrap();
+    }
+    replica.apply(Command::ForgetAborted(3)).unwrap();
+    replica.sync();
+    replica.crash();
+    let fetch = Fetch { offset: 0, max_bytes: 9000, needs_one_batch: true, read_committed: true };
+    let aborted = replica.log.reader().fetch(fetch).unwrap().aborted;
+    assert!(aborted.iter().map(|txn| txn.first_offset).eq([2, 4]));
+}
