@@ -48,7 +48,7 @@ impl Kv {
         let all = KeyRange::prefix(prefix.clone());
         let (range, revision) = (KeyRange { key: from.max(all.key), ..all }, page.next.revision);
         let mut bytes = 0;
-        for (key, _) in self.index.range(&range) {
+        for (key, _) in self.index.range(&range, revision) {
             if bytes >= STEP_BYTES {
                 page.next.scan_from = Some(key.to_bytes());
                 return Ok(());

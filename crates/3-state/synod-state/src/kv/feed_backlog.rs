@@ -91,7 +91,7 @@ impl Kv {
         let prefix = self.newest_value(&prefix_key)?.map(|own| own.value).unwrap_or_default();
         let mut changes: Vec<(Revision, u64)> = Vec::new();
         if kept < self.revision {
-            for (name, history) in self.index.range(&KeyRange::prefix(prefix.clone())) {
+            for (name, history) in self.index.range(&KeyRange::prefix(prefix.clone()), kept) {
                 if !name.starts_with(RESERVED_PREFIX) {
                     let later = history.newest_first().take_while(|own| own.id.revision > kept);
                     changes.extend(later.map(|own| (own.id.revision, own.history_bytes(name))));

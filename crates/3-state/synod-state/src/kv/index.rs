@@ -19,11 +19,15 @@ use super::{EventKind, KeyRange, KeyValue};
 /// All keys, in bytewise order.
 #[derive(Default, Debug)]
 pub(crate) struct KeyIndex {
-    keys: BTreeMap<IndexKey, KeyHistory>,
-    live_keys: usize,
+    live: Keys,
+    /// Apart from the live keys, so that reading a lock or a queue does not step over all its past keys.
+    deleted: Keys,
+    last_delete: Revision,
     events: usize,
     bytes: u64,
 }
+
+type Keys = BTreeMap<IndexKey, KeyHistory>;
 
 /// One event of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -147,22 +151,49 @@ impl KeyHistory {
 
 impl KeyIndex {
     pub fn get(&self, key: &[u8]) -> Option<&KeyHistory> {
-        self.keys.get(key)
+        self.live.get(key).or_else(|| self.deleted.get(key))
     }
 
     /// The key as it is, if it is there.
     pub fn live(&self, key: &[u8]) -> Option<&LiveKey> {
-        self.keys.get(key).and_then(KeyHistory::live)
+        self.live.get(key).and_then(KeyHistory::live)
     }
 
-    /// The keys of a range, in order; also keys that are deleted by now.
-    pub fn range(&self, range: &KeyRange) -> impl Iterator<Item = (&IndexKey, &KeyHistory)> {
+    /// The keys of a range that have existed at or after a revision, in order, and possibly deleted others.
+    pub fn range(
+        &self,
+        range: &KeyRange,
+        since: Revision,
+    ) -> impl Iterator<Item = (&IndexKey, &KeyHistory)> {
         let (one, many) = if range.is_single() {
-            (self.keys.get_key_value(&range.key[..]), None)
+            (self.entry(&range.key), None)
         } else {
-            (None, bounds(range).map(|bounds| self.keys.range::<[u8], _>(bounds)))
+            (None, bounds(range).map(|bounds| self.merged(bounds, since < self.last_delete)))
         };
         one.into_iter().chain(many.into_iter().flatten())
+    }
+
+    /// The keys of a range that are there, in order.
+    pub fn live_range(&self, range: &KeyRange) -> impl Iterator<Item = &IndexKey> {
+        self.range(range, self.last_delete).filter_map(|(key, history)| history.live().map(|_| key))
+    }
+
+    fn entry(&self, key: &[u8]) -> Option<(&IndexKey, &KeyHistory)> {
+        self.live.get_key_value(key).or_else(|| self.deleted.get_key_value(key))
+    }
+
+    fn merged<'a>(
+        &'a self,
+        bounds: Bounds<'_>,
+        with_deleted: bool,
+    ) -> impl Iterator<Item = (&'a IndexKey, &'a KeyHistory)> + use<'a> {
+        let mut live = self.live.range::<[u8], _>(bounds).peekable();
+        let mut deleted = with_deleted.then(|| self.deleted.range::<[u8], _>(bounds).peekable());
+        std::iter::from_fn(move || {
+            let Some(deleted) = &mut deleted else { return live.next() };
+            let first = deleted.next_if(|own| live.peek().is_none_or(|other| own.0 < other.0));
+            first.or_else(|| live.next())
+        })
     }
 
     /// Records an event, newer than all others of its key. `state` is how it leaves the key.
@@ -170,29 +201,36 @@ impl KeyIndex {
         self.events += 1;
         self.bytes += event_ref.history_bytes(key);
         let is_live = event_ref.kind == EventKind::Put;
-        let was_live = if let Some(history) = self.keys.get_mut(key) {
-            assert!(history.newest.id < event_ref.id, "events of a key are recorded in order");
-            let was_live = history.live().is_some();
-            history.older.push(std::mem::replace(&mut history.newest, event_ref));
-            history.state = state;
-            was_live
+        let (from, to) = if is_live {
+            (&mut self.deleted, &mut self.live)
         } else {
-            let history = KeyHistory { newest: event_ref, older: Vec::new(), state };
-            self.keys.insert(IndexKey::new(key), history);
-            false
+            self.last_delete = self.last_delete.max(event_ref.id.revision);
+            (&mut self.live, &mut self.deleted)
         };
-        self.live_keys += usize::from(is_live);
-        self.live_keys -= usize::from(was_live);
+        let history = if let Some(history) = to.get_mut(key) {
+            history
+        } else if let Some((key, history)) = from.remove_entry(key) {
+            to.entry(key).or_insert(history)
+        } else {
+            to.insert(
+                IndexKey::new(key),
+                KeyHistory { newest: event_ref, older: Vec::new(), state },
+            );
+            return;
+        };
+        assert!(history.newest.id < event_ref.id, "events of a key are recorded in order");
+        history.older.push(std::mem::replace(&mut history.newest, event_ref));
+        history.state = state;
     }
 
     /// The keys that are there, in order.
     pub fn live_entries(&self) -> impl Iterator<Item = (&IndexKey, &LiveKey)> {
-        self.keys.iter().filter_map(|(key, history)| history.live().map(|live| (key, live)))
+        self.live.iter().map(|(key, history)| (key, &history.state))
     }
 
     /// A copy of a key that holds no log entry, for those who keep keys longer than a request.
     pub fn own_key(&self, key: &[u8]) -> Option<Bytes> {
-        self.keys.get_key_value(key).map(|(key, _)| key.to_bytes())
+        self.entry(key).map(|(key, _)| key.to_bytes())
     }
 
     /// Compacts the next `max_keys` keys after `cursor`, hands the events that went to `dropped`, and
@@ -205,15 +243,13 @@ impl KeyIndex {
         mut dropped: impl FnMut(EventId),
     ) -> Option<Bytes> {
         let from = cursor.map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
-        let mut last = None;
-        let mut visited = 0;
+        let last = self.merged((from, Bound::Unbounded), true).nth(max_keys - 1);
+        let last = last.map(|(key, _)| key.to_bytes());
+        let bounds = (from, last.as_deref().map_or(Bound::Unbounded, Bound::Included));
         let mut emptied = Vec::new();
         let mut freed = 0;
-        for (key, history) in self.keys.range_mut::<[u8], _>((from, Bound::Unbounded)) {
-            if visited == max_keys {
-                break;
-            }
-            visited += 1;
+        let live = self.live.range_mut::<[u8], _>(bounds);
+        for (key, history) in live.chain(self.deleted.range_mut::<[u8], _>(bounds)) {
             let before = history.len();
             let dropped = |event_ref: EventRef| {
                 freed += event_ref.history_bytes(key);
@@ -225,24 +261,22 @@ impl KeyIndex {
                 self.events -= before;
                 emptied.push(key.clone());
             }
-            last = Some(key);
         }
         self.bytes -= freed;
-        let last = last.filter(|_| visited == max_keys).map(IndexKey::to_bytes);
         for key in emptied {
-            self.keys.remove(&key);
+            self.deleted.remove(&key);
         }
         last
     }
 
     /// Keys that are there now.
     pub fn live_keys(&self) -> usize {
-        self.live_keys
+        self.live.len()
     }
 
     /// Keys in the index, deleted ones of the readable history included.
     pub fn known_keys(&self) -> usize {
-        self.keys.len()
+        self.live.len() + self.deleted.len()
     }
 
     /// Events in the history.
@@ -308,6 +342,20 @@ mod tests {
         assert_eq!(left_after(&events, 20), [9]);
         assert_eq!(left_after(&events[..3], 5), [5]);
         assert_eq!(left_after(&events[..3], 6), [0; 0]);
+    }
+
+    #[test]
+    fn only_a_range_at_an_older_revision_visits_deleted_keys() {
+        use EventKind::{Delete, Put};
+        let (mut index, state) = (KeyIndex::default(), history(&[(2, Put)]).state);
+        let events = [(b"ka", Put), (b"kb", Put), (b"kc", Put), (b"kb", Delete), (b"kc", Delete)];
+        for (revision, (key, kind)) in (2..).zip(events.into_iter().chain([(b"kc", Put)])) {
+            index.record(key, event_ref(revision, kind), state);
+        }
+        let all = KeyRange::prefix("k");
+        let at = |at| Vec::from_iter(index.range(&all, Revision(at)).map(|(key, _)| key[1]));
+        assert_eq!(at(7), b"ac");
+        assert_eq!(at(4), b"abc");
     }
 
     #[test]

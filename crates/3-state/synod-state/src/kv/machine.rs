@@ -246,8 +246,7 @@ impl Kv {
     }
 
     pub(super) fn live_keys_in(&self, range: &KeyRange) -> Vec<Bytes> {
-        let live = self.index.range(range).filter(|(_, history)| history.live().is_some());
-        live.map(|(key, _)| key.to_bytes()).collect()
+        self.index.live_range(range).map(|key| key.to_bytes()).collect()
     }
 
     /// Deletes a key that is there.

@@ -40,7 +40,7 @@ impl Kv {
         at: Revision,
     ) -> Result<RangeResult, EngineError> {
         let mut selection = Selection::default();
-        for entry in self.index.range(&request.range) {
+        for entry in self.index.range(&request.range, at) {
             selection.visit(request, entry, at, false);
         }
         selection.load(request, |id| Ok(self.load(id)?.kv))

@@ -80,7 +80,7 @@ impl Kv {
     /// Visits more keys, and returns whether the scan is complete.
     pub fn step_range(&self, walk: &mut RangeWalk, piece: PieceSize) -> bool {
         let Some(left) = walk.left.take() else { return true };
-        for (visited, (key, history)) in self.index.range(&left).enumerate() {
+        for (visited, (key, history)) in self.index.range(&left, walk.at).enumerate() {
             if visited == piece.visited_keys {
                 let range_end = left.range_end.clone();
                 walk.left = Some(KeyRange { key: key.to_bytes(), range_end });
@@ -129,7 +129,9 @@ impl Kv {
         let request = RangeRequest { keys_only, ..RangeRequest::default() };
         let mut selection = Selection::default();
         let mut behind = None;
-        for (visited, (key, history)) in self.index.range(&rest.range).enumerate() {
+        for (visited, (key, history)) in
+            self.index.range(&rest.range, rest.hold.revision).enumerate()
+        {
             let is_full = selection.keys >= piece.keys || selection.listed_bytes >= piece.bytes;
             if selection.keys == rest.keys {
                 break;
