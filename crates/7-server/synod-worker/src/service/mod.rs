@@ -441,6 +441,7 @@ impl<K: Kv> JobService<K> {
         self.tasks.ahead.retain(|id| active.contains(id));
         self.tasks.warned.retain(|id| active.contains(id));
         self.tasks.plans.retain(|id, _| active.contains(id));
+        self.coordination.failed_commits.retain(|id, _| active.contains(id));
         let busy: BTreeSet<&JobId> = self.tasks.running.keys().map(|(id, _)| id).collect();
         let folder = &self.facts.folder;
         self.tasks.folders.retain(|id, _| {
