@@ -16,6 +16,7 @@ use crate::{Packets, ShardUrl, configure_socket};
 /// A refusal by the server is returned as a [`SqlError`] inside the error.
 pub(crate) async fn log_in(url: &ShardUrl, capabilities: u32) -> io::Result<(Packets, Greeting)> {
     let mut socket = TcpStream::connect(&url.address).await?;
+    synod_net::descriptors::check_backend_socket(&socket)?;
     configure_socket(&socket)?;
     // Keep-alive probes start only after a request has been acknowledged.
     #[cfg(target_os = "linux")]

@@ -3,13 +3,13 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::descriptors::check_client_socket;
+use crate::descriptors::{Overflow, check_client_socket, check_peer_socket};
 use crate::log_limit::LogLimit;
 use crate::threads::Dispatcher;
 
@@ -50,7 +50,7 @@ pub async fn accept_on<T, F: Future<Output = ()> + Send + 'static>(
     accept_checked(dispatcher, socket, slots, until, on_refused, serve, check_client_socket).await
 }
 
-/// As [`accept_on`], but the connections may use the file descriptors that clients may not.
+/// As [`accept_on`], but the connections may use most file descriptors that clients may not.
 pub async fn accept_peers<T, F: Future<Output = ()> + Send + 'static>(
     dispatcher: &Dispatcher,
     socket: TcpListener,
@@ -59,7 +59,7 @@ pub async fn accept_peers<T, F: Future<Output = ()> + Send + 'static>(
     on_refused: impl Fn(AcceptError),
     serve: impl Fn(TcpStream) -> F,
 ) -> T {
-    accept_checked(dispatcher, socket, slots, until, on_refused, serve, |_| Ok(())).await
+    accept_checked(dispatcher, socket, slots, until, on_refused, serve, check_peer_socket).await
 }
 
 async fn accept_checked<T, F: Future<Output = ()> + Send + 'static>(
@@ -73,20 +73,25 @@ async fn accept_checked<T, F: Future<Output = ()> + Send + 'static>(
 ) -> T {
     let mut until = pin!(until);
     let (mut connections, mut log_limit) = (JoinSet::new(), LogLimit::new());
+    let mut overflow = Overflow::default();
     let ended = loop {
         let accepted = tokio::select! {
             ended = &mut until => break ended,
             accepted = socket.accept() => accepted,
             Some(_) = connections.join_next() => continue,
         };
+        let mut overflow_handle = None;
         if let Ok((stream, _)) = &accepted
             && let Err(error) = check(stream)
         {
             if let Some(suppressed) = log_limit.pass() {
-                tracing::warn!(suppressed, "refused a connection: {error}");
+                tracing::warn!(suppressed, "new connections are refused or closed early: {error}");
             }
-            on_refused(AcceptError::TooMany);
-            continue;
+            overflow_handle = overflow.admit(stream, Instant::now());
+            if overflow_handle.is_none() {
+                on_refused(AcceptError::TooMany);
+                continue;
+            }
         }
         match accepted.and_then(|(stream, _)| dispatcher.assign(stream)) {
             Ok((stream, runtime)) => match slots.clone().try_acquire_owned() {
@@ -94,7 +99,7 @@ async fn accept_checked<T, F: Future<Output = ()> + Send + 'static>(
                     let connection = serve(stream);
                     let task = async move {
                         connection.await;
-                        drop(slot);
+                        drop((slot, overflow_handle));
                     };
                     connections.spawn_on(task, &runtime);
                 }

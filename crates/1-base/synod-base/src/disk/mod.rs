@@ -14,10 +14,12 @@
 //! not go through here.
 
 mod bulk_file;
+mod descriptor_wait;
 mod real;
 mod virtual_disk;
 
 pub use bulk_file::{BulkFile, MinFreeSpace};
+pub use descriptor_wait::DescriptorWait;
 pub use real::RealDisk;
 pub use virtual_disk::{Crash, DiskFault, FaultCounts, VirtualDisk};
 

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::{Disk, DiskFile, OpenMode};
+use super::{DescriptorWait, Disk, DiskFile, OpenMode};
 
 /// Files below one root directory.
 #[derive(Debug, Clone)]
@@ -25,12 +25,14 @@ impl Disk for RealDisk {
     fn open(&self, path: &str, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(mode == OpenMode::CreateNew);
-        Ok(Box::new(RealFile { file: options.open(self.root.join(path))? }))
+        Ok(Box::new(RealFile {
+            file: DescriptorWait::retry(|| options.open(self.root.join(path)))?,
+        }))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(self.root.join(dir))? {
+        for entry in DescriptorWait::retry(|| fs::read_dir(self.root.join(dir)))? {
             let entry = entry?;
             if entry.file_type()?.is_file() {
                 let name = entry.file_name().into_string().map_err(|name| {
@@ -63,7 +65,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        File::open(self.root.join(dir))?.sync_all()
+        DescriptorWait::retry(|| File::open(self.root.join(dir)))?.sync_all()
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
                     found.extend(lag(&name, scrape, earlier));
                 }
                 found.extend(space(&name, scrape));
+                found.extend(descriptors(&name, scrape));
                 found.extend(damage(&name, scrape));
                 found.extend(slow_wal(&name, pages));
                 found.extend(super::clocks::finding(&name, scrape));
@@ -225,6 +226,15 @@ fn disk_usage(scrape: &Scrape) -> Option<String> {
         " Synod's files take {own} of {all}, and {free} is free: too little for the reserve \
         (--disk-reserve-bytes) and the storage engine's compactions."
     ))
+}
+
+fn descriptors(name: &str, scrape: &Scrape) -> Option<Finding> {
+    let what = format!(
+        "{name} is out of file descriptors for clients, so it refuses new connections or closes \
+         them early."
+    );
+    let advice = "Close idle connections, or raise the node's limit of open files (`ulimit -n`).";
+    scrape.is_set("synod_file_descriptors_exhausted").then(|| problem(what, advice))
 }
 
 fn quota(name: &str, scrape: &Scrape) -> Option<Finding> {

@@ -82,8 +82,8 @@ fn clients_leave_file_descriptors_for_storage_and_peers() {
         client.try_call(&["ping"]).ok().map(|_| client)
     };
     let served = Vec::from_iter((0..300).filter_map(connect));
-    assert!((1..128).contains(&served.len()), "{} clients", served.len());
-    assert_eq!(http::get(&nodes.nodes[0].client(), "/health"), None, "the limit is for all ports");
+    assert!((1..150).contains(&served.len()), "{} clients", served.len());
+    assert_eq!(metric(&nodes.nodes[0], "synod_file_descriptors_exhausted"), 1);
 
     // The majority needs new peer connections, and the topic a new file, on the node that is full.
     nodes.kill(1);

@@ -164,6 +164,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-topic-coordinator/src/", &["debug_assert"], "Cargo.toml turns them on"),
     ("synod-bench/src/", &["debug_assert"], "Cargo.toml turns them on"),
     ("synod-base/src/disk/bulk_file.rs", &["files"], "files of jobs and backups"),
+    ("synod-base/src/disk/descriptor_wait.rs", &["threads", "thread::sleep"], "there is no event"),
     ("synod-base/src/disk/real.rs", &["files"], "the real disk"),
     ("synod-storage/src/engine/fjall.rs", &["files", "threads"], "fjall owns its files"),
     ("synod-client/src/cluster_clock.rs", &["clock"], "continues the time between turns"),

@@ -1,4 +1,4 @@
-//! Alert metrics, and the disk space metrics that rules and `synod doctor` read.
+//! Alert metrics, and those of disk space and descriptors that rules and `synod doctor` read.
 
 use std::path::{Path, PathBuf};
 
@@ -37,6 +37,10 @@ struct Disk(PathBuf);
 
 impl Collector for Disk {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let gauge = ConstGauge::new(i64::from(synod_net::descriptors::are_exhausted()));
+        let name = "synod_file_descriptors_exhausted";
+        let help = "1 if connections have used up their part of the file descriptors.";
+        gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         // With a dedicated WAL disk, the one with less free space stops writes first.
         let disks = [self.0.clone(), crate::data_folder::wal_path(&self.0)];
         let disks = disks.iter().filter_map(|path| rustix::fs::statvfs(path).ok());
