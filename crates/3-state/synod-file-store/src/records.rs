@@ -125,12 +125,13 @@ impl Records {
         &self,
         section: Section,
     ) -> Result<BTreeMap<K, V>, EngineError> {
-        let mut all = BTreeMap::new();
-        self.scan(section, &[], None, |(key, value)| {
-            all.insert(key, value);
+        let mut all = Vec::new();
+        self.scan(section, &[], None, |pair: (K, V)| {
+            all.push(pair);
             true
         })?;
-        Ok(all)
+        // Inserting them one by one would leave the map's nodes half empty.
+        Ok(BTreeMap::from_iter(all))
     }
 
     pub fn has_changes(&self) -> bool {

@@ -58,6 +58,11 @@ pub trait Disk: Send + Sync {
 
     /// Makes the names in `dir` durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
+
+    /// How many more files can be created. `None` if that is unknown or unlimited.
+    fn free_inodes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// One open file.

@@ -67,6 +67,11 @@ impl Disk for RealDisk {
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         DescriptorWait::retry(|| File::open(self.root.join(dir)))?.sync_all()
     }
+
+    fn free_inodes(&self) -> Option<u64> {
+        let stat = rustix::fs::statvfs(&self.root).ok()?;
+        (stat.f_files > 0).then_some(stat.f_favail)
+    }
 }
 
 struct RealFile {

@@ -1,17 +1,17 @@
 //! Which files of a [`FileStore`] are missing or corrupt, and their repair in place.
 //!
-//! An empty marker file next to a damaged file keeps it marked across restarts. Appends continue at their
+//! An empty marker file keeps a damaged file marked across restarts. Appends continue at their
 //! usual positions, so the file table stays the same on all replicas. A mark ends when the file is deleted,
 //! or when all its bytes match the recorded checksum again and are durable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering::SeqCst;
 
 use synod_base::disk::OpenMode;
 
 use super::store::{State, from_io, ids_of};
-use super::{Contents, DIRECTORY, FileId, FileStore, FileTable};
+use super::{Contents, FileId, FileStore, FileTable};
 use crate::engine::EngineError;
 
 #[derive(Default)]
@@ -36,6 +36,7 @@ impl FileStore {
     pub fn note_error(&self, id: FileId, error: EngineError) -> EngineError {
         if let EngineError::Damaged(what) = &error
             && self.mark(id, what)
+            && self.is_missing(id)
         {
             // Files are often deleted together, and each unmarked one would fail another backup.
             self.mark_missing_files(id.owner);
@@ -75,17 +76,13 @@ impl FileStore {
     }
 
     fn mark_missing_files(&self, owner: u64) {
-        let expected = self.files_of(owner);
-        let names = match self.disk.list(DIRECTORY) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return,
-            names => names.unwrap_or_default(),
-        };
-        let found = BTreeSet::from_iter(names.iter().filter_map(|name| FileId::parse(name)));
-        for id in expected.into_keys().map(|number| FileId { owner, number }) {
-            if !found.contains(&id) {
-                self.mark_missing(id);
-            }
-        }
+        let ids = self.files_of(owner).into_keys().map(|number| FileId { owner, number });
+        ids.filter(|id| self.is_missing(*id)).for_each(|id| self.mark_missing(id));
+    }
+
+    fn is_missing(&self, id: FileId) -> bool {
+        let opened = self.disk.open(&id.path(), OpenMode::Existing);
+        opened.is_err_and(|error| error.kind() == ErrorKind::NotFound)
     }
 
     pub(super) fn mark_missing(&self, id: FileId) {

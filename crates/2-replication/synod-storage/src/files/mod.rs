@@ -9,6 +9,7 @@
 
 mod bypass;
 mod damage;
+mod layout;
 mod restore;
 mod set;
 mod store;
@@ -17,6 +18,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod view;
+mod written;
 
 pub use bypass::{BypassLimits, Extent, ExtentTable, Placement, Predictor};
 pub use restore::{file_count, file_table_entry};

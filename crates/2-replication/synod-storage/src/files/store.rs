@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::ops::{ControlFlow, Range, RangeInclusive};
+use std::ops::{Bound, ControlFlow, Range, RangeInclusive};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
@@ -14,7 +14,9 @@ use synod_base::disk::{Disk, DiskFile, OpenMode};
 use super::FileCursor;
 use super::bypass::{Bypass, DISPLACED_SUFFIX};
 use super::damage::{Damage, Mark, parse_marker};
+use super::layout::Layout;
 use super::table::{self, Contents, FileTable};
+use super::written::WrittenFiles;
 use crate::engine::{EngineError, EngineRead};
 
 /// Where the files are, in the data directory. It is created with the first file.
@@ -30,7 +32,9 @@ pub struct FileId {
 
 /// Any thread may use it, but each owner has one writer. The executor calls [`FileStore::sync`].
 pub struct FileStore {
+    /// The same object as `layout`.
     pub(super) disk: Arc<dyn Disk>,
+    pub(super) layout: Arc<Layout>,
     /// Held for a step of a repair, which updates a mark after its IO. Taken before `state`.
     pub(super) repairing: Mutex<()>,
     state: Mutex<State>,
@@ -42,7 +46,7 @@ pub struct FileStore {
 #[derive(Default)]
 pub(super) struct State {
     /// What has been written. After a restart it is empty until the owner is opened.
-    pub files: BTreeMap<FileId, Contents>,
+    pub files: WrittenFiles,
     /// Each with the number of the sync that will cover it.
     pub unsynced: BTreeMap<FileId, u64>,
     pub unsynced_bytes: u64,
@@ -62,6 +66,8 @@ pub(super) struct State {
 impl FileStore {
     /// Lists the files, and reads none.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Arc<Self>, EngineError> {
+        let layout = Arc::new(Layout::new(disk));
+        let disk: Arc<dyn Disk> = layout.clone();
         let names = match disk.list(DIRECTORY) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             names => names.map_err(|error| from_io(DIRECTORY, &error))?,
@@ -77,7 +83,7 @@ impl FileStore {
         state.bypass.leftovers.extend(displaced.map(|name| format!("{DIRECTORY}/{name}")));
         let state = Mutex::new(state);
         let (repairing, started_sync, completed_sync) = Default::default();
-        Ok(Arc::new(FileStore { disk, repairing, state, started_sync, completed_sync }))
+        Ok(Arc::new(FileStore { disk, layout, repairing, state, started_sync, completed_sync }))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -286,7 +292,11 @@ impl FileStore {
             {
                 let mut state = self.lock();
                 state.has_new_names = true;
-                self.set_unsynced(&mut state, new, contents);
+                if state.unsynced.contains_key(&old) {
+                    self.set_unsynced(&mut state, new, contents);
+                } else {
+                    state.files.insert(new, contents);
+                }
                 drop(state);
                 if damaged.contains_key(&number) {
                     self.mark(new, &format!("{} is damaged", old.path()));
@@ -320,12 +330,14 @@ impl FileStore {
     ) -> Result<bool, EngineError> {
         self.sync_owner(owner)?;
         let received = self.files_of(owner);
+        // Links to durable files need only this.
+        self.finish_sync(Ok(()), !received.is_empty())?;
         Ok(table::load(state)?.iter().all(|(number, own)| received.get(number) == Some(own)))
     }
 
     /// The size of the files that are in use.
     pub fn disk_bytes(&self) -> u64 {
-        self.lock().files.values().map(|contents| contents.length).sum()
+        self.lock().files.total_bytes()
     }
 
     /// Like `Engine::verify`, but it continues after a damaged file, and marks each one.
@@ -333,11 +345,13 @@ impl FileStore {
         &self,
         pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
     ) -> Result<(), EngineError> {
-        let (files, mut result) = (self.lock().files.clone(), Ok(()));
-        for (id, expected) in files {
+        let (mut from, mut result) = (Bound::Unbounded, Ok(()));
+        while let Some((id, expected)) = self.first_file(from) {
+            from = Bound::Excluded(id);
             let mut seen = Contents::default();
             while seen.length < expected.length {
-                if pace(VERIFY_BYTES).is_break() {
+                let bytes = (expected.length - seen.length).min(VERIFY_BYTES as u64) as usize;
+                if pace(bytes.max(MIN_VERIFY_COST_BYTES)).is_break() {
                     return result;
                 }
                 match self.read_checked(id, &mut seen, expected, VERIFY_BYTES) {
@@ -351,6 +365,10 @@ impl FileStore {
             }
         }
         result
+    }
+
+    fn first_file(&self, from: Bound<FileId>) -> Option<(FileId, Contents)> {
+        self.lock().files.range((from, Bound::Unbounded)).next().map(|(id, own)| (*id, *own))
     }
 
     /// Reads the bytes after `seen`, and verifies the checksum if they are the last.
@@ -402,3 +420,5 @@ pub(super) const SYNC_AT_BYTES: u64 = 8 * 1024 * 1024;
 /// The error number of an unreadable sector.
 const EIO: i32 = 5;
 const VERIFY_BYTES: usize = 1024 * 1024;
+/// A shorter read keeps the disk about as busy.
+const MIN_VERIFY_COST_BYTES: usize = 64 * 1024;

@@ -93,7 +93,8 @@ impl FileStore {
     fn delete_garbage(&self, engine: &dyn Engine, is_light_load: bool) -> Result<(), EngineError> {
         let unused = {
             let State { garbage, views, .. } = &mut *self.lock();
-            Vec::from_iter(garbage.extract_if(.., |id| !views.contains_key(&id.owner)))
+            let unused = garbage.extract_if(.., |id| !views.contains_key(&id.owner));
+            Vec::from_iter(unused.take(MAX_DELETIONS_PER_SYNC))
         };
         if unused.is_empty() && (!is_light_load || self.stored_extents().is_empty()) {
             return Ok(());
@@ -112,3 +113,6 @@ impl FileStore {
         }
     }
 }
+
+/// The next sync waits for them, and the log grows meanwhile.
+const MAX_DELETIONS_PER_SYNC: usize = 32 * 1024;

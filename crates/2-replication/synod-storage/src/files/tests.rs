@@ -2,7 +2,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use synod_base::disk::{Crash, Disk, OpenMode, VirtualDisk};
-use synod_base::{LogIndex, LogStart};
+use synod_base::{FormatVersion, LogIndex, LogStart};
 
 use super::*;
 use crate::engine::{Engine, EngineError, MemoryEngine, WriteBatch};
@@ -131,4 +131,32 @@ fn a_mark_survives_a_restart_and_ends_when_the_right_bytes_are_durable() {
     store.sync(&replica.engine).unwrap();
     assert!(store.finish_repair(FIRST).unwrap() && store.damaged_files(1).is_empty());
     assert_eq!(replica.send_to(&Replica::with(&[])).unwrap(), "abcd");
+}
+
+#[test]
+fn subdirectories_start_with_format_5_and_older_files_stay_usable() {
+    let mut replica = Replica::with(&[]);
+    let counts = |disk: &VirtualDisk| {
+        [DIRECTORY, "segments/01"].map(|directory| disk.list(directory).unwrap_or_default().len())
+    };
+    for (format, last, expected) in
+        [(FormatVersion::V4, 0x1000, [1, 0]), (FormatVersion::V5, 0x1001, [1, 1])]
+    {
+        replica.store.set_format(format);
+        (0x1000..=last).for_each(|number| replica.files.buffer(number).push(b'a'));
+        assert!(replica.checkpoint(true));
+        replica.disk.crash(Crash::LoseUnsynced);
+        replica = Replica::open(replica.disk, replica.engine);
+        assert_eq!(counts(&replica.disk), expected);
+    }
+    assert_eq!(replica.send_to(&Replica::with(&[])).unwrap(), "aaa");
+
+    replica.store.set_format(FormatVersion::V5);
+    assert_eq!(replica.send_to(&replica).unwrap(), "");
+    replica.disk.crash(Crash::LoseUnsynced);
+    assert_eq!((counts(&replica.disk), replica.store.disk_bytes()), ([1, 3], 6));
+    replica.store.discard(1);
+    replica.store.discard(2);
+    replica.store.sync(&replica.engine).unwrap();
+    assert_eq!((counts(&replica.disk), replica.store.disk_bytes()), ([0, 0], 0));
 }

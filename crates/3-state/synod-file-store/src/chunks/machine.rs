@@ -90,7 +90,8 @@ impl ChunkStore {
         let new = StoredChunk { index: key.index, length: bytes.len() as u32, checksum: *checksum };
         let mut block = self.block(key.block).unwrap_or_else(|| {
             self.header.last_file += 1;
-            Block { file: self.header.last_file, chunks: Vec::new() }
+            // Most blocks are small files, and all blocks stay in memory.
+            Block { file: self.header.last_file, chunks: Vec::with_capacity(1) }
         });
         match block.chunks.iter().find(|old| old.index == key.index) {
             Some(old) if *old == new => return Ok(()),

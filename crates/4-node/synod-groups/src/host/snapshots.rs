@@ -232,15 +232,15 @@ impl PartitionHost {
         Ok(())
     }
 
-    fn start_receiving(&mut self, now: Instant, (from, transfer): (NodeId, u64), group: GroupId) {
-        let prefix = StatePrefix(self.next_number());
-        let incoming = self.transfers.incoming.entry((from, transfer)).or_insert_with(|| {
-            if let Some(old) = self.replicas.get(&group) {
-                self.storage.files.link_files(old.prefix.0, prefix.0);
-            }
-            Incoming { prefix, next: 0, last_chunk_at: now, stage: Stage::Awaited }
-        });
-        let files = self.storage.files.files_of(incoming.prefix.0);
+    fn start_receiving(&mut self, now: Instant, key: (NodeId, u64)) {
+        if self.transfers.incoming.len() < MAX_INCOMING {
+            let prefix = StatePrefix(self.next_number());
+            let new = Incoming { prefix, next: 0, last_chunk_at: now, stage: Stage::Awaited };
+            self.transfers.incoming.entry(key).or_insert(new);
+        }
+        // There are files once the task for the first chunk has linked them.
+        let Some(incoming) = self.transfers.incoming.get(&key) else { return };
+        let ((from, transfer), files) = (key, self.storage.files.files_of(incoming.prefix.0));
         if !files.is_empty() {
             self.out.send(from, Message::HasFiles { transfer, files });
         }
@@ -262,8 +262,8 @@ impl PartitionHost {
         {
             return Ok(None);
         }
-        if chunk.sequence == 0 && self.transfers.incoming.len() < MAX_INCOMING {
-            self.start_receiving(now, key, group);
+        if chunk.sequence == 0 {
+            self.start_receiving(now, key);
         }
         let Some(incoming) = self.transfers.incoming.get_mut(&key) else { return Ok(None) };
         if chunk.sequence != incoming.next {
@@ -301,7 +301,11 @@ impl PartitionHost {
     ) {
         let (storage, pairs) = (self.storage.clone(), std::mem::take(&mut chunk.pairs));
         let SnapshotChunk { group, transfer, is_last, .. } = chunk;
+        let old = self.replicas.get(&group).filter(|_| chunk.sequence == 0).map(|old| old.prefix);
         let store = move || -> Result<bool, EngineError> {
+            if let Some(old) = old {
+                storage.files.link_files(old.0, prefix.0);
+            }
             let mut batch = WriteBatch::default();
             prefix.mark_garbage(&mut batch);
             Ok(had_space(storage.receive(prefix, pairs, batch))?

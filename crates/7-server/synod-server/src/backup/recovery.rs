@@ -86,8 +86,10 @@ pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, Re
             }
             // Once it has begun, the member cannot return to its cluster.
             engine.verify(&mut |_| ControlFlow::Continue(()))?;
-            let (needed, free) =
-                (engine.disk_bytes() + segment_bytes(data), DataFolder::free_bytes(data)?);
+            let (needed, free) = (
+                engine.disk_bytes() + tree_bytes(&data.join(synod_storage::files::DIRECTORY)),
+                DataFolder::free_bytes(data)?,
+            );
             if free < needed {
                 return Err(RecoverError::NoSpace { needed, free });
             }
@@ -118,9 +120,11 @@ pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, Re
     Ok(Some(verified.manifest))
 }
 
-fn segment_bytes(data: &Path) -> u64 {
-    let files = fs::read_dir(data.join(synod_storage::files::DIRECTORY)).into_iter().flatten();
-    files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
+fn tree_bytes(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| tree_bytes(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
 }
 
 fn write_copy(

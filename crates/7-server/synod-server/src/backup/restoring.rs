@@ -145,6 +145,7 @@ pub(super) fn fill<T, E: From<RestoreFailure>>(
     let origin = bootstrap_cluster(member, member.advertised_peer_urls(), protocol);
     let files =
         FileStore::open(Arc::new(RealDisk::new(folder.path()))).map_err(RestoreFailure::from)?;
+    files.set_format(origin.identity.format);
     let (state, rest) = write_state(&Storage { engine: engine.clone(), files }, &origin)?;
     let Origin { mut identity, start, known } = origin;
     if known.len() > 1 {

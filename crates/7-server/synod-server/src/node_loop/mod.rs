@@ -519,6 +519,7 @@ impl NodeLoop {
             return;
         }
         self.log.retry();
+        self.node.storage().files.set_format(self.node.format());
         self.check_storage();
         self.check_disk_space(now);
         self.reclaimer.on_check(self.disk.is_full_for_bulk());
