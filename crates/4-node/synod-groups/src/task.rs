@@ -107,6 +107,8 @@ pub(crate) struct TaskOutput {
 pub(crate) enum TaskError {
     /// The task must be run again. It continues with its write.
     NoSpace,
+    /// The same for a segment file. Other replicas can still write to the engine.
+    NoSpaceForFiles,
     /// The partition's state cannot be read, for this reason.
     Unreadable(String),
     Fatal(StopReason),
@@ -211,7 +213,10 @@ impl StateMachine {
         }
         let starts_term = input.leader.as_ref().is_some_and(|new| new.term != record.applied.term);
         let all = starts_term || changed_at.is_some() || input.capture.is_some();
-        partition.write_files(all)?;
+        partition.write_files(all).map_err(|error| match error {
+            EngineError::NoSpace(_) => TaskError::NoSpaceForFiles,
+            error => error.into(),
+        })?;
         let (mut batch, changed_at) = std::mem::take(&mut self.unflushed);
         let stored = partition.flush(all, &mut batch);
         assert!(stored.index >= record.applied.index, "the stored position moved back");

@@ -70,6 +70,12 @@ impl Node {
         self.groups.on_bulk_room(room)
     }
 
+    /// The number of replicas of partitions that have committed data which the disk has refused.
+    #[must_use]
+    pub fn blocked_replica_count(&self) -> usize {
+        self.groups.blocked_replica_count()
+    }
+
     /// Transfers leadership once the disk has been full for `TRANSFER_DELAY`.
     pub(crate) fn transfer_leader_if_full(&mut self, now: Instant) {
         if !self.is_full() {

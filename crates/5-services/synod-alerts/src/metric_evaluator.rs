@@ -67,7 +67,9 @@ impl MetricEvaluator {
 }
 
 fn disk_full(scrape: &Scrape) -> Evaluation {
-    if scrape.is_set("synod_disk_full") {
+    if scrape.is_set("synod_disk_inodes_full") {
+        Evaluation::Holds("the disk is out of inodes, and new data is rejected".into())
+    } else if scrape.is_set("synod_disk_full") {
         Evaluation::Holds("the disk is full, and writes are rejected".into())
     } else if scrape.is_set("synod_disk_bulk_full") {
         Evaluation::Holds("the disk is full for topics, files, rows and Redis keys".into())

@@ -80,6 +80,10 @@ impl MinFreeSpace {
             let why = "out of space: the rest of this disk is reserved for keys and leases";
             return Err(io::Error::new(ErrorKind::StorageFull, why));
         }
+        if disk.f_files > 0 && disk.f_favail < MIN_FREE_INODES {
+            let why = "out of inodes: the rest on this disk is reserved for keys and leases";
+            return Err(io::Error::new(ErrorKind::StorageFull, why));
+        }
         Ok(())
     }
 }
@@ -91,6 +95,9 @@ fn limit_of(device: u64) -> Option<u64> {
 }
 
 static LIMITS: Mutex<Vec<(u64, Weak<AtomicU64>)>> = Mutex::new(Vec::new());
+
+/// Well above the number at which a node refuses keys.
+const MIN_FREE_INODES: u64 = 64;
 
 const CHECK_EVERY_BYTES: usize = 1024 * 1024;
 

@@ -22,8 +22,8 @@ pub enum FileError {
     #[error("{0}")]
     Forbidden(String),
     #[error(
-        "out of space, and nothing was stored: a disk is full or the quota is exceeded; remove \
-         files or raise the quota"
+        "out of space, and nothing was stored: a disk has too few free bytes or inodes, or the \
+         quota is exceeded (`synod doctor` says which); remove files or raise the quota"
     )]
     NoSpace,
     /// Only after a recovery from replicas that were behind.

@@ -361,11 +361,17 @@ impl PartitionHost {
         }
         replica.infer_kind(|| inference::from_call(&call));
         match call {
+            LeaderCall::Write(_) | LeaderCall::Read(_)
+                if self.tasks.blocked.contains_key(&group) =>
+            {
+                Err(CallError::DiskFull)
+            }
             LeaderCall::Write(command) => {
                 let bytes = command.len();
                 let written = replica.write(id, command, admission != Admission::Open);
                 written.map_err(|error| admission.explain(error))?;
                 self.space.charge(bytes);
+                self.space.charge_files(replica.files_for(bytes as u64));
                 Ok(None)
             }
             LeaderCall::Progress => {

@@ -179,7 +179,7 @@ impl PartitionHost {
     pub(super) fn remove(&mut self, (id, groups): Removal) -> Result<(), StopReason> {
         let mut running = Vec::new();
         for (group, removed_at) in groups {
-            if self.is_task_running(group) {
+            if !self.can_replace(group) {
                 running.push((group, removed_at));
             } else if let Err(error) = self.remove_one(group, removed_at)? {
                 self.out.reject([id], error);
@@ -220,9 +220,13 @@ impl PartitionHost {
         Ok(Ok(()))
     }
 
+    fn can_replace(&self, group: GroupId) -> bool {
+        !self.is_task_running(group) || self.tasks.awaits_retry(group)
+    }
+
     /// Writes a batch with the group's new record, and closes its old replica.
     fn replace(&mut self, group: GroupId, mut batch: WriteBatch) -> Result<bool, StopReason> {
-        assert!(!self.is_task_running(group), "a task could overwrite the record");
+        assert!(self.can_replace(group), "a task could overwrite the record");
         if let Some(old) = self.prefix_of(group) {
             old.mark_garbage(&mut batch);
         }
@@ -236,7 +240,8 @@ impl PartitionHost {
         if let Some(old) = self.replicas.remove(&group) {
             self.readers.set(group, None);
             self.discard(old.prefix);
-            self.tasks.closing.push(old.close(&mut self.out));
+            let blocked = self.tasks.blocked.remove(&group).flatten().map(|(_, task)| task);
+            self.tasks.closing.push(old.close(blocked, &mut self.out));
         }
         Ok(true)
     }

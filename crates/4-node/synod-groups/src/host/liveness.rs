@@ -74,6 +74,7 @@ impl PartitionHost {
             && self.transfers.receivers().next().is_none()
             && self.garbage.is_empty()
             && self.unreadable.is_empty()
+            && self.tasks.blocked.is_empty()
             && !self.is_stalled();
         let needs_ticks = |one: &Replica| one.status.unwritten_bytes > 0 || one.is_held();
         if !is_idle || self.replicas.values().any(|one| needs_ticks(one)) {

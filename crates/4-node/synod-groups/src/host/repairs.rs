@@ -163,7 +163,9 @@ impl PartitionHost {
             return Ok(Err(CallError::DiskFull));
         }
         self.pending_records.insert(group);
-        self.tasks.closing.extend(self.replicas.remove(&group).map(|old| old.close(&mut self.out)));
+        self.tasks
+            .closing
+            .extend(self.replicas.remove(&group).map(|old| old.close(None, &mut self.out)));
         self.open(group, record, None).map_err(|error| StopReason::Storage(error.to_string()))?;
         Ok(Ok(Outcome::Done))
     }

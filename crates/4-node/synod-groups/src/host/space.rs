@@ -1,7 +1,7 @@
 //! Keeps partitions out of the disk space that the coordination group needs.
 //!
-//! The executor measures the room for bulk data. Between two measurements, each accepted byte is charged
-//! against it, so that no burst can overrun it. Members with little room tell each other.
+//! The executor measures the room for bulk data. Between two measurements, each accepted byte and each file
+//! that it may need is charged, so that no burst overruns the room. Members with little room tell each other.
 //!
 //! - A leader rejects commands that add data unless it and a majority of its voters have room.
 //! - A Redis command is rolled back if its effect turns out to be larger than the room.
@@ -28,13 +28,16 @@ pub struct BulkRoom {
     pub write_bytes: u64,
     /// For entries that a leader has already accepted. At least `write_bytes`.
     pub replication_bytes: u64,
+    /// How many files they may create until the next measurement.
+    pub files: u64,
 }
 
 impl BulkRoom {
     /// Applies until the first measurement.
-    pub const UNLIMITED: Self = BulkRoom { write_bytes: u64::MAX, replication_bytes: u64::MAX };
+    pub const UNLIMITED: Self =
+        BulkRoom { write_bytes: u64::MAX, replication_bytes: u64::MAX, files: u64::MAX };
     /// Only deletions are stored.
-    pub const NONE: Self = BulkRoom { write_bytes: 0, replication_bytes: 0 };
+    pub const NONE: Self = BulkRoom { write_bytes: 0, replication_bytes: 0, files: 0 };
 }
 
 /// Ordered from worst to best.
@@ -63,6 +66,8 @@ struct Budget {
     accepted_bytes: u64,
     /// The same without the calls since then, but with the entries that executing them has produced.
     executed_bytes: u64,
+    /// What accepted commands and entries leave of the room for files.
+    files: u64,
 }
 
 impl Default for Budget {
@@ -73,7 +78,7 @@ impl Default for Budget {
 
 impl Budget {
     fn new(room_bytes: u64, accepted_bytes: u64) -> Self {
-        Budget { room_bytes, accepted_bytes, executed_bytes: accepted_bytes }
+        Budget { room_bytes, accepted_bytes, executed_bytes: accepted_bytes, files: u64::MAX }
     }
 
     fn execution_room(self) -> u64 {
@@ -84,6 +89,7 @@ impl Budget {
         match self.room_bytes {
             0 => Admission::Full,
             room if self.accepted_bytes > room / DISK_COPIES => Admission::Wait,
+            _ if self.files == 0 => Admission::Wait,
             _ => Admission::Open,
         }
     }
@@ -108,6 +114,10 @@ pub(super) struct Space {
 impl Space {
     pub fn charge(&mut self, bytes: usize) {
         self.budgets().for_each(|budget| budget.accepted_bytes += bytes as u64);
+    }
+
+    pub fn charge_files(&mut self, count: u64) {
+        self.budgets().for_each(|budget| budget.files = budget.files.saturating_sub(count));
     }
 
     /// Calls have produced entries of this size. Large calls were already charged.
@@ -144,8 +154,11 @@ impl PartitionHost {
     pub fn on_bulk_room(&mut self, room: BulkRoom) -> bool {
         let was_in_use = self.space.writes.accepted_bytes > 0;
         let accepted_bytes = self.accepted_bytes();
-        self.space.writes = Budget::new(room.write_bytes, accepted_bytes);
-        self.space.replication = Budget::new(room.replication_bytes, accepted_bytes);
+        let accepted_files = self.replicas.values().map(|own| own.files_for(own.accepted_bytes()));
+        let files = room.files.saturating_sub(accepted_files.sum());
+        self.space.writes = Budget { files, ..Budget::new(room.write_bytes, accepted_bytes) };
+        self.space.replication =
+            Budget { files, ..Budget::new(room.replication_bytes, accepted_bytes) };
         self.space.next_report = Instant::ZERO;
         was_in_use || accepted_bytes > 0
     }
@@ -173,7 +186,7 @@ impl PartitionHost {
         space.next_report = now + timing.tick * timing.heartbeat_ticks;
         space.peers.retain(|_, (_, until)| *until > now);
         space.failed_snapshots.retain(|_, until| *until > now);
-        let room_bytes = space.writes.room_bytes;
+        let room_bytes = if self.tasks.blocked.is_empty() { space.writes.room_bytes } else { 0 };
         // Otherwise only further writes would truncate the log, and they are refused.
         if room_bytes == 0 && space.next_truncation <= now {
             space.next_truncation = now + TRUNCATION_INTERVAL;
@@ -247,10 +260,14 @@ impl PartitionHost {
 
     /// Whether a consensus message may be processed. If not, it counts as lost.
     pub(super) fn admit_message(&mut self, from: NodeId, group: GroupId, body: &Bytes) -> bool {
-        let is_admitted = self.space.replication.admission() == Admission::Open
-            || self.replicas.get(&group).is_none_or(|own| self.is_needed(from, own, body));
+        let has_room =
+            self.space.replication.admission() == Admission::Open && self.tasks.blocked.is_empty();
+        let is_admitted =
+            has_room || self.replicas.get(&group).is_none_or(|own| self.is_needed(from, own, body));
         if is_admitted && synod_consensus::heartbeat(body).is_none() {
             self.space.charge(body.len());
+            let follower = self.replicas.get(&group).filter(|own| !own.is_leader());
+            self.space.charge_files(follower.map_or(0, |own| own.files_for(body.len() as u64)));
         }
         is_admitted
     }
@@ -299,7 +316,8 @@ impl PartitionHost {
 
     fn admission_on(&self, node: NodeId) -> Admission {
         if node == self.config.node {
-            if self.is_full { Admission::Full } else { self.space.writes.admission() }
+            let is_full = self.is_full || !self.tasks.blocked.is_empty();
+            if is_full { Admission::Full } else { self.space.writes.admission() }
         } else if self.full_peers.0.contains_key(&node) {
             Admission::Full
         } else {

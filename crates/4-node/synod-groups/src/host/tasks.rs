@@ -3,7 +3,7 @@
 //! Only a turn makes a replica runnable. So between two tasks of a replica there is always a turn in
 //! which it can be removed or its snapshot can be taken, however busy it is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use synod_base::{GroupId, Instant};
@@ -26,11 +26,19 @@ pub(super) struct Tasks {
     retries: Vec<(Instant, ReplicaTask)>,
     /// Identifies those tasks until they succeed, also while they are running.
     without_space: BTreeSet<StatePrefix>,
+    /// The replicas that cannot write their segment files, with the task and its next attempt unless it is
+    /// running. The others keep working, because their deletions are what frees space.
+    pub blocked: BTreeMap<GroupId, Option<(Instant, ReplicaTask)>>,
 }
 
 impl Tasks {
     pub fn are_waiting(&self) -> bool {
         !self.runnable.is_empty() || !self.closing.is_empty() || !self.chunks.is_empty()
+    }
+
+    /// Whether the group's task is between two attempts to write its files.
+    pub fn awaits_retry(&self, group: GroupId) -> bool {
+        self.blocked.get(&group).is_some_and(Option::is_some)
     }
 
     pub fn lack_space(&self) -> bool {
@@ -56,6 +64,9 @@ impl PartitionHost {
             let due = self.tasks.retries.extract_if(.., |(at, _)| *at <= now);
             return tasks.extend(due.map(|(_, task)| Task::of_replica(task)));
         }
+        let blocked = self.tasks.blocked.values_mut();
+        let due = blocked.filter_map(|retry| retry.take_if(|(at, _)| *at <= now));
+        tasks.extend(due.map(|(_, task)| Task::of_replica(task)));
         tasks.extend(self.tasks.closing.drain(..).map(Task::of_replica));
         let mut runnable = std::mem::take(&mut self.tasks.runnable);
         runnable.retain(|group| {
@@ -72,6 +83,12 @@ impl PartitionHost {
         self.tasks.runnable = runnable;
     }
 
+    /// The number of replicas that have committed data which the disk has refused.
+    #[must_use]
+    pub fn blocked_replica_count(&self) -> usize {
+        self.tasks.blocked.len()
+    }
+
     /// Takes back a task that has run. Tasks may return in any order, after any time.
     pub fn on_task_done(&mut self, now: Instant, task: Task) -> Result<(), StopReason> {
         let mut task = match task.0 {
@@ -80,6 +97,9 @@ impl PartitionHost {
             Work::Coordination { .. } => unreachable!("the node takes back its own tasks"),
         };
         let (group, prefix) = (task.0.group, task.0.record.prefix);
+        if !task.0.input.close {
+            self.tasks.blocked.remove(&group);
+        }
         match task.0.output.error.take() {
             Some(TaskError::Fatal(reason)) => return Err(reason),
             Some(TaskError::Unreadable(reason)) => {
@@ -93,6 +113,12 @@ impl PartitionHost {
             Some(TaskError::NoSpace) => {
                 self.tasks.without_space.insert(prefix);
                 self.tasks.retries.push((self.retry_time(now), task));
+                return Ok(());
+            }
+            Some(TaskError::NoSpaceForFiles) => {
+                self.tasks.without_space.remove(&prefix);
+                let retry = (self.retry_time(now), task);
+                self.tasks.blocked.insert(group, Some(retry));
                 return Ok(());
             }
             None => self.tasks.without_space.remove(&prefix),

@@ -123,8 +123,11 @@ impl Replica {
     }
 
     /// Ends a replica that was removed, or replaced by a snapshot. Returns its last task.
-    pub fn close(mut self, out: &mut Outbox) -> ReplicaTask {
-        let mut machine = self.machine.take().expect("a replica is closed between tasks");
+    /// `blocked` is its unfinished task, if it has one.
+    pub fn close(mut self, blocked: Option<ReplicaTask>, out: &mut Outbox) -> ReplicaTask {
+        let machine = self.machine.take().or(blocked.map(|task| task.0));
+        let mut machine = machine.expect("a replica is closed between tasks");
+        machine.input.capture = None;
         self.abandon(out);
         (machine.input.step_down, machine.input.close) = (Some(NodeId::NONE), true);
         ReplicaTask(machine)

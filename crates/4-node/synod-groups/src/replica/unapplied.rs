@@ -46,4 +46,12 @@ impl Replica {
     pub fn holds_bulk_data(&self) -> bool {
         self.kind.id != PartitionKind::TOPIC_COORDINATOR
     }
+
+    /// An estimate of how many files it creates for a command or for entries of this size.
+    pub fn files_for(&self, bytes: u64) -> u64 {
+        /// Smaller objects are stored in the index.
+        const MIN_FILE_BYTES: u64 = 16 * 1024;
+        let has_files = [PartitionKind::TOPIC, PartitionKind::FILE_CHUNKS].contains(&self.kind.id);
+        if has_files { bytes.div_ceil(MIN_FILE_BYTES) } else { 0 }
+    }
 }

@@ -62,7 +62,7 @@ fn a_follower_without_room_stores_keys_but_no_rows_and_catches_up_later() {
 #[test]
 fn writes_that_may_use_up_the_room_wait_for_the_next_measurement() {
     let mut world = with_table();
-    let room = BulkRoom { write_bytes: 100_000, replication_bytes: 200_000 };
+    let room = BulkRoom { write_bytes: 100_000, replication_bytes: 200_000, files: 1 };
     set_room(&mut world, &ALL[..1], room);
     (0..3).for_each(|_| put_row(&mut world).unwrap());
     assert_eq!(put_row(&mut world), Err(CallError::Overloaded));

@@ -251,7 +251,7 @@ fn a_replica_is_removed_after_its_running_task_and_stays_removed() {
 
 #[test]
 fn a_change_that_does_not_fit_on_the_leader_or_a_majority_is_rolled_back() {
-    let room = BulkRoom { write_bytes: 4_000_000, replication_bytes: 6_000_000 };
+    let room = BulkRoom { write_bytes: 4_000_000, replication_bytes: 6_000_000, files: 1 };
     for short in [&ALL[..1], &ALL[1..]] {
         let mut client = Client::new();
         client.world.node_mut(ALL[2]).on_bulk_room(room);

@@ -185,10 +185,39 @@ impl NodeDiagnostics {
 
 /// The default quota is the disk, so a disk problem suppresses the quota finding.
 fn space(name: &str, scrape: &Scrape) -> impl Iterator<Item = Finding> {
-    let disk = disk(name, scrape);
+    let disk = refused_files(name, scrape)
+        .or_else(|| disk(name, scrape))
+        .or_else(|| few_inodes(name, scrape));
     let is_disk_problem = disk.as_ref().is_some_and(|disk| disk.is_problem);
     disk.into_iter().chain(quota(name, scrape).filter(|_| !is_disk_problem))
 }
+
+/// The reasons for which a disk with free bytes takes no more data.
+fn refused_files(name: &str, scrape: &Scrape) -> Option<Finding> {
+    if scrape.is_set("synod_disk_inodes_full") {
+        let rejected = match scrape.is_set("synod_disk_full") {
+            true => "writes",
+            false => "new records, files, rows and Redis keys",
+        };
+        let what = format!("The disk of {name} is out of inodes, so the node rejects {rejected}.");
+        return Some(problem(what, INODES_ADVICE));
+    }
+    let ((free, all), blocked) = (scrape.disk()?, scrape.value("synod_disk_blocked_replicas")?);
+    let what = format!("The disk of {name} refuses segment files, although it has free space.");
+    let advice = "Check the user's disk quota, and the kernel's log for a full directory index. \
+        Delete files or topics.";
+    (blocked > 0.0 && free >= all * MIN_FREE_RATIO).then(|| problem(what, advice))
+}
+
+fn few_inodes(name: &str, scrape: &Scrape) -> Option<Finding> {
+    let (free, all) = (scrape.value("synod_disk_free_inodes")?, scrape.value("synod_disk_inodes")?);
+    let inodes = format!("{} of {} free", count(free as u64), count(all as u64));
+    let what = format!("The disk of {name} is nearly out of inodes: {inodes}.");
+    (free < all * MIN_FREE_RATIO).then(|| problem(what, INODES_ADVICE))
+}
+
+const INODES_ADVICE: &str = "Each file or object above 16 KiB and each segment of a topic takes an \
+    inode (`df -i`). Delete some, remove other programs' files, or enlarge the file system.";
 
 fn disk(name: &str, scrape: &Scrape) -> Option<Finding> {
     let advice = format!(

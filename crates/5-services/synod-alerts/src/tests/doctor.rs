@@ -26,6 +26,9 @@ fn each_problem_is_reported_from_its_threshold() {
         (quota, 80, 81, "near its quota"),
         (history, 7, 0, "never been compacted"),
         ("synod_disk_size_bytes 100\nsynod_disk_free_bytes", 10, 9, "nearly full"),
+        ("synod_disk_inodes 100\nsynod_disk_free_inodes", 10, 9, "nearly out of inodes"),
+        ("synod_disk_inodes_full", 0, 1, "is out of inodes"),
+        ("synod_file_descriptors_exhausted", 0, 1, "file descriptors"),
     ] {
         assert_eq!(problems([&format!("{scrape} {well}"); 2].map(String::as_str)), "");
         assert!(problems([&format!("{scrape} {ill}"); 2].map(String::as_str)).contains(words));

@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 
 use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 #[derive(Debug)]
 pub(super) struct Ballast {
@@ -29,6 +30,8 @@ impl Ballast {
         {
             match allocate(directory, self.size_bytes) {
                 Ok(file) => self.file = Some(file),
+                // The next check tries again.
+                Err(error) if is_shortage(&error) => {}
                 Err(error) => {
                     tracing::info!("cannot hold disk space for deletions on a full disk: {error}");
                     self.size_bytes = 0;
@@ -39,11 +42,20 @@ impl Ballast {
 }
 
 fn allocate(directory: &Path, size_bytes: u64) -> io::Result<File> {
+    let file = unnamed_file(directory)?;
+    fallocate(&file, FallocateFlags::empty(), 0, size_bytes)?;
+    Ok(file)
+}
+
+pub(super) fn unnamed_file(directory: &Path) -> io::Result<File> {
     let path = directory.join("ballast.tmp");
     let file = File::create(&path)?;
     fs::remove_file(&path)?;
-    fallocate(&file, FallocateFlags::empty(), 0, size_bytes)?;
     Ok(file)
+}
+
+fn is_shortage(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::MFILE | Errno::NFILE))
 }
 
 const MAX_BYTES: u64 = 128 * 1024 * 1024;

@@ -7,6 +7,8 @@
 //!
 //! Space that accepted writes will still take does not count as free: that of data which the node holds
 //! in memory, and that of the engine's next compactions. A reserve of 0 turns all this off.
+//!
+//! Inodes have the same levels (`inodes.rs`).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,6 +21,7 @@ use synod_protocol::MetricRegistry;
 use synod_storage::engine::Engine;
 
 use super::ballast::Ballast;
+use super::inodes::{InodeMonitor, KEPT_FROM_SEGMENTS};
 use crate::data_folder::wal_path;
 
 /// Monitors the free space of the data directory's file system.
@@ -41,6 +44,8 @@ pub(super) struct DiskMonitor {
     /// For job files and backups on the disks of the data and of the WAL.
     min_free: [Option<MinFreeSpace>; 2],
     ballast: Ballast,
+    inodes: InodeMonitor,
+    blocked_replicas: Gauge,
 }
 
 impl DiskMonitor {
@@ -60,6 +65,8 @@ impl DiskMonitor {
             bulk_full: Gauge::default(),
             min_free: [None, None],
             ballast: Ballast::new(reserve_bytes),
+            inodes: InodeMonitor::default(),
+            blocked_replicas: Gauge::default(),
         }
     }
 
@@ -67,6 +74,11 @@ impl DiskMonitor {
     pub(super) fn register(mut self, registry: &MetricRegistry) -> Self {
         let help = "1 if topics, files, rows and Redis keys are refused for lack of disk space";
         registry.with(|all| all.register("synod_disk_bulk_full", help, self.bulk_full.clone()));
+        let help = "Replicas that wait until the disk accepts their segment files";
+        registry.with(|all| {
+            all.register("synod_disk_blocked_replicas", help, self.blocked_replicas.clone());
+            self.inodes.register(all);
+        });
         self.min_free =
             [&self.data, &wal_path(&self.data)].map(|path| MinFreeSpace::new(path).ok());
         self
@@ -74,12 +86,18 @@ impl DiskMonitor {
 
     /// Whether bulk data must be refused.
     pub(super) fn is_full_for_bulk(&self) -> bool {
-        self.full || self.bulk_room.write_bytes == 0
+        self.full || self.bulk_room.write_bytes == 0 || self.blocked_replicas.get() > 0
     }
 
     /// Passes on the result of a check. Near the limit writers wait for the next one, so it follows soon.
     pub(super) fn report_bulk_room(&mut self, now: Instant, node: &mut Node) {
-        if node.on_bulk_room(self.bulk_room) && self.bulk_room.write_bytes < LITTLE_ROOM_BYTES {
+        if self.reserve_bytes > 0 {
+            node.storage().files.keep_inodes(KEPT_FROM_SEGMENTS);
+        }
+        self.blocked_replicas.set(node.blocked_replica_count() as i64);
+        let BulkRoom { write_bytes, files, .. } = self.bulk_room;
+        let is_little = write_bytes < LITTLE_ROOM_BYTES || files < LITTLE_ROOM_FILES;
+        if node.on_bulk_room(self.bulk_room) && is_little {
             self.next_check = self.next_check.min(now + RETRY);
         }
         let is_full = self.is_full_for_bulk();
@@ -164,7 +182,8 @@ impl DiskMonitor {
         };
         let stays_full = self.bulk_room.write_bytes == 0 && room_above(9) == 0;
         let write_bytes = if stays_full { 0 } else { room_above(8) };
-        self.bulk_room = BulkRoom { write_bytes, replication_bytes: room_above(4) };
+        let room = BulkRoom { write_bytes, replication_bytes: room_above(4), files: u64::MAX };
+        self.bulk_room = self.inodes.check(&self.data, room);
         if let Some(room) = [write_bytes, room_above(4), key_room].iter().find(|room| **room > 0) {
             self.log_bytes_to_check = (room / CHECKS_PER_ROOM).max(MIN_CHECK_BYTES);
         }
@@ -187,7 +206,7 @@ impl DiskMonitor {
     }
 
     fn changed(&mut self) -> bool {
-        let full = self.log_full || self.below_reserve;
+        let full = self.log_full || self.below_reserve || self.inodes.is_below_reserve;
         std::mem::replace(&mut self.full, full) != full
     }
 }
@@ -224,6 +243,7 @@ const MAX_HEADROOM_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Writers can be charged this much between two periodic checks.
 const LITTLE_ROOM_BYTES: u64 = 1024 * 1024 * 1024;
+const LITTLE_ROOM_FILES: u64 = 256 * 1024;
 
 /// Between periodic checks.
 const INTERVAL: Duration = Duration::from_secs(1);

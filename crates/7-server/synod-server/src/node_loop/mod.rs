@@ -17,6 +17,7 @@ mod clock;
 mod deferred_reads;
 mod disk_space;
 mod format;
+mod inodes;
 mod log_writer;
 mod partition_tasks;
 mod peer_traffic;
