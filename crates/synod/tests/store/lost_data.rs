@@ -1,9 +1,10 @@
-//! Members that are started on empty data directories while those that know them are down.
+//! Members that are started on empty data directories while those that know them are down, and copies
+//! of data directories.
 
 use std::fs;
 
-use synod_testkit::cluster::Cluster;
-use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
+use synod_testkit::cluster::{Cluster, Node};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 #[test]
 fn two_clusters_under_one_name_are_kept_apart_and_reported() {
@@ -54,4 +55,32 @@ fn two_clusters_under_one_name_are_kept_apart_and_reported() {
     let snapshot = fs::read(file).unwrap();
     assert!(snapshot.windows(3).any(|bytes| bytes == b"old"));
     assert!(!snapshot.windows(3).any(|bytes| bytes == b"new"));
+
+    // The new cluster lists the old member's ID, but cannot rebuild it.
+    let (peer, old) = (cluster.nodes[1].peer(), &mut cluster.nodes[0]);
+    old.kill();
+    fs::write(old.data().join("repair.toml"), "").unwrap();
+    fs::write(old.data().join("peer-urls.txt"), peer).unwrap();
+    let line = refusal(old);
+    assert!(line.contains("has lost its data directory"), "{line}");
+    assert!(old.data().join("engine").exists());
+}
+
+#[test]
+fn a_copy_of_a_running_member_does_not_start() {
+    let cluster = Cluster::start(2);
+    let (original, copy) = (cluster.nodes[0].data(), Node::new("n1", &cluster.folder().join("copy")));
+    fs::create_dir_all(copy.data()).unwrap();
+    for name in ["identity.toml", "peer-urls.txt"] {
+        wait_for(name, TIMEOUT, || fs::copy(original.join(name), copy.data().join(name)).ok());
+    }
+    let line = refusal(&copy);
+    assert!(line.contains("is a copy") && line.contains(&cluster.nodes[0].peer()), "{line}");
+}
+
+fn refusal(node: &Node) -> String {
+    let (data, client, peer) = (node.data(), node.client(), node.peer());
+    let member = ["server", "--name", &node.name, "--data", data.to_str().unwrap()];
+    let ports = ["--listen-client", &client, "--listen-peer", &peer, "--join-timeout-ms", "1000"];
+    refused(&[&member[..], &ports].concat(), 1)
 }

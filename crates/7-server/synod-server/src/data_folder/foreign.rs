@@ -56,7 +56,7 @@ const SYSTEMS: [System; 5] = [
     System {
         name: "Consul",
         paths: &["raft/raft.db", "raft/peers.info", "serf/local.snapshot"],
-        migration: "start a node there and use `consul kv export` and `consul kv import`",
+        migration: "start a node there and copy the keys and services through Consul's API",
     },
     System {
         name: "MinIO",

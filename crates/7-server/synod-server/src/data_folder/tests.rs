@@ -133,7 +133,6 @@ fn a_folder_that_cannot_be_made_is_refused() {
     }
 }
 
-/// Also leaves each file damaged once, to see that writing repairs it.
 fn survives_any_damage<T: Mirrored + PartialEq + std::fmt::Debug>(older: &T, current: &T) {
     let dir = tempfile::tempdir().unwrap();
     let [old, good] = [older, current].map(|value| {
