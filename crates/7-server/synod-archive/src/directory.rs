@@ -1,11 +1,11 @@
 //! A local directory as a [`Folder`]. A file gets its name only when it is complete and durable.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-use synod_base::disk::BulkFile;
+use synod_base::disk::{BulkFile, create_dir_durably};
 use synod_worker::{Folder, NewFile};
 
 pub(crate) struct Directory(pub PathBuf);
@@ -43,7 +43,7 @@ impl Folder for Directory {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>> {
         // A backup has all data and the users' password hashes.
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        create_dir_durably(&self.0)?;
         let (path, part) = (self.0.join(name), self.0.join(format!("{name}.part")));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
         Ok(Box::new(PartFile { file: file.into(), unsynced_bytes: 0, part, path }))

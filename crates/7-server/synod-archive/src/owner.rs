@@ -141,12 +141,13 @@ struct KvStore<K> {
 }
 
 impl<K> KvStore<K> {
-    fn wait<T>(
+    fn wait<T: Send + 'static>(
         &self,
-        call: impl Future<Output = Result<T, ClientError>>,
+        call: impl Future<Output = Result<T, ClientError>> + Send + 'static,
     ) -> Result<T, BackupError> {
-        let answer = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, call).await });
-        answer.map_err(unavailable)?.map_err(unavailable)
+        // If the runtime shuts down, a task is cancelled, whereas a timer on this thread would panic.
+        let task = self.runtime.spawn(async { tokio::time::timeout(TIMEOUT, call).await });
+        self.runtime.block_on(task).map_err(unavailable)?.map_err(unavailable)?.map_err(unavailable)
     }
 }
 
@@ -154,7 +155,8 @@ impl<K: Kv> HistoryStore for KvStore<K> {
     fn read(&self, consistency: Consistency) -> Result<Stored, BackupError> {
         let request =
             RangeRequest { range: KeyRange::prefix("synod/backup/"), ..RangeRequest::default() };
-        let (header, found) = self.wait(self.kv.range(request, consistency))?;
+        let kv = self.kv.clone();
+        let (header, found) = self.wait(async move { kv.range(request, consistency).await })?;
         let find = |key: &str| found.kvs.iter().find(|record| record.key == key);
         let time = |record: &KeyValue| str::from_utf8(&record.value).ok()?.parse().ok();
         let times = [LAST_BACKUP_KEY, PARTIAL_BACKUP_KEY, SCHEDULED_BACKUP_KEY].map(find);
@@ -170,7 +172,8 @@ impl<K: Kv> HistoryStore for KvStore<K> {
     fn write(&self, revision: Revision, history: &History) -> Result<(), BackupError> {
         let value = [&[FORMAT][..], &history.to_bytes()].concat();
         let change = Change::new().if_unchanged(HISTORY_KEY, revision).put(HISTORY_KEY, value);
-        let (_, result) = self.wait(self.kv.txn(change.into_txn()))?;
+        let kv = self.kv.clone();
+        let (_, result) = self.wait(async move { kv.txn(change.into_txn()).await })?;
         result.succeeded.then_some(()).ok_or_else(|| unavailable("another backup has changed it"))
     }
 }

@@ -69,7 +69,8 @@ fn two_clusters_under_one_name_are_kept_apart_and_reported() {
 #[test]
 fn a_copy_of_a_running_member_does_not_start() {
     let cluster = Cluster::start(2);
-    let (original, copy) = (cluster.nodes[0].data(), Node::new("n1", &cluster.folder().join("copy")));
+    let (original, copy) =
+        (cluster.nodes[0].data(), Node::new("n1", &cluster.folder().join("copy")));
     fs::create_dir_all(copy.data()).unwrap();
     for name in ["identity.toml", "peer-urls.txt"] {
         wait_for(name, TIMEOUT, || fs::copy(original.join(name), copy.data().join(name)).ok());

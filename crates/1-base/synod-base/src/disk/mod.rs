@@ -20,7 +20,7 @@ mod virtual_disk;
 
 pub use bulk_file::{BulkFile, MinFreeSpace};
 pub use descriptor_wait::DescriptorWait;
-pub use real::RealDisk;
+pub use real::{RealDisk, create_dir_durably};
 pub use virtual_disk::{Crash, DiskFault, FaultCounts, VirtualDisk};
 
 use std::io;

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 
 use super::{DescriptorWait, Disk, DiskFile, OpenMode};
@@ -74,6 +74,30 @@ impl Disk for RealDisk {
     }
 }
 
+/// Creates a private directory and its missing parents, so that they survive a power failure.
+pub fn create_dir_durably(path: &Path) -> io::Result<()> {
+    make(path, |parent| File::open(parent)?.sync_all())
+}
+
+/// Makes the folder, and those above it, as far as they are missing. Each new name is made durable with
+/// `sync` in the directory that holds it.
+fn make(path: &Path, mut sync: impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
+    let missing: Vec<&Path> = path
+        .ancestors()
+        .take_while(|path| !path.as_os_str().is_empty() && !path.is_dir())
+        .collect();
+    for path in missing.into_iter().rev() {
+        // Keys and values are nobody else's business.
+        match fs::DirBuilder::new().mode(0o700).create(path) {
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
+            made => made?,
+        }
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        sync(parent.unwrap_or(Path::new(".")))?;
+    }
+    Ok(())
+}
+
 struct RealFile {
     file: File,
 }
@@ -117,5 +141,32 @@ impl DiskFile for RealFile {
 
     fn sync_data(&mut self) -> io::Result<()> {
         self.file.sync_data()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_folder_that_is_made_is_made_durable_in_the_one_above_it() {
+        let dir = std::env::temp_dir().join(format!("synod-durable-{}", std::process::id()));
+        fs::create_dir(&dir).unwrap();
+        let synced = |path: &Path| {
+            let mut synced = Vec::new();
+            make(path, |path| {
+                synced.push(path.to_owned());
+                Ok(())
+            })
+            .unwrap();
+            synced
+        };
+        let deep = dir.join("a/b/c");
+        let parents = [dir.clone(), dir.join("a"), dir.join("a/b")];
+        assert_eq!(synced(&deep), parents);
+        assert!(deep.is_dir());
+        assert_eq!(synced(&deep), <[PathBuf; 0]>::default());
+        assert_eq!(synced(&dir.join("a/x")), [dir.join("a")]);
+        fs::remove_dir_all(dir).unwrap();
     }
 }

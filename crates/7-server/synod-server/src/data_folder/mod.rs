@@ -37,10 +37,10 @@ pub use wal_dir::{WalDirError, set_wal_dir};
 
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use synod_base::FormatVersion;
+use synod_base::disk::create_dir_durably;
 use synod_storage::files;
 
 use crate::error::FolderError;
@@ -66,7 +66,7 @@ impl DataFolder {
 
     fn open_without_wal(path: &Path) -> Result<Self, FolderError> {
         let unusable = |source| FolderError::Unusable { path: path.to_owned(), source };
-        make(path, sync_dir).map_err(unusable)?;
+        create_dir_durably(path).map_err(unusable)?;
         fs::read_dir(path).map_err(unusable)?;
         let lock = FolderLock::take(path)?;
         Ok(DataFolder { path: path.to_owned(), _lock: lock, _wal_lock: None })
@@ -207,25 +207,6 @@ impl DataFolder {
         }
         Ok(found)
     }
-}
-
-/// Makes the folder, and those above it, as far as they are missing. Each new name is made durable with
-/// `sync` in the directory that holds it.
-fn make(path: &Path, mut sync: impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
-    let missing: Vec<&Path> = path
-        .ancestors()
-        .take_while(|path| !path.as_os_str().is_empty() && !path.is_dir())
-        .collect();
-    for path in missing.into_iter().rev() {
-        // Keys and values are nobody else's business.
-        match fs::DirBuilder::new().mode(0o700).create(path) {
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
-            made => made?,
-        }
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        sync(parent.unwrap_or(Path::new(".")))?;
-    }
-    Ok(())
 }
 
 /// Replaces a file atomically, by way of `NAME.new`.

@@ -13,11 +13,12 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
+use synod_base::disk::create_dir_durably;
 use synod_storage::wal::{WalIdentity, segment_number};
 use thiserror::Error;
 
 use super::lock::LockedFile;
-use super::{DataFolder, Identity, Rebuild, make, sync_dir};
+use super::{DataFolder, Identity, Rebuild, sync_dir};
 use crate::error::FolderError;
 
 /// Why a directory cannot hold the write-ahead log. No log was lost or changed.
@@ -89,7 +90,7 @@ pub fn set_wal_dir(data: &Path, wal_dir: &Path) -> Result<(), WalDirError> {
     if [NAME, OLD_NAME, "engine", "jobs"].iter().any(|name| path.starts_with(data.join(name))) {
         return Err(WalDirError::Reserved { path });
     }
-    make(&path, sync_dir).map_err(unusable)?;
+    create_dir_durably(&path).map_err(unusable)?;
     let _lock = lock(&path)?;
     let current = resolve(&link).map_err(unusable)?;
     let (mut own, found) = (segments(&link).map_err(unusable)?, segments(&path).map_err(unusable)?);

@@ -22,7 +22,7 @@ pub fn check(data: &Path, nodes: u16) -> Result<(), Failure> {
     }
     for number in 1..=nodes {
         let folder = data.join(node_name(number));
-        std::fs::create_dir_all(&folder).map_err(|error| {
+        synod_base::disk::create_dir_durably(&folder).map_err(|error| {
             Failure::Failed(format!(
                 "cannot create {}: {error}; choose another --data",
                 folder.display()
