@@ -152,3 +152,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is behind with a feed, or with the events or tasks of transactions"
           description: A table partition refuses writes at a backlog of 64 MiB. Run synod doctor.
+      - alert: SynodBackgroundTaskFailing
+        expr: synod_background_failing > 0 unless on (job, instance) etcd_server_has_leader == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The background task {{ $labels.task }} keeps failing on {{ $labels.instance }}"
+          description: Run synod doctor, which shows the last error.

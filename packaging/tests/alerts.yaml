@@ -55,9 +55,11 @@ tests:
       - {series: 'synod_backup_interval_seconds{job="synod-broken"}', values: '400x70'}
       - {series: 'synod_outbox_max_lag_seconds{job="synod-healthy"}', values: '0x70'}
       - {series: 'synod_outbox_max_lag_seconds{job="synod-broken"}', values: '60x70'}
+      - {series: 'synod_background_failing{job="synod-healthy",instance="n9"}', values: '0x70'}
+      - {series: 'synod_background_failing{job="synod-broken",instance="n9"}', values: '1x70'}
     promql_expr_test:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 19}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 20}
           - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

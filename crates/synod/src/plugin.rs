@@ -2,6 +2,7 @@
 //! with a [`Context`].
 
 pub use synod_alerts::doctor::Finding;
+pub use synod_client::background::LoopStatus;
 pub use synod_client::single_node::{while_leader, while_locked};
 pub use synod_console::widgets::{Severity, button, card, code, facts, link, table, text};
 pub use synod_console::{Check, Fields, Link, Page, PageError, PageRequest, Section};

@@ -14,6 +14,10 @@ use crate::kv::{
 };
 use crate::member::Member;
 
+/// As the ID of a lease grant, it lets the node choose the ID, and says that the lease is for Synod's own
+/// records. Older versions take it literally, so it is sent only after a grant was refused for lack of space.
+pub const CONTROL_LEASE: LeaseId = LeaseId(i64::MIN + i64::from_be_bytes(*b"\0control"));
+
 /// Names a request between the executor and the node; the executor picks it and gets it back with the
 /// reply, exactly once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

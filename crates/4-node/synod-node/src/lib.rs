@@ -7,6 +7,7 @@
 mod apply;
 pub mod boot;
 mod cluster_time;
+mod control_writes;
 mod disk_full;
 pub mod effects;
 pub mod frame;
@@ -42,6 +43,7 @@ pub mod watch;
 
 pub use boot::{BootError, LogRetention, NodeConfig, Start, Timing, boot};
 pub use cluster_time::{ClockSource, ClockStatus};
+pub use control_writes::ControlRoom;
 pub use effects::{DeferredRead, Effects, LogBatch, StopReason};
 pub use node::{FrameError, Node};
 pub use rules::Rules;

@@ -31,6 +31,7 @@ use thiserror::Error;
 
 use crate::boot::NodeConfig;
 use crate::cluster_time::Comparison;
+use crate::control_writes::ControlWrites;
 use crate::disk_full::FullDiskTransfer;
 use crate::effects::{DeferredRead, Effects, StopReason};
 use crate::frame::Frame;
@@ -137,6 +138,7 @@ pub(crate) struct IoState {
     pub quota_alarm: bool,
     /// As of the last turn with partitions.
     pub was_over_quota: bool,
+    pub control_writes: ControlWrites,
     pub lag: Lag,
     pub full_disk_transfer: FullDiskTransfer,
 
@@ -260,6 +262,7 @@ impl Node {
             free_bytes: None,
             quota_alarm: false,
             was_over_quota: false,
+            control_writes: ControlWrites::default(),
             lag: Lag::default(),
             full_disk_transfer: FullDiskTransfer::default(),
             send: Vec::new(),

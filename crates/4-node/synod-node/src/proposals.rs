@@ -10,8 +10,7 @@ use bytes::Bytes;
 use synod_base::limits::{MAX_ENTRY_BYTES, MAX_WAITING_PROPOSALS};
 use synod_base::{Instant, LeaseId, NodeId, ProposalId, Term, Wire};
 use synod_consensus::{ProposeError, Role};
-use synod_state::Machine;
-use synod_state::kv::{Command, Kv};
+use synod_state::kv::Command;
 
 use crate::frame::Frame;
 use crate::item::{self, ChangeOp, Item};
@@ -246,13 +245,10 @@ impl Node {
                 {
                     Err(RequestError::MemberUrlInvalid)
                 }
-                Item::Kv(command) | Item::KvBy(_, command)
-                    if self.lacks_space() && Kv::needs_room(&command) =>
-                {
-                    Err(RequestError::DiskFull)
-                }
                 Item::Kv(command) | Item::KvBy(_, command) => {
-                    self.consensus.proposals.push_forwarded(id, bytes, granted_lease(&command))
+                    self.check_room_for_forwarded(&command).and_then(|()| {
+                        self.consensus.proposals.push_forwarded(id, bytes, granted_lease(&command))
+                    })
                 }
                 _ => self.consensus.proposals.push_forwarded(id, bytes, None),
             };

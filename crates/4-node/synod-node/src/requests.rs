@@ -7,10 +7,10 @@ use bytes::Bytes;
 use synod_base::limits::{MAX_REQUEST_BYTES, MAX_WAITING_PROPOSALS};
 use synod_base::{Instant, LeaseId, NodeId, Wire};
 use synod_consensus::Role;
-use synod_state::Machine;
+use synod_request::CONTROL_LEASE;
 use synod_state::auth::{AuthQuestion, AuthRefusal, Identity};
 use synod_state::kv::{
-    Command, Kv, RangeRequest, TxnRequest, validate, validate_ops_of, validate_range, validate_txn,
+    Command, RangeRequest, TxnRequest, validate, validate_ops_of, validate_range, validate_txn,
 };
 
 use crate::frame::{Frame, LeaseAnswer, LeaseOp};
@@ -192,12 +192,11 @@ impl Node {
         }
         let (auth, kv) = (&self.state.auth, &self.state.kv);
         reserved::check_root_only(auth, kv, self.identities.of(token), &command)?;
-        if Kv::needs_room(&command) {
-            self.io.quota_alarm = self.is_over_quota();
-            let is_exempt = || reserved::is_maintenance(self.identities.of(token), &command);
-            if self.lacks_space() || (self.io.quota_alarm && !is_exempt()) {
-                return Err(RequestError::DiskFull);
-            }
+        self.check_room(*self.identities.of(token) == Identity::Node, &command)?;
+        if let Command::LeaseGrant { id, .. } = &mut command
+            && *id == CONTROL_LEASE
+        {
+            *id = self.new_lease_id();
         }
         if self.state.kv.adds_to_feed_backlog(&command, self.max_feed_backlog_bytes()) {
             return Err(RequestError::DiskFull);

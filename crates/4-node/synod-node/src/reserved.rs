@@ -31,8 +31,6 @@ const ROOT_ONLY: [Prefix; 2] = [
     Prefix { start: b"synod/sites/", end: b"synod/sites0" },
 ];
 const TASK_CURSOR_PREFIX: &[u8] = b"synod/outbox/cursor/";
-const MAINTENANCE_PREFIXES: [&[u8]; 4] =
-    [b"synod/backup/", b"synod/repairs/", b"synod/replaced/", b"synod/replacing/"];
 
 /// The command to propose instead of this one, if it has to be rewritten.
 pub(crate) fn protect(who: &Identity, command: &Command) -> Result<Option<Command>, AuthRefusal> {
@@ -98,18 +96,6 @@ pub(crate) fn merge_results(original: &Command, result: &mut CommandResult) {
             }
         }
     }
-}
-
-/// Whether a node writes this to move, repair or back up data, which has to work above the quota too.
-pub(crate) fn is_maintenance(who: &Identity, command: &Command) -> bool {
-    let Command::Txn(txn) = command else { return false };
-    let is_record = |op: &TxnOp| match op {
-        TxnOp::Put(put) => MAINTENANCE_PREFIXES.iter().any(|prefix| put.key.starts_with(prefix)),
-        TxnOp::Range(_) | TxnOp::DeleteRange(_) => true,
-        TxnOp::Txn(_) => false,
-    };
-    is_catalog_update(who, txn)
-        || (*who == Identity::Node && txn.success.iter().chain(&txn.failure).all(is_record))
 }
 
 /// Whether a node enqueues the tasks of committed transactions.

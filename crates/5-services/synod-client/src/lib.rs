@@ -2,6 +2,7 @@
 //! coordination primitives built on it: locks, semaphores, barriers, elections, IDs, counters, channels and
 //! `select`.
 
+pub mod background;
 pub mod barrier;
 mod cas;
 mod changes;

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use crate::background::{LoopStatus, essential};
 use crate::error::ClientError;
 use crate::kv::{Consistency, Kv};
 
@@ -68,7 +69,7 @@ impl<R: Records> Mirror<R> {
         let (records, reached) = (syncer.records.clone(), syncer.reached.subscribe());
         let progress_wanted = syncer.progress_wanted.clone();
         let skipped_to = syncer.skipped_to.clone();
-        let task = tokio::spawn(syncer.run());
+        let task = tokio::spawn(essential("key-mirror", syncer.run()));
         let sync = Arc::new(SyncHandle { range, progress_wanted, task });
         Mirror { records, skipped_to, reached, sync }
     }
@@ -166,8 +167,12 @@ impl<K: Kv, R: Records> Syncer<K, R> {
     }
 
     async fn load(&self, consistency: Consistency) {
+        let (status, prefix) =
+            (LoopStatus::new("key-mirror"), String::from_utf8_lossy(&self.range.key));
         loop {
-            if let Ok((revision, keys)) = read(&self.kv, &self.range, consistency).await {
+            let found = read(&self.kv, &self.range, consistency).await;
+            let found = found.map_err(|error| format!("cannot read {prefix}: {error}"));
+            if let Some((revision, keys)) = status.record(found) {
                 self.records.send_replace(R::load(revision, keys));
                 self.reached.send_replace(revision);
                 self.skipped_to.send_replace(NOT_LOADED);

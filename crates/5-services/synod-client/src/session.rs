@@ -8,13 +8,15 @@ use std::future::Future;
 use std::time::Duration;
 
 use synod_base::LeaseId;
+use synod_request::{CONTROL_LEASE, RequestError};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::background::essential;
 use crate::election::{self, Leadership};
 use crate::error::ClientError;
-use crate::kv::Kv;
+use crate::kv::{Kv, LeaseGranted};
 use crate::lock::{self, LockHeld};
 use crate::queue::{LeaseMonitor, OwnershipError};
 
@@ -44,15 +46,23 @@ impl<K: Kv> Session<K> {
         Ok(Session::start(kv, granted.id, granted.ttl_seconds, requested_at))
     }
 
+    /// As [`Session::open`], with a lease from [`grant_control_lease`].
+    #[doc(hidden)]
+    pub async fn open_for_control(kv: &K, ttl_seconds: i64) -> Result<Self, ClientError> {
+        let requested_at = Instant::now();
+        let granted = grant_control_lease(kv, ttl_seconds).await?;
+        Ok(Session::start(kv, granted.id, granted.ttl_seconds, requested_at))
+    }
+
     fn start(kv: &K, lease: LeaseId, ttl_seconds: i64, requested_at: Instant) -> Self {
         let ttl = Duration::from_secs(ttl_seconds.max(1).unsigned_abs());
         let (sender, lost) = watch::channel(false);
         let keep_alive_task = tokio::spawn({
             let kv = kv.clone();
-            async move {
+            essential("session", async move {
                 keep_alive_until_lost(&kv, lease, ttl, requested_at).await;
                 sender.send_replace(true);
-            }
+            })
         });
         Session { kv: kv.clone(), lease, ttl, lost, keep_alive_task }
     }
@@ -127,6 +137,19 @@ impl<K: Kv> Drop for Session<K> {
     fn drop(&mut self) {
         self.keep_alive_task.abort();
     }
+}
+
+/// Grants a lease for Synod's own records. One of up to a minute is also granted while the store is full.
+#[doc(hidden)]
+pub async fn grant_control_lease<K: Kv>(
+    kv: &K,
+    ttl_seconds: i64,
+) -> Result<LeaseGranted, ClientError> {
+    match kv.lease_grant(LeaseId::NONE, ttl_seconds).await {
+        Err(ClientError::Request(RequestError::DiskFull)) => {}
+        answer => return Ok(answer?.1),
+    }
+    Ok(kv.lease_grant(CONTROL_LEASE, ttl_seconds).await?.1)
 }
 
 async fn keep_alive_until_lost<K: Kv>(

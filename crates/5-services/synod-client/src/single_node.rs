@@ -30,7 +30,7 @@ pub async fn while_locked<K: Kv, T>(
     ttl_seconds: i64,
     task: impl Future<Output = T>,
 ) -> Result<T, OwnershipError> {
-    let session = Session::open(kv, ttl_seconds).await?;
+    let session = Session::open_for_control(kv, ttl_seconds).await?;
     let result = match session.lock(name).await {
         Ok(held) => tokio::select! {
             biased;

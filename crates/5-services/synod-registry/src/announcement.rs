@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synod_base::LeaseId;
+use synod_client::background::{LoopStatus, essential};
 use synod_client::{Advice, Kv};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -53,7 +54,10 @@ impl<K: Kv> Registry<K> {
             is_leaving: AtomicBool::new(false),
         });
         Ok(Announcement {
-            keep_alive_task: tokio::spawn(registration.clone().keep_alive()),
+            keep_alive_task: tokio::spawn(essential(
+                "registration",
+                registration.clone().keep_alive(),
+            )),
             registration,
         })
     }
@@ -91,11 +95,16 @@ impl<K> Drop for Announcement<K> {
 impl<K: Kv> Registration<K> {
     async fn keep_alive(self: Arc<Self>) {
         let interval = Duration::from_secs(self.ttl_seconds.max(1).unsigned_abs()) / 3;
-        let mut draining = None;
+        let (status, mut draining) = (LoopStatus::new("registration"), None);
         loop {
             sleep(interval).await;
             let max_wait = interval.max(MIN_KEEP_ALIVE_TIMEOUT);
-            while !matches!(timeout(max_wait, self.renew(&mut draining)).await, Ok(Ok(()))) {
+            loop {
+                match timeout(max_wait, self.renew(&mut draining)).await {
+                    Ok(Ok(())) => break status.succeed(),
+                    Ok(Err(error)) => status.fail(error),
+                    Err(_) => status.fail("the store does not respond"),
+                }
                 sleep(RETRY_DELAY).await;
             }
         }

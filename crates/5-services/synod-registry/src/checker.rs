@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use synod_base::Revision;
 use synod_base::checksum::crc32c_append;
+use synod_client::background::{LoopStatus, catch_panic, essential};
 use synod_client::single_node::while_locked;
 use synod_client::{Advice, Kv, OwnershipError};
 use synod_request::kv::Change;
@@ -46,9 +47,21 @@ impl<K: Kv> Registry<K> {
         let slots = Semaphore::new(MAX_CONCURRENT_PROBES);
         let checker =
             Arc::new(Checker { registry: self.clone(), view: view.clone(), prober, slots });
+        let status = LoopStatus::new("health-checks");
         loop {
-            view.wait_for(|all| all.needs_checker().then_some(())).await;
-            match while_locked(&self.kv, keys::CHECKER, LEASE_SECONDS, checker.follow()).await {
+            let mut turn = Box::pin(async {
+                view.wait_for(|all| all.needs_checker().then_some(())).await;
+                while_locked(&self.kv, keys::CHECKER, LEASE_SECONDS, checker.follow()).await
+            });
+            // A refusal comes at once. Waiting for the lock, or holding it, is no failure.
+            let ended = match timeout(POLL_INTERVAL, &mut turn).await {
+                Ok(ended) => ended,
+                Err(_) => {
+                    status.succeed();
+                    turn.await
+                }
+            };
+            match ended.inspect_err(|error| status.fail(format!("cannot take the lock: {error}"))) {
                 Err(OwnershipError::Client(error)) if error.advice() == Advice::Fix => {
                     return error.into();
                 }
@@ -74,6 +87,7 @@ struct ServiceProbes {
 
 impl<K: Kv, P: Prober> Checker<K, P> {
     async fn follow(self: &Arc<Self>) {
+        let status = LoopStatus::new("deregistration");
         let mut services: BTreeMap<String, ServiceProbes> = BTreeMap::new();
         let (began, mut reaper, mut seen) = (Instant::now(), Reaper::default(), None);
         loop {
@@ -89,12 +103,14 @@ impl<K: Kv, P: Prober> Checker<K, P> {
                     services.insert(name, self.probe_all(&service, before));
                 }
             }
+            let mut removed = Ok(true);
             for record in reaper.due(began.elapsed()).into_iter().take(MAX_REMOVED) {
                 let key = keys::instance(&record.instance.service, &record.instance.id);
                 let removal = Change::new().if_unchanged(key.clone(), record.modified).delete(key);
                 // On failure, the next iteration retries.
-                drop(self.registry.commit(removal).await);
+                removed = removed.and(self.registry.commit(removal).await);
             }
+            status.record(removed);
             sleep(DEBOUNCE).await;
         }
     }
@@ -108,7 +124,8 @@ impl<K: Kv, P: Prober> Checker<K, P> {
             });
             let tasks = running.map(|(_, tasks)| tasks).unwrap_or_else(|| {
                 let checks = record.instance.checks.iter().filter(|one| !one.probe.is_reported());
-                checks.map(|check| self.clone().probe(record.clone(), check.clone())).collect()
+                let probes = checks.map(|check| self.clone().probe(record.clone(), check.clone()));
+                probes.map(|probe| essential("health-checks", probe)).collect()
             });
             instances.insert(id.clone(), (record.clone(), tasks));
         }
@@ -120,6 +137,7 @@ impl<K: Kv, P: Prober> Checker<K, P> {
             u64::from(crc32c_append(0, record.instance.id.as_bytes())) % check.interval_ms;
         let mut next = Instant::now() + Duration::from_millis(jitter_ms);
         let mut status_counter = StatusCounter::default();
+        let (status, id) = (LoopStatus::new("health-checks"), &record.instance.id);
         // Probe a new instance at once, so that it can receive calls. Later probes are spread over the
         // interval.
         let mut is_new = !record.results.contains_key(&check.id);
@@ -128,8 +146,12 @@ impl<K: Kv, P: Prober> Checker<K, P> {
                 sleep_until(next).await;
                 next = Instant::now() + Duration::from_millis(check.interval_ms);
             }
-            // Boxed: many thousands of these tasks sleep.
-            Box::pin(self.probe_once(&record, &check, &mut status_counter)).await;
+            // A response that triggers a bug must not stop one node after another.
+            match catch_panic(self.probe_once(&record, &check, &mut status_counter)).await {
+                Ok(Ok(())) => status.succeed(),
+                Ok(Err(error)) => status.fail(format!("cannot store the health of {id}: {error}")),
+                Err(panic) => status.fail_now(format!("the check of {id} {panic}")),
+            }
         }
     }
 
@@ -138,7 +160,7 @@ impl<K: Kv, P: Prober> Checker<K, P> {
         record: &InstanceRecord,
         check: &Check,
         status_counter: &mut StatusCounter,
-    ) {
+    ) -> Result<(), RegistryError> {
         let slot = self.slots.acquire().await;
         let max_wait = Duration::from_millis(check.timeout_ms);
         let found = timeout(max_wait, self.prober.probe(&check.probe)).await;
@@ -161,8 +183,9 @@ impl<K: Kv, P: Prober> Checker<K, P> {
                 }
             };
             // The next probe tries again.
-            drop(self.registry.update(service, id, store_result).await);
+            self.registry.update(service, id, store_result).await?;
         }
+        Ok(())
     }
 }
 

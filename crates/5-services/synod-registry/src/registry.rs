@@ -5,6 +5,7 @@ use std::mem::discriminant;
 
 use synod_base::{LeaseId, Revision};
 use synod_client::Kv;
+use synod_client::session::grant_control_lease;
 use synod_request::kv::Change;
 
 use crate::catalog::View;
@@ -255,7 +256,7 @@ impl<K: Kv> Registry<K> {
     }
 
     pub(crate) async fn grant(&self, seconds: i64) -> Result<LeaseId, RegistryError> {
-        Ok(self.kv.lease_grant(LeaseId::NONE, seconds).await?.1.id)
+        Ok(grant_control_lease(&self.kv, seconds).await?.id)
     }
 
     /// Returns false on a conflict.

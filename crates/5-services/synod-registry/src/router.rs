@@ -11,7 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_base::LeaseId;
+use synod_client::background::LoopStatus;
+use synod_client::session::grant_control_lease;
 use synod_client::{Advice, ClientError, Consistency, Kv};
+use synod_request::RequestError;
 use synod_request::kv::{KeyRange, PutRequest, RangeRequest};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -140,6 +143,7 @@ impl<K: Kv> Router<K> {
     }
 
     async fn follow(&mut self, view: &View, routes: &impl Routes) {
+        let attempts = LoopStatus::new("drains");
         loop {
             let draining: Vec<Arc<InstanceRecord>> =
                 view.read(|all| all.draining().cloned().collect());
@@ -148,7 +152,8 @@ impl<K: Kv> Router<K> {
             let is_waited_for = released.len() < draining.len();
             let status =
                 RouterStatus { name: self.name.clone(), complaints: routes.complaints(), released };
-            if !matches!(timeout(STORE_TIMEOUT, self.publish(status)).await, Ok(Ok(()))) {
+            let published = timeout(STORE_TIMEOUT, self.publish(status)).await;
+            if attempts.record(published.unwrap_or(Err(RequestError::TimedOut.into()))).is_none() {
                 sleep(RETRY_DELAY).await;
                 continue;
             }
@@ -169,7 +174,7 @@ impl<K: Kv> Router<K> {
         let now = Instant::now();
         if now >= self.renew_at {
             if self.lease == LeaseId::NONE || self.kv.lease_keep_alive(self.lease).await?.1 <= 0 {
-                self.lease = self.kv.lease_grant(LeaseId::NONE, LEASE_SECONDS).await?.1.id;
+                self.lease = grant_control_lease(&self.kv, LEASE_SECONDS).await?.id;
                 self.published = None;
             } else if self.kv.get(self.key()).await?.1.map(|found| found.value)
                 != Some(encode(&status))

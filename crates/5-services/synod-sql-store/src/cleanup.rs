@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use synod_client::background::LoopStatus;
 use synod_client::mirror::Mirror;
 use synod_client::{Consistency, Kv};
 use synod_mysql_wire::SqlError;
@@ -23,16 +24,18 @@ use crate::{Store, keys};
 
 impl<K: Kv> Store<K> {
     pub(crate) async fn clean_up(&self, shards: &impl Recovery, routers: &Mirror<Routers>) {
+        let status = LoopStatus::new("sql-cleanup");
         let mut finished_before = BTreeSet::new();
         loop {
             sleep(CLEANUP_INTERVAL).await;
             let counted = self.shared.commits.lock().backlog;
-            let Ok(decisions) = self.read_decisions(routers.read(Routers::ids)).await else {
+            let read = self.read_decisions(routers.read(Routers::ids)).await;
+            let Ok(decisions) = read.inspect_err(|error| status.fail(error)) else {
                 continue;
             };
             let finished = self.finished(shards, &decisions).await;
             let obsolete: Vec<&String> = finished.intersection(&finished_before).collect();
-            if self.delete_decisions(&obsolete).await.is_ok() {
+            if status.record(self.delete_decisions(&obsolete).await).is_some() {
                 let backlog = &mut self.shared.commits.lock().backlog;
                 *backlog = backlog.saturating_sub(counted) + decisions.len() - obsolete.len();
             }

@@ -162,14 +162,13 @@ impl<K: Kv> Store<K> {
     }
 
     /// Repeats unanswered decisions. Once one is answered, a delayed copy cannot change the outcome.
-    pub(crate) async fn settle_in_doubt(&self) {
+    pub(crate) async fn settle_in_doubt(&self) -> Result<(), synod_client::ClientError> {
         let in_doubt = self.shared.commits.lock().in_doubt.clone();
         for (id, request) in in_doubt {
-            if self.kv.txn(request).await.is_err() {
-                return;
-            }
+            self.kv.txn(request).await?;
             self.shared.commits.lock().in_doubt.remove(&id);
         }
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use synod_base::Revision;
 use synod_client::Kv;
+use synod_client::background::LoopStatus;
 use synod_client::mirror::Mirror;
 use synod_mysql_wire::{SqlError, code};
 use synod_request::kv::Change;
@@ -63,11 +64,12 @@ type Branches = BTreeMap<String, PreparedBranch>;
 
 impl<K: Kv> Store<K> {
     pub(crate) async fn recover(&self, shards: &impl Recovery, routers: &Mirror<Routers>) {
+        let status = LoopStatus::new("sql-recovery");
         let mut known: BTreeMap<ShardId, Branches> = BTreeMap::new();
         loop {
             self.shared.commits.lock().needs_recovery = false;
             let (catalog, registered) = (self.catalog(), routers.read(Routers::ids));
-            self.settle_in_doubt().await;
+            let settled = self.settle_in_doubt().await.map_err(store_error);
             known.retain(|shard, _| catalog.shards.contains_key(shard));
             for shard in catalog.shards.keys() {
                 known.entry(*shard).or_default();
@@ -76,8 +78,9 @@ impl<K: Kv> Store<K> {
             for (shard, branches) in &mut known {
                 passes.push(self.recover_shard(shards, *shard, branches));
             }
-            // The health of shards and of the store is reported elsewhere.
-            let has_work = join_all(passes).await.contains(&Ok(true));
+            let results = join_all(passes).await;
+            let has_work = results.contains(&Ok(true));
+            status.record(settled.and(results.into_iter().try_for_each(|own| own.map(drop))));
             sleep(PASS_DELAY).await;
             if !has_work {
                 tokio::select! {
@@ -98,7 +101,7 @@ impl<K: Kv> Store<K> {
         branches: &mut Branches,
     ) -> Result<bool, SqlError> {
         track(branches, list_prepared(shards, shard).await?, self.router_id());
-        let mut has_work = false;
+        let (mut has_work, mut idle) = (false, Ok(false));
         let mut holders = BTreeSet::new();
         for (id, branch) in branches {
             let Some(commit) = branch.commit else {
@@ -117,6 +120,7 @@ impl<K: Kv> Store<K> {
                 Err(error) if matches!(error.code, code::XA_UNKNOWN_ID | code::XA_ROLLED_BACK) => {}
                 Err(error) => {
                     tracing::warn!(shard = shard.0, id, %error, "cannot recover an XA branch");
+                    idle = Err(error);
                     continue;
                 }
             }
@@ -127,7 +131,7 @@ impl<K: Kv> Store<K> {
             let disconnected = timeout(SHARD_TIMEOUT, shards.disconnect(shard, *router)).await;
             disconnected.map_err(|_| timed_out())??;
         }
-        Ok(has_work || !holders.is_empty())
+        if has_work || !holders.is_empty() { Ok(true) } else { idle }
     }
 
     /// Whether a listed branch must be committed or rolled back; `None` if it is still up to its owner.

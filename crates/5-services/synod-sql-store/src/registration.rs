@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_base::{LeaseId, Revision};
+use synod_client::background::LoopStatus;
 use synod_client::mirror::{Mirror, Records};
 use synod_client::{Kv, Session};
 use synod_mysql_wire::{SqlError, code};
@@ -58,13 +59,15 @@ impl<K: Kv> Store<K> {
 
     pub(crate) async fn stay_registered(&self, routers: &Mirror<Routers>) {
         let registration = &self.shared.registration;
+        let status = LoopStatus::new("sql-registration");
         loop {
-            if let Ok(session) = Session::open(&self.kv, LEASE_TTL_SECONDS).await {
+            let opened = Session::open_for_control(&self.kv, LEASE_TTL_SECONDS).await;
+            if let Ok(session) = opened.inspect_err(|error| status.fail(error)) {
                 registration.lock().lease = Some(session.lease());
                 tokio::select! {
                     biased;
                     () = session.lost() => {}
-                    () = self.keep_key_current(session.lease(), routers) => {}
+                    () = self.keep_key_current(session.lease(), routers, &status) => {}
                 }
                 // The lease is not revoked: if the key outlasts it, the incarnation continues.
                 registration.lock().incarnation = None;
@@ -74,7 +77,12 @@ impl<K: Kv> Store<K> {
     }
 
     /// Returns when the key cannot be written.
-    async fn keep_key_current(&self, lease: LeaseId, routers: &Mirror<Routers>) {
+    async fn keep_key_current(
+        &self,
+        lease: LeaseId,
+        routers: &Mirror<Routers>,
+        status: &LoopStatus,
+    ) {
         let (id, view) = (self.router_id(), &self.shared.view);
         let key = keys::router(id);
         loop {
@@ -83,7 +91,8 @@ impl<K: Kv> Store<K> {
             let value = json(&RouterRecord { acknowledged, holds: Some(holds.clone()) });
             let put = PutRequest { key: key.clone().into(), value, lease, ..PutRequest::default() };
             let result = execute(&self.kv, vec![TxnOp::Put(put), get(key.clone())]).await;
-            let Some(own) = result.as_ref().ok().and_then(|result| find(result, &key)) else {
+            let Some(own) = status.record(result.as_ref()).and_then(|result| find(result, &key))
+            else {
                 return;
             };
             let incarnation = Some(own.create_revision);

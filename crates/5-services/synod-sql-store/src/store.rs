@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::future::join5;
 use synod_base::Revision;
 use synod_client::Kv;
+use synod_client::background::essential;
 use synod_client::mirror::Mirror;
 use synod_mysql_wire::SqlError;
 use synod_request::kv::KeyRange;
@@ -55,7 +56,7 @@ impl<K: Kv> Store<K> {
         let shared = Shared {
             router_id,
             next_number: AtomicU64::new(1),
-            follower: tokio::spawn(follow(mirror, view.clone())),
+            follower: tokio::spawn(essential("sql-catalog", follow(mirror, view.clone()))),
             view,
             registration: Monitor::default(),
             commits: Monitor::default(),

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_base::{GroupId, lock};
+use synod_client::background::LoopStatus;
 use synod_request::rows::Destination;
 use synod_state::rows::OutboxView;
 use tokio::time::Instant;
@@ -37,12 +38,13 @@ struct Progress {
 /// A worker's entry, which is removed when it is dropped.
 pub(crate) struct LagEntry<'a> {
     lags: &'a Lags,
+    status: LoopStatus,
     destination: Destination,
 }
 
 impl Lags {
     pub fn entry(&self, destination: Destination) -> LagEntry<'_> {
-        LagEntry { lags: self, destination }
+        LagEntry { lags: self, status: LoopStatus::new("deliveries"), destination }
     }
 
     pub fn report(&self, views: &[(GroupId, Arc<OutboxView>)]) -> Vec<Lag> {
@@ -69,6 +71,8 @@ impl LagEntry<'_> {
 
     /// `Ok(true)` means that the round has delivered everything that there was at its start.
     pub fn end_round(&self, result: &Result<bool, DeliveryError>) {
+        self.status
+            .record(result.as_ref().map_err(|error| format!("{}: {error}", self.destination)));
         if let Some(progress) = lock(&self.lags.0).get_mut(&self.destination) {
             progress.behind_since.take_if(|_| matches!(result, Ok(true)));
             progress.error = result.as_ref().err().map(ToString::to_string);

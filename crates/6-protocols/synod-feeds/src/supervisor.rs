@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::Consistency;
+use synod_client::background::LoopStatus;
 use synod_client::single_node::while_leader;
 use synod_tables::{Feed, FeedSource, FeedState};
 use tokio::task::{AbortHandle, JoinSet};
@@ -27,8 +28,10 @@ impl Relay {
     async fn follow_catalog(self: &Arc<Self>) {
         let (mut tasks, mut started) =
             (JoinSet::new(), BTreeMap::<u32, (Feed, AbortHandle)>::new());
+        let status = LoopStatus::new("feeds");
         loop {
-            if let Ok(feeds) = self.router.feeds(None, Consistency::Serializable).await {
+            let feeds = self.router.feeds(None, Consistency::Serializable).await;
+            if let Some(feeds) = status.record(feeds) {
                 for (_, (_, task)) in started.extract_if(.., |_, (old, _)| !feeds.contains(old)) {
                     task.abort();
                 }
@@ -49,8 +52,9 @@ impl Relay {
         match (&feed.settings.source, feed.state) {
             (FeedSource::Table(_), FeedState::Streaming) => {}
             (FeedSource::Table(_), _) | (_, FeedState::Deleting) => {
-                let mut backoff = RETRY_BACKOFF;
-                while self.router.finish_feed_change(&feed).await.is_err() {
+                let (status, mut backoff) = (LoopStatus::new("feeds"), RETRY_BACKOFF);
+                while let Err(error) = self.router.finish_feed_change(&feed).await {
+                    status.fail(format!("cannot start or delete feed {}: {error}", feed.name));
                     sleep(backoff.next_delay()).await;
                 }
             }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join_all, join3};
+use synod_client::background::LoopStatus;
 use synod_file_store::{Backlog, ChunkCommand, IdRange, IndexActivity, IndexCommand, IndexQuery};
 use synod_files::{ContentId, FileError};
 use tokio::time::sleep;
@@ -24,53 +25,68 @@ impl FileService {
     }
 
     async fn expire_uploads(&self) {
-        let mut ages = Ages::new();
+        let (status, mut ages) = (LoopStatus::new("upload-expiry"), Ages::new());
         loop {
-            let (all, backlog) = self.next_round().await;
+            let (all, backlog) = self.next_round(&status).await;
             let expired = advance(&mut ages, &backlog, self.options.upload_timeout_seconds);
-            if !expired.is_empty() {
+            if expired.is_empty() {
+                status.succeed();
+            } else {
                 // If this fails, the next round repeats it.
-                drop(all.write_index::<bool>(IndexCommand::Expire(expired)).await);
+                status.record(all.write_index::<bool>(IndexCommand::Expire(expired)).await);
             }
         }
     }
 
     /// They last for days and across restarts, so their age is measured in cluster time.
     async fn expire_multiparts(&self) {
+        let status = LoopStatus::new("multipart-expiry");
         let timeout_ms = 1000 * u64::from(self.options.multipart_timeout_seconds);
         loop {
             sleep(Duration::from_secs(1)).await;
             let Some(now) = self.router.clock().get() else { continue };
             let before_ms = (now.as_millis() as u64).saturating_sub(timeout_ms);
             let activity = self.options.readers.find::<IndexActivity>();
-            if activity.is_some_and(|own| own.has_multipart_before(before_ms))
-                && let Ok(Some(all)) = self.partitions().await
-            {
-                drop(all.write_index::<bool>(IndexCommand::ExpireMultiparts { before_ms }).await);
-            }
+            let is_due = activity.is_some_and(|own| own.has_multipart_before(before_ms));
+            let expire = async {
+                if is_due && let Some(all) = self.partitions().await? {
+                    all.write_index::<bool>(IndexCommand::ExpireMultiparts { before_ms }).await?;
+                }
+                Ok::<_, FileError>(())
+            };
+            status.record(expire.await);
         }
     }
 
     async fn delete_garbage(&self) {
+        let status = LoopStatus::new("file-garbage");
         loop {
-            let (all, backlog) = self.next_round().await;
-            if delete_all(all, backlog).await.is_err() {
+            let (all, backlog) = self.next_round(&status).await;
+            if status.record(delete_all(all, backlog).await).is_none() {
                 sleep(FAILURE_BACKOFF).await;
             }
         }
     }
 
     /// Waits for a second, and then until there is work.
-    async fn next_round(&self) -> (&Partitions, Backlog) {
+    async fn next_round(&self, status: &LoopStatus) -> (&Partitions, Backlog) {
         loop {
             sleep(Duration::from_secs(1)).await;
-            if self.options.readers.find::<IndexActivity>().is_some_and(|own| own.has_backlog())
-                && let Ok(Some(all)) = self.partitions().await
-                && let Ok(backlog) = all.read_index(IndexQuery::Backlog(ContentId(0))).await
-            {
-                return (all, backlog);
+            match self.read_backlog().await {
+                Ok(Some(work)) => return work,
+                Ok(None) => status.succeed(),
+                Err(error) => status.fail(error),
             }
         }
+    }
+
+    async fn read_backlog(&self) -> Result<Option<(&Partitions, Backlog)>, FileError> {
+        if self.options.readers.find::<IndexActivity>().is_some_and(|own| own.has_backlog())
+            && let Some(all) = self.partitions().await?
+        {
+            return Ok(Some((all, all.read_index(IndexQuery::Backlog(ContentId(0))).await?)));
+        }
+        Ok(None)
     }
 }
 

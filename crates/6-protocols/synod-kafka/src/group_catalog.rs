@@ -9,10 +9,11 @@ use crate::topics::Topics;
 
 impl Broker {
     /// Reads the catalog. A follower gets it too, so that it can lead at once.
-    pub(crate) async fn refresh_catalog(&self) {
+    /// Returns whether the catalog could be read.
+    pub(crate) async fn refresh_catalog(&self) -> bool {
         let read_ms = self.router.clock().now_ms();
-        if let Some(topics) = self.topics.latest().await
-            && let Some(group) = topics.coordinator
+        let Some(topics) = self.topics.latest().await else { return false };
+        if let Some(group) = topics.coordinator
             && let Some(shared) = self.options.readers.get::<SharedState>(group)
         {
             let has_older_peer = !self.router.has_format(FormatVersion::V4).await;
@@ -27,6 +28,7 @@ impl Broker {
                 entries: topics,
             });
         }
+        true
     }
 }
 

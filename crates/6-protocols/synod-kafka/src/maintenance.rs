@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join4};
 use synod_base::GroupId;
+use synod_client::background::LoopStatus;
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::Producer;
 use synod_request::groups::{SMALL_CLUSTER_MEMBERS, is_large_cluster};
@@ -31,10 +32,16 @@ impl Broker {
     /// Runs forever. It accesses nothing while the cluster has no partitions.
     pub async fn maintain(&self) {
         let refresh = async {
+            let status = LoopStatus::new("topic-catalog");
             loop {
                 sleep(INTERVAL).await;
-                if self.router.has_partitions().await && self.needs_catalog().await {
-                    self.refresh_catalog().await;
+                if self.router.has_partitions().await
+                    && self.needs_catalog().await
+                    && !self.refresh_catalog().await
+                {
+                    status.fail("cannot read the catalog");
+                } else {
+                    status.succeed();
                 }
             }
         };
@@ -62,21 +69,31 @@ impl Broker {
     }
 
     async fn compact_all(&self) {
-        let mut paused_until = BTreeMap::new();
+        let status = LoopStatus::new("topic-compaction");
+        // The round in which each is tried again, and its error.
+        let mut paused = BTreeMap::<GroupId, (u64, String)>::new();
         for round in 0u64.. {
-            paused_until.retain(|_, until| *until > round);
-            for partition in self.next_cleanup(|policy| policy.compacts).await {
-                let Led { topic, group, .. } = &partition;
-                if !paused_until.contains_key(group)
+            let (led, mut result) = (self.next_cleanup(|policy| policy.compacts).await, Ok(()));
+            paused.retain(|_, (until, _)| *until > round);
+            for partition in &led {
+                let Led { topic, group, .. } = partition;
+                if !paused.contains_key(group)
                     && self.has_same_policy(topic)
-                    && let Err(code) = self.compact(&partition).await
-                    && [ErrorCode::KAFKA_STORAGE_ERROR, ErrorCode::CORRUPT_MESSAGE].contains(&code)
+                    && let Err(code) = self.compact(partition).await
                 {
-                    tracing::warn!("cannot compact topic {}: {code}", topic.name);
-                    // The unfinished segment may be what has filled the disk.
-                    let _tried = self.write(topic, *group, Command::StartRewrite).await;
-                    paused_until.insert(*group, round + PAUSE_ROUNDS);
+                    let why = format!("cannot compact topic {}: {code}", topic.name);
+                    if [ErrorCode::KAFKA_STORAGE_ERROR, ErrorCode::CORRUPT_MESSAGE].contains(&code)
+                    {
+                        // The unfinished segment may be what has filled the disk.
+                        let _tried = self.write(topic, *group, Command::StartRewrite).await;
+                        paused.insert(*group, (round + PAUSE_ROUNDS, why.clone()));
+                    }
+                    result = Err(why);
                 }
+            }
+            match led.iter().find_map(|own| paused.get(&own.group)) {
+                Some((_, why)) => status.fail_now(why),
+                None => _ = status.record(result),
             }
         }
     }
@@ -118,15 +135,17 @@ impl Broker {
     }
 
     async fn enforce_retention(&self) {
+        let [retention, txns] = ["topic-retention", "topic-transactions"].map(LoopStatus::new);
         let (mut unstable, mut checked_at) = (BTreeSet::new(), Instant::now());
         loop {
             let (led, before) = (self.next_cleanup(|_| true).await, std::mem::take(&mut unstable));
-            let Ok(now_ms) = self.now_ms().await else { continue };
+            let Ok(now_ms) = self.now_ms().await else {
+                retention.fail("the cluster time is unknown");
+                continue;
+            };
             let interval_ms = self.settings().number("log.retention.check.interval.ms");
             let is_due = checked_at.elapsed() >= Duration::from_millis(interval_ms as u64);
-            if is_due {
-                checked_at = Instant::now();
-            }
+            let started_at = Instant::now();
             let (mut expired, mut stuck) = (Vec::new(), Vec::new());
             for partition in &led {
                 let (bounds, segments, _) = partition.log.segments();
@@ -139,13 +158,23 @@ impl Broker {
                         .extend(before.get(&(partition.group, bounds.stable)).and(Some(partition)));
                 }
             }
-            for_all(&expired, |(own, start)| {
+            let deleted = for_all(&expired, |(own, start)| {
                 Box::pin(self.write(&own.topic, own.group, Command::DeleteBefore(*start)))
             })
             .await;
-            if !stuck.is_empty() {
-                let _tried = self.end_forgotten_txns(&stuck).await;
+            match expired.iter().zip(deleted).find_map(|(own, result)| Some((own.0, result.err()?)))
+            {
+                Some((own, code)) => retention.fail(format!("topic {}: {code}", own.topic.name)),
+                None if is_due => {
+                    checked_at = started_at;
+                    retention.succeed();
+                }
+                None => {}
             }
+            txns.record(match stuck.is_empty() {
+                true => Ok(()),
+                false => self.end_forgotten_txns(&stuck).await,
+            });
         }
     }
 
@@ -156,6 +185,7 @@ impl Broker {
             for_all(stuck, |own| Box::pin(self.query(&own.topic, own.group, Query::OldestTxn)))
                 .await;
         let known: Vec<Transaction> = self.coordinate(Call::ListTxns(None)).await?;
+        let unread = oldest.iter().find_map(|own| own.as_ref().err().copied());
         for (partition, oldest) in stuck.iter().zip(oldest) {
             let Ok(Some((producer, txn))) = oldest else { continue };
             let known = known.iter().find(|known| known.number == txn);
@@ -167,20 +197,28 @@ impl Broker {
                 self.write(&partition.topic, partition.group, command).await?;
             }
         }
-        Ok(())
+        unread.map_or(Ok(()), Err)
     }
 
     async fn finish_txns(&self) {
+        let status = LoopStatus::new("topic-transactions");
         loop {
             sleep(INTERVAL).await;
             if let Some(group) = self.topics.cached().coordinator
                 && self.options.readers.get::<SharedState>(group).is_some_and(|own| !own.is_idle())
                 && self.recent_placement().await.leader(group) == Some(self.options.node)
-                && let Ok(unfinished) = self.coordinate::<Vec<Markers>>(Call::UnfinishedTxns).await
             {
-                for_all(&unfinished, |markers| Box::pin(self.finish_txn(markers))).await;
+                status.record(self.write_missing_markers().await);
+            } else {
+                status.succeed();
             }
         }
+    }
+
+    async fn write_missing_markers(&self) -> Result<(), ErrorCode> {
+        let unfinished: Vec<Markers> = self.coordinate(Call::UnfinishedTxns).await?;
+        let results = for_all(&unfinished, |markers| Box::pin(self.finish_txn(markers))).await;
+        results.into_iter().collect()
     }
 }
 

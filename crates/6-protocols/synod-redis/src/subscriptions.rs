@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::GroupId;
+use synod_client::background::essential;
 use synod_resp::partition::{Answer, Listen, Message, Request, TermSeq, Topic};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -71,7 +72,10 @@ impl Subscriptions {
             let mut state = locked(&self.state);
             if !state.unsynced.contains_key(&partition.group) {
                 state.mark_all_unsynced(partition.group);
-                tokio::spawn(listen(partition_client.clone(), index));
+                tokio::spawn(essential(
+                    "redis-subscriptions",
+                    listen(partition_client.clone(), index),
+                ));
             }
         }
         self.wait_synced(Some(topics)).await

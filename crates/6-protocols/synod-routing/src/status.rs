@@ -30,6 +30,9 @@ pub struct GatewayStatus {
     pub identity_expires_ms: Option<u64>,
     /// The version of the route file's schema that it knows.
     pub schema: u32,
+    /// The last error of each background task that keeps failing. A node reports those of its own gateway.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing_tasks: BTreeMap<String, String>,
 }
 
 /// A route's recent traffic. All values are per second.

@@ -12,6 +12,7 @@ use axum::response::Response;
 use axum::routing::get;
 use prometheus_client::metrics::counter::Counter;
 use synod_client::NodeHandle;
+use synod_client::background::LoopStatus;
 use synod_net::response::{JSON, respond, text};
 use synod_node::{Request, Response as NodeResponse};
 use synod_protocol::{ApiMetrics, Context, Service};
@@ -47,7 +48,7 @@ impl Sampler {
             let sampler = self.clone();
             routes.route(&history_path(period), get(move || sampler.serve(period)))
         });
-        Service::new(routes).with_background(context, async move { self.run().await })
+        Service::new(routes).with_loop(context, "charts", async move { self.run().await })
     }
 
     /// The history up to now.
@@ -64,10 +65,12 @@ impl Sampler {
     }
 
     async fn run(&self) {
+        let status = LoopStatus::new("charts");
         let step_ms = Period::Hour.step_ms();
         loop {
             sleep(Duration::from_millis(step_ms - self.now_ms() % step_ms)).await;
             self.sample().await;
+            status.succeed();
         }
     }
 

@@ -12,6 +12,7 @@ use chrono::DateTime;
 use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use synod_base::lock;
+use synod_client::background::{LoopStatus, essential_thread};
 
 pub(crate) struct AccessLog(Arc<Writer>);
 
@@ -21,6 +22,7 @@ struct Writer {
     file: Mutex<Option<File>>,
     pending: Mutex<Vec<u8>>,
     dropped: Counter,
+    status: LoopStatus,
 }
 
 /// One request or TCP connection. It has no query string, which often contains secrets.
@@ -51,14 +53,16 @@ pub(crate) struct Entry {
 impl AccessLog {
     pub fn open(path: PathBuf, dropped: Counter) -> io::Result<AccessLog> {
         let file = Mutex::new((path != Path::new("-")).then(|| append_to(&path)).transpose()?);
-        let writer = Arc::new(Writer { path, file, pending: Mutex::default(), dropped });
+        let status = LoopStatus::new("access-log");
+        let writer = Arc::new(Writer { path, file, pending: Mutex::default(), dropped, status });
         let weak = Arc::downgrade(&writer);
-        std::thread::Builder::new().name("access-log".into()).spawn(move || {
+        let flush = essential_thread("access-log", move || {
             while let Some(writer) = weak.upgrade() {
                 std::thread::park_timeout(FLUSH_INTERVAL);
                 writer.flush();
             }
-        })?;
+        });
+        std::thread::Builder::new().name("access-log".into()).spawn(flush)?;
         Ok(AccessLog(writer))
     }
 
@@ -91,12 +95,10 @@ impl Writer {
             Some(file) => self.reopen_if_rotated(file).and_then(|()| file.write_all(&lines)),
             None => io::stdout().write_all(&lines),
         };
-        if let Err(error) = written {
-            let count = lines.iter().filter(|byte| **byte == b'\n').count();
-            if self.dropped.inc_by(count as u64) == 0 {
-                tracing::warn!("gateway: cannot write to {}: {error}", self.path.display());
-            }
-        }
+        let Err(error) = written else { return self.status.succeed() };
+        let count = lines.iter().filter(|byte| **byte == b'\n').count();
+        self.dropped.inc_by(count as u64);
+        self.status.fail_now(format!("cannot write to {}: {error}", self.path.display()));
     }
 
     fn reopen_if_rotated(&self, file: &mut File) -> io::Result<()> {

@@ -53,6 +53,7 @@ fn respond(state: &State, path: &str) -> Response<String> {
 fn metrics(state: &State) -> String {
     let (mut registry, mut text) = (Registry::default(), String::new());
     state.metrics.register(&mut registry);
+    state.supervisor.iter().for_each(|own| own.register(&mut registry));
     prometheus_client::encoding::text::encode(&mut text, &registry)
         .expect("a string accepts all writes");
     text

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use synod_base::Revision;
+use synod_client::background::LoopStatus;
 use synod_client::mirror::Mirror;
 use synod_client::{Advice, ClientError, Kv, Session};
 use synod_registry::{Registry, RegistryError, Router, View};
@@ -28,10 +29,11 @@ pub(crate) struct Subscriptions<K> {
 impl<K: Kv> Subscriptions<K> {
     /// Retries until the store answers.
     pub async fn open(kv: &K, name: &str, has_routes: bool) -> Result<Self, RegistryError> {
-        let mut has_warned = false;
+        let (status, mut has_warned) = (LoopStatus::new("gateway"), false);
         loop {
             match Self::try_open(kv, name, has_routes).await {
                 Err(RegistryError::Client(error)) if error.advice() != Advice::Fix => {
+                    status.fail(&error);
                     if !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!("gateway: waiting for the store: {error}");
                     }
@@ -75,7 +77,10 @@ pub(crate) async fn follow_routes(
     mut loaded: CurrentRoutes,
 ) {
     let Some(routes) = routes else { return std::future::pending().await };
+    let status = LoopStatus::new("gateway-routes");
     loop {
+        let error = state.routes().error.clone();
+        error.map_or_else(|| status.succeed(), |error| status.fail_now(error));
         loaded = routes.wait_for(|current| (*current != loaded).then(|| current.clone())).await;
         load_routes(state, &loaded).await;
     }
@@ -117,6 +122,7 @@ pub(crate) async fn publish_status<K: Kv>(
     status.schema = SCHEMA;
     let member = state.sidecar.as_ref().map(|sidecar| &sidecar.member);
     status.service = member.map(|own| own.options.service.clone());
+    let attempts = LoopStatus::new("gateway-status");
     let (mut published, mut measured_at) = (None, Instant::now());
     loop {
         (status.version, status.error) = {
@@ -126,6 +132,8 @@ pub(crate) async fn publish_status<K: Kv>(
         status.identity_expires_ms =
             member.map(|own| own.credentials().expires_at.as_secs() * 1000);
         if measured_at.elapsed() >= TRAFFIC_INTERVAL {
+            let failing = state.supervisor.iter().flat_map(|own| own.failing());
+            status.failing_tasks = failing.map(|one| (one.name.into(), one.last_error)).collect();
             status.calls = state.metrics.take_calls(measured_at.elapsed());
             status.traffic = state.metrics.take_traffic(measured_at.elapsed());
             measured_at = Instant::now();
@@ -133,14 +141,12 @@ pub(crate) async fn publish_status<K: Kv>(
         if session.take_if(|session| session.is_lost()).is_some()
             || published.as_ref() != Some(&status)
         {
-            published = match publish(&status, kv, session).await {
-                Ok(()) => Some(status.clone()),
-                Err(error) => {
-                    state.warn(format_args!("cannot write to the store: {error}"));
-                    sleep(RETRY_DELAY).await;
-                    None
-                }
-            };
+            let result = publish(&status, kv, session).await;
+            let result = result.map_err(|error| format!("cannot write to the store: {error}"));
+            published = attempts.record(result).map(|()| status.clone());
+            if published.is_none() {
+                sleep(RETRY_DELAY).await;
+            }
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -153,7 +159,7 @@ async fn publish<K: Kv>(
 ) -> Result<(), ClientError> {
     let session = match session {
         Some(session) => session,
-        None => session.insert(Session::open(kv, STATUS_TTL_SECONDS).await?),
+        None => session.insert(Session::open_for_control(kv, STATUS_TTL_SECONDS).await?),
     };
     status.publish(kv, session.lease()).await
 }

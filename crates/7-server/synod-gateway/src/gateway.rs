@@ -11,8 +11,10 @@ use prometheus_client::registry::Registry;
 use synod_base::memory::MemoryBudget;
 use synod_base::request_stats::RequestCounters;
 use synod_client::Kv;
+use synod_client::background::LoopStatus;
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::listen::{Bound, addresses, urls};
+use synod_net::supervisor::Supervisor;
 use synod_net::threads::{Dispatcher, NetworkThreads};
 use synod_net::tls::{Acceptor, TlsError};
 use synod_registry::RegistryError;
@@ -49,6 +51,7 @@ pub struct Gateway {
     snapshots: Option<Snapshots>,
     acme: Option<Arc<Acme>>,
     sidecar: Option<Sidecar>,
+    supervisor: Option<Supervisor>,
 }
 
 /// Why a gateway cannot start.
@@ -91,6 +94,7 @@ impl Gateway {
             snapshots: None,
             acme: None,
             sidecar: None,
+            supervisor: None,
             options,
             listeners,
             access_log,
@@ -102,6 +106,12 @@ impl Gateway {
     #[must_use]
     pub fn with_memory(self, budget: &MemoryBudget) -> Gateway {
         Gateway { memory: Some(budget.new_account()), ..self }
+    }
+
+    /// Reports this supervisor's tasks in the gateway's metrics and status. A node does so itself.
+    #[must_use]
+    pub fn with_supervisor(self, supervisor: Supervisor) -> Gateway {
+        Gateway { supervisor: Some(supervisor), ..self }
     }
 
     /// Lets routes serve files of the cluster.
@@ -170,6 +180,7 @@ impl Gateway {
             spans: self.spans,
             acme: self.acme,
             sidecar: self.sidecar,
+            supervisor: self.supervisor,
             files: self.files,
             secrets: LiveSecrets::default(),
             options,
@@ -182,7 +193,9 @@ impl Gateway {
         let serving = Box::pin(async {
             let first = routes.as_ref().map(|own| own.read(Clone::clone)).unwrap_or_default();
             control::load_routes(&state, &first).await;
-            Box::pin(secrets::open_if_needed(&state, &kv)).await;
+            if let Err(why) = Box::pin(secrets::open_if_needed(&state, &kv)).await {
+                state.warn(format_args!("{why}"));
+            }
             let announcement = tokio::select! {
                 announced = Box::pin(registration::register(&state, &kv)) => announced?,
                 () = &mut stop => return Ok(()),
@@ -215,7 +228,8 @@ impl Gateway {
             session?.close().await.ok()
         });
         let _left = timeout(LEAVE_TIMEOUT, leave).await;
-        let _exported = timeout(LEAVE_TIMEOUT, Box::pin(spans::export(&state))).await;
+        let traces = LoopStatus::new("gateway-traces");
+        let _exported = timeout(LEAVE_TIMEOUT, Box::pin(spans::export(&state, &traces))).await;
         state.access_log.iter().for_each(AccessLog::flush);
         outcome
     }

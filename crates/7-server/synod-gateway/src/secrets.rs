@@ -9,6 +9,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use synod_base::lock;
 use synod_client::Kv;
+use synod_client::background::LoopStatus;
 use synod_client::mirror::Mirror;
 use synod_net::auth::max_concurrent_hashes;
 use synod_routing::actions::passwords;
@@ -43,19 +44,21 @@ impl Default for LiveSecrets {
 
 /// Never returns.
 pub(crate) async fn follow<K: Kv>(state: &State, kv: &K) {
+    let status = LoopStatus::new("gateway-secrets");
     loop {
         _ = timeout(RETRY_DELAY, state.secrets.routes_changed.notified()).await;
-        open_if_needed(state, kv).await;
+        status.record(open_if_needed(state, kv).await);
     }
 }
 
-pub(crate) async fn open_if_needed<K: Kv>(state: &State, kv: &K) {
+pub(crate) async fn open_if_needed<K: Kv>(state: &State, kv: &K) -> Result<(), String> {
     if !state.secrets.mirror.initialized() && state.routes().needs_secrets() {
         match Secrets::mirror(kv).await {
             Ok(mirror) => drop(state.secrets.mirror.set(mirror)),
-            Err(error) => state.warn(format_args!("cannot read {PREFIX}: {error}")),
+            Err(error) => return Err(format!("cannot read {PREFIX}: {error}")),
         }
     }
+    Ok(())
 }
 
 /// For the requests that arrive just after the first route with a secret.

@@ -10,6 +10,7 @@ use hyper::{HeaderMap, Request, Uri};
 use serde_json::{Value, json};
 use synod_base::lock;
 use synod_base::readable::cut;
+use synod_client::background::LoopStatus;
 use synod_client::{Access, system_time};
 use synod_net::http_client::HttpClient;
 use synod_routing::trace::TraceContext;
@@ -93,14 +94,15 @@ impl Exporter {
 
 /// Never returns.
 pub(crate) async fn export_periodically(state: &State) {
+    let status = LoopStatus::new("gateway-traces");
     while state.spans.is_some() {
-        sleep(if export(state).await { INTERVAL } else { RETRY_DELAY }).await;
+        sleep(if export(state, &status).await { INTERVAL } else { RETRY_DELAY }).await;
     }
     std::future::pending().await
 }
 
 /// Returns false if the queued spans must be sent again later.
-pub(crate) async fn export(state: &State) -> bool {
+pub(crate) async fn export(state: &State, attempts: &LoopStatus) -> bool {
     let Some(exporter) = &state.spans else { return true };
     let (client, origin) = (HttpClient::new(&exporter.access), &exporter.origin);
     while let Some((count, body)) = exporter.next_batch(state) {
@@ -115,11 +117,14 @@ pub(crate) async fn export(state: &State) -> bool {
             Err(_) => Some(("no response".into(), true)),
         };
         if let Some((reason, is_temporary)) = failure {
-            state.warn(format_args!("cannot export spans by OTLP/HTTP to {origin}: {reason}"));
+            attempts
+                .fail_now(format_args!("cannot export spans by OTLP/HTTP to {origin}: {reason}"));
             if is_temporary {
                 return false;
             }
             state.metrics.spans_dropped.inc_by(count as u64);
+        } else {
+            attempts.succeed();
         }
         lock(&exporter.queue).drain(..count);
         if count < MAX_BATCH_SPANS {

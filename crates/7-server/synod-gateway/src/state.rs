@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGua
 use synod_base::lock;
 use synod_base::memory::MemoryBudget;
 use synod_net::log_limit::LogLimit;
+use synod_net::supervisor::Supervisor;
 use synod_registry::View;
 use synod_routing::rate_limit::Limiter;
 use tokio::sync::watch;
@@ -43,6 +44,8 @@ pub(crate) struct State {
     pub acme: Option<Arc<Acme>>,
     /// Makes it a mesh proxy, which does not use `routes`.
     pub sidecar: Option<Sidecar>,
+    /// `None` in a node.
+    pub supervisor: Option<Supervisor>,
     pub log_limit: Mutex<LogLimit>,
 }
 

@@ -11,6 +11,7 @@ use ring::digest::{SHA256, digest};
 use synod_base::Wire;
 use synod_base::readable::hex;
 use synod_base::secret_tables::KAFKA_SECRETS;
+use synod_client::background::LoopStatus;
 use synod_kafka::{Credential, CredentialChanges, Mechanism, ScramLogin};
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_net::auth::AuthSnapshot;
@@ -112,12 +113,12 @@ impl CredentialTable {
 
     /// Removes outdated rows whenever users change. Returns when the node stops.
     pub async fn keep_current(self) {
+        let status = LoopStatus::new("kafka-credentials");
         let mut changes = self.accounts.users.clone();
         loop {
             let has_had_users = changes.borrow_and_update().revision().0 > 1;
-            if has_had_users && let Err(error) = self.remove_outdated().await {
-                tracing::debug!("cannot remove outdated SCRAM credentials: {error}");
-            } else if changes.changed().await.is_err() {
+            let result = if has_had_users { self.remove_outdated().await } else { Ok(()) };
+            if status.record(result).is_some() && changes.changed().await.is_err() {
                 return;
             }
             tokio::time::sleep(CLEANUP_DELAY).await;

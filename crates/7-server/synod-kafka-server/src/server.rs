@@ -63,11 +63,14 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let routes = Router::new().route(CALL_PATH, post(grpc::answer)).with_state(server.clone());
     let broker = server.broker.clone();
     let polling = server.addresses.clone().map(BrokerAddresses::keep_current);
-    let service = Service::new(routes).with_background(context, async move {
+    let service = Service::new(routes).with_loop(context, "topics", async move {
         tokio::join!(broker.maintain(), OptionFuture::from(polling), credentials.keep_current());
     });
     let listen = |socket| server.clone().listen(socket, context.port_options.dispatcher.clone());
-    Ok(sockets.into_iter().map(listen).fold(service, Service::with_task))
+    Ok(sockets
+        .into_iter()
+        .map(listen)
+        .fold(service, |all, task| all.with_named_task("kafka-port", task)))
 }
 
 impl KafkaServer {

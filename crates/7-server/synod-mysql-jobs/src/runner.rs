@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use synod_base::{LeaseId, Revision};
+use synod_client::background::LoopStatus;
 use synod_client::{Consistency, Kv, Session};
 use synod_mysql_shards::Cluster;
 use synod_request::kv::{
@@ -28,29 +29,40 @@ pub async fn run_jobs(cluster: Arc<Cluster>) {
 }
 
 async fn resume_jobs(cluster: &Arc<Cluster>) {
-    let mut tasks = JoinSet::new();
+    let (status, mut tasks) = (LoopStatus::new("sql-jobs"), JoinSet::new());
     loop {
         sleep(POLL_INTERVAL).await;
-        while tasks.try_join_next().is_some() {}
-        if cluster.store.catalog().shards.is_empty() || cluster.check_map().is_err() {
-            continue;
+        let mut result = Ok(());
+        while let Some(ended) = tasks.try_join_next() {
+            // After a panic the job's lease expires, and it is resumed like any other.
+            result = result
+                .and(ended.unwrap_or_else(|panic| Err(JobError::temporary(panic.to_string()))));
         }
-        let Ok(jobs) = jobs::read_all(cluster, Consistency::Serializable).await else { continue };
-        for job in jobs.iter().filter(|job| job.is_running()) {
-            if let Ok((_, None)) = cluster.store.kv().get(jobs::runner_key(job.id)).await {
-                tasks.spawn(run(cluster.clone(), job.id));
-            }
+        if !cluster.store.catalog().shards.is_empty() && cluster.check_map().is_ok() {
+            result = result.and(start_unowned(cluster, &mut tasks).await);
         }
+        status.record(result);
     }
 }
 
+async fn start_unowned(cluster: &Arc<Cluster>, tasks: &mut JoinSet<Result<()>>) -> Result<()> {
+    let jobs = jobs::read_all(cluster, Consistency::Serializable).await?;
+    for job in jobs.iter().filter(|job| job.is_running()) {
+        if cluster.store.kv().get(jobs::runner_key(job.id)).await?.1.is_none() {
+            tasks.spawn(run(cluster.clone(), job.id));
+        }
+    }
+    Ok(())
+}
+
 /// Runs a job to its end, unless another node has it or takes it over.
-pub async fn run(cluster: Arc<Cluster>, id: u64) {
-    let Ok(session) = Session::open(cluster.store.kv(), RUNNER_TTL_SECONDS).await else { return };
+/// Fails if the job cannot be claimed.
+pub async fn run(cluster: Arc<Cluster>, id: u64) -> Result<()> {
+    let session = Session::open_for_control(cluster.store.kv(), RUNNER_TTL_SECONDS).await?;
     let (key, router) = (jobs::runner_key(id), format!("{:x}", cluster.store.router_id()));
     let vacant = Change::new().if_created_at(key.clone(), Revision(0));
-    if let Ok(true) = jobs::commit(&cluster, vacant.put_leased(key, router, session.lease())).await
-    {
+    let claimed = jobs::commit(&cluster, vacant.put_leased(key, router, session.lease())).await;
+    if let Ok(true) = claimed {
         tracing::info!("running SQL job {id}");
         tokio::select! {
             () = session.lost() => tracing::warn!("lost the lease of SQL job {id}"),
@@ -61,6 +73,8 @@ pub async fn run(cluster: Arc<Cluster>, id: u64) {
     }
     // The lease expires if this fails.
     let _ = session.close().await;
+    claimed?;
+    Ok(())
 }
 
 async fn retry(cluster: &Arc<Cluster>, id: u64, lease: LeaseId) -> Result<()> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::Embedded;
+use synod_client::background::{LoopStatus, essential_thread};
 use synod_mysql::Router;
 use synod_mysql_jobs::{job_stage, run_jobs};
 use synod_mysql_shards::Cluster;
@@ -75,13 +76,17 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     crate::console::section().register(context);
     crate::doctor::register(context, server.clone());
     let service = Service::new(api::routes(server.clone()))
-        .with_background(context, server.clone().maintain())
-        .with_task(server.clone().close_when_stopped());
+        .with_loop(context, "sql", server.clone().maintain())
+        .with_named_task("sql-shutdown", server.clone().close_when_stopped());
     // With one thread, all sessions wait whenever it is preempted, and other cores stay idle.
     let min_threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(2));
     let thread_count = context.port_options.dispatcher.thread_count().max(min_threads);
     let listen = |socket| server.clone().listen(socket, thread_count);
-    Ok(sockets.take_tcp(&LISTENER).into_iter().map(listen).fold(service, Service::with_task))
+    Ok(sockets
+        .take_tcp(&LISTENER)
+        .into_iter()
+        .map(listen)
+        .fold(service, |all, task| all.with_named_task("mysql-port", task)))
 }
 
 impl SqlServer {
@@ -91,7 +96,11 @@ impl SqlServer {
         let serve = |socket, acceptor| self.clone().serve(socket, acceptor);
         match NetworkThreads::start(thread_count, new_runtime).await {
             Ok(threads) => self.port.listen(bound, threads.dispatcher(), serve).await,
-            Err(error) => tracing::error!("MySQL port: cannot start its threads: {error}"),
+            Err(error) => {
+                let status = LoopStatus::new("mysql-port");
+                status.fail_now(format!("cannot start its threads; restart the node: {error}"));
+                self.port.stopped().await;
+            }
         }
     }
 
@@ -122,7 +131,9 @@ impl SqlServer {
             if catalog.shards.is_empty() {
                 self.cluster.store.wait_for_newer(catalog.version).await;
             } else if let Err(error) = self.on_job_thread(run_jobs(self.cluster.clone())).await {
-                tracing::error!("SQL jobs have stopped on this node, and will restart: {error}");
+                let status = LoopStatus::new("sql-jobs");
+                status
+                    .fail_now(format!("they have stopped on this node, and will restart: {error}"));
                 sleep(RESTART_DELAY).await;
             }
         }
@@ -148,6 +159,7 @@ impl SqlServer {
             }
             Err(error) => drop(started.send(Err(error))),
         };
+        let run = essential_thread("sql-jobs", run);
         std::thread::Builder::new().name("sql-jobs".into()).stack_size(STACK_BYTES).spawn(run)?;
         handle.await.map_err(io::Error::other)?
     }

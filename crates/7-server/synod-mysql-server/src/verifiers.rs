@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_base::lock;
+use synod_client::background::LoopStatus;
 use synod_mysql::Verifier;
 use synod_net::auth::{AuthSnapshot, User};
 use synod_protocol::Context;
@@ -77,6 +78,7 @@ impl Verifiers {
 
     /// Keeps the stored verifiers in step with the users. Returns when the node stops.
     pub async fn run(&self, server: &SqlServer) {
+        let status = LoopStatus::new("sql-logins");
         let (store, mut changes, mut has_rows) =
             (&server.cluster.store, server.users.clone(), true);
         loop {
@@ -88,12 +90,13 @@ impl Verifiers {
                 match self.update_rows(&users, wanted).await {
                     Ok(count) => has_rows = count > 0,
                     Err(error) => {
-                        tracing::debug!("cannot update the MySQL login verifiers: {error}");
+                        status.fail(error);
                         sleep(RETRY_DELAY).await;
                         continue;
                     }
                 }
             }
+            status.succeed();
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 () = self.known.changed.notified() => {}

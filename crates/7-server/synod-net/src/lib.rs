@@ -18,5 +18,6 @@ pub mod port;
 pub mod preconditions;
 pub mod response;
 pub mod signals;
+pub mod supervisor;
 pub mod threads;
 pub mod tls;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use synod_client::background::essential_thread;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
@@ -64,6 +65,7 @@ impl NetworkThreads {
             }
             Err(error) => drop(started.send(Err(error))),
         };
+        let run = essential_thread("network", run);
         let thread = std::thread::Builder::new().name(name);
         self.threads.push(thread.stack_size(STACK_BYTES).spawn(run)?);
         self.stops.push(stop);

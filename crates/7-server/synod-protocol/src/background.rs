@@ -1,30 +1,51 @@
-//! Runs the protocols' background tasks on the server's background thread.
+//! Adds tasks to a service. Each has a name, and stops the node if it panics.
 
 use futures_util::future::BoxFuture;
+use synod_client::background::essential;
 
 use crate::{Context, Service};
 
 impl Service {
     /// Adds a task that runs off the event loop's thread, and is dropped when the server stops. All such
-    /// tasks share one thread, so blocking work belongs in `spawn_blocking`.
+    /// tasks share one thread, so blocking work belongs in `spawn_blocking`. It reports its attempts
+    /// through a [`LoopStatus`](synod_client::background::LoopStatus).
     #[must_use]
-    pub fn with_background(
+    pub fn with_loop(
         self,
         context: &Context,
+        name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Self {
-        self.with_boxed_background(context, Box::pin(task))
+        self.with_boxed_loop(context, name, Box::pin(task))
     }
 
-    fn with_boxed_background(self, context: &Context, task: BoxFuture<'static, ()>) -> Self {
+    /// Adds a task on the event loop's thread, such as an accept loop. It must end soon after
+    /// [`Context::stop`] becomes true.
+    #[must_use]
+    pub fn with_named_task(
+        mut self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
+        self.tasks.push(Box::pin(essential(name, task)));
+        self
+    }
+
+    fn with_boxed_loop(
+        self,
+        context: &Context,
+        name: &'static str,
+        task: BoxFuture<'static, ()>,
+    ) -> Self {
         let (runtime, mut stop) =
             (context.port_options.dispatcher.background(), context.stop.clone());
         let until_stopped = async move {
             tokio::select! {
-                () = task => {}
+                () = essential(name, task) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         };
-        self.with_task(async move { drop(runtime.spawn(until_stopped).await) })
+        // The supervisor already knows of a panic.
+        self.with_named_task(name, async move { drop(runtime.spawn(until_stopped).await) })
     }
 }

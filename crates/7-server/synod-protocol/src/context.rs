@@ -126,7 +126,7 @@ impl Context {
         sockets.into_iter().try_fold(Service::default(), |service, bound| {
             let Bound { socket, is_tls } = bound.into_tokio()?;
             let acceptor = self.acceptor.clone().filter(|_| is_tls);
-            Ok(service.with_task(port.clone().run(socket, acceptor)))
+            Ok(service.with_named_task("http-port", port.clone().run(socket, acceptor)))
         })
     }
 }

@@ -8,6 +8,7 @@ mod api_guard;
 mod api_metrics;
 mod background;
 mod context;
+mod deprecated;
 mod extensions;
 mod listener;
 pub mod objects;

@@ -54,13 +54,6 @@ impl Service {
         Service { routes, tasks: Vec::new() }
     }
 
-    /// Adds a task on the event loop's thread, such as an accept loop. See also [`Self::with_background`].
-    #[must_use]
-    pub fn with_task(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
-        self.tasks.push(Box::pin(task));
-        self
-    }
-
     /// Adds the routes and tasks of `other`.
     #[must_use]
     pub fn merge(mut self, other: Service) -> Self {

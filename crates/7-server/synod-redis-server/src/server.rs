@@ -56,7 +56,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         run_id: std::iter::repeat_with(|| fastrand::digit(16)).take(40).collect(),
     });
     let listen = |socket| server.clone().listen(socket);
-    Ok(sockets.into_iter().map(listen).fold(Service::default(), Service::with_task))
+    Ok(sockets
+        .into_iter()
+        .map(listen)
+        .fold(Service::default(), |all, task| all.with_named_task("redis-port", task)))
 }
 
 /// What the connections share.

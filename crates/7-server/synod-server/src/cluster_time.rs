@@ -10,6 +10,7 @@ use prometheus_client::registry::Registry;
 use synod_alerts::{AlertError, Alerts, keys};
 use synod_base::lock;
 use synod_base::readable::about;
+use synod_client::background::LoopStatus;
 use synod_client::{ClusterClock, Embedded, Kv};
 use synod_node::ClockStatus;
 use tokio::time::sleep;
@@ -46,6 +47,7 @@ impl ClusterTime {
             "1 if this node's clock is an outlier, or differs from another without a majority";
         registry.register("synod_clock_disagrees", help, disagrees.clone());
         async move {
+            let attempts = LoopStatus::new("clock");
             let (mut bad_checks, mut has_rule) = (0_u64, false);
             loop {
                 sleep(CHECK_INTERVAL).await;
@@ -58,6 +60,7 @@ impl ClusterTime {
                         tracing::info!("the clock of this node agrees with the cluster time again");
                     }
                     has_rule = false;
+                    attempts.succeed();
                     continue;
                 };
                 if bad_checks.is_multiple_of(CHECKS_PER_WARNING) {
@@ -65,7 +68,7 @@ impl ClusterTime {
                 }
                 bad_checks += 1;
                 if !has_rule && bad_checks >= CHECKS_BEFORE_RULE {
-                    has_rule = add_rule(&kv).await.is_ok();
+                    has_rule = attempts.record(add_rule(&kv).await).is_some();
                 }
             }
         }

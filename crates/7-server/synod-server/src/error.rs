@@ -228,7 +228,7 @@ pub enum ServerError {
     #[error("{}{}", .0.raw_os_error().map_or("", |_| "operating system error: "), .0)]
     Runtime(#[source] io::Error),
     /// A bug. What was not acknowledged may be lost, nothing else.
-    #[error("the server thread panicked; see the log for details")]
+    #[error("a task or thread of the server panicked; see the log for details")]
     Panicked,
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_base::{MemoryBudget, MemoryUse};
+use synod_client::background::essential;
 use synod_client::{Embedded, NodeHandle};
 use synod_kafka::Broker;
 use synod_kafka_server::broker_options;
@@ -14,6 +15,7 @@ use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer, SnapshotAu
 use synod_net::listen::Bound;
 use synod_net::origin::OriginGuard;
 use synod_net::port::PortOptions;
+use synod_net::supervisor::Supervisor;
 use synod_net::threads::{Dispatcher, NetworkThreads};
 use synod_net::tls::{Acceptor, Port, PortTls};
 use synod_node::{LogRetention, NodeConfig, PieceSize, Readers, Request, Start, Storage, boot};
@@ -56,6 +58,7 @@ pub(crate) struct Running {
     storage: Storage,
     /// An error that the file scrub has found.
     failed: mpsc::Receiver<EngineError>,
+    supervisor: Supervisor,
     /// The client port, and the protocols' tasks.
     protocol_tasks: JoinSet<()>,
     /// Tells them to end: when the server is to stop, and when the node has ended by itself.
@@ -75,6 +78,7 @@ impl Running {
         extra: ExtraOptions,
         folder: DataFolder,
         listeners: Listeners,
+        supervisor: Supervisor,
         mut stop: watch::Receiver<bool>,
     ) -> Result<Option<Self>, ServerError> {
         let client_tls = client_tls(&options, &extra, &folder)?;
@@ -109,6 +113,7 @@ impl Running {
         let (fail, failed) = mpsc::channel(1);
         let startup = Startup {
             fail,
+            supervisor: &supervisor,
             memory: extra.new_memory_budget(),
             dispatcher: network.dispatcher(),
             peer_threads: peer_threads.dispatcher(),
@@ -124,7 +129,7 @@ impl Running {
         let node = node.inspect_err(|error| repair::on_boot_error(&options, error))?;
         Rebuild::Repair.end(folder.path())?;
         for (socket, acceptor) in peer_sockets(&listeners, peer_tls.as_ref())? {
-            tokio::spawn(node.peers.listener.clone().run(socket, acceptor));
+            tokio::spawn(essential("peer-port", node.peers.listener.clone().run(socket, acceptor)));
         }
         let protocol_tasks = startup.start_protocols(&node, listeners)?;
         let Startup { is_ready, stop_protocols, .. } = startup;
@@ -135,6 +140,7 @@ impl Running {
             node_loop,
             storage,
             failed,
+            supervisor,
             protocol_tasks,
             stop_protocols,
             is_ready,
@@ -162,11 +168,13 @@ impl Running {
     ) -> Result<(), ServerError> {
         let takeover = self.node_loop.takeover();
         let (node_loop, mut failed) = (self.node_loop.run(), self.failed);
+        let supervisor = self.supervisor;
         let mut node_loop = Box::pin(async move {
             tokio::select! {
                 biased;
                 ended = node_loop => ended,
                 Some(error) = failed.recv() => Err(error.into()),
+                () = supervisor.panicked() => Err(ServerError::Panicked),
             }
         });
         // `ready` is not `Send`, so until then the loop stays on this thread.
@@ -196,6 +204,7 @@ struct Startup<'a> {
     dispatcher: Dispatcher,
     peer_threads: Dispatcher,
     fail: mpsc::Sender<EngineError>,
+    supervisor: &'a Supervisor,
     options: &'a ServerOptions,
     extra: &'a ExtraOptions,
     folder: &'a DataFolder,
@@ -312,11 +321,11 @@ impl Startup<'_> {
             has_leader: node_loop.has_leader(),
         }));
         let (time, kv) = (node_loop.cluster_time.clone(), Embedded::new(handle.clone()));
-        tokio::spawn(metrics.registry.with(|registry| time.monitor(kv, registry)));
-        tokio::spawn(directories.run(
-            folder.path().into(),
-            metrics.clone(),
-            node_loop.has_leader(),
+        let monitor = metrics.registry.with(|registry| time.monitor(kv, registry));
+        tokio::spawn(essential("clock", monitor));
+        tokio::spawn(essential(
+            "peer-directories",
+            directories.run(folder.path().into(), metrics.clone(), node_loop.has_leader()),
         ));
         let peers = PeerPort { local, dialer, listener: peers };
         Ok(BootedNode { node_loop, handle, storage, readers, metrics, users: known, peers })
@@ -354,6 +363,7 @@ impl Startup<'_> {
             node_metrics: &node.metrics,
             alert_state: &alerts,
             fail: &self.fail,
+            supervisor: self.supervisor,
             is_loopback: listeners.are_loopback(),
         };
         listener.set_replacer(replacer.clone());

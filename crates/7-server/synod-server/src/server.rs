@@ -13,6 +13,7 @@ use synod_client::NodeHandle;
 use synod_net::auth::max_concurrent_hashes;
 use synod_net::blocking::client_thread_count;
 use synod_net::signals::StopSignals;
+use synod_net::supervisor::Supervisor;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -55,10 +56,12 @@ pub fn run_with(
     let folder = DataFolder::open(&options.data)?;
     let listeners = Listeners::bind_with(&options, &extra)?;
     let discovery = listeners.discovery_addresses();
+    let supervisor = Supervisor::default();
+    let _entered = supervisor.enter();
     let runtime = make_runtime().map_err(ServerError::Runtime)?;
     let booted = runtime.block_on(async {
         stop_on_signals(stop).map_err(ServerError::Runtime)?;
-        Running::boot(options, extra, folder, listeners, stopped).await
+        Running::boot(options, extra, folder, listeners, supervisor, stopped).await
     });
     let ended = booted.and_then(|running| match running {
         Some(running) => running.serve(&runtime, |info| ready(info, discovery)),
@@ -114,8 +117,10 @@ impl Server {
         let (ready, on_ready) = std_mpsc::channel();
         let discovery = listeners.discovery_addresses();
         let body = move || {
+            let supervisor = Supervisor::default();
+            let _entered = supervisor.enter();
             let runtime = make_runtime().map_err(ServerError::Runtime)?;
-            let boot = Running::boot(options, extra, folder, listeners, stopped);
+            let boot = Running::boot(options, extra, folder, listeners, supervisor, stopped);
             let ended = runtime.block_on(boot).and_then(|running| {
                 let Some(running) = running else { return Ok(()) };
                 // Whoever started this may have gone; the server runs all the same.

@@ -9,9 +9,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use synod_base::address;
+use synod_client::background::essential;
 use synod_client::{Access, Remote, RemoteOptions};
 use synod_net::listen::{Bound, Protection, are_loopback, bind_all};
 use synod_net::signals::StopSignals;
+use synod_net::supervisor::Supervisor;
 use synod_net::tls::{Port, PortTls, TlsOptions, TlsRules};
 use synod_worker::{FIRST_REQUEST_TIMEOUT, JobsOptions, Worker};
 use tokio::sync::{oneshot, watch};
@@ -97,7 +99,13 @@ pub fn run_worker(
             ..options.access.clone()
         };
         let kv = Remote::with_access(&options.endpoints, RemoteOptions::default(), &access);
-        serve(kv.map_err(bad)?, options, (&folder, tls), ready, drain, stop).await
+        let supervisor = Supervisor::default();
+        let _entered = supervisor.enter();
+        let serving = serve(kv.map_err(bad)?, options, (&folder, tls), ready, drain, stop);
+        tokio::select! {
+            ended = Box::pin(serving) => ended,
+            () = supervisor.panicked() => Err(ServerError::Panicked),
+        }
     });
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     ended
@@ -140,7 +148,7 @@ async fn serve(
     for bound in sockets {
         let Bound { socket, is_tls } = bound.into_tokio().map_err(ServerError::Runtime)?;
         let acceptor = tls.as_ref().filter(|_| is_tls).map(|tls| tls.acceptor.clone());
-        ports.spawn(port.clone().run(socket, acceptor));
+        ports.spawn(essential("http-port", port.clone().run(socket, acceptor)));
     }
     tokio::select! {
         () = &mut service => return Ok(()),

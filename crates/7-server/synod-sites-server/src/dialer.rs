@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_base::lock;
+use synod_client::background::{LoopStatus, essential};
 use synod_net::log_limit::LogLimit;
 use synod_redis::sites::{LocalSite, Site, SiteError, replicate};
 use synod_resp::sites::{LinkId, SiteRequest};
@@ -19,13 +20,9 @@ use crate::server::{POLL_INTERVAL, SitesServer};
 
 /// Replication stops when this future is dropped.
 pub(crate) async fn run(server: &SitesServer) {
-    let (mut running, mut log_limit) = (BTreeMap::new(), LogLimit::new());
+    let (status, mut running) = (LoopStatus::new("site-links"), BTreeMap::new());
     loop {
-        if let Err(error) = reconcile(server, &mut running).await
-            && let Some(suppressed) = log_limit.pass()
-        {
-            tracing::warn!(suppressed, "cannot access the links to other sites: {error}");
-        }
+        status.record(reconcile(server, &mut running).await);
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -79,7 +76,8 @@ impl RunningLink {
             outcomes.extend(both.clone());
             match remote.clone() {
                 Ok(remote) => {
-                    drop(tasks.spawn(exchange(local.clone(), remote, link, partition, both)))
+                    let task = exchange(local.clone(), remote, link, partition, both);
+                    tasks.spawn(essential("site-links", task));
                 }
                 Err(error) => both[0].set(Err(error)),
             }

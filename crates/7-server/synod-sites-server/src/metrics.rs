@@ -7,6 +7,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
 use synod_base::lock;
+use synod_client::background::LoopStatus;
 use synod_protocol::sites::LinkReport;
 use tokio::time::{Instant, sleep};
 
@@ -17,9 +18,10 @@ pub(crate) struct LinkMetrics(Arc<Mutex<Vec<LinkReport>>>);
 
 impl LinkMetrics {
     pub async fn collect(&self, server: &SitesServer) {
+        let status = LoopStatus::new("site-metrics");
         let mut updated_at = Instant::now();
         loop {
-            if let Ok(report) = server.read_report().await {
+            if let Some(report) = status.record(server.read_report().await) {
                 *lock(&self.0) = report.links;
             } else {
                 // A partition that cannot report cannot merge either.

@@ -56,7 +56,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .route(API_PATH, get(admin::report).post(admin::change))
         .route(LINK_PATH, post(endpoint::serve))
         .with_state(server.clone());
-    Ok(Service::new(routes).with_background(context, async move { server.run(&metrics).await }))
+    Ok(Service::new(routes).with_loop(context, "sites", async move { server.run(&metrics).await }))
 }
 
 impl SitesServer {

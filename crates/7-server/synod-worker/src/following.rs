@@ -177,7 +177,7 @@ impl<'a, K: Kv> Following<'a, K> {
                 let change = Change::new()
                     .if_created_at(self.id.key(JobKey::Record), created)
                     .put(self.id.key(JobKey::Cancel), "");
-                if let Applied::Yes(_) = apply(self.kv, change).await {
+                if let Applied::Yes(_) = apply(self.kv, change, None).await {
                     self.asked_to_cancel = Some(Instant::now());
                 }
                 Ok(())
@@ -212,7 +212,7 @@ impl<'a, K: Kv> Following<'a, K> {
     async fn withdraw(&self, modified: Revision) -> Result<Option<JobSummary>, SubmitError> {
         let key = self.id.key(JobKey::Record);
         let change = Change::new().if_unchanged(key, modified).delete_prefix(self.id.prefix());
-        match apply(self.kv, change).await {
+        match apply(self.kv, change, None).await {
             Applied::Yes(_) => {
                 let message =
                     "no node accepted the job, so it was withdrawn without running: start nodes \

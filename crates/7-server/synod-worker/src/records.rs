@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use synod_base::Revision;
+use synod_client::background::LoopStatus;
 use synod_client::{ClientError, Consistency, Happened, Kv, WatchSpec, Watcher};
 use synod_jobs::cluster::{Change, View};
 use synod_request::RequestError;
@@ -24,8 +25,12 @@ pub(super) enum Applied {
 }
 
 /// Sends a change to the store.
-pub(super) async fn apply<K: Kv>(kv: &K, change: Change) -> Applied {
-    match kv.txn(change.into_txn()).await {
+pub(super) async fn apply<K: Kv>(kv: &K, change: Change, status: Option<&LoopStatus>) -> Applied {
+    match kv
+        .txn(change.into_txn())
+        .await
+        .inspect(|_| status.into_iter().for_each(LoopStatus::succeed))
+    {
         Ok((header, result)) if result.succeeded => Applied::Yes(header.revision),
         Ok(_) => Applied::No,
         Err(ClientError::Request(RequestError::TooLarge)) => {
@@ -35,7 +40,10 @@ pub(super) async fn apply<K: Kv>(kv: &K, change: Change) -> Applied {
             Applied::TooLarge
         }
         Err(error) => {
-            tracing::debug!("jobs: no response to an update of the job records: {error}");
+            match status {
+                Some(status) => status.fail(format!("cannot update the job records: {error}")),
+                None => tracing::debug!("jobs: cannot update the job records: {error}"),
+            }
             if error.happened() == Happened::No { Applied::No } else { Applied::Unknown }
         }
     }

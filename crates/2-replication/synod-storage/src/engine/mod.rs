@@ -274,6 +274,8 @@ pub struct EngineStatus {
     pub flushing_for: Duration,
     /// Why background work has failed, until it succeeds again.
     pub error: Option<String>,
+    /// Why flushes and compactions have ended for good, such as a panic. The node must stop.
+    pub failure: Option<EngineError>,
 }
 
 /// Controls [`Engine::reclaim`] from another thread.

@@ -5,6 +5,7 @@
 
 mod bulk_space;
 mod churn;
+mod control_writes;
 mod damage;
 mod engine;
 mod full;

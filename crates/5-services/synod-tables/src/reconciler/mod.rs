@@ -12,12 +12,14 @@ mod purges;
 mod repairs;
 mod replacement;
 mod scrub;
+mod statuses;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join3;
 use synod_base::{GroupId, NodeId};
+use synod_client::background::catch_panic;
 use synod_client::single_node::while_leader;
 use synod_request::Member;
 use synod_request::groups::{Call, HostReport, LeaderCall, Outcome, is_large_cluster};
@@ -38,6 +40,7 @@ use repairs::Repairs;
 use replacement::DownMembers;
 pub use replacement::REPLACED_PREFIX;
 use scrub::Scrub;
+use statuses::Statuses;
 
 /// Followed by a time in milliseconds, a key describes what the cluster did to heal itself.
 pub const REPAIRS_PREFIX: &str = "synod/repairs/";
@@ -122,7 +125,8 @@ async fn run_rounds(
             false => None,
         };
         // The next round retries whatever failed.
-        if let Ok(overview) = reconciler.round(router, started_at, &mut report).await {
+        let round = reconciler.round(router, started_at, &mut report).await;
+        if let Some(overview) = reconciler.statuses.round.record(round) {
             let unavailable = overview.unavailable_partitions();
             report(ReconcilerEvent::Unavailable(unavailable));
             let names = overview.catalog.tables.iter().map(|table| table.name.clone());
@@ -130,16 +134,18 @@ async fn run_rounds(
             let now = started_at.elapsed();
             if let Some(interval) = scrub_every {
                 reconciler.scrub.start(router, now, interval, &overview);
+                reconciler.statuses.scrub.record(reconciler.scrub.check());
             }
             let down = &mut reconciler.down;
             let due = replace_after.map_or(Vec::new(), |at| down.observe(now, at, &overview));
-            if !due.is_empty() {
-                match router.replace(&due).await {
-                    Ok(events) => events.into_iter().for_each(&mut report),
-                    Err(error) => report(ReconcilerEvent::ReplacementFailed(error.to_string())),
-                }
+            let replaced = if due.is_empty() { Ok(Vec::new()) } else { router.replace(&due).await };
+            match &replaced {
+                Ok(events) => events.iter().cloned().for_each(&mut report),
+                Err(error) => report(ReconcilerEvent::ReplacementFailed(error.to_string())),
             }
-            router.readmit(&overview).await.into_iter().flatten().for_each(&mut report);
+            let readmitted = router.readmit(&overview).await;
+            readmitted.iter().flatten().cloned().for_each(&mut report);
+            reconciler.statuses.replacement.record(replaced.and(readmitted));
             let is_idle =
                 unavailable == 0 && reconciler.tasks.is_empty() && reconciler.scrub.is_idle();
             if let Some(revision) = revision.filter(|_| is_idle) {
@@ -165,6 +171,7 @@ struct Reconciler {
     scrub: Scrub,
     repairs: Repairs,
     purges: Purges,
+    statuses: Statuses,
     /// The last input for which rebalancing changed nothing.
     placed: (Catalog, Vec<Member>),
     tasks: JoinSet<()>,
@@ -206,13 +213,16 @@ impl Reconciler {
                 Ok(())
             });
             // Continue on failure: a full store must not keep leaders on full disks.
-            if let Ok(catalog) = placed.await {
+            if let Some(catalog) = self.statuses.placement.record(placed.await) {
                 match catalog == overview.catalog {
                     true => self.placed = (catalog, overview.members.clone()),
                     false => (overview, protocols) = router.collect_overview().await?,
                 }
             }
+        } else {
+            self.statuses.placement.succeed();
         }
+        self.statuses.start_round(&overview);
         for operation in self.full_replicas.plan(started_at.elapsed(), &overview) {
             self.begin(router, operation);
         }
@@ -235,13 +245,18 @@ impl Reconciler {
             for (table, _) in records.deletions.iter().filter(|(_, own)| !own.is_marked) {
                 self.begin(router, Operation::Mark(table.clone()));
             }
-            match Box::pin(self.purges.round(router, now, records, &overview)).await {
+            let purged = Box::pin(self.purges.round(router, now, records, &overview)).await;
+            self.statuses.purges.record(purged.as_ref());
+            match purged {
                 Ok(events) => events.into_iter().for_each(report),
                 Err(error) => report(ReconcilerEvent::PurgeFailed(error.to_string())),
             }
+        } else {
+            self.statuses.purges.fail("cannot read the records of deleted tables");
         }
         // The next round tries again.
-        drop(router.complete_reassignments(&overview).await);
+        self.statuses.reassignments.record(router.complete_reassignments(&overview).await);
+        self.statuses.end_round(|target| self.running.contains_key(target));
         Ok(overview)
     }
 
@@ -281,6 +296,7 @@ impl Reconciler {
             Operation::Mark(table) => Target::Mark(table.clone()),
             Operation::Retire(_) => Target::Retired,
         };
+        self.statuses.on_planned(&target);
         let kind = std::mem::discriminant(&target);
         let same_kind = self.running.keys().filter(|other| std::mem::discriminant(*other) == kind);
         if same_kind.count() >= pace::max_operations(self.member_count)
@@ -294,9 +310,9 @@ impl Reconciler {
             }
             self.last_split.insert(*group, Instant::now());
         }
-        let router = router.clone();
+        let (router, attempt) = (router.clone(), self.statuses.attempt(&target, &operation));
         let task = self.tasks.spawn(async move {
-            if run(&router, operation).await.is_err() {
+            if !attempt.end(catch_panic(run(&router, operation)).await) {
                 sleep(RECONCILE_INTERVAL).await;
             }
         });

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::{GroupId, LogStart, NodeId};
+use synod_client::background::essential;
 use synod_request::groups::{BackupCall, Call, LeaderCall, Outcome, StateChunk};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -26,6 +27,8 @@ pub(super) struct Scrub {
     /// That group is compared again, to confirm its repair.
     must_repeat: bool,
     idle_since: Option<Duration>,
+    /// Comparisons in a row that ended without a verdict.
+    failures: u32,
     comparison: JoinSet<Option<Verdict>>,
 }
 
@@ -43,9 +46,21 @@ impl Scrub {
         self.comparison.is_empty()
     }
 
+    /// A single comparison also fails if its group elects a leader meanwhile.
+    pub fn check(&self) -> Result<(), String> {
+        match self.failures {
+            ..MAX_FAILURES => Ok(()),
+            count => {
+                Err(format!("the replicas did not all respond in the last {count} comparisons"))
+            }
+        }
+    }
+
     /// Takes the result of a finished comparison. Returns what to report, and what to do about it.
     pub fn finish(&mut self, overview: &Overview) -> Option<(ReconcilerEvent, Option<Operation>)> {
-        let (verdict, group) = (self.comparison.try_join_next()?.ok()??, self.last?);
+        let verdict = self.comparison.try_join_next()?.ok()?;
+        self.failures = if verdict.is_some() { 0 } else { self.failures + 1 };
+        let (verdict, group) = (verdict?, self.last?);
         let (table, partition) = overview.catalog.tables.iter().find_map(|table| {
             let index = table.partitions.iter().position(|own| own.group == group)?;
             Some((table.name.clone(), index))
@@ -77,6 +92,9 @@ impl Scrub {
     ) {
         let mut statuses = overview.group_statuses();
         statuses.retain(|_, status| status.report.voters.len() > 1);
+        if statuses.is_empty() {
+            self.failures = 0;
+        }
         if !self.comparison.is_empty() || statuses.is_empty() {
             return;
         }
@@ -96,7 +114,7 @@ impl Scrub {
         (self.last, self.idle_since) = (Some(group), None);
         if let Some(voters) = leader_first(status, overview) {
             let comparison = Comparison { router: router.clone(), id, group, voters };
-            self.comparison.spawn(comparison.run());
+            self.comparison.spawn(essential("replica-scrub", comparison.run()));
         }
     }
 }
@@ -188,6 +206,8 @@ pub(super) async fn discard_replica(
     }
     Ok(())
 }
+
+const MAX_FAILURES: u32 = 3;
 
 /// With chunks of 128 KiB, a node reads at most 16 MiB per second.
 const CHUNK_INTERVAL: Duration = Duration::from_millis(8);

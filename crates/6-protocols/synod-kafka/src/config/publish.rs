@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synod_base::FormatVersion;
+use synod_client::background::LoopStatus;
 use synod_tables::{ConfigEdit, TableError, TopicConfig};
 use tokio::time::{sleep, timeout};
 
@@ -13,10 +14,10 @@ use crate::broker::Broker;
 impl Broker {
     /// Runs forever. It accesses nothing until a flag or a request sets a default that deletes data.
     pub(crate) async fn keep_configs_published(&self) {
-        let mut has_warned = false;
+        let (status, mut has_warned) = (LoopStatus::new("topic-configs"), false);
         loop {
             // Until it succeeds, this node goes by both the published flags and its own.
-            let is_published = self.publish_configs().await.is_ok();
+            let is_published = status.record(self.publish_configs().await).is_some();
             if !is_published || !self.settings().needs_new_copies(&TopicConfig::new()) {
                 sleep(INTERVAL).await;
                 continue;

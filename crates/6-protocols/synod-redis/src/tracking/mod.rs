@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use synod_base::GroupId;
+use synod_client::background::essential;
 use synod_resp::partition::{Answer, Request, TermSeq};
 use tokio::time::{sleep, timeout};
 
@@ -68,7 +69,7 @@ impl Tracking {
         let count = positions.len();
         for (partition, index) in client.table.partitions.iter().zip(0..) {
             positions.entry(partition.group).or_insert_with(|| {
-                tokio::spawn(poll(client.clone(), index));
+                tokio::spawn(essential("redis-tracking", poll(client.clone(), index)));
                 NO_POSITION
             });
         }

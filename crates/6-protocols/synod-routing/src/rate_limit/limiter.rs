@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::{Revision, lock};
+use synod_client::background::LoopStatus;
 use synod_client::{ClientError, Kv};
+use synod_request::RequestError;
 use synod_request::kv::{
     Compare, CompareResult, CompareTarget, KeyRange, KeyValue, TxnOp, TxnRequest,
 };
@@ -87,11 +89,12 @@ impl Limiter {
 
     /// Renews and rebalances the shares until dropped. Without limits, it does not use the store.
     pub async fn run<K: Kv>(&self, kv: &K) {
-        let mut progress = Progress::default();
+        let (status, mut progress) = (LoopStatus::new("rate-limits"), Progress::default());
         let mut random = fastrand::Rng::with_seed(xxh3_64(&self.key));
         loop {
             // A failed round is repeated, and the shares expire if none succeeds.
-            drop(timeout(STORE_TIMEOUT, self.round(kv, &mut progress)).await);
+            let round = timeout(STORE_TIMEOUT, self.round(kv, &mut progress)).await;
+            status.record(round.unwrap_or(Err(RequestError::TimedOut.into())));
             sleep(POLL_INTERVAL.mul_f64(0.5 + random.f64())).await;
         }
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::json;
 use synod_base::Backoff;
 use synod_base::readable::cut;
+use synod_client::background::{LoopStatus, essential};
 use synod_client::single_node::while_locked;
 use synod_client::{Kv, system_time};
 use synod_request::kv::PutRequest;
@@ -24,26 +25,38 @@ impl Acme {
     /// Its tasks run until the runtime ends.
     pub(crate) fn start_renewals(self: &Arc<Self>) {
         for domain in &self.options.domains {
-            tokio::spawn(self.clone().keep_current(domain.clone()));
+            tokio::spawn(essential("certificates", self.clone().keep_current(domain.clone())));
         }
     }
 
     async fn keep_current(self: Arc<Self>, domain: String) {
         let key = format!("{CERTIFICATES}{}", self.name_of(&domain));
+        let status = LoopStatus::new("certificates");
         loop {
-            if let Err(error) = Box::pin(self.wait_or_renew(&domain, &key)).await {
-                tracing::error!("gateway: cannot get a certificate for {domain}: {error}");
+            if let Err(error) = Box::pin(self.wait_or_renew(&domain, &key, &status)).await {
+                status.fail(format!("cannot get a certificate for {domain}: {error}"));
                 sleep(RETRY_DELAY).await;
             }
         }
     }
 
-    async fn wait_or_renew(&self, domain: &str, key: &str) -> Result<(), OrderError> {
+    async fn wait_or_renew(
+        &self,
+        domain: &str,
+        key: &str,
+        status: &LoopStatus,
+    ) -> Result<(), OrderError> {
         let seen = self.records.read(|keys| keys.get(key));
         let valid = self.load(domain).await?;
-        let due = order_at(valid.as_ref(), &CertificateStatus::decode(seen.as_ref()));
+        let last = CertificateStatus::decode(seen.as_ref());
+        let due = order_at(valid.as_ref(), &last);
         let changed = self.records.wait_for(|keys| (keys.get(key) != seen).then_some(()));
         if let Some(left) = due.checked_sub(system_time()) {
+            // The last order may have been another gateway's.
+            match &last.error {
+                Some(why) => status.fail_now(format!("the last order for {domain} failed: {why}")),
+                None => status.succeed(),
+            }
             let _either_way = timeout(left.min(RELOAD_INTERVAL), changed).await;
             return Ok(());
         }
@@ -75,6 +88,9 @@ impl Acme {
         let outcome = self.order_and_store(domain).await;
         status.error = outcome.as_ref().err().map(|error| cut(&error.to_string(), MAX_ERROR_CHARS));
         status.retry_ms = retry_ms();
+        if let Some(error) = &status.error {
+            tracing::error!("gateway: cannot get a certificate for {domain}: {error}");
+        }
         if let Ok(valid) = &outcome {
             status.expires_ms = Some(millis(valid.end));
             // With a wrong clock, every new certificate is due at once.
@@ -83,8 +99,7 @@ impl Acme {
             }
             tracing::info!("gateway: got a certificate for {domain}");
         }
-        self.publish(key, &status).await?;
-        outcome.map(drop)
+        self.publish(key, &status).await
     }
 
     async fn order_and_store(&self, domain: &str) -> Result<Range<Duration>, OrderError> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_client::background::{LoopStatus, essential};
 use synod_client::{Remote, system_time};
 use synod_request::kv::KeyValue;
 use synod_routing::mesh::rules::Policy;
@@ -36,7 +37,7 @@ impl Member {
         let first = until_answered(|| Credentials::request(&options)).await?;
         let member =
             Arc::new(Member { options, policy, credentials: watch::Sender::new(Arc::new(first)) });
-        tokio::spawn(member.clone().renew(root));
+        tokio::spawn(essential("mesh-identity", member.clone().renew(root)));
         Ok(member)
     }
 
@@ -52,7 +53,7 @@ impl Member {
 
     /// `root` is always read before the request, so that no rotation is missed.
     async fn renew(self: Arc<Self>, mut root: Option<KeyValue>) {
-        let mut policy = self.policy.subscribe();
+        let (status, mut policy) = (LoopStatus::new("mesh-identity"), self.policy.subscribe());
         loop {
             let delay = Duration::from_secs(self.credentials().issued.renew_after_seconds);
             // Timers stand still while a machine is suspended, but certificates age.
@@ -63,9 +64,19 @@ impl Member {
             }
             root.clone_from(&policy.borrow().root);
             let next = loop {
-                match until_answered(|| Credentials::request(&self.options)).await {
-                    Ok(next) => break next,
-                    Err(error) => tracing::error!("mesh: cannot renew the identity: {error}"),
+                let request = || async {
+                    let answer = Credentials::request(&self.options).await;
+                    match &answer {
+                        Ok(_) => status.succeed(),
+                        Err(KeyError::Unavailable(why)) => status.fail(why),
+                        Err(error) => {
+                            status.fail_now(format!("cannot renew the identity: {error}"))
+                        }
+                    }
+                    answer
+                };
+                if let Ok(next) = until_answered(request).await {
+                    break next;
                 }
                 sleep(CHECK_INTERVAL).await;
             };

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_base::{Revision, lock};
+use synod_client::background::{LoopStatus, essential};
 use synod_client::{ClientError, Kv, Remote, WatchSpec};
 use synod_request::kv::KeyRange;
 use synod_routing::mesh::rules::{POLICY_PREFIX, Policy};
@@ -19,6 +20,8 @@ struct Follower {
     policy: watch::Sender<Policy>,
     /// The revision of `policy`, and when it arrived.
     newest: Mutex<(Revision, Instant)>,
+    /// Shared by all nodes, because one is enough.
+    status: LoopStatus,
 }
 
 /// Reads the policy, and keeps it current until the runtime ends.
@@ -29,10 +32,11 @@ pub(super) async fn follow(options: &MemberOptions) -> Result<watch::Sender<Poli
     let follower = Arc::new(Follower {
         service: options.service.clone(),
         policy: watch::Sender::new(first),
+        status: LoopStatus::new("mesh-rules"),
         newest: Mutex::new((revision, Instant::now())),
     });
     for node in &options.nodes {
-        tokio::spawn(follower.clone().run(node.clone()));
+        tokio::spawn(essential("mesh-rules", follower.clone().run(node.clone())));
     }
     Ok(follower.policy.clone())
 }
@@ -47,6 +51,7 @@ impl Follower {
                 has_warned = false;
                 continue;
             };
+            self.status.fail_after(2 * REFRESH_INTERVAL, &error);
             if !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!("mesh: cannot follow the rules on one node: {error}");
             }
@@ -59,6 +64,7 @@ impl Follower {
         let began = Instant::now();
         let (revision, policy) = Policy::read(node, &self.service).await?;
         self.offer(began, revision, &policy);
+        self.status.succeed();
         let (range, start_revision) = (KeyRange::prefix(POLICY_PREFIX), revision.next());
         let mut watcher =
             node.watch(WatchSpec { range, start_revision, ..WatchSpec::default() }).await?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Request;
+use synod_client::background::LoopStatus;
 use synod_client::{Access, Advice, Kv};
 use synod_net::http_client::HttpClient;
 use synod_registry::{
@@ -59,6 +60,7 @@ pub(crate) async fn keep_until<K: Kv>(
 
 async fn report_health<K: Kv>(state: &State, kv: &K, member: &Member, inbound: &Inbound) {
     let Instance { service, id, .. } = &inbound.instance;
+    let attempts = LoopStatus::new("mesh-health");
     loop {
         sleep(CHECK_INTERVAL).await;
         let result = check(member, inbound).await;
@@ -69,7 +71,9 @@ async fn report_health<K: Kv>(state: &State, kv: &K, member: &Member, inbound: &
         if stored.is_some_and(|status| status != result.status)
             && let Err(error) = Registry::new(kv).report(service, id, CHECK_ID, &result).await
         {
-            state.warn(format_args!("cannot report the service's health: {error}"));
+            attempts.fail(format!("cannot report the service's health: {error}"));
+        } else {
+            attempts.succeed();
         }
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::Consistency;
+use synod_client::background::LoopStatus;
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Program, Programs, ShardId};
@@ -60,7 +61,7 @@ pub async fn refresh_programs(cluster: &Cluster) -> Result<Arc<Catalog>, SqlErro
 pub async fn follow_programs(cluster: &Cluster) {
     // Tables are compared when the node starts, and then until they match.
     let mut changed_tables: Option<Vec<String>> = None;
-    let mut has_scanned = false;
+    let (status, mut has_scanned) = (LoopStatus::new("sql-programs"), false);
     loop {
         let (started, catalog) = (Instant::now(), cluster.store.catalog());
         let compare = async {
@@ -85,10 +86,12 @@ pub async fn follow_programs(cluster: &Cluster) {
             // Until a table is distributed, it is enough that statements notice later changes.
             if !has_scanned && !catalog.shards.is_empty() {
                 let scan = async { Ok(refresh_programs(cluster).await?) };
-                has_scanned = within(STEP_TIMEOUT, scan).await.is_ok();
+                has_scanned = status.record(within(STEP_TIMEOUT, scan).await).is_some();
+            } else {
+                status.succeed();
             }
-        } else if let Err(error) = within(STEP_TIMEOUT, compare).await {
-            tracing::debug!("cannot read the views and routines of the primary shard: {error}");
+        } else {
+            status.record(within(STEP_TIMEOUT, compare).await);
         }
         sleep((started.elapsed() * SCAN_PAUSE_FACTOR).clamp(MIN_SCAN_INTERVAL, MAX_SCAN_INTERVAL))
             .await;

@@ -16,6 +16,7 @@ use std::time::Duration;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::Instant;
 use synod_base::disk::MinFreeSpace;
+use synod_node::ControlRoom;
 use synod_node::{BulkRoom, Node};
 use synod_protocol::MetricRegistry;
 use synod_storage::engine::Engine;
@@ -40,6 +41,7 @@ pub(super) struct DiskMonitor {
     /// As last reported to the node.
     full: bool,
     bulk_room: BulkRoom,
+    control_room: ControlRoom,
     bulk_full: Gauge,
     /// For job files and backups on the disks of the data and of the WAL.
     min_free: [Option<MinFreeSpace>; 2],
@@ -62,6 +64,7 @@ impl DiskMonitor {
             persist_retry: None,
             full: false,
             bulk_room: BulkRoom::UNLIMITED,
+            control_room: ControlRoom::default(),
             bulk_full: Gauge::default(),
             min_free: [None, None],
             ballast: Ballast::new(reserve_bytes),
@@ -91,6 +94,8 @@ impl DiskMonitor {
 
     /// Passes on the result of a check. Near the limit writers wait for the next one, so it follows soon.
     pub(super) fn report_bulk_room(&mut self, now: Instant, node: &mut Node) {
+        let is_exhausted = self.control_room.is_exhausted || self.log_full;
+        node.on_control_room(ControlRoom { is_exhausted, ..self.control_room });
         if self.reserve_bytes > 0 {
             node.storage().files.keep_inodes(KEPT_FROM_SEGMENTS);
         }
@@ -176,6 +181,9 @@ impl DiskMonitor {
         let hysteresis = if self.below_reserve { self.reserve_bytes / 4 } else { 0 };
         let key_room = keys.room(hysteresis).min(wal.room(hysteresis));
         self.below_reserve = key_room == 0;
+        // Less than the ballast frees, and more than the engine's compactions leave.
+        let is_exhausted = keys.free_bytes.min(wal.free_bytes) < self.reserve_bytes / 8 * 3;
+        self.control_room = ControlRoom { allowance_bytes: self.reserve_bytes / 8, is_exhausted };
         let room_above = |eighths: u64| {
             let room = |disk: Volume| disk.room((disk.headroom_bytes / 8).saturating_mul(eighths));
             room(bulk).min(room(wal))

@@ -40,6 +40,7 @@ use std::time::Duration;
 
 use synod_base::{Instant, MemoryBudget, NodeId};
 use synod_client::Inbound;
+use synod_client::background::{LoopStatus, essential_thread};
 use synod_net::auth::AuthSnapshot;
 use synod_net::log_limit::LogLimit;
 use synod_net::threads::Dispatcher;
@@ -128,8 +129,7 @@ pub(crate) struct NodeLoop {
     /// When a write of the log next includes the commit records.
     commits_due: Instant,
     is_disk_hung: bool,
-    /// As last logged.
-    engine_error: Option<String>,
+    engine_status: LoopStatus,
     memory: MemoryBudget,
     bad_frames: LogLimit,
 }
@@ -198,7 +198,7 @@ impl NodeLoop {
             users: parts.users,
             commits_due: now,
             is_disk_hung: false,
-            engine_error: None,
+            engine_status: LoopStatus::new("storage-engine"),
             memory: parts.memory,
             bad_frames: LogLimit::new(),
         }
@@ -559,11 +559,11 @@ impl NodeLoop {
     fn persist(&mut self, ticket: u64) {
         let engine = self.engine.clone();
         let done = self.persist_done.clone();
-        tokio::task::spawn_blocking(move || {
+        tokio::task::spawn_blocking(essential_thread("engine-sync", move || {
             let result = engine.persist();
             // Nobody listens when the loop has ended.
             drop(done.send(Persisted { ticket, result }));
-        });
+        }));
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
+use synod_client::background::{LoopStatus, essential_thread};
 use synod_storage::engine::{Engine, ReclaimControl};
 use tokio::task::JoinHandle;
 
@@ -18,13 +19,15 @@ pub(super) struct Reclaimer {
     not_before: Instant,
     /// When the disk was last found full.
     full_at: Option<Instant>,
+    status: Arc<LoopStatus>,
 }
 
 impl Reclaimer {
     /// Starts nothing yet.
     pub(super) fn new(engine: Arc<dyn Engine>) -> Self {
         let (control, not_before) = (Arc::default(), Instant::now());
-        Reclaimer { engine, control, running: None, not_before, full_at: None }
+        let status = Arc::new(LoopStatus::new("space-reclaim"));
+        Reclaimer { engine, control, running: None, not_before, full_at: None, status }
     }
 
     /// The disk has been checked.
@@ -34,6 +37,8 @@ impl Reclaimer {
         }
         if self.full_at.is_some_and(|at| at.elapsed() < AFTER_FULL) {
             self.start();
+        } else {
+            self.status.succeed();
         }
     }
 
@@ -48,13 +53,13 @@ impl Reclaimer {
             return;
         }
         let (engine, control) = (self.engine.clone(), self.control.clone());
-        self.running = Some(tokio::task::spawn_blocking(move || {
+        let status = self.status.clone();
+        let pass = essential_thread("space-reclaim", move || {
             let began = Instant::now();
-            if let Err(error) = engine.reclaim(&control) {
-                tracing::warn!("cannot free the disk space of deleted data, will retry: {error}");
-            }
+            status.record(engine.reclaim(&control));
             Instant::now() + began.elapsed()
-        }));
+        });
+        self.running = Some(tokio::task::spawn_blocking(pass));
     }
 
     /// Ends the running pass and waits for it, because it keeps the engine's files locked.

@@ -87,10 +87,12 @@ impl NodeLoop {
         set(MemoryUse::BlockCache, status.cache_bytes);
         set(MemoryUse::WriteBuffers, status.memtable_bytes + self.node.unwritten_bytes());
         set(MemoryUse::RetainedLog, self.node.retained_log_bytes());
-        if let Some(error) = status.error.as_ref().filter(|_| self.engine_error != status.error) {
-            tracing::warn!("a flush or compaction has failed: {error}");
+        match &status.error {
+            Some(error) => {
+                self.engine_status.fail_now(format!("a flush or compaction has failed: {error}"))
+            }
+            None => self.engine_status.succeed(),
         }
-        self.engine_error = status.error;
         let is_hung =
             self.log.running_for() > Some(LOG_TIMEOUT) || status.flushing_for > FLUSH_TIMEOUT;
         match (std::mem::replace(&mut self.is_disk_hung, is_hung), is_hung) {

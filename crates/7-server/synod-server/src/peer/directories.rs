@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::{FormatVersion, NodeId};
+use synod_client::background::LoopStatus;
 use synod_net::log_limit::LogLimit;
 use tokio::sync::{Notify, watch};
 
@@ -139,7 +140,7 @@ impl Directories {
         let gauges = Family::<[(&str, String); 1], Gauge>::default();
         let help = "1 for each member that runs under its old ID after losing its data directory";
         metrics.with(|registry| registry.register("synod_member_lost_data", help, gauges.clone()));
-        let mut warnings = LogLimit::new();
+        let status = LoopStatus::new("peer-directories");
         loop {
             self.state().lost.retain(|member, (seen, _)| {
                 let label = [("member", member.to_string())];
@@ -152,11 +153,8 @@ impl Directories {
                 is_recent
             });
             let is_led = *has_leader.borrow_and_update();
-            if is_led
-                && let Err(error) = self.record_pending(&folder).await
-                && warnings.pass().is_some()
-            {
-                tracing::warn!("cannot record the ID of a peer's data directory: {error}");
+            if is_led {
+                status.record(self.record_pending(&folder).await);
             }
             tokio::select! {
                 () = self.changed.notified() => {}

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::NodeId;
+use synod_client::background::essential;
 use synod_node::Member;
 use synod_node::frame::is_transfer;
 use tokio::runtime::Handle;
@@ -119,7 +120,8 @@ impl Transport {
         let entry = self.peers.entry(id).and_modify(|peer| peer.main.link.route.set_address(url));
         entry.or_insert_with(|| {
             let link = Link::new(Route::new(self.origin.clone(), id, url));
-            let task = runtime(&self.origin).spawn(link.clone().run(self.events.clone()));
+            let task = runtime(&self.origin)
+                .spawn(essential("peer-link", link.clone().run(self.events.clone())));
             Peer { main: RunningLink { link, task }, transfers: None, is_member: false }
         })
     }
@@ -130,7 +132,8 @@ impl Peer {
         let main = &self.main.link;
         let start = || {
             let link = Link::new(main.route.clone());
-            let task = runtime(origin).spawn(link.clone().run_for_transfers(main.clone()));
+            let task = runtime(origin)
+                .spawn(essential("peer-link", link.clone().run_for_transfers(main.clone())));
             RunningLink { link, task }
         };
         if is_transfer(frame) { &self.transfers.get_or_insert_with(start).link } else { main }

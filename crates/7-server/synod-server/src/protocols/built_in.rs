@@ -4,9 +4,11 @@ use std::io;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use synod_client::background::essential;
 use synod_net::port::{NeedsLeader, PortOptions};
 use synod_net::preconditions;
 use synod_net::response::not_found;
+use synod_net::supervisor::Supervisor;
 use synod_protocol::{Context, Protocol, Service};
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::files::FileStore;
@@ -14,8 +16,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::{
-    alerts, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json, memory,
-    quarantine, topic_metrics,
+    alerts, background, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json,
+    memory, quarantine, topic_metrics,
 };
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
@@ -53,6 +55,7 @@ pub(crate) struct ServerContext<'a> {
     pub folder: &'a DataFolder,
     pub node_metrics: &'a Arc<Metrics>,
     pub alert_state: &'a alerts::AlertState,
+    pub supervisor: &'a Supervisor,
     /// Stops the node with this error.
     pub fail: &'a mpsc::Sender<EngineError>,
     /// Whether only this machine can reach the server.
@@ -85,6 +88,7 @@ pub(crate) fn start(
         needs_leader: Some(NeedsLeader::new(context.has_leader.clone(), election_timeout)),
         ..context.port_options.clone()
     };
+    background::register(context);
     // The menu and the list of checks are complete only now.
     let pages = synod_console::routes(context)?.merge(jobs::pages(context));
     let routes = preconditions::enforce(all.routes.merge(pages));
@@ -93,5 +97,7 @@ pub(crate) fn start(
     let options = PortOptions { name: "metrics port", ..context.port_options.clone() };
     let routes = health::routes(context).fallback(not_found);
     let metrics_port = context.serve_http(options, routes, listeners.metrics)?;
-    Ok([all.tasks, client_port.tasks, metrics_port.tasks].into_iter().flatten().collect())
+    // A plug-in may have added to the list directly.
+    let tasks = [all.tasks, client_port.tasks, metrics_port.tasks].into_iter().flatten();
+    Ok(tasks.map(|task| essential("plugin", task)).collect())
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use synod_base::Revision;
 use synod_client::NodeHandle;
+use synod_client::background::LoopStatus;
 use synod_client::single_node::while_leader;
 use synod_node::{Request, Response};
 use synod_protocol::Service;
@@ -24,27 +25,31 @@ const MAX_INTERVAL: Duration = Duration::from_mins(5);
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let keep = context.options.keep_history?;
-    Some(Service::default().with_background(context, compact(context.node.clone(), keep)))
+    Some(Service::default().with_loop(
+        context,
+        "key-compaction",
+        compact(context.node.clone(), keep),
+    ))
 }
 
 async fn compact(node: NodeHandle, keep: KeepHistory) {
     let mut history = History { keep, seen: VecDeque::new() };
     let mut sample = tokio::time::interval(history.interval());
-    let began = Instant::now();
+    let (attempts, began) = (LoopStatus::new("key-compaction"), Instant::now());
     loop {
         let next_sample = sample.tick().await + history.interval();
         let status = node.request(Request::Status).await;
         let Ok((header, Response::Status(status))) = status else { continue };
         let Some(revision) = history.sample(began.elapsed(), header.revision) else { continue };
         if revision <= status.compact_revision {
+            attempts.succeed();
             continue;
         }
         let write = node.request(Request::Write(Command::Compact { revision }));
-        if let Ok(Some(Err(error))) = timeout_at(next_sample, while_leader(&node, write)).await {
-            // Leadership has gone, or there is no quorum: the next look comes anyway.
-            tracing::info!(
-                "automatic compaction to revision {revision} failed and will be retried: {error}"
-            );
+        match timeout_at(next_sample, while_leader(&node, write)).await {
+            Ok(Some(Err(error))) => attempts.fail(error),
+            // It is done, or it is another node's turn.
+            _ => attempts.succeed(),
         }
     }
 }

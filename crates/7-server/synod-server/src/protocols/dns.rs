@@ -60,7 +60,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let mut service = Service::default();
     for (tcp, udp) in sockets.take_tcp(&LISTENER).into_iter().zip(sockets.take_udp(&LISTENER)) {
         let (tcp, udp) = (TcpListener::from_std(tcp.socket)?, UdpSocket::from_std(udp)?);
-        service = service.with_task(serve(context, tcp, udp));
+        service = service.with_named_task("dns-port", serve(context, tcp, udp));
     }
     Ok(service)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::NodeId;
+use synod_client::background::LoopStatus;
 use synod_node::Request;
 use synod_protocol::Service;
 use synod_storage::engine::{Engine, EngineError};
@@ -33,6 +34,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         name: context.name.clone(),
         data: context.data_directory.clone(),
         is_damaged: Gauge::default(),
+        status: LoopStatus::new("file-scrub"),
         stop: context.stop.clone(),
     };
     let help = "1 if a file of this node is corrupt, and the node waits until it can be rebuilt";
@@ -41,7 +43,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         .with(|all| all.register("synod_storage_damaged", help, scrub.is_damaged.clone()));
     let interval = healing(&context.settings).scrub_every;
     let fail = context.fail.clone();
-    Some(Service::default().with_background(context, async move {
+    Some(Service::default().with_loop(context, "file-scrub", async move {
         futures_util::future::join(scrub.store_peer_urls(), scrub.run(interval, fail)).await;
     }))
 }
@@ -54,6 +56,7 @@ struct FileScrub {
     name: String,
     data: PathBuf,
     is_damaged: Gauge,
+    status: LoopStatus,
     stop: watch::Receiver<bool>,
 }
 
@@ -72,12 +75,12 @@ impl FileScrub {
         // At a random time, so that nodes take turns and frequent restarts do not prevent it.
         sleep(interval?.mul_f64(fastrand::f64())).await;
         loop {
-            match self.verify().await {
-                Ok(()) => {}
+            let pause = match self.verify().await {
+                Ok(()) => interval?,
                 Err(error @ EngineError::Damaged(_)) => return Some(error),
-                Err(error) => tracing::warn!("cannot verify this node's files: {error}"),
-            }
-            sleep(interval?).await;
+                Err(_) => interval?.min(RETRY_INTERVAL),
+            };
+            sleep(pause).await;
         }
     }
 
@@ -114,7 +117,12 @@ impl FileScrub {
             }
         })
         .await;
-        verified.unwrap_or_else(|error| Err(EngineError::Io(error.to_string())))
+        let verified = verified.unwrap_or_else(|error| Err(EngineError::Io(error.to_string())));
+        match &verified {
+            Ok(()) | Err(EngineError::Damaged(_)) => self.status.succeed(),
+            Err(error) => self.status.fail_now(format!("cannot verify this node's files: {error}")),
+        }
+        verified
     }
 
     /// The node serves meanwhile. A replica that reads a corrupt block is quarantined.
@@ -130,6 +138,7 @@ impl FileScrub {
     }
 
     async fn store_peer_urls(&self) {
+        let status = LoopStatus::new("peer-urls");
         let mut stored = load_peer_urls(&self.data).unwrap_or_default();
         loop {
             let members = self.replacer.members(Request::MemberList { linearizable: false }).await;
@@ -141,9 +150,13 @@ impl FileScrub {
                 let data = self.data.clone();
                 let store = spawn_blocking(move || store_peer_urls(&data, &urls).map(|()| urls));
                 // On a full disk, the next round tries again.
-                if let Ok(Ok(urls)) = store.await {
-                    stored = urls;
+                match store.await {
+                    Ok(Ok(urls)) => stored = urls,
+                    Ok(Err(error)) => status.fail(error),
+                    Err(panic) => status.fail(panic),
                 }
+            } else {
+                status.succeed();
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -152,3 +165,5 @@ impl FileScrub {
 
 const BYTES_PER_SECOND: f64 = 32.0 * 1024.0 * 1024.0;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// After a pass that could not read all files.
+const RETRY_INTERVAL: Duration = Duration::from_mins(10);

@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use synod_client::background::LoopStatus;
 use synod_node::Storage;
 use synod_protocol::Service;
 use synod_storage::engine::EngineError;
@@ -15,7 +16,8 @@ use super::ServerContext;
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let storage = Storage { engine: context.engine.clone(), files: context.files.clone() };
     let (fail, mut stop) = (context.fail.clone(), context.stop.clone());
-    Some(Service::default().with_task(async move {
+    Some(Service::default().with_named_task("file-sync", async move {
+        let status = LoopStatus::new("file-sync");
         loop {
             let due = poll_fn(|task| match storage.files.is_sync_due(task.waker()) {
                 true => Poll::Ready(()),
@@ -25,11 +27,16 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
                 _ = timeout(INTERVAL, due) => {}
                 _ = stop.wait_for(|stop| *stop) => return,
             }
+            // A node with few writes would not notice before its next flush.
+            if let Some(error) = storage.engine.status().failure {
+                return drop(fail.send(error).await);
+            }
             if storage.files.needs_sync()
                 && let Err(error) = sync(storage.clone()).await
             {
                 return drop(fail.send(error).await);
             }
+            status.succeed();
         }
     }))
 }

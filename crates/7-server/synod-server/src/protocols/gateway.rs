@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_client::Embedded;
+use synod_client::background::{LoopStatus, essential_thread};
 use synod_files_server::FileAccess;
 use synod_gateway::{FileSource, Gateway, GatewayError, GatewayOptions, Listeners, Snapshots};
 use synod_net::tls::IdentityFiles;
@@ -46,14 +47,17 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
         runtime.block_on(gateway.run(kv, || (), stopped))
     };
     let (on_end, ended) = oneshot::channel();
+    let (run, mut stop) = (essential_thread("gateway", run), context.stop.clone());
     std::thread::Builder::new().name("gateway".into()).spawn(move || drop(on_end.send(run())))?;
-    Ok(Service::default().with_task(async {
+    Ok(Service::default().with_named_task("gateway", async move {
         let ended = tokio::select! {
             ended = ended => ended,
             never = polling => match never {},
         };
         if let Ok(Err(error)) = ended {
-            tracing::error!("the gateway has stopped: {error}");
+            let status = LoopStatus::new("gateway");
+            status.fail_now(format!("the gateway has stopped until the node restarts: {error}"));
+            drop(stop.wait_for(|stop| *stop).await);
         }
     }))
 }

@@ -30,7 +30,7 @@ pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
     let mut protected = context.folder.state_paths();
     protected.extend(context.extra.backups.iter().map(|schedule| schedule.location.clone().into()));
     let (routes, task) = worker.in_node(issuer(context), data, protected, metrics);
-    Some(Service::new(routes).with_task(task))
+    Some(Service::new(routes).with_named_task("jobs", task))
 }
 
 fn issuer(context: &ServerContext<'_>) -> TokenIssuer {

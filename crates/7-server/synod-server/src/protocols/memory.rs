@@ -8,6 +8,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use prometheus_client::metrics::counter::ConstCounter;
 use synod_base::{MemoryBudget, MemoryUse};
+use synod_client::background::LoopStatus;
 use synod_protocol::Service;
 use tokio::time::timeout;
 
@@ -17,9 +18,11 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let (memory, mut stop) = (context.node.memory().clone(), context.stop.clone());
     let metrics = Box::new(MemoryMetrics(memory.clone()));
     context.metrics.with(|registry| registry.register_collector(metrics));
-    Some(Service::default().with_task(async move {
+    Some(Service::default().with_named_task("memory", async move {
+        let status = LoopStatus::new("memory");
         while timeout(Duration::from_secs(1), stop.wait_for(|stop| *stop)).await.is_err() {
             let connections = memory.evict_stalled();
+            status.succeed();
             if connections > 0 {
                 tracing::warn!(connections, "--memory-budget is used up: closing stalled clients");
             }

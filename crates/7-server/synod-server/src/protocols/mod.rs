@@ -3,6 +3,7 @@
 //! `built_in.rs` starts the parts that need the server's internals and are always present.
 
 pub(crate) mod alerts;
+mod background;
 mod backups;
 mod built_in;
 mod call_graph;

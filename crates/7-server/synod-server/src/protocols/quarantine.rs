@@ -6,6 +6,7 @@ use std::time::Duration;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::GroupId;
 use synod_client::Embedded;
+use synod_client::background::LoopStatus;
 use synod_protocol::Service;
 use tokio::time::sleep;
 
@@ -22,11 +23,14 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let (router, kv) = (context.tables.clone(), Embedded::new(context.node.clone()));
     let (id, name) = (context.node_id, context.name.clone());
     let watch = async move {
+        let status = LoopStatus::new("quarantines");
         let mut known = Quarantines::new();
         loop {
             // Without partitions, a call would start traffic that the first release does not understand.
-            if router.has_partitions().await
-                && let Some(current) = router.quarantined_on(id).await
+            if !router.has_partitions().await {
+                status.succeed();
+            } else if let Some(current) =
+                status.record(router.quarantined_on(id).await.ok_or("the node does not respond"))
             {
                 let current = Quarantines::from_iter(current);
                 count.set(current.len() as i64);
@@ -38,7 +42,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             sleep(POLL_INTERVAL).await;
         }
     };
-    Some(Service::default().with_background(context, watch))
+    Some(Service::default().with_loop(context, "quarantines", watch))
 }
 
 fn changes(member: &str, old: &Quarantines, new: &Quarantines) -> Vec<String> {

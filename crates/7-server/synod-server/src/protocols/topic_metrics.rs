@@ -16,6 +16,7 @@ use prometheus_client::metrics::MetricType;
 use synod_alerts::ConsumerLag;
 use synod_base::Revision;
 use synod_client::NodeHandle;
+use synod_client::background::LoopStatus;
 use synod_protocol::Service;
 use synod_request::groups::is_large_cluster;
 use synod_topics::{TopicClient, TopicDescription, TopicError};
@@ -38,7 +39,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         catalog_revision: None,
         has_topics: false,
     };
-    Some(Service::default().with_background(context, poller.run()))
+    Some(Service::default().with_loop(context, "topic-metrics", poller.run()))
 }
 
 struct Poller {
@@ -68,12 +69,19 @@ impl Poller {
         while !self.router.has_partitions().await {
             sleep(MIN_PAUSE).await;
         }
+        let status = LoopStatus::new("topic-metrics");
         loop {
             let (started_at, mut gauges) = (Instant::now(), Vec::new());
             let own = self.node.summary().unwrap_or_default();
             let lag = match own.is_learner && is_large_cluster(own.member_count) {
-                true => None,
-                false => timeout(TIMEOUT, self.poll(&mut gauges)).await.ok().and_then(Result::ok),
+                true => {
+                    status.succeed();
+                    None
+                }
+                false => match timeout(TIMEOUT, self.poll(&mut gauges)).await {
+                    Ok(polled) => status.record(polled),
+                    Err(_) => status.record(Err("the partitions do not respond")),
+                },
             };
             self.gauges.send_replace(gauges);
             self.lag.send_replace(lag.map(Arc::from));

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use synod_client::background::LoopStatus;
 use synod_protocol::{Protocol, Service, declare_settings, setting_type};
-use synod_tables::{Router, SiteChange, TableError, Tables};
+use synod_tables::{Router, SiteChange, Tables};
 
 pub(super) const PROTOCOL: Protocol = Protocol {
     settings: SETTINGS,
@@ -12,7 +13,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             return Ok(Service::default());
         };
         let recording = record(context.tables.clone(), context.name.clone(), zone);
-        Ok(Service::default().with_background(context, recording))
+        Ok(Service::default().with_loop(context, "zone", recording))
     })
 };
 
@@ -34,11 +35,8 @@ fn parse(zone: &str) -> Result<String, String> {
 
 async fn record(router: Router, name: String, zone: String) {
     let change = SiteChange { zone: Some(zone), ..SiteChange::default() };
-    let mut warnings = synod_net::log_limit::LogLimit::new();
-    while let Err(error) = router.change_site(&name, change.clone()).await {
-        if !matches!(error, TableError::Unavailable(_)) && warnings.pass().is_some() {
-            tracing::warn!("cannot record this node's zone yet: {error}");
-        }
+    let status = LoopStatus::new("zone");
+    while status.record(router.change_site(&name, change.clone()).await).is_none() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -16,6 +16,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use synod_base::lock;
+use synod_client::background::essential_thread;
 use tokio::runtime::Runtime;
 
 use super::STACK_BYTES;
@@ -56,7 +57,8 @@ impl Takeover {
             Pair { takeover: self, runtime, state: Mutex::new(state), changed: Condvar::new() };
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("synod-loop".into());
-            let other = thread.stack_size(STACK_BYTES).spawn_scoped(scope, || pair.work(None))?;
+            let standby = essential_thread("event-loop", || pair.work(None));
+            let other = thread.stack_size(STACK_BYTES).spawn_scoped(scope, standby)?;
             let own = pair.work(Some(event_loop));
             let other = other.join().unwrap_or_else(|panic| resume_unwind(panic));
             Ok(own.or(other).expect("one thread has finished the loop"))

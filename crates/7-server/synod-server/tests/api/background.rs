@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use synod_client::single_node::{while_leader, while_locked};
 use synod_client::{Embedded, Kv, OwnershipError, Session};
 use synod_server::protocol::{Protocol, Service};
-use synod_server::{ExtraOptions, Server, ServerOptions};
+use synod_server::{ExtraOptions, Server, ServerError, ServerOptions};
 use synod_state::kv::{DeleteRangeRequest, KeyRange};
 use tempfile::TempDir;
 use tokio::sync::Notify;
@@ -25,7 +25,7 @@ async fn a_protocol_runs_a_task_on_the_leader_off_the_event_loop_until_the_serve
             started.notify_one();
             pending::<()>().await;
         };
-        Ok(Service::default().with_background(context, async move {
+        Ok(Service::default().with_loop(context, "test", async move {
             while_leader(&node, task).await;
         }))
     }));
@@ -34,6 +34,27 @@ async fn a_protocol_runs_a_task_on_the_leader_off_the_event_loop_until_the_serve
     assert_eq!(Arc::strong_count(&STARTED), 2);
     server.stop().unwrap();
     assert_eq!(Arc::strong_count(&STARTED), 1);
+}
+
+#[tokio::test]
+async fn a_panic_in_a_task_stops_its_server_and_no_other() {
+    async fn bug() {
+        panic!("a planted bug");
+    }
+    let other_data = TempDir::new().unwrap();
+    let other = lone_server(other_data.path());
+    for protocol in [
+        Protocol::new(|context, _| Ok(Service::default().with_loop(context, "bug", bug()))),
+        Protocol::new(|_, _| Ok(Service::default().with_named_task("bug", bug()))),
+    ] {
+        let (data, mut extra) = (TempDir::new().unwrap(), ExtraOptions::default());
+        extra.protocols.push(protocol);
+        let server = Server::start_with(ServerOptions::new(data.path(), "n1"), extra).unwrap();
+        let kv = Embedded::new(server.node().clone());
+        timeout(PATIENCE, async { while kv.get("key").await.is_ok() {} }).await.unwrap();
+        assert!(matches!(server.stop(), Err(ServerError::Panicked)));
+    }
+    other.stop().unwrap();
 }
 
 /// Nodes of the previous release take their locks through a `Session`.

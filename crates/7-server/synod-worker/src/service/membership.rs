@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synod_base::{LeaseId, Revision};
+use synod_client::background::essential;
 use synod_client::election::{self, Leadership};
 use synod_client::{ClientError, Kv, Session};
 use synod_jobs::cluster::names::ELECTION;
@@ -38,12 +39,13 @@ impl<K: Kv> JobService<K> {
     pub(super) async fn join_or_leave(&mut self) {
         let idle = self.records.view.active().next().is_none();
         let draining = *self.drain.borrow();
+        if idle {
+            self.status.succeed();
+        }
         let Some(member) = &mut self.member else {
             if !idle && !draining {
-                match self.join().await {
-                    Ok(member) => self.member = Some(member),
-                    Err(error) => tracing::debug!("jobs: cannot register the worker: {error}"),
-                }
+                let joined = self.join().await;
+                self.member = self.status.record(joined);
             }
             return;
         };
@@ -95,7 +97,7 @@ impl<K: Kv> JobService<K> {
         let (sender, elected) = watch::channel(None);
         let candidate = stand_for_election(self.kv.clone(), lease, self.id.to_string(), sender);
         let mut candidacy = JoinSet::new();
-        candidacy.spawn(candidate);
+        candidacy.spawn(essential("jobs", candidate));
         Ok(Member {
             session,
             since: header.revision,

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use synod_base::Revision;
+use synod_client::background::LoopStatus;
 use synod_client::tls::Tls;
 use synod_client::{ClientError, Consistency, Kv, WatchBatch, Watcher};
 use synod_jobs::cluster::names::{JobKey, Key, PREFIX};
@@ -73,6 +74,8 @@ pub(crate) struct NodeFacts {
 /// The service; `run` is all it does.
 pub(crate) struct JobService<K: Kv> {
     kv: K,
+    /// Of the registration, and of writes to the records.
+    status: LoopStatus,
     data: Option<ClusterData>,
     facts: NodeFacts,
     options: JobsOptions,
@@ -98,8 +101,6 @@ struct Records {
     view: View,
     /// Revision of the last change made here, and when: nothing is decided before the view has it.
     last_change: (Revision, Instant),
-    /// Since when the records have been unreadable, and whether a warning was logged.
-    unreadable_since: Option<(Instant, bool)>,
     /// Updated from the view, if metrics are exported.
     metrics: Option<JobMetrics>,
     /// Notified when the records have been read for the first time.
@@ -182,12 +183,12 @@ impl<K: Kv> JobService<K> {
         let records = Records {
             view: View::default(),
             last_change: (Revision(0), Instant::now()),
-            unreadable_since: None,
             metrics: None,
             following: None,
         };
         JobService {
             kv,
+            status: LoopStatus::new("jobs"),
             // It has the map outputs and logs of other jobs.
             protected: vec![facts.folder.clone()],
             facts,
@@ -274,12 +275,13 @@ impl<K: Kv> JobService<K> {
     }
 
     async fn follow_records(&mut self) {
+        let status = LoopStatus::new("jobs");
         loop {
             // A stale read could make the worker delete files that are still needed.
             match follow(&self.kv, PREFIX, Consistency::Linearizable).await {
                 Ok((view, watcher)) => {
                     self.records.view = view;
-                    self.records.unreadable_since = None;
+                    status.succeed();
                     if let Some(sender) = self.records.following.take() {
                         // The receiver may have been dropped.
                         let _sent: Result<(), ()> = sender.send(());
@@ -291,7 +293,10 @@ impl<K: Kv> JobService<K> {
                         None => return,
                     }
                 }
-                Err(error) => self.cannot_follow(&error),
+                Err(error) => status.fail_after(
+                    UNREADABLE_WARNING_DELAY,
+                    format!("cannot read the job records, retrying: {error}"),
+                ),
             }
             let is_out = self.member.as_ref().is_none_or(|member| member.session.is_lost());
             if is_out && *self.drain.borrow() {
@@ -307,16 +312,6 @@ impl<K: Kv> JobService<K> {
         let stores =
             stores_for_inputs(self.kv.clone(), self.data.clone(), Handle::current(), inputs);
         self.facts.failpoints.stores(stores.protecting(&self.protected))
-    }
-
-    /// Logs the error, and warns once if it persists.
-    fn cannot_follow(&mut self, error: &ClientError) {
-        tracing::debug!("jobs: cannot read the job records: {error}");
-        let (since, warned) =
-            self.records.unreadable_since.get_or_insert_with(|| (Instant::now(), false));
-        if since.elapsed() >= UNREADABLE_WARNING_DELAY && !std::mem::replace(warned, true) {
-            tracing::warn!("jobs: cannot read the job records, retrying: {error}");
-        }
     }
 
     /// Acts whenever something has changed, until the watch ends with an error, or nobody needs this
@@ -416,7 +411,7 @@ impl<K: Kv> JobService<K> {
     }
 
     async fn change(&mut self, change: Change) -> Applied {
-        let applied = apply(&self.kv, change).await;
+        let applied = apply(&self.kv, change, Some(&self.status)).await;
         if let Applied::Yes(revision) = applied {
             self.records.last_change = (self.records.last_change.0.max(revision), Instant::now());
         }

@@ -11,6 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use synod_files::Files;
 use synod_gateway::{Gateway, GatewayOptions, Listeners, Member};
 use synod_net::listen::{BindError, Protection, addresses, bind_all, urls};
+use synod_net::supervisor::Supervisor;
 use synod_net::tls::{Acceptor, IdentityFiles, TlsOptions, TlsRules};
 use synod_routing::mesh::names;
 use synod_routing::network::Network;
@@ -119,6 +120,8 @@ impl Serve {
         let options = self.options();
         let listeners = self.bind(options.header_timeout)?;
         let ready = ready_line(&options.name, &listeners);
+        let supervisor = Supervisor::default();
+        let _entered = supervisor.enter();
         let gateway = Gateway::new(options, listeners).map_err(failed)?;
         if self.stop_with_stdin {
             stop_when_stdin_ends()?;
@@ -136,7 +139,7 @@ impl Serve {
             }
             Ok(gateway)
         });
-        serve_until_signal(starting, &self.cluster, &ready)
+        serve_until_signal(starting, &supervisor, &self.cluster, &ready)
     }
 
     fn options(&self) -> GatewayOptions {
@@ -206,6 +209,7 @@ impl Serve {
 /// The first signal stops the gateway in order, and the second at once.
 pub(in crate::cli) fn serve_until_signal(
     starting: LocalBoxFuture<'_, Result<Gateway, Failure>>,
+    supervisor: &Supervisor,
     cluster: &Cluster,
     ready: &str,
 ) -> Outcome {
@@ -216,7 +220,7 @@ pub(in crate::cli) fn serve_until_signal(
             both.next().await;
         };
         let gateway = tokio::select! {
-            gateway = starting => gateway?,
+            gateway = starting => gateway?.with_supervisor(supervisor.clone()),
             () = first.next() => return Ok(()),
         };
         let on_ready = || drop(writeln!(io::stdout(), "{ready}"));
@@ -225,6 +229,7 @@ pub(in crate::cli) fn serve_until_signal(
                 ended.map_err(failed)
             }
             () = second => Err(Failure::Code(1)),
+            () = supervisor.panicked() => Err(Failure::Code(1)),
         }
     })
 }

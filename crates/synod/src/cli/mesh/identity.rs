@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use synod_gateway::{Credentials, Member, MemberOptions};
+use synod_net::supervisor::Supervisor;
 use synod_routing::key_api::IDENTITY_TTL_SECONDS;
 use synod_routing::mesh::names;
 use synod_routing::mesh::rules::POLICY_PREFIX;
@@ -76,6 +77,8 @@ impl WriteFiles {
             return self.write(&Credentials::request(&options).await?);
         }
         start_log();
+        let supervisor = Supervisor::default();
+        let _entered = supervisor.enter();
         let member = Member::join(options).await?;
         let (mut renewals, mut stop) = (member.renewals(), StopSignals::listen()?);
         loop {
@@ -83,6 +86,7 @@ impl WriteFiles {
             tokio::select! {
                 _ = renewals.changed() => {}
                 () = stop.next() => return Ok(()),
+                () = supervisor.panicked() => return Err(Failure::Code(1)),
             }
         }
     }

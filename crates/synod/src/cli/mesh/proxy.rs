@@ -10,6 +10,7 @@ use synod::registry::Instance;
 use synod_base::address::host_and_port;
 use synod_gateway::{Gateway, GatewayOptions, Inbound, Listeners, Member, SidecarOptions};
 use synod_net::listen::{BindError, Bound, Protection, addresses, bind_all, listen_addresses};
+use synod_net::supervisor::Supervisor;
 use synod_net::tls::TlsOptions;
 use synod_routing::mesh::names;
 
@@ -104,6 +105,8 @@ impl Proxy {
             trace_sample_percent: self.traces.trace_sample_percent,
             ..GatewayOptions::new(default_name())
         };
+        let supervisor = Supervisor::default();
+        let _entered = supervisor.enter();
         let gateway = Gateway::new(options, listeners).map_err(failed)?;
         if self.stop_with_stdin {
             stop_when_stdin_ends()?;
@@ -113,7 +116,7 @@ impl Proxy {
             let member = Member::join(self.identity.options(&self.service, &self.cluster)?).await?;
             Ok(gateway.with_mesh(member, Some(sidecar)))
         });
-        serve_until_signal(joining, &self.cluster, &ready)
+        serve_until_signal(joining, &supervisor, &self.cluster, &ready)
     }
 
     /// Also describes each listener.

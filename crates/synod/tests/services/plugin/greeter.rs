@@ -71,7 +71,8 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
         let (port, greetings) = (TcpPort::new("greeter", context), greetings.clone());
         let threads = context.dispatcher();
         let serve = move |client, _| greet(client, greetings.clone());
-        service = service.with_task(async move { port.listen(socket, threads, serve).await });
+        service = service
+            .with_named_task("greeter", async move { port.listen(socket, threads, serve).await });
     }
     Ok(service)
 }

@@ -278,6 +278,7 @@ impl Tree {
         status.memtable_bytes += self.version().memtable_bytes();
         status.flushing_for = status.flushing_for.max(state.flushes.running_for());
         let error = state.failure.as_ref().or(state.compactions.error.as_ref());
+        status.failure = status.failure.take().or(state.failure.clone());
         status.error = status.error.take().or(error.map(ToString::to_string));
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use synod_alerts::{AlertManager, MetricEvaluator, NotificationLog, Now, Settings};
 use synod_base::NodeId;
+use synod_client::background::{LoopStatus, essential_thread};
 use synod_request::groups::is_large_cluster;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -35,19 +36,23 @@ pub(super) fn when_needed(context: &ServerContext<'_>) -> impl Future<Output = (
             }
         }
         // The thread ends when this is dropped, so also with this task.
-        let (alive, end) = oneshot::channel();
-        let thread = tokio::task::spawn_blocking(move || {
-            match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-                Ok(runtime) => {
-                    runtime.block_on(
-                        AlertDriver::new(alert_state, state_file, metrics, url).run(poller, end),
-                    );
-                    // A name may still be looked up.
-                    runtime.shutdown_background();
+        let (alive, mut end) = oneshot::channel::<()>();
+        let status = LoopStatus::new("alerts");
+        let thread = tokio::task::spawn_blocking(essential_thread("alerts", move || {
+            // It fails without file descriptors.
+            let runtime = loop {
+                let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
+                match status.record(built) {
+                    Some(runtime) => break runtime,
+                    None if end.try_recv() == Err(oneshot::error::TryRecvError::Closed) => return,
+                    None => std::thread::park_timeout(PAUSE),
                 }
-                Err(error) => tracing::error!("cannot start alerting on this node: {error}"),
-            }
-        });
+            };
+            let driver = AlertDriver::new(alert_state, state_file, metrics, url);
+            runtime.block_on(driver.run(poller, &status, end));
+            // A name may still be looked up.
+            runtime.shutdown_background();
+        }));
         drop(stop.wait_for(|stop| *stop).await);
         drop(alive);
         drop(thread.await);
@@ -99,7 +104,12 @@ impl AlertDriver {
         }
     }
 
-    async fn run(mut self, mut poller: Poller, mut end: oneshot::Receiver<()>) {
+    async fn run(
+        mut self,
+        mut poller: Poller,
+        status: &LoopStatus,
+        mut end: oneshot::Receiver<()>,
+    ) {
         poller.members = self.members.clone();
         let (mut resting, mut rounds, mut first_pause) =
             (Some(poller), JoinSet::new(), Some(FIRST_PAUSE));
@@ -131,6 +141,7 @@ impl AlertDriver {
                     self.is_relay = false;
                     let Some(polled) = polled else { continue };
                     self.on_round(polled).await;
+                    status.succeed();
                     self.post_next().await;
                 }
                 Some(outcome) = self.posting.join_next() => {

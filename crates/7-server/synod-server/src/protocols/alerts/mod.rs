@@ -43,7 +43,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let logins = Logins::new(context.passwords.clone());
     let state = (context.alert_state.clone(), context.node.clone(), logins);
     let routes = Router::new().route("/alerts", get(show)).with_state(state);
-    Some(Service::new(routes).with_task(driver::when_needed(context)))
+    Some(Service::new(routes).with_named_task("alerts", driver::when_needed(context)))
 }
 
 /// The alerts of the cluster, as this node knows them with or without a leader. Cheap to clone. To change

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use synod_alerts::{NotificationLog, Settings};
 use synod_base::NodeId;
 use synod_base::checksum::crc32c;
+use synod_client::background::LoopStatus;
 
 use super::peers::Peer;
 
@@ -34,13 +35,19 @@ pub(super) struct StateFile {
     node: NodeId,
     writes: u64,
     on_disk: SavedState,
-    has_failed: bool,
+    status: LoopStatus,
 }
 
 impl StateFile {
     pub fn new(folder: &Path, node: NodeId) -> StateFile {
         let folder = folder.to_owned();
-        StateFile { folder, node, writes: 0, on_disk: SavedState::default(), has_failed: false }
+        StateFile {
+            folder,
+            node,
+            writes: 0,
+            on_disk: SavedState::default(),
+            status: LoopStatus::new("alert-state"),
+        }
     }
 
     pub fn has_files(&self) -> bool {
@@ -57,17 +64,17 @@ impl StateFile {
     /// Writes it if it is new. A failure stops no alert, and the next call tries again.
     pub fn save(&mut self, kept: SavedState) {
         if kept == self.on_disk {
-            return;
+            return self.status.succeed();
         }
-        let written = self.write(self.writes + 1, &kept);
-        match &written {
-            Ok(()) => (self.writes, self.on_disk) = (self.writes + 1, kept),
-            Err(_) if self.has_failed => {}
-            Err(error) => {
-                tracing::warn!("cannot save the alert state, so a restart may lose it: {error}")
+        match self.write(self.writes + 1, &kept) {
+            Ok(()) => {
+                (self.writes, self.on_disk) = (self.writes + 1, kept);
+                self.status.succeed();
             }
+            Err(error) => self.status.fail_now(format!(
+                "cannot save the alert state, so a restart may lose it: {error}"
+            )),
         }
-        self.has_failed = written.is_err();
     }
 
     fn read(&self, write: u64) -> Option<(u64, SavedState)> {

@@ -52,14 +52,15 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             kv,
             backups: backups.clone(),
             status: status.clone(),
+            retention: Default::default(),
         };
-        service = service.with_background(context, scheduler.run());
+        service = service.with_loop(context, "backups", scheduler.run());
     }
     service.routes = Router::new()
         .route(BACKUP_PATH, post(answer))
         .route(VIEWS_PATH, post(answer))
         .with_state((node, backups));
-    Some(service.with_background(context, async move { status.update_metrics().await }))
+    Some(service.with_loop(context, "backup-metrics", async move { status.update_metrics().await }))
 }
 
 async fn answer(

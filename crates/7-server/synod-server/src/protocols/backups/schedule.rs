@@ -3,6 +3,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -10,6 +11,8 @@ use synod_archive::{
     BackupError, BackupKey, BackupRequest, Collected, Download, LAST_BACKUP_KEY, Listed, Location,
     PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger,
 };
+use synod_base::lock;
+use synod_client::background::LoopStatus;
 use synod_client::single_node::while_locked;
 use synod_client::{ClientError, Embedded, Kv, OwnershipError};
 use synod_state::kv::Change;
@@ -30,6 +33,8 @@ pub(super) struct Scheduler {
     pub kv: Embedded,
     pub backups: Backups,
     pub status: BackupStatus,
+    /// With the time of its backup. The next backup ends it, whichever node takes that.
+    pub retention: Mutex<Option<(Duration, LoopStatus)>>,
 }
 
 #[derive(Debug, Error)]
@@ -46,21 +51,31 @@ enum ScheduleError {
 
 impl Scheduler {
     pub async fn run(self) {
+        let attempts = LoopStatus::new("backups");
         let longest_wait = self.schedule.interval.min(MAX_WAIT);
         loop {
-            // Without a leader there is nothing to do, and other alerts report that.
             let wait = match self.time_until_due().await {
                 Ok(Duration::ZERO) => match self.take_turn().await {
-                    Ok(()) => LOCK_RETRY_INTERVAL,
+                    Ok(()) => {
+                        attempts.succeed();
+                        LOCK_RETRY_INTERVAL
+                    }
                     Err(error) => {
                         self.status.failures.inc();
                         let location = &self.schedule.location;
                         tracing::warn!("the scheduled backup to {location} failed: {error}");
+                        attempts.fail(format!("{location}: {error}"));
                         longest_wait
                     }
                 },
-                Ok(wait) => wait.min(longest_wait),
-                Err(_) => LOCK_RETRY_INTERVAL,
+                Ok(wait) => {
+                    attempts.succeed();
+                    wait.min(longest_wait)
+                }
+                Err(error) => {
+                    attempts.fail(error);
+                    LOCK_RETRY_INTERVAL
+                }
             };
             // Credentials may only allow writes, and a backup reports an unusable location.
             if let (Err(error), ()) = tokio::join!(self.update_report(), sleep(wait)) {
@@ -79,6 +94,7 @@ impl Scheduler {
     async fn time_until_due(&self) -> Result<Duration, ClientError> {
         let last =
             Duration::from_secs(time_in(self.kv.get(SCHEDULED_BACKUP_KEY).await?.1.as_ref()));
+        lock(&self.retention).take_if(|(time, _)| *time < last);
         let now = self.kv.cluster_clock().wait().await?;
         // A time far in the future comes from a wrong clock, and must not stop all backups.
         let wait = last.saturating_add(self.schedule.interval).saturating_sub(now);
@@ -104,6 +120,7 @@ impl Scheduler {
         let BackupSchedule { location, keep, .. } = self.schedule.clone();
         let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
         let (key_file, kv, report) = (self.key_file.clone(), self.kv.clone(), self.report.clone());
+        let retention = LoopStatus::new("backup-retention");
         let saved = spawn_blocking(move || {
             // It is read each time, so that the key can change without a restart.
             let key = key_file.map(|path| BackupKey::read(&path)).transpose();
@@ -123,13 +140,19 @@ impl Scheduler {
                     deleted.iter().for_each(|old| tracing::info!("deleted the backup {old}"));
                     damaged.iter().for_each(|(path, error)| tracing::warn!("{path}: {error}"));
                     report.set_damaged(damaged.into_iter().map(|(path, _)| path).collect());
+                    retention.succeed();
                 }
+                Err(error) if location.list().is_ok() => {
+                    retention.fail_now(format!("cannot delete old backups: {error}"))
+                }
+                // With credentials that only allow writes, the store has to expire them.
                 Err(error) => tracing::warn!("cannot delete old backups: {error}"),
             }
             delete_unused_pieces(&location);
-            Ok::<_, BackupError>(manifest)
+            Ok::<_, BackupError>((manifest, retention))
         });
-        let manifest = saved.await??;
+        let (manifest, retention) = saved.await??;
+        *lock(&self.retention) = Some((Duration::from_millis(manifest.time_ms), retention));
         let time = (manifest.time_ms / 1000).to_string();
         let mut change = Change::new().put(SCHEDULED_BACKUP_KEY, time.clone());
         if manifest.is_partial() {

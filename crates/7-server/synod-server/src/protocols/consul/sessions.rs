@@ -13,6 +13,8 @@ use synod_api::consul::{
 };
 use synod_base::{LeaseId, lock};
 use synod_client::Kv;
+use synod_client::background::LoopStatus;
+use synod_client::session::grant_control_lease;
 use synod_client::single_node::while_leader;
 use synod_registry::Catalog;
 use synod_state::auth::Access;
@@ -98,7 +100,10 @@ impl Consul {
         // It takes no more keys, so each round leaves fewer, whoever wins it.
         loop {
             self.catch_up_kv(ConsistencyMode::Consistent).await?;
-            let delay = self.lease(self.kv_state.read(|all| session.delay_seconds(all))).await?;
+            let delay = match self.kv_state.read(|all| session.delay_seconds(all)) {
+                Some(seconds) => Some(grant_control_lease(&self.kv, seconds).await?.id),
+                None => None,
+            };
             match self.kv_state.read(|kv_state| session.cleanup_txn(kv_state, delay)) {
                 Some(step) => self.kv.txn(step).await?,
                 None => return Ok(()),
@@ -120,17 +125,21 @@ impl Consul {
     }
 
     async fn monitor_sessions(&self) {
+        let status = LoopStatus::new("consul-sessions");
         loop {
             let seen = self.kv_queries.index(&KvScope::Sessions);
             let mortal = self.kv_state.read(KvState::monitored_sessions);
             let is_other = |all: &KvState| (KvScope::Sessions.index(all) != seen).then_some(());
             let any_lost = |catalog: &Catalog| lost(&mortal, catalog).first().map(|_| ());
+            if self.directory.services.read(any_lost).is_none() {
+                status.succeed();
+            }
             tokio::select! {
                 biased;
                 () = self.directory.services.wait_for(any_lost), if !mortal.is_empty() => {}
                 () = self.kv_state.wait_for(is_other) => continue,
             }
-            if self.end_lost(&mortal).await.is_err() {
+            if status.record(self.end_lost(&mortal).await.map_err(|error| error.reason)).is_none() {
                 sleep(PAUSE).await;
             }
         }

@@ -9,6 +9,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
 use synod_alerts::doctor::Finding;
 use synod_alerts::{AlertError, Alerts};
+use synod_client::background::LoopStatus;
 use synod_client::{Consistency, Embedded, Kv};
 use synod_console::Check;
 use synod_feeds::{Lag, Relay};
@@ -62,8 +63,8 @@ fn loss_finding(Feed { name, settings, .. }: &Feed) -> Finding {
 /// Adds the default rules when the cluster first delivers something. An operator may then remove them.
 pub(super) async fn add_alert_rules(relay: &Relay, store: &Embedded) {
     relay.first_use().await;
-    while let Err(error) = add_rules_once(store).await {
-        tracing::info!("cannot add the alert rules for outboxes yet: {error}");
+    let status = LoopStatus::new("feed-alert-rules");
+    while status.record(add_rules_once(store).await).is_none() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

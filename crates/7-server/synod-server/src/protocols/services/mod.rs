@@ -17,9 +17,9 @@ use std::time::Duration;
 pub use probes::Probes;
 use routes::NodeRoutes;
 use synod_client::Embedded;
+use synod_client::background::{LoopStatus, catch_panic};
 use synod_protocol::{Context, Protocol, Service, Sockets};
 use synod_registry::{Registry, View};
-use tokio::task::JoinSet;
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 
@@ -30,7 +30,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let service = Service::new(xds::routes(context, routes.clone()).merge(api::routes(context)));
     let name = format!("node {}", context.name);
     let probes = Probes::new(context.check_commands);
-    Ok(service.with_background(context, async move {
+    Ok(service.with_loop(context, "services", async move {
         tokio::join!(route(&registry, &view, &name, &routes), check(&registry, &view, probes));
     }))
 }
@@ -40,26 +40,25 @@ async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &
         () = view.wait_for(|all| (!all.services().is_empty()).then_some(())) => {}
         () = routes.first_complaint() => {}
     }
+    let status = LoopStatus::new("drains");
     loop {
-        match registry.router(None, name).await {
+        match status.record(registry.router(None, name).await) {
             // Its note outlasts the node by a lease: the time for its clients to connect again.
-            Ok(router) => router.run(view, routes, std::future::pending()).await,
-            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
+            Some(router) => router.run(view, routes, std::future::pending()).await,
+            None => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }
 
-/// The checker has its own task, so that it is restarted after a panic too.
+/// The checker keeps no state of its own, so it is restarted after a panic too.
 async fn check(registry: &Registry<Embedded>, view: &View, probes: Probes) {
     loop {
-        let (registry, view, probes) = (registry.clone(), view.clone(), probes.clone());
-        let mut task = JoinSet::new();
-        task.spawn(async move { registry.check(&view, probes).await.to_string() });
-        let Some(ended) = task.join_next().await else { return };
-        let why = ended.unwrap_or_else(|panic| panic.to_string());
-        tracing::warn!(
-            "service health checks are paused on this node and will be restarted: {why}"
-        );
+        // A checker that runs, or waits for its turn, does not return. So each start ends the failure.
+        let status = LoopStatus::new("health-checks");
+        match catch_panic(registry.check(view, probes.clone())).await {
+            Ok(error) => status.fail_now(error),
+            Err(panic) => status.fail_now(panic),
+        }
         tokio::time::sleep(RESTART_DELAY).await;
     }
 }

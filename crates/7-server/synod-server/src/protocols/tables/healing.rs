@@ -92,17 +92,11 @@ impl Events {
             ReconcilerEvent::Replacing(name) => {
                 format!("member {name} stays down; rebuilding its replicas on the other nodes")
             }
-            ReconcilerEvent::ReplacementFailed(why) => {
-                return tracing::warn!("cannot replace the members that stay down: {why}");
-            }
             ReconcilerEvent::Purged { table, reason: None } => {
                 return tracing::info!("purged the deleted table {table}");
             }
             ReconcilerEvent::Purged { table, reason: Some(reason) } => {
                 format!("purged the deleted table {table} early, because {reason}")
-            }
-            ReconcilerEvent::PurgeFailed(why) => {
-                return tracing::warn!("cannot purge deleted tables: {why}");
             }
             ReconcilerEvent::Readmitted(name) => {
                 format!("member {name} has returned, and takes replicas again")

@@ -40,7 +40,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let mut events = Events::new(context);
     let reconciler = reconcile_with(router, healing, move |event| events.report(event));
     let routes = http::routes().route(ASK_PATH, post(grpc::answer));
-    Ok(Service::new(routes.with_state(Arc::new(api))).with_background(context, reconciler))
+    Ok(Service::new(routes.with_state(Arc::new(api))).with_loop(context, "reconciler", reconciler))
 }
 
 /// What the routes share.

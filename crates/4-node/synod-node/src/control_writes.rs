@@ -1,0 +1,206 @@
+//! Admits Synod's own records while users have filled the key-value quota or the disk.
+//!
+//! A *control write* puts only keys under the prefixes below, or grants a short lease for such keys. While
+//! other writes are refused, it is charged to an allowance. What the store frees meanwhile is credited, and
+//! the whole allowance returns once there is room.
+//!
+//! Standalone gateways and instances that report their own health are ordinary clients. They have a smaller
+//! allowance of their own, only for status records, so no client can use up that of the nodes.
+//!
+//! All this is decided before a command is proposed, so the log has nothing new for older versions.
+
+use synod_base::{LeaseId, Revision};
+use synod_consensus::Role;
+use synod_request::CONTROL_LEASE;
+use synod_state::Machine;
+use synod_state::kv::{
+    Command, Compare, CompareResult, CompareTarget, Kv, PutRequest, TxnOp, TxnRequest,
+};
+
+use crate::node::Node;
+use crate::request::RequestError;
+
+/// What a full disk leaves to control writes. The default is nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ControlRoom {
+    /// Small enough for the reserve of every member.
+    pub allowance_bytes: u64,
+    /// The rest of this node's reserve is needed for deletions.
+    pub is_exhausted: bool,
+}
+
+/// What has been admitted since this node last had room.
+#[derive(Debug, Default)]
+pub(crate) struct ControlWrites {
+    room: ControlRoom,
+    /// By [`Writer`].
+    charged_bytes: [u64; 2],
+    /// The size of the store at the last charge.
+    stored_bytes: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    Node,
+    Client,
+}
+
+impl Node {
+    /// Reports the result of a check of the disk.
+    pub fn on_control_room(&mut self, room: ControlRoom) {
+        self.io.control_writes.room = room;
+    }
+
+    /// Refuses a write of this node's client if there is no room for it.
+    pub(crate) fn check_room(
+        &mut self,
+        writer_is_node: bool,
+        command: &Command,
+    ) -> Result<(), RequestError> {
+        if !Kv::needs_room(command) {
+            return Ok(());
+        }
+        self.io.quota_alarm = self.is_over_quota();
+        // The leader cannot tell who sent a forwarded write, so a follower decides in its place.
+        let lacks_space = self.lacks_space()
+            || (self.leader_lacks_space() && control_bytes(Writer::Node, command).is_some());
+        if !lacks_space && !self.io.quota_alarm {
+            if !self.leader_lacks_space() {
+                self.io.control_writes.charged_bytes = [0; 2];
+            }
+            return Ok(());
+        }
+        if matches!(command, Command::LeaseGrant { id, .. } if *id != CONTROL_LEASE) {
+            return Err(RequestError::DiskFull);
+        }
+        let writer = if writer_is_node { Writer::Node } else { Writer::Client };
+        let limit_bytes = if lacks_space { self.disk_allowance_bytes() } else { ALLOWANCE_BYTES };
+        self.charge(writer, command, limit_bytes)
+    }
+
+    /// The same for a follower's write, which has passed the quota there.
+    pub(crate) fn check_room_for_forwarded(
+        &mut self,
+        command: &Command,
+    ) -> Result<(), RequestError> {
+        if !self.lacks_space() && !self.is_over_quota() {
+            self.io.control_writes.charged_bytes = [0; 2];
+        }
+        match self.lacks_space() && Kv::needs_room(command) {
+            true => self.charge(Writer::Node, command, self.disk_allowance_bytes()),
+            false => Ok(()),
+        }
+    }
+
+    fn leader_lacks_space(&self) -> bool {
+        let full = &self.groups.full_peers;
+        full.0.contains_key(&self.consensus.view.leader)
+            || full.block(&self.state.applied.membership.voters, |_| true)
+    }
+
+    fn disk_allowance_bytes(&self) -> u64 {
+        let ControlRoom { allowance_bytes, is_exhausted } = self.io.control_writes.room;
+        // A follower stores its leader's entries in any case, and it may be the one that runs a task.
+        let cannot_store = (is_exhausted && self.consensus.view.role == Role::Leader)
+            || self.io.log_stuck
+            || self.state.engine_retry.is_some()
+            || self.install_lacks_space();
+        if cannot_store { 0 } else { allowance_bytes.min(ALLOWANCE_BYTES) }
+    }
+
+    fn charge(
+        &mut self,
+        writer: Writer,
+        command: &Command,
+        limit_bytes: u64,
+    ) -> Result<(), RequestError> {
+        let bytes = control_bytes(writer, command).ok_or(RequestError::DiskFull)?;
+        let (own, stored_bytes) = (&mut self.io.control_writes, self.state.kv.stored_bytes());
+        let mut freed_bytes =
+            std::mem::replace(&mut own.stored_bytes, stored_bytes).saturating_sub(stored_bytes);
+        for charged in &mut own.charged_bytes {
+            let credit = freed_bytes.min(*charged);
+            (*charged, freed_bytes) = (*charged - credit, freed_bytes - credit);
+        }
+        let charged = &mut own.charged_bytes[writer as usize];
+        let fits = match writer {
+            Writer::Node => *charged + bytes <= limit_bytes,
+            Writer::Client => {
+                bytes <= MAX_CLIENT_WRITE_BYTES && *charged + bytes <= limit_bytes / CLIENT_DIVISOR
+            }
+        };
+        fits.then(|| *charged += bytes).ok_or(RequestError::DiskFull)
+    }
+}
+
+/// What the command may add to the store; `None` unless it is a control write.
+fn control_bytes(writer: Writer, command: &Command) -> Option<u64> {
+    match command {
+        Command::LeaseGrant { ttl_seconds: ..=MAX_LEASE_SECONDS, .. } => Some(LEASE_BYTES),
+        Command::Put(put) => put_bytes(writer, put, &[]),
+        Command::Txn(txn) => txn_bytes(writer, txn),
+        _ => None,
+    }
+}
+
+fn txn_bytes(writer: Writer, txn: &TxnRequest) -> Option<u64> {
+    let bytes = |op: &TxnOp| match op {
+        TxnOp::Put(put) => put_bytes(writer, put, &txn.compare),
+        TxnOp::Txn(inner) => txn_bytes(writer, inner),
+        TxnOp::Range(_) | TxnOp::DeleteRange(_) => Some(0),
+    };
+    txn.success.iter().chain(&txn.failure).map(bytes).sum()
+}
+
+fn put_bytes(writer: Writer, put: &PutRequest, conditions: &[Compare]) -> Option<u64> {
+    let is_under = |all: &[&str]| all.iter().any(|prefix| put.key.starts_with(prefix.as_bytes()));
+    // The revision of the record that is replaced, which is 0 for a new one.
+    let replaced = conditions.first().and_then(|first| match first.target {
+        CompareTarget::Mod(revision) if first.result == CompareResult::Equal => {
+            put.key.starts_with(&first.range.key).then_some(revision)
+        }
+        _ => None,
+    });
+    let is_control = match writer {
+        // The end of a Consul session gives each key that it has locked a new index, once.
+        Writer::Node if put.ignore_value && is_under(&["synod/consul/kv/"]) => true,
+        Writer::Node => is_under(NODE_PREFIXES) || is_under(STATUS_PREFIXES) || is_under(INSTANCES),
+        // It would copy a value of unknown size.
+        Writer::Client if put.ignore_value => false,
+        Writer::Client if is_under(INSTANCES) => replaced > Some(Revision(0)),
+        Writer::Client => {
+            is_under(STATUS_PREFIXES) && (put.lease != LeaseId::NONE || replaced.is_some())
+        }
+    };
+    is_control.then_some((put.key.len() + put.value.len()) as u64)
+}
+
+/// Records that only nodes may write without room. A feature adds those that its loops write.
+const NODE_PREFIXES: &[&str] = &[
+    "synod/alerts/",
+    "synod/backup/",
+    "synod/checker/",
+    "synod/consul/delays/",
+    "synod/consul/locks/",
+    "synod/outbox/rules-added",
+    "synod/repairs/",
+    "synod/replaced/",
+    "synod/replacing/",
+    "synod/sql/catalog/",
+    "synod/sql/jobs/",
+    "synod/sql/owner",
+    "synod/sql/routers/",
+    "synod/sql/shards/",
+    "synod/tables/",
+];
+/// Records of running gateways, proxies and routers, which end with their process.
+const STATUS_PREFIXES: &[&str] = &["synod/gateway/live/", "synod/mesh/live/", "synod/routers/"];
+/// They have the results of health checks, and the state of drains.
+const INSTANCES: &[&str] = &["synod/services/"];
+
+const ALLOWANCE_BYTES: u64 = 64 * 1024 * 1024;
+const CLIENT_DIVISOR: u64 = 8;
+const MAX_CLIENT_WRITE_BYTES: u64 = 64 * 1024;
+/// The longest lock delay of a Consul session.
+const MAX_LEASE_SECONDS: i64 = 60;
+const LEASE_BYTES: u64 = 128;

@@ -1,0 +1,91 @@
+//! Synod's own records on a full store: what passes, for whom, and how much.
+
+use synod_base::disk::Crash;
+use synod_base::{LeaseId, NodeId, Revision};
+use synod_request::CONTROL_LEASE;
+use synod_state::auth::Identity;
+use synod_state::kv::{Change, Command};
+
+use crate::tests::world::World;
+use crate::tests::{grant, put, put_with, seconds};
+use crate::{ControlRoom, Request, RequestError, RequestToken};
+
+const INSTANCE: &str = "synod/services/web/1";
+const ROOM: ControlRoom = ControlRoom { allowance_bytes: 16_000, is_exhausted: false };
+
+fn admits(world: &mut World, at: NodeId, who: Identity, request: Request) -> bool {
+    let (now, token) = (world.now, RequestToken(u64::MAX));
+    world.forget_replies();
+    world.node_mut(at).on_request_by(now, who, token, request);
+    world.wait_for(token).inspect_err(|error| assert_eq!(*error, RequestError::DiskFull)).is_ok()
+}
+
+fn swap(key: &'static str, revision: i64) -> Request {
+    let change = Change::new().if_unchanged(key, Revision(revision)).put(key, "v");
+    Request::Write(Command::Txn(change.into_txn()))
+}
+
+#[track_caller]
+fn assert_only_control_writes_pass(world: &mut World, at: NodeId) {
+    let mixed = Change::new().put(INSTANCE, "v").put("user", "v").into_txn();
+    for (request, for_node, for_client) in [
+        (put("user", "v"), false, false),
+        (put("synod/tasks/q/1", "v"), false, false),
+        (Request::Write(Command::Txn(mixed)), false, false),
+        (grant(0, 5), false, false),
+        (grant(CONTROL_LEASE.0, 600), false, false),
+        (put("synod/backup/last", "1"), true, false),
+        (put("synod/routers/x", "v"), true, false),
+        (swap(INSTANCE, 0), true, false),
+        (swap(INSTANCE, 2), true, true),
+        (swap("synod/gateway/live/shares/1", 0), true, true),
+        (grant(CONTROL_LEASE.0, 5), true, true),
+    ] {
+        let admitted =
+            [Identity::Node, Identity::Nobody].map(|who| admits(world, at, who, request.clone()));
+        assert_eq!(admitted, [for_node, for_client], "{request:?}");
+    }
+}
+
+#[test]
+fn only_control_writes_pass_the_quota() {
+    let (mut world, node) = (World::new(1), NodeId(1));
+    world.crash(node, Crash::KeepEverything);
+    world.rules.quota_bytes = Some(1_000);
+    world.start(node);
+    world.write(node, "large", vec![0; 2_000]);
+    assert_only_control_writes_pass(&mut world, node);
+}
+
+#[test]
+fn only_control_writes_reach_a_full_leader_until_its_reserve_is_needed() {
+    let mut world = World::new(3);
+    let nodes @ [leader, _] = [world.leader().unwrap(), world.follower()];
+    world.node_mut(leader).on_disk_full(true);
+    world.advance(seconds(1) / 2);
+    for at in nodes {
+        world.node_mut(at).on_control_room(ROOM);
+        assert_only_control_writes_pass(&mut world, at);
+    }
+    world.node_mut(leader).on_control_room(ControlRoom { is_exhausted: true, ..ROOM });
+    for at in nodes {
+        assert!(!admits(&mut world, at, Identity::Node, put(INSTANCE, "v")));
+    }
+}
+
+#[test]
+fn the_allowances_are_separate_and_a_compaction_refills_them() {
+    let (mut world, node) = (World::new(1), NodeId(1));
+    world.ask(node, grant(7, 600)).unwrap();
+    world.node_mut(node).on_disk_full(true);
+    world.node_mut(node).on_control_room(ROOM);
+    let count = |world: &mut World, who: Identity| {
+        let status = || put_with("synod/routers/x", vec![0; 985], LeaseId(7));
+        (0..30).filter(|_| admits(world, node, who.clone(), status())).count()
+    };
+    assert_eq!([count(&mut world, Identity::Nobody), count(&mut world, Identity::Node)], [2, 16]);
+    let revision = world.node(node).kv().revision();
+    world.ask(node, Request::Write(Command::Compact { revision })).unwrap();
+    world.advance(seconds(1));
+    assert_eq!(count(&mut world, Identity::Node), 16);
+}
