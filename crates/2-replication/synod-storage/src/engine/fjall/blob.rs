@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use lsm_tree::{BlobFile, DescriptorTable, TreeId};
+use synod_base::disk::DescriptorWait;
 use synod_base::{DecodeError, Decoder};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -52,7 +53,7 @@ impl Blobs {
         if let Some(open) = self.descriptors.access_for_blob_file(&id) {
             return Ok(open);
         }
-        let open = Arc::new(File::open(file.path()).map_err(from_io)?);
+        let open = Arc::new(DescriptorWait::retry(|| File::open(file.path())).map_err(from_io)?);
         self.descriptors.insert_for_blob_file(id, open.clone());
         Ok(open)
     }

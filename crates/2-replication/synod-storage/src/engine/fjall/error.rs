@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 
 use rustix::io::Errno;
+use synod_base::disk::DescriptorWait;
 
 use crate::engine::EngineError;
 
@@ -19,6 +20,17 @@ pub(super) fn from_tree(error: lsm_tree::Error) -> EngineError {
     match error {
         lsm_tree::Error::Io(error) => from_io(error),
         other => EngineError::Damaged(other.to_string()),
+    }
+}
+
+/// Repeats a read of tables while it lacks a file descriptor.
+pub(super) fn retry_read<T>(mut read: impl FnMut() -> lsm_tree::Result<T>) -> lsm_tree::Result<T> {
+    let mut wait = DescriptorWait::default();
+    loop {
+        match read() {
+            Err(lsm_tree::Error::Io(error)) if wait.pause_after(&error) => {}
+            result => return result,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use lsm_tree::table::filter::standard_bloom::Builder as Filter;
 use lsm_tree::{AbstractTree, BlobTree, DescriptorTable, InternalValue, SeqNo, Table, ValueType};
 
 use super::blob::Blobs;
-use super::error::from_tree;
+use super::error::{from_tree, retry_read};
 use super::gaps::Gaps;
 use super::memtable::FilteredMemtable;
 use crate::engine::EngineError;
@@ -83,7 +83,8 @@ impl Version {
         for run in self.levels.iter().flatten() {
             let at = run.partition_point(|table| **table.metadata.key_range.max() < *key);
             if let Some(table) = run.get(at).filter(|own| **own.metadata.key_range.min() <= *key)
-                && let Some(entry) = table.get(key, seqno, hash).map_err(from_tree)?
+                && let Some(entry) =
+                    retry_read(|| table.get(key, seqno, hash)).map_err(from_tree)?
             {
                 return Ok(Some(entry));
             }

@@ -4,14 +4,14 @@
 //! be read in chunks for minutes while writes continue.
 
 use std::cell::Cell;
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use lsm_tree::{InternalValue, SeqNo};
 
 use super::cursor::Cursor;
-use super::error::from_tree;
+use super::error::{from_tree, retry_read};
 use super::keys::{StoredRange, prefix, stored_key};
 use super::version::Version;
 use crate::engine::{EngineError, EngineRead, Space, Visit, VisitKey};
@@ -47,11 +47,7 @@ impl View {
             |scan: &StoppedScan| scan.to == range.to && *scan.last.key.user_key == *range.from;
         let (mut next, mut rest) = match self.stopped.take().filter(continues) {
             Some(scan) => (Some(scan.last), scan.rest),
-            None => {
-                let cursor = Cursor::new(&self.version, range.bounds(), self.seqno);
-                let mut cursor = cursor.map_err(from_tree)?;
-                (cursor.next_live().map_err(from_tree)?, cursor)
-            }
+            None => retry_read(|| self.seek(range.bounds())).map_err(from_tree)?,
         };
         let skip = usize::from(prefix(space).is_some());
         while let Some(last) = next {
@@ -59,9 +55,25 @@ impl View {
                 self.stopped.set(Some(StoppedScan { to: range.to, last, rest }));
                 break;
             }
-            next = rest.next_live().map_err(from_tree)?;
+            match rest.next_live() {
+                Ok(entry) => next = entry,
+                // A cursor cannot continue after an error, which may be a lack of file descriptors.
+                Err(_) => {
+                    let after = (Bound::Excluded(&*last.key.user_key), range.bounds().1);
+                    (next, rest) = retry_read(|| self.seek(after)).map_err(from_tree)?;
+                }
+            }
         }
         Ok(())
+    }
+
+    /// The first entry, and a cursor for the others.
+    fn seek(
+        &self,
+        bounds: (Bound<&[u8]>, Bound<&[u8]>),
+    ) -> lsm_tree::Result<(Option<InternalValue>, Cursor)> {
+        let mut cursor = Cursor::new(&self.version, bounds, self.seqno)?;
+        Ok((cursor.next_live()?, cursor))
     }
 }
 
