@@ -9,7 +9,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustls::{ClientConnection, StreamOwned};
 use synod_base::address::{self, Scheme, host_and_port};
@@ -39,13 +39,16 @@ pub(super) struct HttpFetch {
     ahead: Ahead,
 }
 
+/// A worker may have left, and nothing else would close the connection to its address.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(60);
+
 /// Connections that can be used again, one per worker.
 #[derive(Default)]
 pub(super) struct Connections {
     /// For workers whose address says `https://`.
     tls: Option<Tls>,
     access: JobAccess,
-    idle: Mutex<BTreeMap<String, Connection>>,
+    idle: Mutex<BTreeMap<String, (Connection, Instant)>>,
 }
 
 /// How one try went wrong.
@@ -128,14 +131,16 @@ impl Connections {
         let token = token.map_err(|error| FetchError::Local(io::Error::other(error)))?;
         let mut tries = 0;
         loop {
-            let idle = lock(&self.idle).remove(address);
+            let idle = lock(&self.idle).remove(address).map(|(connection, _)| connection);
             let fresh = idle.is_none();
             let tried = idle
                 .map_or_else(|| connect(address, self.tls.as_ref()), Ok)
                 .and_then(|connection| get(connection, path, &token, bytes, into));
             match tried {
                 Ok(connection) => {
-                    lock(&self.idle).insert(address.to_owned(), connection);
+                    let (mut idle, now) = (lock(&self.idle), Instant::now());
+                    idle.retain(|_, (_, since)| now - *since < MAX_IDLE_TIME);
+                    idle.insert(address.to_owned(), (connection, now));
                     return Ok(());
                 }
                 Err(TryError::Fatal(error)) => return Err(error),
