@@ -99,7 +99,8 @@ declare_settings! {
     /// Reject writes while keys, values and their history exceed this many bytes [default: limited
     /// only by disk space]
     pub QUOTA_BYTES: u64 = "quota-bytes", SettingType::SIZE;
-    /// Compact key history older than this, such as 24h [default: keep all history]
+    /// Compact key history older than this, such as 24h [default: keep all history, or 1h while
+    /// all keys are below synod/]
     pub KEEP_HISTORY: Duration = "keep-history", SettingType::DURATION.named("TIME");
     /// Back up the cluster regularly to this directory or s3://BUCKET/PREFIX; if several nodes have
     /// this flag, one of them takes each backup

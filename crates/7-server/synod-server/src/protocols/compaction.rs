@@ -1,13 +1,15 @@
 //! Compacts key history automatically. Only the leader compacts, but every node samples the revision, so
 //! that a new leader can continue.
 
+mod own_history;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_base::Revision;
-use synod_client::NodeHandle;
 use synod_client::background::LoopStatus;
 use synod_client::single_node::while_leader;
+use synod_client::{ClientError, Embedded, NodeHandle};
 use synod_node::{Request, Response};
 use synod_protocol::Service;
 use synod_state::kv::Command;
@@ -15,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::ServerContext;
 use crate::options::KeepHistory;
+use own_history::OwnHistory;
 
 /// In the time that is kept it looks so often, ..
 const SAMPLES_PER_PERIOD: u32 = 10;
@@ -24,7 +27,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_INTERVAL: Duration = Duration::from_mins(5);
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
-    let keep = context.options.keep_history?;
+    let keep = context.options.keep_history;
     Some(Service::default().with_loop(
         context,
         "key-compaction",
@@ -32,7 +35,9 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     ))
 }
 
-async fn compact(node: NodeHandle, keep: KeepHistory) {
+async fn compact(node: NodeHandle, keep: Option<KeepHistory>) {
+    let (kv, mut own) = (Embedded::new(node.clone()), keep.is_none().then(OwnHistory::default));
+    let keep = keep.unwrap_or(KeepHistory::For(OwnHistory::KEPT_FOR));
     let mut history = History { keep, seen: VecDeque::new() };
     let mut sample = tokio::time::interval(history.interval());
     let (attempts, began) = (LoopStatus::new("key-compaction"), Instant::now());
@@ -45,7 +50,16 @@ async fn compact(node: NodeHandle, keep: KeepHistory) {
             attempts.succeed();
             continue;
         }
-        let write = node.request(Request::Write(Command::Compact { revision }));
+        let write = async {
+            let limit = match &mut own {
+                Some(own) => own.limit(&kv, status.compact_revision, revision).await?,
+                None => Some(revision),
+            };
+            if let Some(revision) = limit {
+                node.request(Request::Write(Command::Compact { revision })).await?;
+            }
+            Ok::<_, ClientError>(())
+        };
         match timeout_at(next_sample, while_leader(&node, write)).await {
             Ok(Some(Err(error))) => attempts.fail(error),
             // It is done, or it is another node's turn.
