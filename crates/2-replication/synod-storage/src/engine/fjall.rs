@@ -6,9 +6,11 @@
 //! flush.
 
 mod blob;
+mod blob_directory;
 mod compaction;
 mod cursor;
 mod error;
+mod file_list;
 mod flush;
 mod gaps;
 mod keys;
@@ -74,6 +76,7 @@ impl FjallEngine {
     }
 
     fn open_trees(path: &Path, options: FjallOptions) -> Result<Self, EngineError> {
+        file_list::check(path)?;
         let cache = Arc::new(Cache::with_capacity_bytes(options.cache_bytes));
         let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let files = Arc::new(DescriptorTable::new(MAX_OPEN_FILES.min(allowed / 4) as usize));
@@ -177,7 +180,7 @@ impl Engine for FjallEngine {
     }
 
     fn verify(&self, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<(), EngineError> {
-        verify::verify(&self.trees().map(|tree| tree.version().files()).concat(), pace)
+        verify::verify(&|| self.trees().map(|tree| tree.version().files()).concat(), pace)
     }
 
     fn reclaim(&self, control: &ReclaimControl) -> Result<(), EngineError> {

@@ -21,7 +21,7 @@ use synod_base::disk::DescriptorWait;
 use synod_base::{DecodeError, Decoder};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::error::from_io;
+use super::error::from_file;
 use crate::engine::EngineError;
 
 /// The blob files of one version.
@@ -37,7 +37,8 @@ impl Blobs {
         let (offset, id, length) = decode(pointer).map_err(|_| invalid())?;
         let file = self.files.get(&id).ok_or_else(invalid)?;
         let mut record = vec![0; HEADER_BYTES + key.len() + length as usize];
-        self.open(file)?.read_exact_at(&mut record, offset).map_err(from_io)?;
+        let read = self.open(file).and_then(|open| open.read_exact_at(&mut record, offset));
+        read.map_err(|error| from_file(file.path(), &error))?;
         let pair = &record[HEADER_BYTES..];
         if !pair.starts_with(key) || record[CHECKSUM] != xxh3_128(pair).to_le_bytes() {
             let path = file.path().display();
@@ -48,12 +49,12 @@ impl Blobs {
         Ok(value)
     }
 
-    fn open(&self, file: &BlobFile) -> Result<Arc<File>, EngineError> {
+    fn open(&self, file: &BlobFile) -> std::io::Result<Arc<File>> {
         let id = (self.tree, file.id()).into();
         if let Some(open) = self.descriptors.access_for_blob_file(&id) {
             return Ok(open);
         }
-        let open = Arc::new(DescriptorWait::retry(|| File::open(file.path())).map_err(from_io)?);
+        let open = Arc::new(DescriptorWait::retry(|| File::open(file.path()))?);
         self.descriptors.insert_for_blob_file(id, open.clone());
         Ok(open)
     }

@@ -132,7 +132,7 @@ impl Tree {
             let lock = self.lsm.get_flush_lock();
             match is_worth_a_blob_file(&sealed.entries) {
                 true => with_writeback(&self.path.join("blobs"), || {
-                    self.lsm.flush(&lock, NO_SNAPSHOTS).map(drop)
+                    self.flush_with_blobs(&sealed.entries)
                 }),
                 false => self.lsm.index.flush(&lock, NO_SNAPSHOTS).map(drop),
             }

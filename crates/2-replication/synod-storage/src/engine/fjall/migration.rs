@@ -29,6 +29,7 @@ pub(super) fn run(path: &Path, options: FjallOptions) -> Result<(), EngineError>
         replace_marker(&marker).map_err(from_io)?;
     }
     sync_directory(path)?;
+    super::file_list::check(path)?;
     let journals = journal::list(path).map_err(from_io)?;
     journals.into_iter().try_for_each(|(_, file)| fs::remove_file(file)).map_err(from_io)?;
     remove_directory(&old_trees).map_err(from_io)

@@ -5,6 +5,7 @@
 //! prefix of whole batches.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -21,14 +22,15 @@ use lsm_tree::{
 };
 use synod_base::lock;
 
-use super::FjallOptions;
+use super::blob_directory::SyncOnFinish;
 use super::compaction::{Compactions, StopOnClose};
-use super::error::{from_io, from_job, from_tree};
+use super::error::{from_io, from_job};
 use super::flush::Flushes;
 use super::keys::stored_key;
 use super::memtable::FilteredMemtable;
 use super::version::Version;
 use super::view::View;
+use super::{FjallOptions, sync_directory, verify};
 use crate::engine::{EngineError, EngineStatus, WriteOp};
 
 /// Owns the threads.
@@ -81,11 +83,18 @@ impl OpenTree {
         descriptors: Arc<DescriptorTable>,
     ) -> Result<Self, EngineError> {
         let is_closing = Arc::new(AtomicBool::new(false));
+        let blobs = path.join("blobs");
+        let directory = std::fs::create_dir_all(&blobs).and_then(|()| File::open(&blobs));
+        let directory = Arc::new(directory.map_err(from_io)?);
+        let filter = SyncOnFinish { filter: StopOnClose(is_closing.clone()), directory };
+        // A killed process may have left `current` unsynced, and opening deletes what the previous one lists.
+        sync_directory(path)?;
         let config = config(path)
             .use_cache(cache)
             .use_descriptor_table(Some(descriptors.clone()))
-            .with_compaction_filter_factory(Some(Arc::new(StopOnClose(is_closing.clone()))));
-        let AnyTree::Blob(lsm) = config.open().map_err(from_tree)? else {
+            .with_compaction_filter_factory(Some(Arc::new(filter)));
+        let AnyTree::Blob(lsm) = config.open().map_err(|error| verify::explain(path, error))?
+        else {
             unreachable!("key-value separation is configured")
         };
         let seqno = lsm.get_highest_seqno().unwrap_or(0) + 1;
@@ -219,7 +228,12 @@ impl Tree {
     pub fn run_job(&self, job: impl FnOnce() -> lsm_tree::Result<()>) -> Result<(), EngineError> {
         self.clean_up()?;
         let running = self.jobs.read().unwrap_or_else(PoisonError::into_inner);
-        let result = job();
+        let result = catch_unwind(AssertUnwindSafe(job)).map_err(|panic| {
+            let why = panic.downcast_ref::<String>().map_or("a job has panicked", String::as_str);
+            let error = EngineError::Io(format!("{}: {why}", self.path.display()));
+            self.fail(error.clone());
+            error
+        })?;
         self.publish(|old| old.sealed.clone().filter(|_| self.lsm.sealed_memtable_count() > 0));
         self.needs_cleanup.fetch_or(result.is_err(), Relaxed);
         drop(running);

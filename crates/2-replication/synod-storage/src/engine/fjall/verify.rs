@@ -4,26 +4,40 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::error::from_io;
+use super::error::{from_file, from_job};
+use super::file_list::listed_files;
 use crate::engine::EngineError;
 
+/// Finds the file because of which a tree did not open. The tree's own error names none.
+pub(super) fn explain(tree: &Path, error: lsm_tree::Error) -> EngineError {
+    let error = from_job(error);
+    // A new tree has no list yet.
+    let files = listed_files(tree).unwrap_or_default();
+    match verify(&|| files.clone(), &mut |_| ControlFlow::Continue(())) {
+        Err(damage @ EngineError::Damaged(_)) => damage,
+        _ => error,
+    }
+}
+
+/// `files` returns those that are in use at the time of the call.
 pub(super) fn verify(
-    files: &[(PathBuf, u128)],
+    files: &dyn Fn() -> Vec<(PathBuf, u128)>,
     pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
 ) -> Result<(), EngineError> {
     let mut buffer = vec![0; READ_BYTES];
-    for (path, expected) in files {
+    for (path, expected) in &files() {
+        let failed = |error| from_file(path, &error);
+        let is_replaced = || files().iter().all(|(used, _)| used != path);
         let mut file = match File::open(path) {
-            // A compaction has replaced it.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            file => file.map_err(from_io)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound && is_replaced() => continue,
+            file => file.map_err(failed)?,
         };
         let mut checksum = Xxh3Default::new();
-        while let count @ 1.. = file.read(&mut buffer).map_err(from_io)? {
+        while let count @ 1.. = file.read(&mut buffer).map_err(failed)? {
             checksum.update(&buffer[..count]);
             if pace(count).is_break() {
                 return Ok(());
@@ -47,7 +61,7 @@ mod tests {
     use crate::engine::{Engine, FjallEngine, FjallOptions, Space, WriteBatch};
 
     #[test]
-    fn a_flipped_bit_anywhere_in_a_table_is_found() {
+    fn a_flipped_bit_anywhere_in_a_table_and_its_removal_are_found() {
         let folder = tempfile::tempdir().unwrap();
         let engine = FjallEngine::open(folder.path(), FjallOptions::default()).unwrap();
         let mut batch = WriteBatch::default();
@@ -64,5 +78,7 @@ mod tests {
             assert!(matches!(verify(), Err(EngineError::Damaged(_))), "byte {at}");
             file.write_at(&[byte], at as u64).unwrap();
         }
+        std::fs::remove_file(&path).unwrap();
+        assert!(matches!(verify(), Err(EngineError::Damaged(why)) if why.ends_with("is missing")));
     }
 }
