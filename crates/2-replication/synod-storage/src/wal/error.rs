@@ -16,8 +16,7 @@ pub enum WalError {
     /// replica must neither vote nor lead until it was repaired from its peers.
     #[error(
         "the write-ahead log is corrupt: {reason}, in segment {segment} at byte {offset}, frame \
-         {frame}; this replica must not vote again: remove the member, empty its data directory, \
-         and add it again"
+         {frame} (wal/{segment:016x}.wal)"
     )]
     Damaged {
         /// Sequence number of the segment file.

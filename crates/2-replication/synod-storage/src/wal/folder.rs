@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `0000000000000001.wal` | segment 1; header and checkpoint were durable before it got this name |
 //! | `spare-0` | a filled file without meaning, ready to become a segment |
+//! | `synced` | see `watermark.rs` |
 //! | `part` | a file on its way to one of these; removed when the log is opened |
 //!
 //! An error `NoSpace` from here left every segment as it was. After any other error the names on disk
@@ -11,15 +12,17 @@
 
 use std::sync::Arc;
 
+use rustix::io::Errno;
 use synod_base::disk::{Disk, DiskFile, OpenMode};
 
 use super::error::{WalError, is_no_space};
 use super::header::SegmentHeader;
+use super::watermark;
 
 /// The directory of one log.
 pub(super) struct Folder {
-    disk: Arc<dyn Disk>,
-    dir: String,
+    pub disk: Arc<dyn Disk>,
+    pub dir: String,
     segment_bytes: u64,
     max_spares: usize,
     /// Numbers of the spare files.
@@ -37,6 +40,7 @@ pub(super) struct Listing {
     pub(super) leftovers: Vec<u64>,
     spares: Vec<u32>,
     part: bool,
+    watermark: bool,
 }
 
 impl Folder {
@@ -67,9 +71,10 @@ impl Folder {
     pub(super) fn clean_up(&mut self, listing: &Listing) -> Result<(), WalError> {
         let leftovers = listing.leftovers.iter().map(|segment| segment_name(*segment));
         let part = listing.part.then(|| PART.to_owned());
-        let mut changed = false;
-        for name in leftovers.chain(part) {
-            changed = true;
+        // It is from an earlier log.
+        let mark =
+            (listing.watermark && listing.segments.is_empty()).then(|| watermark::NAME.into());
+        for name in leftovers.chain(part).chain(mark) {
             let path = self.path(&name);
             self.disk.remove(&path).map_err(|e| WalError::from_io("remove an old file", e))?;
         }
@@ -81,17 +86,32 @@ impl Folder {
             if len == self.segment_bytes && self.spares.len() < self.max_spares {
                 self.spares.push(*spare);
             } else {
-                changed = true;
                 self.disk.remove(&path).map_err(|e| WalError::from_io("remove a spare file", e))?;
             }
         }
-        if changed { self.sync_dir() } else { Ok(()) }
+        // A killed process may also have left the name of the newest segment unsynced.
+        self.sync_dir()
     }
 
-    pub(super) fn open_segment(&self, segment: u64) -> Result<Box<dyn DiskFile>, WalError> {
-        self.disk
-            .open(&self.path(&segment_name(segment)), OpenMode::Existing)
-            .map_err(|error| WalError::Io { action: "open a segment", error })
+    /// Returns the open file and all its bytes.
+    pub(super) fn read_segment(
+        &self,
+        segment: u64,
+    ) -> Result<(Box<dyn DiskFile>, Vec<u8>), WalError> {
+        let read = || -> std::io::Result<_> {
+            let file = self.disk.open(&self.path(&segment_name(segment)), OpenMode::Existing)?;
+            let mut bytes = vec![0; file.len()? as usize];
+            let count = file.read_at(0, &mut bytes)?;
+            bytes.truncate(count);
+            Ok((file, bytes))
+        };
+        read().map_err(|error| match Errno::from_io_error(&error) {
+            Some(Errno::IO) => {
+                let reason = "the disk reports an input/output error";
+                WalError::Damaged { segment, offset: 0, frame: 0, reason }
+            }
+            _ => WalError::Io { action: "read a segment", error },
+        })
     }
 
     /// Makes a durable segment that begins with `header` and `checkpoint`, from a spare file if there is
@@ -239,7 +259,7 @@ impl Folder {
             .map_err(|error| WalError::Io { action: "sync its directory", error })
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         if self.dir.is_empty() { name.to_owned() } else { format!("{}/{name}", self.dir) }
     }
 }
@@ -252,6 +272,8 @@ impl Listing {
             self.spares.extend(number.parse::<u32>().ok());
         } else if name == PART {
             self.part = true;
+        } else if name == watermark::NAME {
+            self.watermark = true;
         }
     }
 

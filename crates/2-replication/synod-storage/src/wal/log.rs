@@ -12,7 +12,7 @@ use super::folder::{Folder, fill};
 use super::frame::{self, FRAME_HEADER_BYTES};
 use super::header::{FIRST_FRAME_AT, SegmentHeader, WalIdentity};
 use super::record::{self, LogRecord};
-use super::recovery::{self, Recovered};
+use super::recovery::{Recovered, VerifiedWal};
 use super::table::{GroupLog, GroupTable};
 
 /// Sizes of a log's files.
@@ -55,6 +55,9 @@ pub struct Wal {
     /// The frame being made; kept for its allocation.
     pub(super) frame: Vec<u8>,
     pub(super) bypass: Bypass,
+    pub(super) keeps_watermark: bool,
+    /// `None` also while the disk has no room for it.
+    pub(super) watermark: Option<Box<dyn DiskFile>>,
 }
 
 /// The segment that is written to.
@@ -80,18 +83,12 @@ impl Wal {
         identity: WalIdentity,
         limits: WalLimits,
     ) -> Result<(Wal, Recovered), WalError> {
-        assert!(limits.segment_bytes.is_multiple_of(MIN_SEGMENT_BYTES), "whole blocks");
-        let (mut folder, listing) =
-            Folder::open(disk, dir, limits.segment_bytes, limits.max_spares)?;
-        if listing.segments.is_empty() {
-            folder.clean_up(&listing)?;
-            return Ok((Wal::begin(folder, identity, limits)?, Recovered::default()));
-        }
-        recovery::recover(folder, &listing, identity, limits)
+        let (verified, recovered) = VerifiedWal::read(disk, dir, identity, limits)?;
+        Ok((verified.open()?, recovered))
     }
 
     /// Begins an empty log.
-    fn begin(
+    pub(super) fn begin(
         mut folder: Folder,
         identity: WalIdentity,
         limits: WalLimits,
@@ -114,6 +111,8 @@ impl Wal {
             poisoned: false,
             frame: Vec::new(),
             bypass: Bypass::default(),
+            keeps_watermark: false,
+            watermark: None,
         })
     }
 
@@ -273,7 +272,7 @@ impl Wal {
         // Never `NoSpace`: a sync that failed, for whatever reason, has lost what it should keep.
         self.current.file.sync_data().map_err(|error| WalError::Io { action: "sync", error })?;
         self.synced_through = self.next_frame - 1;
-        Ok(())
+        self.write_watermark(false)
     }
 
     /// Goes on in a new segment. The old one is durable first, so that a segment's existence proves
@@ -293,7 +292,7 @@ impl Wal {
         self.next_frame += 1;
         self.previous = previous;
         self.look_for_free_segments = true;
-        Ok(())
+        self.write_watermark(true)
     }
 
     fn retire_segments(&mut self) -> Result<(), WalError> {
@@ -396,4 +395,4 @@ fn begin_segment(
 }
 
 /// Segment lengths are multiples of this: a block of most file systems.
-const MIN_SEGMENT_BYTES: u64 = 4096;
+pub(super) const MIN_SEGMENT_BYTES: u64 = 4096;

@@ -18,10 +18,11 @@ mod recovery;
 mod table;
 #[cfg(test)]
 mod tests;
+mod watermark;
 
 pub use error::WalError;
 pub use folder::segment_number;
 pub use header::WalIdentity;
 pub use log::{Wal, WalLimits};
 pub use record::LogRecord;
-pub use recovery::{Recovered, RecoveredGroup, TornTail};
+pub use recovery::{Recovered, RecoveredGroup, TornTail, VerifiedWal};

@@ -3,22 +3,24 @@
 //! The rule (FAST'18, "Protocol-Aware Recovery for Consensus-Based Storage"): a frame that does not
 //! check out is a torn tail only if nothing proves that it had been durable. Proofs are a later
 //! segment, because a segment is made after everything before it was synced, and a later frame of the
-//! same segment whose `synced_through` covers the bad one. With a proof it is damage: an error, and
-//! not a byte is changed.
+//! same segment whose `synced_through` covers the bad one, and the watermark. With a proof it is
+//! damage: an error, and not a byte is changed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::disk::DiskFile;
+use synod_base::disk::{Disk, DiskFile};
 use synod_base::{Entry, GroupId, HardState, LogIndex, LogStart};
 
 use super::error::WalError;
 use super::folder::{Folder, Listing, fill};
 use super::frame::{ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader};
 use super::header::{FIRST_FRAME_AT, SegmentHeader, WalIdentity};
-use super::log::{Segment, Wal, WalLimits};
+use super::log::{MIN_SEGMENT_BYTES, Segment, Wal, WalLimits};
 use super::record::{self, StoredRecord};
 use super::table::{GroupLog, GroupTable};
+use super::watermark::Watermark;
 use crate::files::ExtentTable;
 
 /// What a log held when it was opened.
@@ -57,63 +59,78 @@ pub struct TornTail {
     pub frame: u64,
 }
 
-/// Reads the listed segments and opens the newest for writing.
-pub(super) fn recover(
-    mut folder: Folder,
-    listing: &Listing,
-    identity: WalIdentity,
+/// A log that has been read, and whose files are still unchanged. Its owner may yet refuse to start.
+pub struct VerifiedWal {
+    folder: Folder,
+    listing: Listing,
     limits: WalLimits,
-) -> Result<(Wal, Recovered), WalError> {
-    let (newest, before) = listing.segments.split_last().expect("the caller found a segment");
-    let mut replay = Replay::new(identity);
-    let mut older = VecDeque::new();
-    for segment in before {
-        let bytes = read_all(&*folder.open_segment(*segment)?)?;
-        replay.segment(*segment, &bytes)?;
-        older.push_back((*segment, bytes.len() as u64));
-    }
-    let mut file = folder.open_segment(*newest)?;
-    let bytes = read_all(&*file)?;
-    replay.segment(*newest, &bytes)?;
-    let torn = replay.check_tail(&bytes)?;
-    replay.check_entries()?;
+    replay: Replay,
+    older: VecDeque<(u64, u64)>,
+    /// With its bytes. `None` if there are no segments.
+    newest: Option<(Box<dyn DiskFile>, Vec<u8>)>,
+    is_torn: bool,
+}
 
-    // Nothing is written before verification has passed.
-    repair_tail(&mut *file, &bytes, &replay, torn)?;
-    folder.clean_up(listing)?;
-    let Replay { at, checkpoint_end, table, mut entries, extents, next_frame, previous, .. } =
-        replay;
-    let groups = table.groups().iter().map(|(group, log)| {
-        let entries = entries.remove(group).unwrap_or_default();
-        let GroupLog { hard_state, start, .. } = *log;
-        let committed = log.committed_in_log();
-        (*group, RecoveredGroup { hard_state, start, entries, committed })
-    });
-    let recovered = Recovered {
-        start_number: table.start_number,
-        groups: groups.collect(),
-        extents,
-        torn_tail: torn.then_some(TornTail { segment: *newest, offset: at, frame: next_frame }),
-    };
-    // Of the newest frame's padding a part may be missing: nobody reads it.
-    let filled = at.max(bytes.len() as u64);
-    let wal = Wal {
-        folder,
-        identity,
-        limits,
-        table,
-        older,
-        current: Segment { number: *newest, file, checkpoint_end, tail: at, filled },
-        next_frame,
-        previous,
-        synced_through: next_frame - 1,
-        newest_is_witness: false,
-        look_for_free_segments: true,
-        poisoned: false,
-        frame: Vec::new(),
-        bypass: Default::default(),
-    };
-    Ok((wal, recovered))
+impl VerifiedWal {
+    /// The first half of [`Wal::open`].
+    pub fn read(
+        disk: Arc<dyn Disk>,
+        dir: &str,
+        identity: WalIdentity,
+        limits: WalLimits,
+    ) -> Result<(Self, Recovered), WalError> {
+        assert!(limits.segment_bytes.is_multiple_of(MIN_SEGMENT_BYTES), "whole blocks");
+        let (folder, listing) = Folder::open(disk, dir, limits.segment_bytes, limits.max_spares)?;
+        let (mut replay, mut older) = (Replay::new(identity), VecDeque::new());
+        let (mut newest, mut is_torn) = (None, false);
+        if let Some((&last, before)) = listing.segments.split_last() {
+            for &segment in before {
+                let (_, bytes) = folder.read_segment(segment)?;
+                replay.segment(segment, &bytes)?;
+                older.push_back((segment, bytes.len() as u64));
+            }
+            let (_, bytes) = newest.insert(folder.read_segment(last)?);
+            replay.segment(last, bytes)?;
+            is_torn = replay.check_tail(bytes)?;
+            Watermark::read(&folder, identity).map_or(Ok(()), |mark| replay.check_end(mark))?;
+            replay.check_entries(listing.segments[0])?;
+        }
+        let recovered = replay.take_recovered(is_torn);
+        Ok((VerifiedWal { folder, listing, limits, replay, older, newest, is_torn }, recovered))
+    }
+
+    /// Cuts off a torn tail and makes the rest durable, or begins a log.
+    pub fn open(self) -> Result<Wal, WalError> {
+        let VerifiedWal { mut folder, listing, limits, replay, older, newest, is_torn } = self;
+        let Some((mut file, bytes)) = newest else {
+            folder.clean_up(&listing)?;
+            return Wal::begin(folder, replay.identity, limits);
+        };
+        repair_tail(&mut *file, &bytes, &replay, is_torn)?;
+        folder.clean_up(&listing)?;
+        let Replay { identity, segment, at, checkpoint_end, table, next_frame, previous, .. } =
+            replay;
+        // Of the newest frame's padding a part may be missing: nobody reads it.
+        let filled = at.max(bytes.len() as u64);
+        Ok(Wal {
+            folder,
+            identity,
+            limits,
+            table,
+            older,
+            current: Segment { number: segment, file, checkpoint_end, tail: at, filled },
+            next_frame,
+            previous,
+            synced_through: next_frame - 1,
+            newest_is_witness: false,
+            look_for_free_segments: true,
+            poisoned: false,
+            frame: Vec::new(),
+            bypass: Default::default(),
+            keeps_watermark: false,
+            watermark: None,
+        })
+    }
 }
 
 /// Replays segments, oldest first.
@@ -156,6 +173,22 @@ impl Replay {
             witnessed: 0,
             frames_at: Vec::new(),
             is_first_segment: true,
+        }
+    }
+
+    fn take_recovered(&mut self, is_torn: bool) -> Recovered {
+        let Replay { segment, at: offset, next_frame: frame, .. } = *self;
+        let groups = self.table.groups().iter().map(|(group, log)| {
+            let entries = self.entries.remove(group).unwrap_or_default();
+            let GroupLog { hard_state, start, .. } = *log;
+            let committed = log.committed_in_log();
+            (*group, RecoveredGroup { hard_state, start, entries, committed })
+        });
+        Recovered {
+            start_number: self.table.start_number,
+            groups: groups.collect(),
+            extents: std::mem::take(&mut self.extents),
+            torn_tail: is_torn.then_some(TornTail { segment, offset, frame }),
         }
     }
 
@@ -283,13 +316,23 @@ impl Replay {
         Ok(torn)
     }
 
+    fn check_end(&self, mark: Watermark) -> Result<(), WalError> {
+        if mark.segment > self.segment {
+            Err(missing(mark.segment))
+        } else if mark.frame >= self.next_frame {
+            Err(self.damaged("a frame that was synced to disk is missing or failed verification"))
+        } else {
+            Ok(())
+        }
+    }
+
     /// Every group has all entries from its start to its end.
-    fn check_entries(&self) -> Result<(), WalError> {
+    fn check_entries(&self, oldest_segment: u64) -> Result<(), WalError> {
         for (group, log) in self.table.groups() {
             let entries = self.entries.get(group).map_or(&[][..], Vec::as_slice);
             let first = entries.first().map_or(log.last.next(), |entry| entry.index);
             if first != log.start.index.next() {
-                return Err(self.damaged("a segment with required entries is missing"));
+                return Err(missing(oldest_segment.saturating_sub(1)));
             }
         }
         Ok(())
@@ -321,10 +364,6 @@ fn repair_tail(
     file.sync_data().map_err(io)
 }
 
-fn read_all(file: &dyn DiskFile) -> Result<Vec<u8>, WalError> {
-    let io = |error| WalError::Io { action: "read a segment", error };
-    let mut bytes = vec![0; file.len().map_err(io)? as usize];
-    let read = file.read_at(0, &mut bytes).map_err(io)?;
-    bytes.truncate(read);
-    Ok(bytes)
+fn missing(segment: u64) -> WalError {
+    WalError::Damaged { segment, offset: 0, frame: 0, reason: "a required file is missing" }
 }

@@ -196,3 +196,57 @@ fn lost_and_misdirected_writes_are_never_taken_for_good() {
         }
     }
 }
+
+#[test]
+fn the_watermark_reveals_a_newest_segment_that_is_older_truncated_or_removed() {
+    let disk = VirtualDisk::new(1);
+    let (mut wal, _) = open(&disk, SMALL).unwrap();
+    wal.keep_watermark().unwrap();
+    (1..=9).for_each(|index| append_synced(&mut wal, &[big(G, index, 1000)]));
+    let path = newest_segment(&disk);
+    let older = disk.read(&path).unwrap();
+    append_synced(&mut wal, &[big(G, 10, 1000)]);
+    let good = disk.read(&path).unwrap();
+    let assert_named = || assert!(open(&disk, SMALL).unwrap_err().to_string().contains(&path));
+    for bytes in [&older[..], &good[..good.len() - 100]] {
+        disk.replace_at_rest(&path, bytes).unwrap();
+        assert_named();
+        assert!(disk.read(&path).unwrap() == bytes);
+    }
+    disk.crash(Crash::LoseUnsynced);
+    disk.remove(&path).unwrap();
+    assert_named();
+    disk.flip_bit("wal/synced", 12).unwrap();
+    assert!(open(&disk, SMALL).is_ok(), "a corrupt watermark proves nothing");
+}
+
+#[test]
+fn the_watermark_is_never_ahead_of_the_log() {
+    let disk = VirtualDisk::new(1);
+    for round in 0..60 {
+        let (mut wal, recovered) = open(&disk, SMALL).unwrap();
+        let next = recovered.groups.get(&G).map_or(0, |log| log.entries.len() as u64) + 1;
+        // Earlier releases leave the file as it is.
+        if round % 3 > 0 {
+            wal.keep_watermark().unwrap();
+        }
+        append_synced(&mut wal, &[big(G, next, 1000)]);
+        wal.append(&[big(G, next + 1, 1000)]).unwrap();
+        disk.crash(Crash::KeepRandomSubset);
+        if round % 20 == 10 {
+            segments(&disk).iter().for_each(|path| disk.remove(path).unwrap());
+        }
+    }
+}
+
+#[test]
+fn a_start_syncs_the_name_that_a_killed_process_gave_its_newest_segment() {
+    let disk = VirtualDisk::new(1);
+    drop(open(&disk, ROOMY).unwrap());
+    let path = newest_segment(&disk);
+    disk.rename(&path, "wal/part").and_then(|()| disk.sync_dir("wal")).unwrap();
+    disk.rename("wal/part", &path).unwrap();
+    drop(ten_frames(&disk));
+    disk.crash(Crash::LoseUnsynced);
+    assert_eq!(indexes(&open(&disk, ROOMY).unwrap().1, G).len(), 10);
+}
