@@ -23,7 +23,7 @@ pub enum RepairCall {
     Salvage(SalvageCursor),
     /// Returns the replica's [`LogBounds`].
     Inspect,
-    /// Applies the whole log. Only for a group that can never have a majority again.
+    /// Applies the log up to its first lost entry. Only for a group that can never have a majority again.
     CommitLog,
     /// Restarts such a group with this node as its only voter.
     Reset(Reset),
@@ -56,11 +56,20 @@ pub struct Quarantine {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogBounds {
     pub term: Term,
-    /// The largest index if the replica was removed.
+    /// It has all entries after this one. The largest index if the replica was removed.
     pub start: LogIndex,
     pub last: LogStart,
-    /// The last entry in its stored state. `None` if that is unreadable or removed.
+    /// The last entry in its stored state. `None` if that is unreadable or removed. If its log has lost
+    /// entries, this is the entry before the first of them, and so is less than `start`.
     pub stored: Option<LogIndex>,
+}
+
+impl LogBounds {
+    /// Whether the replica takes part in its group.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.stored >= Some(self.start)
+    }
 }
 
 /// The progress of replacing a damaged segment file with its intact parts. It starts with only `file` set.
@@ -92,7 +101,7 @@ pub enum Loss {
     Records { first: i64, last: i64 },
     /// A block of the file with this content ID.
     File(u64),
-    /// Any writes that did not reach the remaining replica.
+    /// Any writes that did not reach the remaining replica, or that follow the damage in its log.
     RecentWrites,
     /// All data of the partition.
     Everything,

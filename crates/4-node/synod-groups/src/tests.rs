@@ -1,5 +1,6 @@
 //! One host without a node: a new kind of partition, and the groups and peers of format version 2.
 
+mod damage;
 mod file_space;
 mod transfers;
 

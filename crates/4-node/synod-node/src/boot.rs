@@ -24,7 +24,7 @@ use synod_state::kv::{Kv, OpenError, PieceSize};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use synod_storage::files::FileStore;
 use synod_storage::wal::{
-    LogRecord, Recovered, RecoveredGroup, Wal, WalError, WalIdentity, WalLimits,
+    LogRecord, Recovered, RecoveredGroup, VerifiedWal, Wal, WalError, WalIdentity, WalLimits,
 };
 use thiserror::Error;
 
@@ -114,16 +114,10 @@ pub enum BootError {
     #[error(transparent)]
     State(#[from] OpenError),
     /// The log and the engine are inconsistent.
-    #[error(
-        "{0}. This replica must not vote again: remove the member, empty its data directory, and \
-         add it again"
-    )]
+    #[error("engine/coordination does not match wal/: {0}")]
     Consensus(#[from] CoreStartError),
     /// A restart without a log: it was there when the first start ended.
-    #[error(
-        "the write-ahead log is missing (entries up to {applied} were applied). This replica must \
-         not vote again: remove the member, empty its data directory, and add it again"
-    )]
+    #[error("the write-ahead log is missing from wal/ (entries up to {applied} were applied)")]
     LogGone {
         /// Engine's applied index.
         applied: LogIndex,
@@ -133,6 +127,27 @@ pub enum BootError {
     NotEmpty,
     #[error("this node is not among the initial members")]
     NotAMember,
+}
+
+impl BootError {
+    /// Whether files are corrupt, missing or outdated. The member must not vote again with them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            BootError::Log(error) => matches!(error, WalError::Damaged { .. }),
+            BootError::Consensus(error) => {
+                !matches!(error, CoreStartError::Settings(_) | CoreStartError::Membership(_))
+            }
+            BootError::LogGone { .. } => true,
+            BootError::Engine(error)
+            | BootError::Meta(MetaError::Engine(error))
+            | BootError::State(OpenError::Engine(error)) => {
+                matches!(error, EngineError::Damaged(_))
+            }
+            _ => false,
+        }
+    }
 }
 
 impl From<synod_groups::OpenError> for BootError {
@@ -153,7 +168,7 @@ pub fn boot(
     now: Instant,
 ) -> Result<(Node, Wal), BootError> {
     let identity = WalIdentity { cluster: config.cluster, node: config.node };
-    let (mut wal, recovered) = Wal::open(disk.clone(), WAL_DIR, identity, config.wal_limits)?;
+    let (wal, recovered) = VerifiedWal::read(disk.clone(), WAL_DIR, identity, config.wal_limits)?;
     let markers = RecoveryMarkers::load(&*engine)?;
     match markers.installing {
         Some(position) => snapshot::install(&*engine, position)?,
@@ -176,20 +191,13 @@ pub fn boot(
         }
         Start::Restart => {}
     }
+    PartitionHost::check_logs(&*engine, &recovered)?;
     // Read again: a bootstrap has just written them.
     let markers = RecoveryMarkers::load(&*engine)?;
     let applied = Applied::load(&*engine)?;
     let group = reconcile(&applied, &markers, recovered.groups.get(&COORDINATION), &mut records);
     let start_number = recovered.start_number + 1;
     records.push(LogRecord::NodeStart { start_number });
-    let storage = Storage { engine: engine.clone(), files: FileStore::open(disk)? };
-    wal.set_files(storage.files.clone());
-    let mut groups = PartitionHost::new(config.for_host(start_number), storage);
-    records.extend(groups.recover(recovered)?);
-    groups.logged.on_write(&mut records);
-    wal.append(&records)?;
-    wal.sync()?;
-
     let log_start = group.start.index;
     let core = new_core(CoreStart {
         node: config.node,
@@ -208,6 +216,17 @@ pub fn boot(
     let kv = Kv::open(Arc::clone(&engine))?;
     let auth = Auth::open(&*engine)?;
     let versions = Versions::load(&*engine, &kv, now)?;
+
+    // Files are changed and deleted only after all checks.
+    let mut wal = wal.open()?;
+    let storage = Storage { engine: engine.clone(), files: FileStore::open(disk)? };
+    let mut groups = PartitionHost::new(config.for_host(start_number), storage.clone());
+    records.extend(groups.recover(recovered)?);
+    wal.set_files(storage.files);
+    groups.logged.on_write(&mut records);
+    wal.append(&records)?;
+    wal.sync()?;
+
     let parts = NodeParts { config, start_number, core, engine, kv, auth, applied, log_start };
     let mut node = Node::new(parts, groups, versions, now);
     node.on_log_bytes(wal.disk_bytes());

@@ -213,16 +213,16 @@ pub enum ServerError {
     #[error(transparent)]
     Join(#[from] JoinError),
     /// The store cannot be opened.
-    #[error("cannot open the key-value store: {0}")]
+    #[error("cannot open the key-value store: {0}{advice}", advice = self.advice_on_damage())]
     Engine(#[from] synod_storage::engine::EngineError),
     /// What the folder holds does not fit together.
-    #[error("cannot start from the contents of the data directory: {0}")]
+    #[error("cannot start from the contents of the data directory: {0}{advice}", advice = self.advice_on_damage())]
     Boot(#[from] synod_node::BootError),
     /// The log failed while it ran. What was not synced was not acknowledged.
     #[error("the write-ahead log failed, stopping: {0}")]
     Log(#[from] synod_storage::wal::WalError),
     /// The node stopped itself.
-    #[error("the node stopped: {0}")]
+    #[error("the node stopped: {0}{advice}", advice = self.advice_on_damage())]
     Stopped(#[from] StopReason),
     /// A thread, timer or signal is unavailable, or a protocol did not start.
     #[error("{}{}", .0.raw_os_error().map_or("", |_| "operating system error: "), .0)]
@@ -231,6 +231,26 @@ pub enum ServerError {
     #[error("a task or thread of the server panicked; see the log for details")]
     Panicked,
 }
+
+impl ServerError {
+    /// Whether the engine or the WAL is corrupt, missing or outdated.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            ServerError::Engine(synod_storage::engine::EngineError::Damaged(_))
+            | ServerError::Stopped(StopReason::LogLost(_)) => true,
+            ServerError::Boot(error) => error.is_damage(),
+            _ => false,
+        }
+    }
+
+    fn advice_on_damage(&self) -> &'static str {
+        if self.is_damage() { DAMAGE_ADVICE } else { "" }
+    }
+}
+
+pub(crate) const DAMAGE_ADVICE: &str = "; put back an exact copy of what is damaged, or restore a backup into a new \
+    directory with `synod backups restore`. If other members have the data, remove the member and add it \
+    again instead. See docs/operations/self-healing.md";
 
 impl From<BindError> for ServerError {
     fn from(error: BindError) -> Self {

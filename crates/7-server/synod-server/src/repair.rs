@@ -8,14 +8,11 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use synod_node::meta::MetaError;
-use synod_node::{BootError, StopReason, Storage};
-use synod_state::kv::OpenError;
-use synod_storage::engine::EngineError;
-use synod_storage::wal::WalError;
+use synod_node::{BootError, StopReason};
+use synod_storage::engine::{Engine, EngineError};
 
 use crate::data_folder::{DataFolder, FormerMember, Rebuild, Stage, load_peer_urls};
-use crate::error::{FolderError, ServerError};
+use crate::error::{DAMAGE_ADVICE, FolderError, ServerError};
 use crate::options::{InitialState, ServerOptions};
 use crate::peer::{Dialer, request_replacement};
 
@@ -28,27 +25,47 @@ pub fn is_repair_pending(data: &Path) -> bool {
 
 /// Schedules a repair if a start has failed because of corrupt files.
 pub(crate) fn on_boot_error(options: &ServerOptions, error: &ServerError) {
-    if let ServerError::Engine(EngineError::Damaged(_))
-    | ServerError::Boot(
-        BootError::Log(WalError::Damaged { .. })
-        | BootError::Engine(EngineError::Damaged(_))
-        | BootError::Meta(MetaError::Engine(EngineError::Damaged(_)))
-        | BootError::State(OpenError::Engine(EngineError::Damaged(_))),
-    ) = error
-    {
+    if error.is_damage() {
         schedule(&options.data, error);
     }
 }
 
-/// Schedules a repair if a running node has stopped because of corrupt files. The checksums decide that, not
-/// the error: a compaction reports nothing but its failure, and a bug must not cost a replica.
-pub(crate) fn on_stop(data: &Path, storage: &Storage, error: &ServerError) {
-    let verify = || storage.engine.verify(&mut |_| ControlFlow::Continue(())).err();
-    if matches!(error, ServerError::Engine(_) | ServerError::Stopped(StopReason::Storage(_)))
-        && let Some(EngineError::Damaged(_)) = verify()
-    {
-        schedule(data, error);
+/// Keeps a restart from creating an empty engine.
+pub(crate) fn check_engine_exists(folder: &DataFolder) -> Result<(), EngineError> {
+    let path = folder.engine_path();
+    match path.try_exists() {
+        Ok(false) => Err(EngineError::Damaged(format!("{} is missing", path.display()))),
+        // Opening it reports any other error.
+        _ => Ok(()),
     }
+}
+
+/// A failed read of the engine does not say which file is corrupt.
+pub(crate) fn name_corrupt_file(engine: &dyn Engine, error: BootError) -> BootError {
+    let is_read = matches!(error, BootError::Engine(_) | BootError::Meta(_) | BootError::State(_));
+    let damage = if is_read && error.is_damage() { find_damage(engine) } else { None };
+    damage.map_or(error, BootError::Engine)
+}
+
+/// Schedules a repair if a running node has stopped because of corrupt files, and returns an error that names
+/// them. For the engine the checksums decide: a compaction reports nothing but its failure, and a bug must not
+/// cost a replica.
+pub(crate) fn on_stop(data: &Path, engine: &dyn Engine, error: ServerError) -> ServerError {
+    let error = match error {
+        ServerError::Stopped(StopReason::LogLost(_)) => error,
+        ServerError::Engine(_) | ServerError::Stopped(StopReason::Storage(_)) => {
+            let Some(damage) = find_damage(engine) else { return error };
+            damage.into()
+        }
+        _ => return error,
+    };
+    schedule(data, &error);
+    error
+}
+
+fn find_damage(engine: &dyn Engine) -> Option<EngineError> {
+    let error = engine.verify(&mut |_| ControlFlow::Continue(())).err();
+    error.filter(|error| matches!(error, EngineError::Damaged(_)))
 }
 
 /// A member without peers has nobody to be rebuilt from.
@@ -59,6 +76,8 @@ fn schedule(data: &Path, cause: &ServerError) {
             && !load_peer_urls(data)?.is_empty()
         {
             Rebuild::Repair.begin(data, &FormerMember::from(&identity))?;
+            let cause = cause.to_string();
+            let cause = cause.trim_end_matches(DAMAGE_ADVICE);
             tracing::error!("this member will be rebuilt from the others: {cause}");
         }
         Ok::<(), FolderError>(())

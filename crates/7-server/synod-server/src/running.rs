@@ -194,7 +194,7 @@ impl Running {
         // Requests under way have been answered, by an error at worst, and these answers leave. All waits for
         // others have limits.
         runtime.block_on(async { while self.protocol_tasks.join_next().await.is_some() {} });
-        ended.inspect_err(|error| repair::on_stop(self.folder.path(), &self.storage, error))
+        ended.map_err(|error| repair::on_stop(self.folder.path(), &*self.storage.engine, error))
     }
 }
 
@@ -240,6 +240,9 @@ impl Startup<'_> {
         let directories = Arc::new(directories);
         let clock = Clock::start();
         let metrics = Arc::new(Metrics::new());
+        if origin.start == Start::Restart {
+            repair::check_engine_exists(folder)?;
+        }
         let engine = open_engine(folder, options, &self.memory, &metrics)?;
         folder.upgrade_format()?;
         let config = NodeConfig {
@@ -256,7 +259,9 @@ impl Startup<'_> {
         };
         let disk = Arc::new(RealDisk::new(folder.path()));
         let is_restart = origin.start == Start::Restart;
-        let (mut node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
+        let (mut node, mut wal) = boot(disk, engine.clone(), config, origin.start, clock.now())
+            .map_err(|error| repair::name_corrupt_file(&*engine, error))?;
+        wal.keep_watermark()?;
         node.set_memory(self.memory.clone());
         node.set_transfer_rate(extra.transfer_bytes_per_second);
         node.set_tuning(protocols::tuning::rules(&extra.settings));

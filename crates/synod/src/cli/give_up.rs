@@ -103,7 +103,10 @@ fn describe(loss: Loss, table: &Table, index: usize) -> String {
     match loss {
         Loss::Records { first, last } => format!("the records at offsets {first} to {last}"),
         Loss::File(id) => format!("a block of the file with content ID {id}"),
-        Loss::RecentWrites => "any writes that did not reach the remaining replica".into(),
+        Loss::RecentWrites => {
+            "any writes that did not reach the remaining replica, or follow damage in its log"
+                .into()
+        }
         _ if table.topic_name().is_some() => "all records; offsets start again at 0".into(),
         _ => match table.name.as_str() {
             COORDINATOR_TABLE => "all consumer groups, their offsets, and open transactions".into(),

@@ -20,7 +20,8 @@ mod tests;
 mod view;
 mod written;
 
-pub use bypass::{BypassLimits, Extent, ExtentTable, Placement, Predictor};
+pub(crate) use bypass::LostExtents;
+pub use bypass::{BypassLimits, Extent, ExtentTable, LostEntries, Placement, Predictor};
 pub use restore::{file_count, file_table_entry};
 pub use set::FileSet;
 pub use store::{DIRECTORY, FileId, FileStore};

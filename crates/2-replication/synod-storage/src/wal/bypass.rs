@@ -6,20 +6,23 @@ use std::sync::Arc;
 use synod_base::{Encoder, Entry, GroupId, LogIndex};
 
 use super::{LogRecord, Wal, WalError, record};
-use crate::files::{BypassLimits, Extent, ExtentTable, FileStore};
+use crate::files::{BypassLimits, Extent, ExtentTable, FileStore, LostExtents};
 
 #[derive(Default)]
 pub(super) struct Bypass {
     files: Option<Arc<FileStore>>,
     /// Of the entries that are appended next.
     extents: ExtentTable,
+    /// If such an entry is logged again, it keeps its extents, so that the next start finds the damage too.
+    lost: LostExtents,
     /// Up to where the logs were dropped since the last sync.
     truncated: Vec<(GroupId, LogIndex)>,
 }
 
 impl Wal {
-    /// Sets the store that holds the extents of this log.
+    /// Sets the store that holds the extents of this log, after they were read.
     pub fn set_files(&mut self, files: Arc<FileStore>) {
+        self.bypass.lost = files.take_lost_extents();
         self.bypass.files = Some(files);
     }
 
@@ -31,7 +34,7 @@ impl Wal {
         limits: BypassLimits,
     ) -> Result<(), WalError> {
         self.check_usable()?;
-        let Bypass { files: Some(files), extents, truncated } = &mut self.bypass else {
+        let Bypass { files: Some(files), extents, truncated, .. } = &mut self.bypass else {
             return Ok(());
         };
         // An index must stand for one entry until the next sync.
@@ -61,13 +64,15 @@ impl Wal {
 impl Bypass {
     /// Like `record::encode`.
     pub fn encode(&self, record: &LogRecord, keeps_entries: bool, out: &mut Encoder) {
-        let (&LogRecord::Entries { group, ref entries }, false) = (record, self.extents.is_empty())
-        else {
+        let has_none = self.extents.is_empty() && self.lost.is_empty();
+        let (&LogRecord::Entries { group, ref entries }, false) = (record, has_none) else {
             return record::encode(record, keeps_entries, out);
         };
         let (mut entries, mut removed) = (entries.clone(), Vec::new());
         for entry in &mut entries {
-            if let Some(extents) = self.extents.get(&(group, entry.index)) {
+            let key = (group, entry.index);
+            let lost = self.lost.get(&key).filter(|own| own.0 == *entry).map(|own| &own.1);
+            if let Some(extents) = self.extents.get(&key).or(lost) {
                 entry.payload = Extent::remove_all(extents, &entry.payload);
                 removed.push((entry.index, extents));
             }
@@ -91,6 +96,7 @@ impl Bypass {
 
     pub fn on_synced(&mut self) {
         for (group, through) in self.truncated.drain(..) {
+            self.lost.retain(|&(own, index), _| own != group || index > through);
             self.files.iter().for_each(|files| files.on_log_truncated(group, through));
         }
     }

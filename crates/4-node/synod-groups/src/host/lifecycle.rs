@@ -7,12 +7,13 @@
 //! A node without a replica neither votes nor acknowledges. After a removal it keeps its vote, and accepts
 //! only a snapshot in which it is a member again, since that contains all it ever helped to commit.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synod_base::{GroupId, HardState, LogIndex, LogStart, NodeId, ProposalId, Term};
 use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, new_core};
 use synod_request::groups::{CallError, CallResult, ConsensusProtocol, Outcome, PartitionKind};
-use synod_storage::engine::{EngineError, WriteBatch};
+use synod_storage::engine::{Engine, EngineError, WriteBatch};
+use synod_storage::files::LostEntries;
 use synod_storage::wal::{LogRecord, Recovered, RecoveredGroup};
 use thiserror::Error;
 
@@ -44,7 +45,33 @@ pub enum OpenError {
 pub(super) type Removal = (ProposalId, Vec<(GroupId, Option<LogStart>)>);
 
 impl PartitionHost {
-    /// Opens the stored replicas. The returned records must be durable before the first turn.
+    /// Fails unless each group's log continues its stored state. It changes nothing, whereas opening a replica
+    /// deletes the files that its state does not list.
+    pub fn check_logs(engine: &dyn Engine, recovered: &Recovered) -> Result<(), EngineError> {
+        let records = BTreeMap::from_iter(Record::load_all(engine)?);
+        for group in records.keys().chain(recovered.groups.keys()) {
+            let is_state_older = match records.get(group) {
+                Some(Record::Replica(ReplicaRecord { installed, applied, .. })) => {
+                    let log = recovered.groups.get(group);
+                    match log.filter(|log| continues_from(log, *installed)) {
+                        Some(log) if term_at(log, applied.index).is_some() => continue,
+                        Some(log) => applied.index < log.start.index,
+                        None if applied.index == installed.index => continue,
+                        None => false,
+                    }
+                }
+                None if *group != COORDINATION => true,
+                _ => continue,
+            };
+            let age = if is_state_older { "older" } else { "newer" };
+            return Err(EngineError::Damaged(format!(
+                "engine/partitions is {age} than the log of group {group} in wal/"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Opens the stored replicas, after `check_logs`. The returned records must be durable before the first turn.
     pub fn recover(&mut self, recovered: Recovered) -> Result<Vec<LogRecord>, OpenError> {
         let Recovered { groups: mut logs, extents, .. } = recovered;
         let records = Record::load_all(&*self.storage.engine)?;
@@ -52,13 +79,17 @@ impl PartitionHost {
             // A killed process leaves records that a power failure could still lose.
             self.storage.engine.persist()?;
         }
+        let mut lost = BTreeMap::new();
         for &(group, ref record) in &records {
             if let (Record::Replica(record), Some(log)) = (record, logs.get_mut(&group))
                 && continues_from(log, record.installed)
             {
-                let start =
-                    self.storage.files.read_extents(group, log, &extents, record.applied.index)?;
-                self.out.records.extend(start.map(|start| LogRecord::Start { group, start }));
+                let (start, stored) = (log.start, record.applied.index);
+                let found = self.storage.files.read_extents(group, log, &extents, stored)?;
+                lost.extend(found.map(|entries| (group, entries)));
+                if log.start != start {
+                    self.out.records.push(LogRecord::Start { group, start: log.start });
+                }
             }
         }
         self.storage.files.delete_unused_extents();
@@ -66,18 +97,14 @@ impl PartitionHost {
         logs.remove(&COORDINATION);
         for (group, record) in records {
             match (record, logs.remove(&group)) {
-                (Record::Replica(record), log) => self.open(group, record, log)?,
+                (Record::Replica(record), log) => {
+                    self.open(group, record, log, lost.remove(&group))?
+                }
                 (Record::Tombstone(tombstone), log) => {
                     self.out.records.extend(log.map(|_| LogRecord::Forget { group }));
                     self.tombstones.insert(group, tombstone);
                 }
             }
-        }
-        if let Some(group) = logs.keys().next() {
-            let what = format!(
-                "the write-ahead log contains group {group}, which is missing from the stored state"
-            );
-            return Err(EngineError::Damaged(what).into());
         }
         for prefix in StatePrefix::load_garbage(&*self.storage.engine)? {
             self.discard(prefix);
@@ -139,10 +166,7 @@ impl PartitionHost {
             Some(core) => {
                 at.index > core.status().commit_index && core.term_at(at.index) != Some(at.term)
             }
-            // It keeps its log, so any state will do from which that log continues.
-            None if self.unreadable.contains_key(&group) => {
-                at.index >= self.log_of(group).start.index && self.is_log_durable(group)
-            }
+            None if self.unreadable.contains_key(&group) => self.can_continue_from(group, at),
             None => self.tombstones.get(&group).is_none_or(|gone| at.index > gone.index),
         }
     }
@@ -159,7 +183,9 @@ impl PartitionHost {
     ) -> Result<bool, StopReason> {
         assert!(self.needs_snapshot(group, record.applied), "acknowledged entries would be lost");
         record.vote = later(self.vote_in(group), record.vote);
-        let log = self.unreadable.contains_key(&group).then(|| self.log_of(group));
+        let mut log = self.unreadable.contains_key(&group).then(|| self.log_of(group));
+        let drops_lost_entries = self.lost_entries(group).is_some()
+            && log.as_ref().is_some_and(|log| continues_from(log, record.installed));
         let mut batch = WriteBatch::default();
         record.prefix.unmark_garbage(&mut batch);
         record.save(group, &mut batch);
@@ -167,7 +193,12 @@ impl PartitionHost {
             return Ok(false);
         }
         self.tombstones.remove(&group);
-        self.open(group, record, log).map_err(|error| StopReason::Storage(error.to_string()))?;
+        if drops_lost_entries {
+            self.out.records.push(LogRecord::Start { group, start: record.installed });
+            log = Some(self.log_of(group));
+        }
+        self.open(group, record, log, None)
+            .map_err(|error| StopReason::Storage(error.to_string()))?;
         Ok(true)
     }
 
@@ -265,6 +296,7 @@ impl PartitionHost {
         group: GroupId,
         mut record: ReplicaRecord,
         log: Option<RecoveredGroup>,
+        lost: Option<LostEntries>,
     ) -> Result<(), OpenError> {
         let (mut log, start) = (log.unwrap_or_default(), record.installed);
         record.vote = later(record.vote, log.hard_state);
@@ -278,10 +310,22 @@ impl PartitionHost {
         }
         log.hard_state = record.vote;
         let (prefix, stored) = (record.prefix, record.applied.index);
+        let has_peers = record.membership.voters != [self.config.node];
+        let unreadable = |reason, lost| Unreadable {
+            prefix,
+            stored,
+            marks: Marks::default(),
+            has_peers,
+            reason,
+            lost,
+        };
+        if let Some(lost) = lost {
+            self.unreadable.insert(group, unreadable(lost.reason.clone(), Some((lost, record))));
+            return Ok(());
+        }
         let (kind, machine) = match self.open_state(group, record) {
             Err(EngineError::Damaged(reason)) => {
-                let marks = Marks::default();
-                self.keep_unreadable(group, Unreadable { prefix, stored, marks, reason });
+                self.keep_unreadable(group, unreadable(reason, None));
                 return Ok(());
             }
             opened => opened?,
@@ -358,7 +402,7 @@ pub fn term_at(log: &RecoveredGroup, index: LogIndex) -> Option<Term> {
 }
 
 /// Otherwise the log is from before the state that was installed at this position.
-fn continues_from(log: &RecoveredGroup, installed: LogStart) -> bool {
+pub(super) fn continues_from(log: &RecoveredGroup, installed: LogStart) -> bool {
     log.start.index >= installed.index || term_at(log, installed.index) == Some(installed.term)
 }
 

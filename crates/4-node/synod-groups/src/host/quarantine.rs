@@ -3,25 +3,33 @@
 //! A replica with a damaged segment file still votes and applies entries, because its log and state are
 //! intact. `repairs.rs` rewrites the file. A replica whose state is unreadable is closed. It keeps its vote,
 //! its log and its files, and asks the other members for a snapshot from which that log continues.
+//!
+//! So does a replica whose log has *lost entries*, of which a part was only in a damaged segment file. It may
+//! have acknowledged them, so the snapshot must contain or replace them.
 
 use synod_base::{GroupId, LogIndex, LogStart, NodeId};
 use synod_request::repair::Quarantine;
 use synod_storage::engine::EngineError;
-use synod_storage::files::FileId;
+use synod_storage::files::{FileId, LostEntries};
 use synod_storage::wal::{LogRecord, RecoveredGroup};
 
+use super::lifecycle::{OpenError, continues_from};
 use super::{PartitionHost, term_at};
 use crate::marks::Marks;
 use crate::message::Message;
-use crate::record::StatePrefix;
+use crate::record::{ReplicaRecord, StatePrefix};
 
-/// A replica whose state cannot be read.
+/// A replica whose state or log cannot be read.
 pub(super) struct Unreadable {
     pub prefix: StatePrefix,
     /// The engine had the entries up to here.
     pub stored: LogIndex,
     pub marks: Marks,
+    /// Whether the group has other voters.
+    pub has_peers: bool,
     pub reason: String,
+    /// With the record of its state, which is intact then.
+    pub lost: Option<(LostEntries, ReplicaRecord)>,
 }
 
 impl PartitionHost {
@@ -30,8 +38,12 @@ impl PartitionHost {
         let Some(replica) = self.replicas.remove(&group) else { return };
         self.readers.set(group, None);
         let (prefix, stored, marks) = (replica.prefix, replica.stored, replica.marks);
+        let has_peers = replica.membership.voters != [self.config.node];
         replica.abandon(&mut self.out);
-        self.keep_unreadable(group, Unreadable { prefix, stored, marks, reason });
+        self.keep_unreadable(
+            group,
+            Unreadable { prefix, stored, marks, has_peers, reason, lost: None },
+        );
     }
 
     pub(super) fn keep_unreadable(&mut self, group: GroupId, replica: Unreadable) {
@@ -45,6 +57,39 @@ impl PartitionHost {
             self.out.records.extend(committed.map(|index| LogRecord::Committed { group, index }));
         }
         self.unreadable.insert(group, replica);
+    }
+
+    pub(super) fn lost_entries(&self, group: GroupId) -> Option<&LostEntries> {
+        self.unreadable.get(&group)?.lost.as_ref().map(|(entries, _)| entries)
+    }
+
+    /// Whether an unreadable replica keeps all that it has acknowledged if it gets the state at this position.
+    pub(super) fn can_continue_from(&self, group: GroupId, at: LogStart) -> bool {
+        let log = self.log_of(group);
+        let needs_lost_entries = self.lost_entries(group).is_some_and(|lost| at.index < lost.last)
+            && continues_from(&log, at);
+        at.index >= log.start.index && !needs_lost_entries && self.is_log_durable(group)
+    }
+
+    /// Opens a replica with the entries before its first lost one, all as committed. Only an operator may decide
+    /// this. Returns whether it had lost entries.
+    pub(super) fn give_up_lost_entries(&mut self, group: GroupId) -> Result<bool, OpenError> {
+        let lost = self.unreadable.get_mut(&group).and_then(|replica| replica.lost.take());
+        let Some((lost, record)) = lost else { return Ok(false) };
+        self.unreadable.remove(&group);
+        let (RecoveredGroup { hard_state, mut entries, .. }, start) =
+            (self.log_of(group), record.applied);
+        entries.retain(|entry| start.index < entry.index && entry.index < lost.first);
+        // These go into one frame, so a crash keeps all of them or none.
+        let records = &mut self.out.records;
+        records.push(LogRecord::Forget { group });
+        records.push(LogRecord::Start { group, start });
+        records.push(LogRecord::HardState { group, state: hard_state });
+        if let Some(index) = entries.last().map(|last| last.index) {
+            records.push(LogRecord::Entries { group, entries });
+            records.push(LogRecord::Committed { group, index });
+        }
+        self.open(group, record, Some(self.log_of(group)), None).map(|()| true)
     }
 
     /// Closes the replicas whose state a reader found damaged, and repeats the requests for snapshots.
@@ -103,8 +148,9 @@ impl PartitionHost {
         files.damaged_files(received.0).keys().any(is_intact)
     }
 
+    /// One with peers keeps its log. The only intact replica may lag, and without a majority it cannot catch up.
     pub(super) fn truncate_unreadable_logs(&mut self) {
-        for (&group, replica) in &mut self.unreadable {
+        for (&group, replica) in self.unreadable.iter_mut().filter(|(_, own)| !own.has_peers) {
             let index = replica.marks.truncation_index(std::iter::empty());
             let log = self.logged.of(group, &self.out.records);
             if let Some(term) = term_at(&log, index).filter(|_| index > log.start.index) {
@@ -130,7 +176,8 @@ impl PartitionHost {
 
     pub(super) fn quarantines(&self) -> Vec<Quarantine> {
         let unreadable = self.unreadable.iter().map(|(&group, replica)| {
-            let reason = format!("its state cannot be read: {}", replica.reason);
+            let part = if replica.lost.is_some() { "log" } else { "state" };
+            let reason = format!("its {part} cannot be read: {}", replica.reason);
             Quarantine { group, reason, files: Vec::new() }
         });
         let with_files = self.replicas.iter().filter_map(|(&group, replica)| {

@@ -68,7 +68,11 @@ impl PartitionHost {
                 }
                 (None, None) => Err(CallError::NoReplica),
             },
-            RepairCall::CommitLog => self.commit_log(group),
+            RepairCall::CommitLog => match self.give_up_lost_entries(group) {
+                Ok(true) => Ok(Outcome::Done),
+                Ok(false) => self.commit_log(group),
+                Err(error) => return Err(StopReason::Storage(error.to_string())),
+            },
             RepairCall::Reset(reset) => self.reset(group, reset)?,
         }))
     }
@@ -101,11 +105,13 @@ impl PartitionHost {
     pub(super) fn log_bounds(&self, group: GroupId) -> LogBounds {
         let log = self.log_of(group);
         let last = log.entries.last().map(|last| LogStart { index: last.index, term: last.term });
+        let lost = self.lost_entries(group);
+        let stored = self.replicas.get(&group).map(|replica| replica.stored);
         LogBounds {
             term: log.hard_state.term,
-            start: log.start.index,
+            start: lost.map_or(log.start.index, |lost| lost.last),
             last: last.unwrap_or(log.start),
-            stored: self.replicas.get(&group).map(|replica| replica.stored),
+            stored: stored.or(lost.map(|lost| LogIndex(lost.first.0 - 1))),
         }
     }
 
@@ -166,7 +172,8 @@ impl PartitionHost {
         self.tasks
             .closing
             .extend(self.replicas.remove(&group).map(|old| old.close(None, &mut self.out)));
-        self.open(group, record, None).map_err(|error| StopReason::Storage(error.to_string()))?;
+        self.open(group, record, None, None)
+            .map_err(|error| StopReason::Storage(error.to_string()))?;
         Ok(Ok(Outcome::Done))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::meta::{Applied, RecoveryMarkers};
 use crate::{BootError, LogRetention, Member, NodeConfig, PieceSize, Rules, Start, Timing, boot};
-use synod_base::disk::VirtualDisk;
+use synod_base::disk::{Disk, VirtualDisk};
 use synod_base::{ClusterId, Instant, LogIndex, LogStart, NodeId, Term};
 use synod_storage::engine::{Engine, MemoryEngine, Space, WriteBatch};
 use synod_storage::wal::WalLimits;
@@ -45,7 +45,10 @@ fn a_restart_without_a_log_is_refused_also_where_the_state_stands_at_a_start() {
 
 /// Restarts on an empty disk: refused; how far the state had come.
 fn without_log(engine: &MemoryEngine) -> LogIndex {
-    match start(&VirtualDisk::new(2), engine, Start::Restart) {
+    let disk = VirtualDisk::new(2);
+    let result = start(&disk, engine, Start::Restart);
+    assert!(disk.list("wal").unwrap().is_empty(), "a refused start begins no log");
+    match result {
         Err(BootError::LogGone { applied }) => applied,
         other => panic!("{other:?}"),
     }

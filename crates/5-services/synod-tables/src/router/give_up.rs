@@ -120,7 +120,8 @@ impl GiveUp<'_> {
         let context = self.router.retry_context(&self.table.name);
         let lags = |(node, log): &(NodeId, LogBounds)| {
             leader.members().any(|member| member == *node)
-                && log.stored.is_some_and(|stored| stored < leader.report.applied.index)
+                && log.is_open()
+                && log.stored < Some(leader.report.applied.index)
         };
         while self.inspect().await?.iter().any(lags) {
             context.backoff("one of its replicas is still catching up").await?;
@@ -192,15 +193,17 @@ impl GiveUp<'_> {
         let (router, group, logs) = (self.router, self.group, self.inspect().await?);
         let survivor = logs
             .iter()
-            .filter(|(_, log)| log.stored.is_some())
+            .filter(|(_, log)| log.is_open())
             .max_by_key(|(_, log)| (log.last.term, log.last.index))
             .copied();
-        let is_starting =
-            self.is_being_created() && logs.iter().all(|(_, log)| log.stored.is_some());
+        let is_starting = self.is_being_created() && logs.iter().all(|(_, log)| log.is_open());
         let may_recover = is_starting || survivor.is_some_and(|best| self.can_elect(best, &logs));
         ensure(!may_recover, || {
             "the partition has enough replicas to recover by itself; nothing was given up".into()
         })?;
+        // A replica whose log has lost entries still has all before them.
+        let with_state = logs.iter().filter(|(_, log)| log.stored.is_some());
+        let survivor = survivor.or(with_state.max_by_key(|(_, log)| log.stored).copied());
         let loss = if survivor.is_some() { Loss::RecentWrites } else { Loss::Everything };
         if self.dry_run {
             return Ok(loss);
@@ -208,11 +211,18 @@ impl GiveUp<'_> {
         let after = position_after(&logs);
         // After a restart of their nodes they might be readable again, and form a second majority.
         for (node, log) in &logs {
-            if log.stored.is_none() {
+            if !log.is_open() && survivor.is_none_or(|(kept, _)| kept != *node) {
                 router
                     .call(*node, Call::Remove(vec![(group, Some(after))]))
                     .await
                     .map_err(failed)?;
+            }
+        }
+        if let Some((node, _)) = survivor.filter(|(_, log)| !log.is_open()) {
+            router.complete_on_replica(node, group, RepairCall::CommitLog).await.map_err(failed)?;
+            // It takes writes at once then, which a reset could lose.
+            if self.is_only_member(node).await? {
+                return Ok(loss);
             }
         }
         let (node, first_commands) = match survivor {
@@ -225,6 +235,14 @@ impl GiveUp<'_> {
         let reset = Reset { kind, protocol, after, first_commands };
         router.complete_on_replica(node, group, RepairCall::Reset(reset)).await.map_err(failed)?;
         Ok(loss)
+    }
+
+    async fn is_only_member(&self, node: NodeId) -> Result<bool, TableError> {
+        let (overview, _) = self.router.collect_overview().await?;
+        let mut reports = overview.survey(node).into_iter().flat_map(|own| &own.replicas);
+        let report = reports.find(|one| one.group == self.group);
+        let report = report.ok_or_else(|| failed(CallError::NoReplica))?;
+        Ok(report.voters == [node] && report.learners.is_empty())
     }
 
     async fn store_whole_log(&self, node: NodeId) -> Result<(), CallError> {
@@ -241,7 +259,7 @@ impl GiveUp<'_> {
         let mut reports = self.overview.survey(node).into_iter().flat_map(|own| &own.replicas);
         let Some(report) = reports.find(|one| one.group == self.group) else { return true };
         let usable = logs.iter().filter(|(node, log)| {
-            report.voters.contains(node) && (log.stored.is_some() || best.stored >= Some(log.start))
+            report.voters.contains(node) && (log.is_open() || best.stored >= Some(log.start))
         });
         2 * usable.count() > report.voters.len()
     }

@@ -143,7 +143,7 @@ fn write_copy(
     let mut groups = Vec::from_iter(capture.catalog.claims().into_iter().map(|claim| claim.group));
     groups.sort_unstable();
     for group in groups {
-        let (position, bytes) = match offline.call(BackupCall::Capture(group))? {
+        let (position, bytes) = match offline.capture(group)? {
             Ok(Outcome::Captured(position)) => (position, 0),
             Ok(Outcome::CapturedDamaged(position)) => (position, CapturedPartition::DAMAGED),
             Err(CallError::NoReplica) => continue,

@@ -58,6 +58,18 @@ wire!(struct Extent { offset, file, position, contents });
 /// The extents that the payloads of entries lack, in the order of their offsets.
 pub type ExtentTable = BTreeMap<(GroupId, LogIndex), Vec<Extent>>;
 
+/// Entries that could not be completed, as they are in memory, with their extents.
+pub(crate) type LostExtents = BTreeMap<(GroupId, LogIndex), (Entry, Vec<Extent>)>;
+
+/// The part of a log in which entries have damaged extents. Their payloads must not be applied or sent.
+#[derive(Clone, Debug)]
+pub struct LostEntries {
+    pub first: LogIndex,
+    pub last: LogIndex,
+    /// Names the file.
+    pub reason: String,
+}
+
 /// A part of the store's state.
 #[derive(Default)]
 pub(super) struct Bypass {
@@ -68,6 +80,8 @@ pub(super) struct Bypass {
     pub linked: BTreeSet<FileId>,
     /// The paths of displaced extents that were found at startup, and that no entry has needed so far.
     pub leftovers: BTreeSet<String>,
+    /// Until the WAL takes them.
+    lost: LostExtents,
 }
 
 /// It is locked during each write to the group's files, and before the store's state.

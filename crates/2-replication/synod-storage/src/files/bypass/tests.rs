@@ -3,7 +3,7 @@ use std::sync::Arc;
 use synod_base::disk::{Crash, Disk, VirtualDisk};
 use synod_base::{ClusterId, Entry, EntryKind, GroupId, LogIndex, LogStart, NodeId, Term};
 
-use super::{BypassLimits, DISPLACED_SUFFIX, Placement};
+use super::{BypassLimits, DISPLACED_SUFFIX, LostEntries, Placement};
 use crate::engine::{Engine, EngineError, MemoryEngine, WriteBatch};
 use crate::files::{DIRECTORY, FileCursor, FileId, FileSet, FileStore};
 use crate::wal::{LogRecord, Wal, WalIdentity, WalLimits};
@@ -19,6 +19,8 @@ struct Replica {
     store: Arc<FileStore>,
     files: FileSet,
     recovered: Vec<String>,
+    entries: Vec<Entry>,
+    lost: Option<LostEntries>,
 }
 
 impl Replica {
@@ -38,13 +40,22 @@ impl Replica {
             Wal::open(Arc::new(disk.clone()), "wal", identity, WalLimits::default()).unwrap();
         let store = FileStore::open(Arc::new(disk.clone()))?;
         let log = all.groups.entry(GROUP).or_default();
-        store.read_extents(GROUP, log, &all.extents, LogIndex(stored))?;
+        let lost = store.read_extents(GROUP, log, &all.extents, LogIndex(stored))?;
         store.delete_unused_extents();
         wal.set_files(store.clone());
         let files = FileSet::open(store.clone(), 1, &engine)?.for_group(GROUP);
         let recovered =
             log.entries.iter().map(|own| own.payload.escape_ascii().to_string()).collect();
-        Ok(Replica { disk, engine, wal, store, files, recovered })
+        Ok(Replica {
+            disk,
+            engine,
+            wal,
+            store,
+            files,
+            recovered,
+            entries: log.entries.clone(),
+            lost,
+        })
     }
 
     fn restart(self, stored: u64) -> Result<Self, EngineError> {
@@ -174,7 +185,21 @@ fn a_lost_extent_that_is_needed_is_reported() {
     let replica = Replica::new();
     replica.disk.remove(&FILE.path()).unwrap();
     replica.disk.sync_dir(DIRECTORY).unwrap();
-    assert!(
-        matches!(replica.restart(2), Err(EngineError::Damaged(why)) if why.contains("entry 3"))
-    );
+    assert!(replica.restart(2).unwrap().lost.unwrap().reason.contains("entry 3"));
+}
+
+#[test]
+fn an_entry_with_a_damaged_extent_stays_lost_when_it_is_logged_again() {
+    let replica = Replica::new();
+    let good = replica.disk.read(&FILE.path()).unwrap();
+    replica.disk.flip_bit(&FILE.path(), 7).unwrap();
+    let mut replica = replica.restart(0).unwrap();
+    replica.write(&[LogRecord::Entries { group: GROUP, entries: replica.entries.clone() }]);
+    let replica = replica.restart(0).unwrap();
+    assert_eq!(replica.lost.as_ref().map(|lost| (lost.first.0, lost.last.0)), Some((2, 2)));
+    // Unlike the host, this test opens the damaged replica, which deletes the file.
+    drop(replica.disk.open(&FILE.path(), synod_base::disk::OpenMode::CreateNew));
+    replica.disk.replace_at_rest(&FILE.path(), &good).unwrap();
+    let replica = Replica::open(replica.disk, replica.engine, 0).unwrap();
+    assert_eq!(replica.recovered, ["<first>", "<second>", "<third>"]);
 }

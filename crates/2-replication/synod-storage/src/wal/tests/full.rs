@@ -143,6 +143,6 @@ fn an_unreadable_file_is_an_error_not_an_empty_log() {
     let (mut wal, _) = open(&disk, ROOMY).unwrap();
     append_synced(&mut wal, &[entries(G, 1, 1..=3)]);
     disk.arm(DiskFault::ReadError);
-    assert!(matches!(open(&disk, ROOMY), Err(WalError::Io { .. })));
+    assert!(matches!(open(&disk, ROOMY), Err(WalError::Damaged { .. })));
     assert_eq!(indexes(&open(&disk, ROOMY).unwrap().1, G), [1, 2, 3]);
 }
