@@ -124,7 +124,7 @@ impl PurgeFlags {
     ) -> Outcome {
         let result = match self.purge {
             true => self.delete_and_purge(kind, name, remote, delete).await?,
-            false => delete.await?,
+            false => delete_and_warn(kind, name, remote, delete).await?,
         };
         Ok(writeln!(io::stdout(), "{} {name} {result}", kind.noun())?)
     }
@@ -164,6 +164,27 @@ impl PurgeFlags {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Runs `delete`, and warns if there is no way back.
+async fn delete_and_warn(
+    kind: Kind,
+    name: &str,
+    remote: &Remote,
+    delete: impl Future<Output = Result<&'static str, Failure>>,
+) -> Result<&'static str, Failure> {
+    let found = remote.describe_table(&kind.catalog_name(name)).await;
+    let result = delete.await?;
+    // A user who may delete may not have the right to either lookup.
+    if let (Ok(table), Ok(kept)) = (found, remote.deleted_tables().await)
+        && kept.iter().all(|own| own.id != table.id())
+    {
+        eprintln!(
+            "synod: {} {name} was not kept, and cannot be undeleted; see docs/operations/undelete.md",
+            kind.noun()
+        );
+    }
+    Ok(result)
 }
 
 /// Deletes an incomplete copy, and purges it so that `undelete` does not take it for the original.

@@ -68,10 +68,13 @@ impl Router {
             tracing::warn!("the deleted table {name} is not kept, because a disk is full");
             edited = edit(None).await;
         }
-        // The reconciler retries for the partitions and members that are unreachable now.
-        match edited? {
-            (Some(kept), _) => drop(timeout_at(started_at + TIMEOUT, self.mark(&kept)).await),
-            (None, retired) => drop(self.retire(retired).await),
+        let told = match edited? {
+            (Some(kept), _) => (timeout_at(started_at + TIMEOUT, self.mark(&kept)).await)
+                .unwrap_or_else(|_| Err(TableError::Unavailable(NO_RESPONSE.into()))),
+            (None, retired) => self.retire(retired).await,
+        };
+        if let Err(error) = told {
+            tracing::warn!("the deletion of {name} continues in the background: {error}");
         }
         self.cache().tables.remove(name);
         Ok(())
@@ -126,7 +129,7 @@ impl Router {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(TableError::Unavailable(why))) => why,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "some partitions have not responded".into(),
+            Err(_) => NO_RESPONSE.into(),
         };
         Err(TableError::Unknown(format!("{name} is undeleted, but does not serve yet: {why}")))
     }
@@ -174,9 +177,10 @@ impl Router {
         let deletion = self.read_catalog().await?.deletions.remove(&deleted_name(name, id));
         match deletion {
             Some(deletion) if !self.purge(&[deletion.mark]).await?.is_empty() => {
-                // The reconciler retries for the members that are unreachable now.
-                if let Ok(records) = self.read_catalog().await {
-                    drop(self.retire(records.catalog.ledger.retired).await);
+                let retire =
+                    async { self.retire(self.read_catalog().await?.catalog.ledger.retired).await };
+                if let Err(error) = retire.await {
+                    tracing::warn!("the purge of {name} continues in the background: {error}");
                 }
                 Ok(())
             }
@@ -244,6 +248,7 @@ impl Router {
     }
 }
 
+const NO_RESPONSE: &str = "some partitions have not responded";
 /// It covers an election, and is below the clients' timeout.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Each deletes three keys in one transaction.

@@ -142,8 +142,11 @@ fn wait_until_nothing_is_left(op: &Operator) {
 fn they_are_purged_when_their_time_is_over() {
     for keep in ["--keep-deleted=1s", "--keep-deleted=0s"] {
         let op = with_orders(1, &[keep]);
-        op.run("tables delete orders");
-        op.run("topics delete orders");
+        for command in ["tables delete orders", "topics delete orders"] {
+            let output = op.feed(command, "");
+            assert_eq!(output.code, 0);
+            assert!(keep.ends_with("1s") || output.err.contains("cannot be undeleted"));
+        }
         wait_until_nothing_is_left(&op);
     }
 }
