@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod faults;
 mod feeds;
 mod gateway;
 mod http_api;
@@ -20,3 +21,4 @@ mod sql_applications;
 #[path = "../partitions/sql_support/mod.rs"]
 mod sql_support;
 mod upgrade;
+mod workloads;

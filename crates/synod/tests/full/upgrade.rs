@@ -6,8 +6,6 @@ mod cluster;
 mod from_761868b;
 mod from_9d10359;
 mod joining;
-mod workloads;
-mod writers;
 
 use std::fs;
 
@@ -17,15 +15,16 @@ use synod_kafka_wire::messages::{ApiVersionsRequest, TRANSACTION_VERSION};
 use synod_testkit::load;
 use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
 
+use crate::workloads::{self, TABLE};
+pub use cluster::Release;
 use cluster::{Cluster, NODES, Stop};
-use workloads::TABLE;
-use writers::Writers;
 
 /// Calls `check` with the number of upgraded nodes, from none to all.
 fn upgrade_under_load(mut cluster: Cluster, check: fn(&Cluster, usize)) {
     cluster.released_cli(0, "topics create events --partitions 1");
     cluster.released_cli(0, "topics create orders --partitions 1");
-    let clients = Writers::start(&cluster, &workloads::prepare_basic(&cluster), WRITES_PER_STATE);
+    let kinds = workloads::prepare_basic(&|command| cluster.released_cli(0, command));
+    let clients = cluster.start_writers(&kinds, WRITES_PER_STATE);
     clients.require_progress("before the upgrade");
     check(&cluster, 0);
 
@@ -49,7 +48,7 @@ fn upgrade_under_load(mut cluster: Cluster, check: fn(&Cluster, usize)) {
     succeed(&["consensus", "set", "paxos", "--all", "--endpoints", &cluster.address(0).client]);
     clients.require_progress("with Paxos");
 
-    clients.stop_and_verify(&cluster);
+    cluster.stop_and_verify(clients);
     for node in 0..NODES {
         check_released_cli(&cluster, node);
     }

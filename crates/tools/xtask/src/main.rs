@@ -35,6 +35,8 @@ enum Command {
     Bench(launch::Forwarded),
     /// Check format, project rules, lints and tests. Changes no file.
     Check(check::Arguments),
+    /// Search the real binary for faults under damage, power loss, exhaustion and age.
+    Faults(test::faults::Arguments),
     /// Format the code and apply the lints' suggestions.
     Fix,
     /// Write the licenses of everything in the binary to a directory.
@@ -81,6 +83,7 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Bench(arguments) => launch::bench(&arguments),
         Command::Check(arguments) => check::check(&arguments),
+        Command::Faults(arguments) => test::faults::faults(&arguments),
         Command::Fix => check::fix(),
         Command::Licenses { directory, features } => {
             package::licenses::write(&directory, &features)

@@ -7,11 +7,12 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
-use synod_testkit::{TIMEOUT, binary, http, refused, succeed, target_dir, wait_for};
+use synod_testkit::{TIMEOUT, binary, http, target_dir, wait_for};
 use tempfile::TempDir;
 
+use crate::workloads::{Address, Client, Kind, PROTOCOLS, Writers};
+
 pub const NODES: usize = 3;
-const PROTOCOLS: [&str; 4] = ["redis", "kafka", "mysql", "s3"];
 
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -20,37 +21,6 @@ pub struct Cluster {
     release: Release,
     /// Declared last, so that it is removed after the nodes have exited.
     _directory: TempDir,
-}
-
-/// Where the clients of one node connect.
-#[derive(Clone, Debug)]
-pub struct Address {
-    pub client: String,
-    pub redis_port: u16,
-    pub kafka: String,
-    pub mysql: String,
-    pub s3: String,
-}
-
-impl Address {
-    /// Runs a command of the binary under test, and returns its standard output.
-    pub fn cli(&self, command: &str) -> String {
-        succeed(&self.arguments(command))
-    }
-
-    /// The same for a command that prints one JSON object per line.
-    pub fn objects(&self, command: &str) -> Vec<Value> {
-        self.cli(command).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-    }
-
-    /// The same for a command that must fail. Returns its error.
-    pub fn refusal(&self, command: &str) -> String {
-        refused(&self.arguments(command), 1)
-    }
-
-    fn arguments<'a>(&'a self, command: &'a str) -> Vec<&'a str> {
-        command.split(' ').chain(["--endpoints", &self.client]).collect()
-    }
 }
 
 /// How a node is stopped.
@@ -156,9 +126,24 @@ impl Cluster {
     }
 
     pub fn address(&self, node: usize) -> Address {
-        let ports = &self.ports[node];
-        let [kafka, mysql, s3] = [1, 2, 3].map(|index| ports.address(index));
-        Address { client: self.nodes[node].client(), redis_port: ports.number(0), kafka, mysql, s3 }
+        Address::new(self.nodes[node].client(), &self.ports[node])
+    }
+
+    /// Starts a client of each kind for each node, so that a node has about one write in progress.
+    pub fn start_writers(&self, kinds: &[Kind], writes_per_state: usize) -> Writers {
+        let of_node =
+            |node| kinds.iter().map(move |kind| Client::new(*kind, node, self.address(node)));
+        Writers::start((0..NODES).flat_map(of_node).collect(), kinds.len() as u32, writes_per_state)
+    }
+
+    /// Compares what each node returns with the replies that the clients received.
+    pub fn stop_and_verify(&self, writers: Writers) -> Vec<Client> {
+        let clients = writers.stop();
+        for client in &clients {
+            (0..NODES).for_each(|node| client.require_data(&self.address(node)));
+            println!("{}: {} acknowledged", client.target.name, client.acknowledged());
+        }
+        clients
     }
 
     pub fn post(&self, node: usize, path: &str, body: &Value) -> Option<Value> {

@@ -37,6 +37,17 @@ pub(super) fn build_and_list() -> Result<Vec<Test>> {
         default.keys().all(|executable| binaries.contains_key(executable)),
         "`cargo test` builds with other features than `cargo test --workspace`; see synod-features"
     );
+    list(binaries, &default)
+}
+
+/// Only the tests of one binary in `crates/synod/tests`.
+pub(super) fn build_and_list_binary(name: &str) -> Result<Vec<Test>> {
+    list(build(&["--test", name])?, &Binaries::new())
+}
+
+type Binaries = BTreeMap<PathBuf, Test>;
+
+fn list(binaries: Binaries, default: &Binaries) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
     for (executable, binary) in binaries {
         let listed = String::from_utf8(output(Command::new(&executable).arg("--list"))?)?;
@@ -49,7 +60,7 @@ pub(super) fn build_and_list() -> Result<Vec<Test>> {
 }
 
 /// The binaries that `cargo test` runs with these arguments, each with what its tests have in common.
-fn build(arguments: &[&str]) -> Result<BTreeMap<PathBuf, Test>> {
+fn build(arguments: &[&str]) -> Result<Binaries> {
     let mut build = cargo(&["test", "--no-run", "--message-format=json-render-diagnostics"]);
     let built = build.args(arguments).stderr(Stdio::inherit()).output();
     let built = built.context("cannot run cargo")?;

@@ -3,6 +3,7 @@
 //! `listing` builds and lists all tests, `tiers` assigns them by `.ci/tiers.toml`, `queue` runs them, and
 //! `report` prints their results and times. `.ci/run` installs the clients first.
 
+pub mod faults;
 mod listing;
 mod queue;
 mod report;

@@ -38,13 +38,14 @@ pub(super) fn run(
     shared.sort_by_key(|one| (one.tier != Tier::Area, !one.test.suite.contains('/')));
     let is_area = shared.iter().any(|one| one.tier == Tier::Area);
     let per_core = if is_area { AREA_TESTS_PER_CORE } else { GATE_TESTS_PER_CORE };
-    let concurrency = (per_core * thread::available_parallelism()?.get()).min(MAX_CONCURRENCY);
 
     let mut outcomes = Vec::new();
-    for (tests, workers) in [(shared, concurrency), (exclusive, 1)] {
+    for (tests, workers) in [(shared, concurrency(per_core)?), (exclusive, 1)] {
         let queue = Mutex::new(tests.into_iter());
         let next = || queue.lock().expect("taking a test cannot panic").next();
-        let run = |one: &Assignment| run_one(&one.test, environment).inspect(on_outcome);
+        let run = |one: &Assignment| {
+            run_one(&one.test, environment, MAX_TEST_MINUTES).inspect(on_outcome)
+        };
         thread::scope(|scope| {
             let start = |_| scope.spawn(|| Vec::from_iter(std::iter::from_fn(next).map(run)));
             for worker in Vec::from_iter((0..workers).map(start)) {
@@ -55,12 +56,16 @@ pub(super) fn run(
     outcomes.into_iter().collect()
 }
 
-fn run_one(test: &Test, environment: Environment) -> Result<Outcome> {
+pub(super) fn concurrency(per_core: usize) -> Result<usize> {
+    Ok((per_core * thread::available_parallelism()?.get()).min(MAX_CONCURRENCY))
+}
+
+pub(super) fn run_one(test: &Test, environment: Environment, max_minutes: u64) -> Result<Outcome> {
     // A pipe would stay open as long as any process that the test left behind.
     let mut log = tempfile::tempfile().context("cannot create a file for a test's output")?;
     // It kills the test's whole process group, so also its servers.
     let mut command = program("timeout");
-    command.args(["--verbose", "--signal=KILL", MAX_TEST_DURATION]);
+    command.args(["--verbose", "--signal=KILL", &format!("{max_minutes}m")]);
     command.arg(&test.executable).args(["--exact", &test.name]);
     command.current_dir(&test.package_dir).env("CARGO_MANIFEST_DIR", &test.package_dir);
     command.envs(environment.iter().cloned());
@@ -90,7 +95,7 @@ const AREA_TESTS_PER_CORE: usize = 2;
 /// Memory and the disk do not grow with the number of cores.
 const MAX_CONCURRENCY: usize = 16;
 /// Only ends a hang that the test's own timeouts miss.
-const MAX_TEST_DURATION: &str = "20m";
+pub(super) const MAX_TEST_MINUTES: u64 = 20;
 
 #[cfg(test)]
 mod tests {

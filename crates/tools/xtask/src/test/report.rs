@@ -60,11 +60,7 @@ pub(super) fn summarize(outcomes: &[Outcome], replay: &str) -> Result<()> {
         notices.iter().for_each(|notice| println!("{id}: {notice}"));
         skipped += usize::from(notices.iter().any(|notice| notice.starts_with("SKIPPED")));
     }
-    for Outcome { id, output, .. } in &failed {
-        println!("\nFAILED; replay with: {replay} {id}");
-        let panic = output.lines().skip_while(|line| !line.contains(" panicked at "));
-        panic.take(PANIC_LINES).for_each(|line| println!("    {line:.400}"));
-    }
+    failed.iter().for_each(|one| print_failure(one, &format!("{replay} {}", one.id)));
     println!(
         "tests: {} passed, {} failed, {skipped} skipped",
         passed.len() - skipped,
@@ -72,6 +68,12 @@ pub(super) fn summarize(outcomes: &[Outcome], replay: &str) -> Result<()> {
     );
     ensure!(failed.is_empty(), "some tests failed; their whole output is above");
     Ok(())
+}
+
+pub(super) fn print_failure(outcome: &Outcome, replay: &str) {
+    println!("\nFAILED; replay with: {replay}");
+    let panic = outcome.output.lines().skip_while(|line| !line.contains(" panicked at "));
+    panic.take(PANIC_LINES).for_each(|line| println!("    {line:.400}"));
 }
 
 const SLOW: Duration = Duration::from_secs(5);

@@ -3,15 +3,15 @@
 use super::{RELEASE, deletions, versions};
 use crate::sql_support::Server;
 use crate::upgrade::cluster::{Cluster, NODES, Stop, start_new};
-use crate::upgrade::workloads;
-use crate::upgrade::writers::Writers;
+use crate::workloads::{self, Writers};
 
 #[test]
 fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_finished() {
     let database = Server::start().expect("`.ci/install upgrade` installs the database server");
     let mut cluster = Cluster::start_with_all_ports(RELEASE);
-    let writers =
-        Writers::start(&cluster, &workloads::prepare_all(&cluster, &database), WRITES_PER_STATE);
+    let cli = |command: &str| cluster.released_cli(0, command);
+    let kinds = workloads::prepare_apis(&cli, &cluster.address(0), &database);
+    let writers = cluster.start_writers(&kinds, WRITES_PER_STATE);
     writers.require_progress("before the upgrade");
     let error = cluster.address(0).refusal("upgrade finish");
     assert!(error.contains("the node runs an older release"), "{error}");
@@ -26,13 +26,14 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
 
     upgrade(&mut cluster, &writers, [2, 0, 1]);
     finish(&mut cluster, &writers);
-    let histories = writers.stop_and_verify(&cluster);
+    let clients = cluster.stop_and_verify(writers);
 
     // The restored node uses the same MySQL shards.
     drop(cluster);
     let restored = Cluster::restore(RELEASE, backup.path());
-    for (history, position) in histories.into_iter().zip(positions) {
-        history.verify_restored(restored.address(0), position);
+    for (mut client, position) in clients.into_iter().zip(positions) {
+        client.forget_from(position);
+        client.require_data(&restored.address(0));
     }
 }
 

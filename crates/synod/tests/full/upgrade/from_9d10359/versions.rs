@@ -9,7 +9,8 @@ use synod_testkit::cluster::Node;
 use synod_testkit::{TIMEOUT, succeed, synod};
 
 use super::RELEASE;
-use crate::upgrade::cluster::{Address, NODES};
+use crate::upgrade::cluster::NODES;
+use crate::workloads::Address;
 
 /// Checks `upgrade status`, `status` and `doctor` while the nodes in `old` run the released binary.
 pub fn check_reports(at: &Address, old: &[usize], cluster_format: u32) {

@@ -1,0 +1,18 @@
+//! The fault search: trials of the real binary under damage, power loss, exhaustion, mistaken identity and age.
+//!
+//! Each test in these modules is one trial, whose seed chooses the fault. `cargo xtask faults` repeats them
+//! with consecutive seeds. docs/operations/fault-testing.md states what each requires of a node.
+
+mod age;
+mod backups;
+mod cluster;
+mod coverage;
+mod damage;
+mod disk;
+mod exhaustion;
+mod file_damage;
+mod identity;
+mod node;
+mod power_loss;
+mod trial;
+mod unsynced;

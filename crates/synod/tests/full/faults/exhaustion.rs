@@ -1,0 +1,282 @@
+//! One feature uses up a resource. Reads, deletions and the node's own writes go on for all features, and the
+//! cluster recovers by itself.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use synod_kafka_wire::encode_request;
+use synod_testkit::kafka_connection::fetch_request;
+use synod_testkit::mount::way_to_mount;
+use synod_testkit::test_name;
+
+use super::cluster::{Cluster, remove};
+use super::trial::Trial;
+use crate::workloads::{Backend, Client, Failure, eventually, in_parallel, retry};
+
+/// The workloads that take large values.
+const FILLERS: [&str; 8] =
+    ["etcd", "rows", "redis-strings", "kafka-records", "s3", "files", "tasks", "consul-keys"];
+const ANOTHER_PROGRAM: &str = "another program";
+const FILLER_BYTES: usize = 400_000;
+
+#[test]
+fn quota() {
+    let mut trial = Trial::new();
+    let (filler, size) = (trial.choose(&FILLERS), trial.choose(&[1, 3]));
+    let mut cluster = Cluster::new(size, &["--quota-bytes=8000000"]);
+    let instance = populate(&mut cluster);
+    trial.announce(&format!("the quota of {size} nodes, used up by {filler}"));
+    let filler = fill(&cluster, filler, FILLER_BYTES);
+    check_while_full(&mut trial, &mut cluster, &instance, &["quota"]);
+    release(&mut cluster, filler);
+    cluster.finish();
+}
+
+#[test]
+fn bytes() {
+    let mut trial = Trial::new();
+    let filler = trial.choose(&[&FILLERS[..], &[ANOTHER_PROGRAM]].concat());
+    on_small_disks(trial, "size=360m", filler, &["disk", "space"], |cluster| {
+        if filler != ANOTHER_PROGRAM {
+            return Some(fill(cluster, filler, FILLER_BYTES));
+        }
+        for node in &cluster.nodes {
+            let mut file = File::create(node.volume.join("other/large")).unwrap();
+            while file.write_all(&[1; 1 << 16]).is_ok() {}
+        }
+        None
+    });
+}
+
+#[test]
+fn inodes() {
+    let mut trial = Trial::new();
+    let filler = trial.choose(&["s3", "files", ANOTHER_PROGRAM]);
+    on_small_disks(trial, "size=4g,nr_inodes=1300", filler, &["inode"], |cluster| {
+        if filler != ANOTHER_PROGRAM {
+            return Some(fill(cluster, filler, 17_000));
+        }
+        for node in &cluster.nodes {
+            let create = |number: usize| File::create(node.volume.join(format!("other/{number}")));
+            assert!((0..2000).any(|number| create(number).is_err()));
+        }
+        None
+    });
+}
+
+/// `use_up` returns the client that has filled the disks, or writes to the directory `other` of each.
+fn on_small_disks(
+    mut trial: Trial,
+    options: &str,
+    filler: &str,
+    findings: &[&str],
+    use_up: impl FnOnce(&Cluster) -> Option<Client>,
+) {
+    if !has_own_mounts() {
+        return;
+    }
+    let mut cluster = Cluster::new(trial.choose(&[1, 3]), &[]);
+    let volumes = cluster.nodes.iter().map(|node| Tmpfs::mount(node.volume.clone(), options));
+    let volumes = Vec::from_iter(volumes);
+    let instance = populate(&mut cluster);
+    trial.announce(&format!("{} disks with {options}, used up by {filler}", volumes.len()));
+    let filler = use_up(&cluster);
+    check_while_full(&mut trial, &mut cluster, &instance, findings);
+    match filler {
+        Some(client) => release(&mut cluster, client),
+        None => volumes.iter().for_each(|volume| remove(&volume.0.join("other"))),
+    }
+    cluster.finish();
+}
+
+/// Idle connections to one port take all descriptors that clients may have.
+#[test]
+fn descriptors() {
+    let mut trial = Trial::new();
+    let port = trial.choose(&["client", "redis", "kafka", "mysql", "s3", "gateway", "peer"]);
+    let mut cluster = Cluster::new(trial.choose(&[1, 3]), &[]);
+    let node = &mut cluster.nodes[0];
+    node.wrapper = ["sh", "-c", r#"ulimit -n 600 && exec "$0" "$@""#].map(str::to_owned).into();
+    let flag = format!("--listen-{port}=");
+    let address = node.flags.iter().find_map(|own| own.strip_prefix(&flag)).unwrap().to_owned();
+    cluster.populate();
+    // These keep their connections, and cause flushes and new log segments.
+    let mut connected = ["etcd", "redis-strings"].map(|kind| cluster.bulk_client(kind, 800_000));
+    in_parallel(&mut connected, |client| client.require_writes(1));
+
+    trial.announce(&format!("the descriptors, used up on the {port} port"));
+    let connect = |_| TcpStream::connect_timeout(&address.parse().unwrap(), Duration::from_secs(3));
+    let idle = Vec::from_iter((0..700).map(connect).map_while(Result::ok));
+    assert!(idle.len() >= 600, "only {} connections were made", idle.len());
+    in_parallel(&mut connected, |client| {
+        client.require_writes(25);
+        eventually("a deletion", || client.delete_all_but(5));
+    });
+    drop(idle);
+    if port != "peer" {
+        cluster.nodes[0].require_problem(&["descriptor", "connections"]);
+    }
+    cluster.clients.extend(connected);
+    cluster.write(1);
+    cluster.verify(0);
+    cluster.kill();
+}
+
+/// Clients request several times the memory budget, and do not read the responses.
+#[test]
+fn memory() {
+    let mut trial = Trial::new();
+    let kind =
+        trial.choose(&["etcd", "rows", "redis-strings", "kafka-records", "s3", "consul-keys"]);
+    let mut cluster = Cluster::new(trial.choose(&[1, 3]), &[]);
+    cluster.populate();
+    let mut client = cluster.bulk_client(kind, FILLER_BYTES);
+    client.require_writes(10);
+    let before = cluster.nodes[0].process().resident_bytes();
+
+    trial.announce(&format!("the memory, used up by readers of {kind}"));
+    let (address, request) = large_read(&client);
+    let stalled = Vec::from_iter((0..100).map(|_| {
+        let mut stream = TcpStream::connect(&address).unwrap();
+        stream.write_all(&request.repeat(20)).unwrap();
+        stream
+    }));
+    let mut peak = 0;
+    for _ in 0..3 {
+        cluster.write(2);
+        cluster.delete_all_but(3);
+        cluster.verify(0);
+        peak = peak.max(cluster.nodes[0].process().resident_bytes());
+    }
+    assert!(peak < before + (200 << 20), "the memory grew from {before} to {peak} bytes");
+    drop(stalled);
+    cluster.clients.push(client);
+    cluster.finish();
+}
+
+/// A request for this client's values, and the port to send it to.
+fn large_read(Client { kind, target, .. }: &Client) -> (String, Vec<u8>) {
+    let (address, key) = (&target.address, target.key(9));
+    let http = |port: &String, line: String, body: &str| {
+        let headers = format!("Host: {port}\r\nContent-Length: {}", body.len());
+        (port.clone(), format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").into_bytes())
+    };
+    match kind.name {
+        "etcd" => {
+            let all_keys = r#"{"key": "AA==", "range_end": "AA=="}"#;
+            http(&address.client, "POST /v3/kv/range".into(), all_keys)
+        }
+        "rows" => http(&address.client, "GET /synod/v1/tables/orders/rows".into(), ""),
+        "consul-keys" => http(&address.client, format!("GET /v1/kv/{}?recurse", target.name), ""),
+        "s3" => http(&address.s3, format!("GET /bucket/{key}"), ""),
+        "redis-strings" => {
+            (format!("127.0.0.1:{}", address.redis_port), format!("GET {key}\r\n").into())
+        }
+        _ => {
+            let fetch = encode_request(&fetch_request(&target.name, 0), 11, 1);
+            (address.kafka.clone(), [&(fetch.len() as u32).to_be_bytes(), &fetch[..]].concat())
+        }
+    }
+}
+
+/// Also registers an instance with a health check, whose results the nodes write.
+fn populate(cluster: &mut Cluster) -> Backend {
+    cluster.populate();
+    // Outboxes and feeds cannot deliver to a full node.
+    cluster.verify(0);
+    let instance = Backend::default();
+    let check = format!("127.0.0.1:{} --http / --interval 1s", instance.port);
+    cluster.nodes[0].address.cli(&format!("services register web {check}"));
+    require_health(cluster, &instance, true);
+    instance
+}
+
+fn require_health(cluster: &Cluster, instance: &Backend, is_healthy: bool) {
+    instance.status.store(if is_healthy { 200 } else { 500 }, Ordering::SeqCst);
+    eventually("the result of a health check", || {
+        let passing = cluster.nodes[0].address.get("/v1/health/service/web?passing")?;
+        if passing[0].is_object() == is_healthy { Ok(()) } else { Err(Failure::unknown(passing)) }
+    });
+}
+
+/// Writes until the cluster refuses for several seconds.
+fn fill(cluster: &Cluster, kind: &str, bytes: usize) -> Client {
+    let mut client = cluster.bulk_client(kind, bytes);
+    client.require_writes(1);
+    let refusal = (0..3000).find_map(|_| retry(Duration::from_secs(4), || client.write()).err());
+    println!("after {} writes: {}", client.acknowledged(), refusal.expect("a refusal").message);
+    client
+}
+
+fn check_while_full(
+    trial: &mut Trial,
+    cluster: &mut Cluster,
+    instance: &Backend,
+    findings: &[&str],
+) {
+    cluster.nodes[0].require_problem(findings);
+    if trial.random.bool() {
+        println!("a node crashes");
+        assert!(cluster.nodes.iter_mut().all(|node| node.is_running()), "a node has exited");
+        cluster.nodes[0].kill();
+        cluster.start();
+    }
+    cluster.verify(0);
+    require_health(cluster, instance, false);
+    require_health(cluster, instance, true);
+    cluster.delete_all_but(2);
+    // Each may be refused, and must then have no effect.
+    in_parallel(&mut cluster.clients, |client| {
+        client.kind.name == "jobs" || client.write().is_ok()
+    });
+}
+
+/// Deletes the client's data. As in etcd, deleted keys take space until their history is compacted.
+fn release(cluster: &mut Cluster, mut client: Client) {
+    let address = &cluster.nodes[0].address;
+    client.require_data(address);
+    eventually("the deletion of the large values", || client.delete_all_but(0));
+    eventually("a compaction", || {
+        let status = address.post("/v3/kv/range", &serde_json::json!({ "key": "AA==" }))?;
+        address.try_cli(&format!("compact {}", status["header"]["revision"].as_str().unwrap()))
+    });
+    cluster.clients.push(client);
+}
+
+/// True in a mount namespace of the test's own. Otherwise it runs the test in one, and returns false.
+fn has_own_mounts() -> bool {
+    const MARKER: &str = "SYNOD_TEST_OWN_MOUNTS";
+    if std::env::var_os(MARKER).is_some() {
+        return true;
+    }
+    if let Some((flags, _)) = way_to_mount(tempfile::tempdir().unwrap().path().to_str().unwrap()) {
+        let mut unshare = Command::new("unshare");
+        unshare.args(flags).arg(std::env::current_exe().unwrap()).env(MARKER, "1");
+        assert!(unshare.args(["--exact", &test_name()]).status().unwrap().success());
+    }
+    false
+}
+
+struct Tmpfs(PathBuf);
+
+impl Tmpfs {
+    fn mount(path: PathBuf, options: &str) -> Tmpfs {
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", options, "none"]).arg(&path);
+        assert!(mount.status().unwrap().success());
+        fs::create_dir(path.join("other")).unwrap();
+        Tmpfs(path)
+    }
+}
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        // If this fails, the end of the namespace unmounts it.
+        drop(Command::new("umount").arg("--lazy").arg(&self.0).status());
+    }
+}

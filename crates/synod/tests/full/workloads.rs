@@ -1,0 +1,181 @@
+//! What a client writes to each API, and how it reads and deletes that. The upgrade tests and the fault
+//! search share these workloads.
+//!
+//! A client numbers its writes and never repeats one. Each workload stores the number, so that a read
+//! afterwards shows whether that write was applied, and for appends and increments how many times.
+//! A request that the node does not serve is a [`Failure`]. A wrong answer is a panic.
+
+mod address;
+mod client;
+mod consul;
+mod coordination;
+mod etcd;
+mod files;
+mod gateway;
+mod mysql;
+mod redis;
+mod settings;
+mod tables;
+mod target;
+mod topics;
+mod writers;
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use synod_testkit::TIMEOUT;
+
+use crate::sql_support::Server;
+pub use address::{Address, PROTOCOLS};
+pub use client::{Client, in_parallel};
+pub use gateway::Backend;
+pub use target::Target;
+pub use writers::Writers;
+
+pub const TABLE: &str = "orders";
+
+pub trait Workload: Send {
+    fn write(&mut self, to: &Target, number: usize) -> Result<()>;
+
+    /// Returns the number of each write once for every time that it was applied. It may return
+    /// numbers that were not asked for.
+    fn read(&self, from: &Target, numbers: Range<usize>) -> Result<Vec<usize>>;
+
+    /// Deletes the oldest writes, whether or not they were applied. It is repeated after a failure.
+    fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()>;
+}
+
+pub type Result<T> = std::result::Result<T, Failure>;
+
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// The server reported that it did not apply the request, or the request was never sent.
+    pub is_rejected: bool,
+    pub message: String,
+}
+
+impl Failure {
+    pub fn rejected(cause: impl Debug) -> Failure {
+        Failure { is_rejected: true, ..Failure::unknown(cause) }
+    }
+
+    pub fn unknown(cause: impl Debug) -> Failure {
+        Failure { is_rejected: false, message: format!("{:.900}", format!("{cause:?}")) }
+    }
+}
+
+/// Returns the first success, or the last failure after `timeout`.
+pub fn retry<T>(timeout: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let started = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if started.elapsed() < timeout => {
+                thread::sleep(Duration::from_millis(30) + started.elapsed() / 10);
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Fails the test with the last failure unless `attempt` succeeds in time.
+#[track_caller]
+pub fn eventually<T>(what: &str, attempt: impl FnMut() -> Result<T>) -> T {
+    match retry(TIMEOUT, attempt) {
+        Ok(value) => value,
+        Err(failure) => panic!("waited in vain for {what}: {}", failure.message),
+    }
+}
+
+/// For reads of two places that a write in progress has not both reached.
+fn require_equal<T: PartialEq + Debug>(what: &str, left: T, right: T) -> Result<()> {
+    if left == right { Ok(()) } else { Err(Failure::unknown((what, left, right))) }
+}
+
+#[derive(Clone, Copy)]
+pub struct Kind {
+    pub name: &'static str,
+    /// Its row in the table of features in ARCHITECTURE.md.
+    pub feature: &'static str,
+    create: fn() -> Box<dyn Workload>,
+}
+
+impl Kind {
+    pub fn all() -> Vec<Kind> {
+        [BASIC, FURTHER, ADMINISTRATIVE].concat()
+    }
+
+    pub fn named(name: &str) -> Kind {
+        Kind::all().into_iter().find(|kind| kind.name == name).expect(name)
+    }
+}
+
+const fn kind<W: Workload + Default + 'static>(name: &'static str, feature: &'static str) -> Kind {
+    Kind { name, feature, create: || Box::<W>::default() }
+}
+
+const BASIC: &[Kind] = &[
+    kind::<etcd::Keys>("etcd", "Key-value store"),
+    kind::<tables::Rows>("rows", "Tables"),
+    kind::<redis::Strings>("redis-strings", "Redis"),
+    kind::<redis::Counters>("redis-counters", "Redis"),
+    kind::<redis::Scripts>("redis-scripts", "Redis"),
+];
+
+const FURTHER: &[Kind] = &[
+    kind::<tables::Sales>("sales", "Outboxes, feeds"),
+    kind::<topics::KafkaRecords>("kafka-records", "Topics"),
+    kind::<topics::KafkaOffsets>("kafka-offsets", "Topics"),
+    kind::<topics::HttpRecords>("http-records", "Topics"),
+    kind::<files::Objects>("s3", "Files, S3"),
+    kind::<files::Files>("files", "Files, S3"),
+    kind::<consul::Keys>("consul-keys", "Service discovery"),
+    kind::<consul::Services>("consul-services", "Service discovery"),
+    kind::<coordination::Tasks>("tasks", "Locks, counters, tasks"),
+    kind::<coordination::Counters>("counters", "Locks, counters, tasks"),
+    kind::<coordination::Ids>("ids", "Locks, counters, tasks"),
+    kind::<coordination::Locks>("locks", "Locks, counters, tasks"),
+    kind::<mysql::Transactions>("mysql", "MySQL sharding"),
+];
+
+const ADMINISTRATIVE: &[Kind] = &[
+    kind::<redis::Counters>("merging", "Sites"),
+    kind::<gateway::Routes>("routes", "Gateway"),
+    kind::<files::Jobs>("jobs", "MapReduce"),
+    Kind { name: "mesh", feature: "Gateway", create: || Box::new(settings::MESH_RULES) },
+    Kind { name: "alerts", feature: "Console, alerts", create: || Box::new(settings::ALERT_RULES) },
+    Kind { name: "roles", feature: "Key-value store", create: || Box::new(settings::ROLES) },
+];
+
+/// Runs a command of the cluster's release.
+type Cli<'a> = &'a dyn Fn(&str) -> String;
+
+/// Creates what the workloads for etcd, tables and Redis need, and returns them. Every release has these.
+pub fn prepare_basic(cli: Cli) -> Vec<Kind> {
+    cli("table create redis --slots 4");
+    cli(&format!("table create {TABLE} --partitions 3 --consensus paxos"));
+    BASIC.to_vec()
+}
+
+/// The same for every API that applications write to, with up to three clients of each kind.
+pub fn prepare_apis(cli: Cli, address: &Address, database: &Server) -> Vec<Kind> {
+    cli("tables create sales --partitions 2");
+    cli("tables create totals --partitions 1");
+    let topics = ["sold", "changes", "posted --partitions 2"].map(str::to_owned);
+    for topic in topics.into_iter().chain((0..3).map(|client| format!("kafka-records-{client}"))) {
+        cli(&format!("topics create {topic} --config segment.bytes=4194304"));
+    }
+    cli("feeds create sales --table sales --topic changes");
+    cli("tasks partitions mails 2");
+    eventually("the bucket", || address::request(&address.s3, "PUT", "/bucket", ""));
+    mysql::prepare(cli, address, database);
+    [&prepare_basic(cli), FURTHER].concat()
+}
+
+/// The same for every feature.
+pub fn prepare_all(address: &Address, database: &Server) -> Vec<Kind> {
+    prepare_apis(&|command| address.cli(command), address, database);
+    address.cli("sites init paris --prefix merging-");
+    Kind::all()
+}

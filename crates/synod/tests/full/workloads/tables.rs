@@ -1,0 +1,125 @@
+//! Transactions on tables, over HTTP.
+
+use std::ops::Range;
+
+use serde_json::{Value, json};
+
+use super::coordination::{cancel_tasks, tasks};
+use super::target::array;
+use super::topics::{delete_records, records};
+use super::{Result, TABLE, Target, Workload, require_equal};
+
+/// A transaction inserts two rows, which are usually in different partitions.
+#[derive(Default)]
+pub struct Rows;
+
+impl Workload for Rows {
+    fn write(&mut self, to: &Target, number: usize) -> Result<()> {
+        let ([first, second], value) = (pair(&to.key(number)), to.value(number));
+        let transaction = json!({
+            "when": [{ "key": first, "exists": false }],
+            "write": [{ "put": first, "value": value }, { "put": second, "value": value }],
+        });
+        commit(to, TABLE, &transaction)
+    }
+
+    fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {
+        let read = |prefix: String| Ok(from.numbers_in(&rows(from, TABLE, &prefix)?, "value"));
+        let [first, second] = pair(&from.name);
+        let first = read(first)?;
+        require_equal("the two rows of each transaction", &first, &read(second)?).map(|()| first)
+    }
+
+    fn delete(&mut self, from: &Target, mut numbers: Range<usize>) -> Result<()> {
+        numbers.try_for_each(|number| {
+            let deletions = pair(&from.key(number)).map(|key| json!({ "delete": key }));
+            commit(from, TABLE, &json!({ "write": deletions }))
+        })
+    }
+}
+
+fn pair(key: &str) -> [String; 2] {
+    ["a", "b"].map(|row| format!("{row}/{key}"))
+}
+
+/// A transaction writes to two tables, of which one has a feed, publishes a record and submits a task.
+#[derive(Default)]
+pub struct Sales {
+    /// The parts of a sale are deleted one after the other, so those below this number may differ.
+    first_kept: usize,
+}
+
+impl Workload for Sales {
+    fn write(&mut self, to: &Target, number: usize) -> Result<()> {
+        let key = to.key(number);
+        let transaction = json!({
+            "write": [
+                { "put": key, "value": { "sale": key } },
+                { "table": "totals", "add": key, "amount": 1 },
+            ],
+            "publish": [{ "topic": "sold", "value": key }],
+            "enqueue": [{ "queue": "mails", "payload": key }],
+        });
+        commit(to, "sales", &transaction)
+    }
+
+    fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {
+        let sales = from.numbers_in(&rows(from, "sales", &from.name)?, "key");
+        let totals = rows(from, "totals", &from.name)?;
+        assert!(totals.iter().all(|row| row["value"] == "1"), "wrong answer: {totals:?}");
+        let changes = Vec::from_iter(records(from, "changes")?.iter().filter_map(inserted_row));
+        let kept =
+            |all: &[usize]| all[all.partition_point(|own| *own < self.first_kept)..].to_vec();
+        for (what, numbers) in [
+            ("the second table", from.numbers_in(&totals, "key")),
+            ("the outbox's records", from.numbers_in(&records(from, "sold")?, "value")),
+            ("the outbox's tasks", from.numbers_in(&tasks(from, "mails")?, "payload")),
+            ("the feed's changes", from.numbers_in(&changes, "sale")),
+        ] {
+            assert!(numbers.is_sorted_by(|a, b| a < b), "wrong answer: {what} are {numbers:?}");
+            require_equal(what, kept(&numbers), kept(&sales))?;
+        }
+        Ok(sales)
+    }
+
+    fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()> {
+        self.first_kept = numbers.end;
+        for key in numbers.map(|number| from.key(number)) {
+            let deletions = json!([{ "delete": key }, { "table": "totals", "delete": key }]);
+            commit(from, "sales", &json!({ "write": deletions }))?;
+        }
+        let is_old = |key: &Value| {
+            from.number(key.as_str().unwrap()).is_some_and(|own| own < self.first_kept)
+        };
+        delete_records(from, "sold", |record| is_old(&record["value"]))?;
+        delete_records(from, "changes", |one| {
+            inserted_row(one).is_none_or(|row| is_old(&row["sale"]))
+        })?;
+        cancel_tasks(from, "mails", self.first_kept)
+    }
+}
+
+/// The row in a feed's record, unless that is a deletion.
+fn inserted_row(record: &Value) -> Option<Value> {
+    let mut change: Value = record["value"].as_str()?.parse().unwrap();
+    Some(change["after"].take()).filter(Value::is_object)
+}
+
+/// The transaction's condition must hold.
+pub fn commit(to: &Target, table: &str, transaction: &Value) -> Result<()> {
+    let reply = to.address.post(&format!("tables/{table}/txn"), transaction)?;
+    assert_eq!(reply["succeeded"], true, "wrong answer: {}", transaction["when"]);
+    Ok(())
+}
+
+/// The rows of a table whose keys have this prefix.
+pub fn rows(from: &Target, table: &str, prefix: &str) -> Result<Vec<Value>> {
+    let (mut rows, mut next) = (Vec::new(), Some(prefix.to_owned()));
+    while let Some(start) = next {
+        let path = format!("tables/{table}/rows?from={start}&to={prefix}z&limit=1000");
+        let mut page = from.address.get(&path)?;
+        rows.extend(array(page["rows"].take()));
+        next = page["next"].as_str().map(str::to_owned);
+    }
+    Ok(rows)
+}
