@@ -43,10 +43,12 @@ pub fn run_seeds(args: &SimArgs) -> i32 {
     let mut simulated = 0.0;
     let mut violations = 0;
     let mut seeds = 0;
-    let repeated = run_or_panic(args, args.first);
+    let own = args.clone();
+    let mut repeated = Some(thread::spawn(move || run_or_panic(&own, own.first)));
     in_order(args, |report| {
-        if report.seed == repeated.seed && !is_deterministic(&repeated, &report) {
-            violations += 1;
+        if let Some(repeated) = repeated.take() {
+            let repeated = repeated.join().expect("a panic in a seed is caught");
+            violations += usize::from(!is_deterministic(&repeated, &report));
         }
         simulated += report.simulated as f64 / HOUR;
         for (name, count) in &report.counters {
