@@ -136,7 +136,7 @@ impl Cluster {
             return Err(Failure::unknown(format_args!("n{index} is not ready")));
         }
         let mut problems = self.nodes[0].problems()?;
-        problems.retain(|problem| !CAUSED_BY_LOAD.iter().any(|words| problem.contains(words)));
+        problems.retain(|problem| !problem.contains("write-ahead log (WAL) writes"));
         if problems.is_empty() { Ok(()) } else { Err(Failure::unknown(problems)) }
     }
 
@@ -184,4 +184,3 @@ pub fn remove(directory: &Path) {
 }
 
 const PAUSE_FACTOR: u32 = 20;
-const CAUSED_BY_LOAD: &[&str] = &["is slow", "leader has changed"];

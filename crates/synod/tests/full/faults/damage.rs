@@ -9,7 +9,7 @@ use std::time::Duration;
 use synod_testkit::{TIMEOUT, redis, wait_for};
 
 use super::cluster::Cluster;
-use super::file_damage::{DAMAGES, Damage, MEMBER_FILES, NODE_FILES, files_of_kind};
+use super::file_damage::{DAMAGES, MEMBER_FILES, NODE_FILES, files_of_kind};
 use super::power_loss::{WRITES_UNTIL_BYPASS, bypassing_client};
 use super::trial::Trial;
 use crate::workloads::{Failure, Kind, eventually, retry};
@@ -42,11 +42,6 @@ fn run(size: usize, kinds: &[&str], check: fn(&mut Cluster, &Path)) {
         let others = files_of_kind(&older, kind);
         let source = others.iter().find(|own| *own == file).or(others.last());
         let source = source.map_or(newest.join(file), |source| older.join(source));
-        // After a crash, nothing on a single node tells a shorter log from one that ended there.
-        let is_log_end = size == 1 && crashes && kind == "wal/*.wal" && Some(file) == files.last();
-        if is_log_end && damage == Damage::OlderCopy {
-            continue;
-        }
         let stop = if crashes { "a crash" } else { "a clean stop" };
         trial.check(&format!("{damage:?} of {kind} after {stop}"), |random| {
             cluster.load("newest");

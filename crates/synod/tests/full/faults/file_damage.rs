@@ -21,6 +21,8 @@ pub const NODE_FILES: &[&str] = &[
     "engine/coordination/blobs/*",
     "identity.toml",
     "directory-ids.toml",
+    "*.toml.copy",
+    "wal/synced",
     "alerts.*",
     "wal/spare-*",
     "dump.rdb",

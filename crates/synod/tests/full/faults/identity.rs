@@ -144,7 +144,10 @@ fn backup_location() {
     other.start();
     wait_for_backups(&location.path, 4);
     assert!(backups(&location.path).is_superset(&own), "another cluster's backups were deleted");
-    other.nodes[0].require_problem(&["backups"]);
+    // A single node gets a new ID, and unrelated clusters may share a location.
+    if size > 1 {
+        other.nodes[0].require_problem(&["backups"]);
+    }
     other.kill();
 
     let newest = own.last().unwrap();
