@@ -216,7 +216,10 @@ pub enum ServerError {
     #[error("cannot open the key-value store: {0}{advice}", advice = self.advice_on_damage())]
     Engine(#[from] synod_storage::engine::EngineError),
     /// What the folder holds does not fit together.
-    #[error("cannot start from the contents of the data directory: {0}{advice}", advice = self.advice_on_damage())]
+    #[error(
+        "cannot start from the contents of the data directory: {0}{advice}",
+        advice = self.advice_on_damage()
+    )]
     Boot(#[from] synod_node::BootError),
     /// The log failed while it ran. What was not synced was not acknowledged.
     #[error("the write-ahead log failed, stopping: {0}")]
@@ -248,9 +251,9 @@ impl ServerError {
     }
 }
 
-pub(crate) const DAMAGE_ADVICE: &str = "; put back an exact copy of what is damaged, or restore a backup into a new \
-    directory with `synod backups restore`. If other members have the data, remove the member and add it \
-    again instead. See docs/operations/self-healing.md";
+pub(crate) const DAMAGE_ADVICE: &str = "; put back an exact copy of what is damaged, or restore a \
+    backup into a new directory with `synod backups restore`. If other members have the data, \
+    remove the member and add it again instead. See docs/operations/self-healing.md";
 
 impl From<BindError> for ServerError {
     fn from(error: BindError) -> Self {

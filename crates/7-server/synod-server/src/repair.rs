@@ -26,7 +26,7 @@ pub fn is_repair_pending(data: &Path) -> bool {
 /// Schedules a repair if a start has failed because of corrupt files.
 pub(crate) fn on_boot_error(options: &ServerOptions, error: &ServerError) {
     if error.is_damage() {
-        schedule(&options.data, error);
+        schedule(&options.data, error, true);
     }
 }
 
@@ -48,8 +48,8 @@ pub(crate) fn name_corrupt_file(engine: &dyn Engine, error: BootError) -> BootEr
 }
 
 /// Schedules a repair if a running node has stopped because of corrupt files, and returns an error that names
-/// them. For the engine the checksums decide: a compaction reports nothing but its failure, and a bug must not
-/// cost a replica.
+/// them. For the engine the checksums decide: a compaction reports nothing but its failure, and a bug must
+/// not cost a replica.
 pub(crate) fn on_stop(data: &Path, engine: &dyn Engine, error: ServerError) -> ServerError {
     let error = match error {
         ServerError::Stopped(StopReason::LogLost(_)) => error,
@@ -59,7 +59,7 @@ pub(crate) fn on_stop(data: &Path, engine: &dyn Engine, error: ServerError) -> S
         }
         _ => return error,
     };
-    schedule(data, &error);
+    schedule(data, &error, false);
     error
 }
 
@@ -69,13 +69,14 @@ fn find_damage(engine: &dyn Engine) -> Option<EngineError> {
 }
 
 /// A member without peers has nobody to be rebuilt from.
-fn schedule(data: &Path, cause: &ServerError) {
+fn schedule(data: &Path, cause: &ServerError, found_at_start: bool) {
     let begin = || {
         let identity = DataFolder::stored_identity(data)?.filter(|own| own.stage == Stage::Started);
         if let Some(identity) = identity
             && !load_peer_urls(data)?.is_empty()
         {
-            Rebuild::Repair.begin(data, &FormerMember::from(&identity))?;
+            let former = FormerMember { found_at_start, ..FormerMember::from(&identity) };
+            Rebuild::Repair.begin(data, &former)?;
             let cause = cause.to_string();
             let cause = cause.trim_end_matches(DAMAGE_ADVICE);
             tracing::error!("this member will be rebuilt from the others: {cause}");
@@ -116,8 +117,15 @@ pub(crate) async fn prepare(
         }
         identity.check(data, &options.name, &options.cluster_token)?;
         let replaced =
-            request_replacement(data, &identity, &own, &others, dialer, options.join_timeout);
-        replaced.await.map_err(|why| {
+            request_replacement(data, &identity, &own, &others, dialer, options.join_timeout).await;
+        if former.found_at_start
+            && let Err(why) = &replaced
+        {
+            // A read error may have been temporary, and may have hit the other members too.
+            tracing::error!("this member cannot be rebuilt now ({why}); reading its files again");
+            return Ok(None);
+        }
+        replaced.map_err(|why| {
             refused(format!(
                 "its files are corrupt, and the member cannot be rebuilt now ({why}). Start it \
                  again to retry, or delete {} to start with the files as they are",

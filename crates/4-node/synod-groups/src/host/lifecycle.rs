@@ -45,8 +45,8 @@ pub enum OpenError {
 pub(super) type Removal = (ProposalId, Vec<(GroupId, Option<LogStart>)>);
 
 impl PartitionHost {
-    /// Fails unless each group's log continues its stored state. It changes nothing, whereas opening a replica
-    /// deletes the files that its state does not list.
+    /// Fails unless each group's log continues its stored state. It changes nothing, whereas opening a
+    /// replica deletes the files that its state does not list.
     pub fn check_logs(engine: &dyn Engine, recovered: &Recovered) -> Result<(), EngineError> {
         let records = BTreeMap::from_iter(Record::load_all(engine)?);
         for group in records.keys().chain(recovered.groups.keys()) {
@@ -71,7 +71,8 @@ impl PartitionHost {
         Ok(())
     }
 
-    /// Opens the stored replicas, after `check_logs`. The returned records must be durable before the first turn.
+    /// Opens the stored replicas, after `check_logs`. The returned records must be durable before the
+    /// first turn.
     pub fn recover(&mut self, recovered: Recovered) -> Result<Vec<LogRecord>, OpenError> {
         let Recovered { groups: mut logs, extents, .. } = recovered;
         let records = Record::load_all(&*self.storage.engine)?;

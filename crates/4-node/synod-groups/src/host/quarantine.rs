@@ -63,7 +63,7 @@ impl PartitionHost {
         self.unreadable.get(&group)?.lost.as_ref().map(|(entries, _)| entries)
     }
 
-    /// Whether an unreadable replica keeps all that it has acknowledged if it gets the state at this position.
+    /// Whether an unreadable replica keeps all that it has acknowledged with the state at this position.
     pub(super) fn can_continue_from(&self, group: GroupId, at: LogStart) -> bool {
         let log = self.log_of(group);
         let needs_lost_entries = self.lost_entries(group).is_some_and(|lost| at.index < lost.last)
@@ -71,8 +71,8 @@ impl PartitionHost {
         at.index >= log.start.index && !needs_lost_entries && self.is_log_durable(group)
     }
 
-    /// Opens a replica with the entries before its first lost one, all as committed. Only an operator may decide
-    /// this. Returns whether it had lost entries.
+    /// Opens a replica with the entries before its first lost one, all as committed. Only an operator may
+    /// decide this. Returns whether it had lost entries.
     pub(super) fn give_up_lost_entries(&mut self, group: GroupId) -> Result<bool, OpenError> {
         let lost = self.unreadable.get_mut(&group).and_then(|replica| replica.lost.take());
         let Some((lost, record)) = lost else { return Ok(false) };
@@ -148,7 +148,7 @@ impl PartitionHost {
         files.damaged_files(received.0).keys().any(is_intact)
     }
 
-    /// One with peers keeps its log. The only intact replica may lag, and without a majority it cannot catch up.
+    /// One with peers keeps its log. The only intact replica may lag, and cannot catch up alone.
     pub(super) fn truncate_unreadable_logs(&mut self) {
         for (&group, replica) in self.unreadable.iter_mut().filter(|(_, own)| !own.has_peers) {
             let index = replica.marks.truncation_index(std::iter::empty());

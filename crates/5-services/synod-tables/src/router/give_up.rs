@@ -201,9 +201,7 @@ impl GiveUp<'_> {
         ensure(!may_recover, || {
             "the partition has enough replicas to recover by itself; nothing was given up".into()
         })?;
-        // A replica whose log has lost entries still has all before them.
-        let with_state = logs.iter().filter(|(_, log)| log.stored.is_some());
-        let survivor = survivor.or(with_state.max_by_key(|(_, log)| log.stored).copied());
+        let survivor = closed_ahead_of(survivor.map(|(_, log)| log), &logs).or(survivor);
         let loss = if survivor.is_some() { Loss::RecentWrites } else { Loss::Everything };
         if self.dry_run {
             return Ok(loss);
@@ -211,7 +209,10 @@ impl GiveUp<'_> {
         let after = position_after(&logs);
         // After a restart of their nodes they might be readable again, and form a second majority.
         for (node, log) in &logs {
-            if !log.is_open() && survivor.is_none_or(|(kept, _)| kept != *node) {
+            // Nor may an open replica form one with a survivor whose log is cut short.
+            if !survivor
+                .is_some_and(|(kept, best)| kept == *node || (best.is_open() && log.is_open()))
+            {
                 router
                     .call(*node, Call::Remove(vec![(group, Some(after))]))
                     .await
@@ -310,6 +311,19 @@ impl GiveUp<'_> {
             })
         })
     }
+}
+
+/// The best replica whose log has lost entries, if it has more before them than the best open one has in all.
+fn closed_ahead_of(
+    open: Option<LogBounds>,
+    logs: &[(NodeId, LogBounds)],
+) -> Option<(NodeId, LogBounds)> {
+    let is_ahead = |log: &LogBounds| match open {
+        Some(open) => log.stored > Some(open.last.index) && log.last.term >= open.last.term,
+        None => log.stored.is_some(),
+    };
+    let ahead = logs.iter().filter(|(_, log)| !log.is_open() && is_ahead(log));
+    ahead.max_by_key(|(_, log)| (log.last.term, log.stored)).copied()
 }
 
 fn position_after(logs: &[(NodeId, LogBounds)]) -> LogStart {

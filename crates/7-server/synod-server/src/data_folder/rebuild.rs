@@ -26,12 +26,21 @@ pub(crate) struct FormerMember {
     pub name: String,
     pub cluster_token: String,
     pub peer_urls: Vec<String>,
+    /// A start found the damage, so another one finds it too if it is still there.
+    #[serde(default)]
+    pub found_at_start: bool,
 }
 
 impl From<&Identity> for FormerMember {
     fn from(identity: &Identity) -> Self {
         let Identity { node, name, cluster_token, peer_urls, .. } = identity.clone();
-        FormerMember { member_id: node.to_string(), name, cluster_token, peer_urls }
+        FormerMember {
+            member_id: node.to_string(),
+            name,
+            cluster_token,
+            peer_urls,
+            found_at_start: false,
+        }
     }
 }
 

@@ -202,6 +202,11 @@ mod tests {
         FjallEngine::open(folder, FjallOptions::default()).unwrap().write(batch).unwrap();
     }
 
+    /// A compaction may follow the last flush, so the number varies.
+    fn list_name(folder: &Path) -> String {
+        format!("v{}", highest_number(&folder.join(PARTITIONS), "v").unwrap().unwrap())
+    }
+
     fn names(path: &Path) -> BTreeSet<PathBuf> {
         let files = fs::read_dir(path).into_iter().flatten();
         files.flat_map(|file| names(&file.unwrap().path())).chain([path.into()]).collect()
@@ -220,13 +225,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         write(folder, 2 << 20);
-        for name in ["current", "v1", "tables/0", "blobs/0"] {
+        let list = list_name(folder);
+        for name in ["current", list.as_str(), "tables/0", "blobs/0"] {
             let name = format!("partitions/{name}");
             let path = folder.join(&name);
             let good = fs::read(&path).unwrap();
             let offsets = match Sections::open(&path).map(|own| own.ranges) {
                 Err(_) => Vec::from_iter(0..24),
-                Ok(_) if name.ends_with("v1") => Vec::from_iter(0..good.len() as u64),
+                Ok(_) if name.ends_with(list.as_str()) => Vec::from_iter(0..good.len() as u64),
                 Ok(ranges) => {
                     let (meta, length) = ranges[&b"meta"[..]];
                     let links = ranges.get(&b"linked_blob_files"[..]);
@@ -257,7 +263,9 @@ mod tests {
     fn an_older_list_does_not_delete_the_newer_files() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path(), 1);
-        let paths = ["current", "v1"].map(|name| folder.path().join(PARTITIONS).join(name));
+        let list = list_name(folder.path());
+        let paths =
+            ["current", list.as_str()].map(|name| folder.path().join(PARTITIONS).join(name));
         let older = paths.map(|path| (fs::read(&path).unwrap(), path));
         (2..4).for_each(|bytes| write(folder.path(), bytes));
         for (bytes, path) in older {
