@@ -206,7 +206,11 @@ impl FaultPlan {
                     if id == victim || self.rng.u8(..4) == 0 {
                         let write_bytes = self.rng.u64(..2) * self.rng.u64(..20_000);
                         let replication_bytes = write_bytes + self.rng.u64(..2) * 20_000;
-                        set_bulk_room(world, id, BulkRoom { write_bytes, replication_bytes });
+                        set_bulk_room(
+                            world,
+                            id,
+                            BulkRoom { write_bytes, replication_bytes, files: u64::MAX },
+                        );
                         recoveries.push((end, Recovery::FreeSpace(id)));
                     }
                 }

@@ -34,14 +34,13 @@ pub(super) struct Mark {
 impl FileStore {
     /// Marks the file if the error says that it is damaged. Returns the error.
     pub fn note_error(&self, id: FileId, error: EngineError) -> EngineError {
-        if let EngineError::Damaged(what) = &error
-            && self.mark(id, what)
-            && self.is_missing(id)
-        {
+        let EngineError::Damaged(what) = &error else { return error };
+        let what = self.layout.with_real_path(id, what);
+        if self.mark(id, &what) && self.is_missing(id) {
             // Files are often deleted together, and each unmarked one would fail another backup.
             self.mark_missing_files(id.owner);
         }
-        error
+        EngineError::Damaged(what)
     }
 
     /// Like [`FileStore::note_error`], for an error in the owner's part of the engine.

@@ -47,6 +47,13 @@ impl Layout {
         Layout { disk, uses_subdirectories, kept_inodes, subdirectories }
     }
 
+    /// Replaces [`FileId::path`] in a message with the path at which the file is.
+    pub fn with_real_path(&self, id: FileId, message: &str) -> String {
+        let open = |path: &str| self.disk.open(path, OpenMode::Existing).map(|_| path.to_owned());
+        let path = id.path();
+        message.replace(&path, self.find(&path, open).as_ref().unwrap_or(&path))
+    }
+
     /// Calls `access` with the path at which the file is.
     fn find<T>(&self, path: &str, access: impl Fn(&str) -> io::Result<T>) -> io::Result<T> {
         let Some((_, nested)) = nested_place(path) else { return access(path) };

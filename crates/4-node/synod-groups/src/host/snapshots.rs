@@ -176,6 +176,8 @@ impl PartitionHost {
                     .chunks
                     .extend(outgoing.read_next_chunk(self.config.snapshot_chunk_bytes));
             }
+            // The receiver is still linking the files that it has.
+            (Some(outgoing), Some(0)) if outgoing.chunk.sequence == 0 => outgoing.attempts = 0,
             (_, None) => self.end_transfer(transfer, true),
             _ => {}
         }
@@ -217,6 +219,9 @@ impl PartitionHost {
             host.transfers.incoming.get(&key).is_some_and(|one| one.stage == Stage::Storing)
         };
         if is_storing(self) {
+            if chunk.sequence == 0 {
+                self.out.send(from, Message::ChunkAck { transfer, next: Some(0) });
+            }
             return Ok(());
         }
         let next = self.store_chunk(now, key, kind, chunk)?;

@@ -22,7 +22,7 @@ use synod_protocol::MetricRegistry;
 use synod_storage::engine::Engine;
 
 use super::ballast::Ballast;
-use super::inodes::{InodeMonitor, KEPT_FROM_SEGMENTS};
+use super::inodes::InodeMonitor;
 use crate::data_folder::wal_path;
 
 /// Monitors the free space of the data directory's file system.
@@ -96,9 +96,7 @@ impl DiskMonitor {
     pub(super) fn report_bulk_room(&mut self, now: Instant, node: &mut Node) {
         let is_exhausted = self.control_room.is_exhausted || self.log_full;
         node.on_control_room(ControlRoom { is_exhausted, ..self.control_room });
-        if self.reserve_bytes > 0 {
-            node.storage().files.keep_inodes(KEPT_FROM_SEGMENTS);
-        }
+        node.storage().files.keep_inodes(self.inodes.kept_from_segments());
         self.blocked_replicas.set(node.blocked_replica_count() as i64);
         let BulkRoom { write_bytes, files, .. } = self.bulk_room;
         let is_little = write_bytes < LITTLE_ROOM_BYTES || files < LITTLE_ROOM_FILES;

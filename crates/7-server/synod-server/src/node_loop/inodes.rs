@@ -41,6 +41,11 @@ impl InodeMonitor {
         registry.register("synod_disk_inodes_full", help, self.bulk_full.clone());
     }
 
+    /// How many inodes segment files must leave free. 0 unless they are being counted.
+    pub(super) fn kept_from_segments(&self) -> u64 {
+        if self.total.get() > 0 { KEPT_FROM_SEGMENTS } else { 0 }
+    }
+
     /// Returns the part of `room` for which there are inodes.
     pub(super) fn check(&mut self, data: &Path, room: BulkRoom) -> BulkRoom {
         let own = Inodes::measure(data).map(|own| self.adjust_ballast(data, own));
@@ -98,8 +103,16 @@ impl InodeMonitor {
 impl Inodes {
     /// `None` also for a file system without a fixed number, such as Btrfs.
     fn measure(path: &Path) -> Option<Self> {
-        let stat = rustix::fs::statvfs(path).ok().filter(|stat| stat.f_files > 0)?;
-        Some(Inodes { free: stat.f_favail, total: stat.f_files })
+        let read = || {
+            let stat = rustix::fs::statvfs(path).ok().filter(|stat| stat.f_files > 0)?;
+            Some(Inodes { free: stat.f_favail, total: stat.f_files })
+        };
+        let inodes = read()?;
+        // Some of those always report that none is free.
+        if inodes.free == 0 && unnamed_file(path).is_ok() {
+            return read().filter(|again| again.free > 0);
+        }
+        Some(inodes)
     }
 }
 
@@ -107,7 +120,7 @@ impl Inodes {
 const RESERVE: u64 = 12;
 
 /// Not even committed writes take these.
-pub(super) const KEPT_FROM_SEGMENTS: u64 = 2 * RESERVE;
+const KEPT_FROM_SEGMENTS: u64 = 2 * RESERVE;
 
 const MIN_HEADROOM: u64 = 128;
 const MAX_HEADROOM: u64 = 64 * 1024;
