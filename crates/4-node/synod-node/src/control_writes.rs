@@ -9,6 +9,8 @@
 //!
 //! All this is decided before a command is proposed, so the log has nothing new for older versions.
 
+use std::collections::BTreeMap;
+
 use synod_base::{LeaseId, Revision};
 use synod_consensus::Role;
 use synod_request::CONTROL_LEASE;
@@ -33,15 +35,17 @@ pub struct ControlRoom {
 #[derive(Debug, Default)]
 pub(crate) struct ControlWrites {
     room: ControlRoom,
-    /// By [`Writer`].
-    charged_bytes: [u64; 2],
+    /// By writer, and by whether the records are [periodic](is_periodic).
+    charged_bytes: BTreeMap<(Writer, bool), u64>,
     /// The size of the store at the last charge.
     stored_bytes: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Writer {
     Node,
+    /// Another node, or its client.
+    Follower,
     Client,
 }
 
@@ -66,7 +70,7 @@ impl Node {
             || (self.leader_lacks_space() && control_bytes(Writer::Node, command).is_some());
         if !lacks_space && !self.io.quota_alarm {
             if !self.leader_lacks_space() {
-                self.io.control_writes.charged_bytes = [0; 2];
+                self.io.control_writes.charged_bytes.clear();
             }
             return Ok(());
         }
@@ -84,10 +88,10 @@ impl Node {
         command: &Command,
     ) -> Result<(), RequestError> {
         if !self.lacks_space() && !self.is_over_quota() {
-            self.io.control_writes.charged_bytes = [0; 2];
+            self.io.control_writes.charged_bytes.clear();
         }
         match self.lacks_space() && Kv::needs_room(command) {
-            true => self.charge(Writer::Node, command, self.disk_allowance_bytes()),
+            true => self.charge(Writer::Follower, command, self.disk_allowance_bytes()),
             false => Ok(()),
         }
     }
@@ -118,18 +122,33 @@ impl Node {
         let (own, stored_bytes) = (&mut self.io.control_writes, self.state.kv.stored_bytes());
         let mut freed_bytes =
             std::mem::replace(&mut own.stored_bytes, stored_bytes).saturating_sub(stored_bytes);
-        for charged in &mut own.charged_bytes {
+        for charged in own.charged_bytes.values_mut() {
             let credit = freed_bytes.min(*charged);
             (*charged, freed_bytes) = (*charged - credit, freed_bytes - credit);
         }
-        let charged = &mut own.charged_bytes[writer as usize];
+        let charged = own.charged_bytes.entry((writer, is_periodic(command))).or_default();
         let fits = match writer {
-            Writer::Node => *charged + bytes <= limit_bytes,
+            Writer::Node | Writer::Follower => *charged + bytes <= limit_bytes,
             Writer::Client => {
                 bytes <= MAX_CLIENT_WRITE_BYTES && *charged + bytes <= limit_bytes / CLIENT_DIVISOR
             }
         };
         fits.then(|| *charged += bytes).ok_or(RequestError::DiskFull)
+    }
+}
+
+/// Status records are rewritten all the time, so their history uses up any allowance in the end. That must
+/// not stop health checks, backups or repairs.
+fn is_periodic(command: &Command) -> bool {
+    let is_status = |put: &PutRequest| {
+        STATUS_PREFIXES.iter().chain(&[SQL_ROUTERS]).any(|own| put.key.starts_with(own.as_bytes()))
+    };
+    match command {
+        Command::Put(put) => is_status(put),
+        Command::Txn(txn) => {
+            txn.success.iter().any(|op| matches!(op, TxnOp::Put(put) if is_status(put)))
+        }
+        _ => false,
     }
 }
 
@@ -163,8 +182,12 @@ fn put_bytes(writer: Writer, put: &PutRequest, conditions: &[Compare]) -> Option
     });
     let is_control = match writer {
         // The end of a Consul session gives each key that it has locked a new index, once.
-        Writer::Node if put.ignore_value && is_under(&["synod/consul/kv/"]) => true,
-        Writer::Node => is_under(NODE_PREFIXES) || is_under(STATUS_PREFIXES) || is_under(INSTANCES),
+        Writer::Node | Writer::Follower if put.ignore_value && is_under(&["synod/consul/kv/"]) => {
+            true
+        }
+        Writer::Node | Writer::Follower => {
+            is_under(NODE_PREFIXES) || is_under(STATUS_PREFIXES) || is_under(INSTANCES)
+        }
         // It would copy a value of unknown size.
         Writer::Client if put.ignore_value => false,
         Writer::Client if is_under(INSTANCES) => replaced > Some(Revision(0)),
@@ -189,10 +212,11 @@ const NODE_PREFIXES: &[&str] = &[
     "synod/sql/catalog/",
     "synod/sql/jobs/",
     "synod/sql/owner",
-    "synod/sql/routers/",
+    SQL_ROUTERS,
     "synod/sql/shards/",
     "synod/tables/",
 ];
+const SQL_ROUTERS: &str = "synod/sql/routers/";
 /// Records of running gateways, proxies and routers, which end with their process.
 const STATUS_PREFIXES: &[&str] = &["synod/gateway/live/", "synod/mesh/live/", "synod/routers/"];
 /// They have the results of health checks, and the state of drains.

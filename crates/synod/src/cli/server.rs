@@ -104,6 +104,8 @@ fn restart() -> std::io::Error {
 pub fn start_log() {
     let filter = log_filter("warn");
     let log = tracing_subscriber::fmt()
+        // Reporting a failed write would panic, because it goes to the same full disk.
+        .log_internal_errors(false)
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr);
@@ -162,7 +164,8 @@ fn check_exposure(options: &ServerOptions, extra: &ExtraOptions) -> Outcome {
     let (client, peer) = (clients.find(is_open), peers.find(is_open));
     let Some(open) = client.or(peer) else { return Ok(()) };
     if options.insecure {
-        eprintln!(
+        _ = writeln!(
+            std::io::stderr(),
             "synod: WARNING: {open} is reachable from other machines without encryption or \
              authentication (--insecure)"
         );

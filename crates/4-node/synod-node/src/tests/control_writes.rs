@@ -84,6 +84,7 @@ fn the_allowances_are_separate_and_a_compaction_refills_them() {
         (0..30).filter(|_| admits(world, node, who.clone(), status())).count()
     };
     assert_eq!([count(&mut world, Identity::Nobody), count(&mut world, Identity::Node)], [2, 16]);
+    assert!(admits(&mut world, node, Identity::Node, put("synod/backup/last", "1")));
     let revision = world.node(node).kv().revision();
     world.ask(node, Request::Write(Command::Compact { revision })).unwrap();
     world.advance(seconds(1));

@@ -1,5 +1,7 @@
 //! Expands `{hostname}` in advertised client addresses, for an image that cannot know its container's name.
 
+use std::io::Write;
+
 use synod_net::tls::self_signed_lacks;
 
 use crate::{ConfigError, ServerOptions};
@@ -13,7 +15,8 @@ pub(super) fn expand(options: &mut ServerOptions) -> Result<(), ConfigError> {
     let mut name = name.trim();
     // Clients trust the existing certificate, so a new host name must not replace it.
     if self_signed_lacks(&options.data, name) {
-        eprintln!(
+        _ = writeln!(
+            std::io::stderr(),
             "synod: WARNING: advertising localhost, because the self-signed certificate is not for \
              {name}; delete fixtures/client in the data directory to get a new one"
         );

@@ -181,7 +181,7 @@ impl DiskMonitor {
         self.below_reserve = key_room == 0;
         // Less than the ballast frees, and more than the engine's compactions leave.
         let is_exhausted = keys.free_bytes.min(wal.free_bytes) < self.reserve_bytes / 8 * 3;
-        self.control_room = ControlRoom { allowance_bytes: self.reserve_bytes / 8, is_exhausted };
+        self.control_room = ControlRoom { allowance_bytes: self.reserve_bytes / 16, is_exhausted };
         let room_above = |eighths: u64| {
             let room = |disk: Volume| disk.room((disk.headroom_bytes / 8).saturating_mul(eighths));
             room(bulk).min(room(wal))

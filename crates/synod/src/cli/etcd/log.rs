@@ -104,7 +104,11 @@ pub fn start(outputs: &Outputs, level: Level, format: Format) {
         Level::Error => "error",
     };
     let filter = log_filter(events);
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(outputs.clone());
+    let log = tracing_subscriber::fmt()
+        // Reporting a failed write would panic, because it goes to the same full disk.
+        .log_internal_errors(false)
+        .with_env_filter(filter)
+        .with_writer(outputs.clone());
     // Either fails if there is a log already, and then there is one.
     drop(match format {
         Format::Json => log.event_format(Lines).try_init(),

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
+use std::io::Write;
 use std::path::Path;
 
 use clap::{Args, Command};
@@ -55,7 +56,8 @@ pub fn gather(
         // Our own flag is not etcd's to void.
         settings.retain(|setting| setting.flag == NOT_ETCDS);
         let read = settings_file::read(Path::new(&file)).map_err(Failure::WrongUse)?;
-        eprintln!(
+        _ = writeln!(
+            std::io::stderr(),
             "synod: using the configuration file {}; flags and environment variables are ignored",
             file.to_string_lossy()
         );
@@ -94,7 +96,7 @@ pub fn gather(
 fn warn_of_variable(setting: &Setting) {
     if setting.written.starts_with("ETCD_") {
         let what = r#""level":"info","msg":"recognized and used environment variable""#;
-        eprintln!("{{{what},\"variable-name\":\"{}\"}}", setting.written);
+        _ = writeln!(std::io::stderr(), "{{{what},\"variable-name\":\"{}\"}}", setting.written);
     }
 }
 
@@ -212,8 +214,6 @@ const OWN: &[&str] = &[NOT_ETCDS, "help", "version", FILE];
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write;
-
     use super::*;
 
     fn read(arguments: &[&str], variables: &[(&str, &str)]) -> Result<Vec<String>, String> {

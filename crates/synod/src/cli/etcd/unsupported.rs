@@ -5,6 +5,7 @@
 //! expects.
 
 use std::ffi::OsStr;
+use std::io::Write;
 
 use super::Failure;
 use super::settings::{Setting, switch};
@@ -19,12 +20,18 @@ pub fn warn_or_reject(setting: &Setting) -> Result<(), Failure> {
         if setting.flag.starts_with(EXPERIMENTAL) {
             return Err(refused(setting, value));
         }
-        eprintln!("synod: ignoring {}: not a known etcd setting", setting.written);
+        _ = writeln!(
+            std::io::stderr(),
+            "synod: ignoring {}: not a known etcd setting",
+            setting.written
+        );
         return Ok(());
     };
     match meaning {
         Support::InAnyCase => {}
-        Support::Nothing => eprintln!("synod: {} has no effect in Synod", setting.written),
+        Support::Nothing => {
+            _ = writeln!(std::io::stderr(), "synod: {} has no effect in Synod", setting.written)
+        }
         Support::Always(as_it_is) if is_same(value, as_it_is) => {}
         Support::Missing if is_same(value, "false") => {}
         Support::Always(_) | Support::Missing => return Err(refused(setting, value)),

@@ -120,6 +120,21 @@ fn a_store_over_its_quota_is_told_for_each_node() {
 }
 
 #[test]
+fn a_dead_instance_turns_critical_after_a_restart_over_the_quota() {
+    let mut cluster = Cluster::start_with(1, &["--quota-bytes", "20000"]);
+    let at = Operator(cluster.nodes[0].client());
+    let web = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    at.run(&format!("services register web {} --tcp --interval 1s", web.local_addr().unwrap()));
+    at.until("services list web", 0, &["passing"]);
+    at.run(&format!("put large {}", "x".repeat(30_000)));
+    cluster.nodes[0].kill();
+    drop(web);
+    cluster.nodes[0].start();
+    at.until("services list web", 0, &["critical"]);
+    assert!(at.refused("put synod/services/web/other v", 1).contains("space exceeded"));
+}
+
+#[test]
 fn a_disk_without_a_free_byte_is_told_and_that_is_remembered() {
     let folder = TempDir::new().unwrap();
     let mut node = Node::new("n1", folder.path());
