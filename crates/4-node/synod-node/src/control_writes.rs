@@ -35,8 +35,8 @@ pub struct ControlRoom {
 #[derive(Debug, Default)]
 pub(crate) struct ControlWrites {
     room: ControlRoom,
-    /// By writer, and by whether the records are [periodic](is_periodic).
-    charged_bytes: BTreeMap<(Writer, bool), u64>,
+    /// By writer and [`frequent_kind`].
+    charged_bytes: BTreeMap<(Writer, Option<usize>), u64>,
     /// The size of the store at the last charge.
     stored_bytes: u64,
 }
@@ -126,7 +126,7 @@ impl Node {
             let credit = freed_bytes.min(*charged);
             (*charged, freed_bytes) = (*charged - credit, freed_bytes - credit);
         }
-        let charged = own.charged_bytes.entry((writer, is_periodic(command))).or_default();
+        let charged = own.charged_bytes.entry((writer, frequent_kind(command))).or_default();
         let fits = match writer {
             Writer::Node | Writer::Follower => *charged + bytes <= limit_bytes,
             Writer::Client => {
@@ -137,19 +137,27 @@ impl Node {
     }
 }
 
-/// Status records are rewritten all the time, so their history uses up any allowance in the end. That must
-/// not stop health checks, backups or repairs.
-fn is_periodic(command: &Command) -> bool {
-    let is_status = |put: &PutRequest| {
-        STATUS_PREFIXES.iter().chain(&[SQL_ROUTERS]).any(|own| put.key.starts_with(own.as_bytes()))
+/// Some records are written all the time, so their history uses up any allowance in the end. Each such kind
+/// has its own, so that it cannot stop health checks, backups or repairs.
+fn frequent_kind(command: &Command) -> Option<usize> {
+    let put = match command {
+        Command::Put(put) => put,
+        Command::Txn(txn) => first_put(txn)?,
+        _ => return None,
     };
-    match command {
-        Command::Put(put) => is_status(put),
-        Command::Txn(txn) => {
-            txn.success.iter().any(|op| matches!(op, TxnOp::Put(put) if is_status(put)))
-        }
-        _ => false,
-    }
+    [STATUS_PREFIXES, SQL_PREFIXES].iter().position(|all| has_prefix(put, all))
+}
+
+fn first_put(txn: &TxnRequest) -> Option<&PutRequest> {
+    txn.success.iter().chain(&txn.failure).find_map(|op| match op {
+        TxnOp::Put(put) => Some(put),
+        TxnOp::Txn(inner) => first_put(inner),
+        TxnOp::Range(_) | TxnOp::DeleteRange(_) => None,
+    })
+}
+
+fn has_prefix(put: &PutRequest, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| put.key.starts_with(prefix.as_bytes()))
 }
 
 /// What the command may add to the store; `None` unless it is a control write.
@@ -172,7 +180,7 @@ fn txn_bytes(writer: Writer, txn: &TxnRequest) -> Option<u64> {
 }
 
 fn put_bytes(writer: Writer, put: &PutRequest, conditions: &[Compare]) -> Option<u64> {
-    let is_under = |all: &[&str]| all.iter().any(|prefix| put.key.starts_with(prefix.as_bytes()));
+    let is_under = |all: &[&str]| has_prefix(put, all);
     // The revision of the record that is replaced, which is 0 for a new one.
     let replaced = conditions.first().and_then(|first| match first.target {
         CompareTarget::Mod(revision) if first.result == CompareResult::Equal => {
@@ -186,7 +194,7 @@ fn put_bytes(writer: Writer, put: &PutRequest, conditions: &[Compare]) -> Option
             true
         }
         Writer::Node | Writer::Follower => {
-            is_under(NODE_PREFIXES) || is_under(STATUS_PREFIXES) || is_under(INSTANCES)
+            [NODE_PREFIXES, SQL_PREFIXES, STATUS_PREFIXES, INSTANCES].into_iter().any(is_under)
         }
         // It would copy a value of unknown size.
         Writer::Client if put.ignore_value => false,
@@ -212,11 +220,12 @@ const NODE_PREFIXES: &[&str] = &[
     "synod/sql/catalog/",
     "synod/sql/jobs/",
     "synod/sql/owner",
-    SQL_ROUTERS,
     "synod/sql/shards/",
     "synod/tables/",
 ];
-const SQL_ROUTERS: &str = "synod/sql/routers/";
+/// What nodes need to commit on MySQL shards, whose data is not in the store.
+const SQL_PREFIXES: &[&str] =
+    &["synod/sql/commits/", "synod/sql/decisions/", "synod/sql/ids/", "synod/sql/routers/"];
 /// Records of running gateways, proxies and routers, which end with their process.
 const STATUS_PREFIXES: &[&str] = &["synod/gateway/live/", "synod/mesh/live/", "synod/routers/"];
 /// They have the results of health checks, and the state of drains.

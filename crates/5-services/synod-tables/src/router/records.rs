@@ -9,9 +9,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::{ConsensusProtocol, NodeId, Revision, Wire};
 use synod_client::{Consistency, Kv};
-use synod_request::Member;
 use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome, PartitionKind};
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest, TxnOp, TxnOpResult, TxnRequest};
+use synod_request::{Member, Request, Response};
 use tokio::time::timeout;
 
 use super::{Router, TopicConfig};
@@ -278,11 +278,20 @@ impl Router {
             let mut new = old.clone();
             let result = work(&mut new, &self.roster().await?.members)?;
             new.check_removals(&old)?;
+            // A full disk takes catalog updates, but no new partitions.
+            if new.catalog.tables.len() > old.catalog.tables.len() && self.is_disk_full().await {
+                return Err(TableError::NoRoom);
+            }
             if new == old || self.kv.txn(old.change_to(new).into_txn()).await?.1.succeeded {
                 return Ok(result);
             }
         }
         Err(TableError::Unavailable("too many concurrent updates to the table catalog".into()))
+    }
+
+    async fn is_disk_full(&self) -> bool {
+        let status = self.kv.node().begin(Request::Status).await;
+        matches!(status, Ok((_, Response::Status(status))) if status.disk_full)
     }
 
     pub(crate) async fn collect_overview(&self) -> Result<(Overview, TableProtocols), TableError> {
