@@ -47,7 +47,7 @@ impl History {
         (own.series.cluster == cluster).then_some(own)
     }
 
-    /// `None` if another cluster has written to its series. `files` must be listed before the history is read.
+    /// `None` if another cluster has written to its series. List `files` before reading the history.
     pub fn verified(mut self, files: &[BackupFile]) -> Option<Self> {
         let names = files.iter().map(|file| file.name.as_str());
         let own = names.filter(|name| name::series(name) == Some(self.series));

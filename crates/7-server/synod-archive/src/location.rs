@@ -58,7 +58,7 @@ impl Location {
     }
 
     /// Opens a backup file, or the newest backup in a location; a partial one only if there is no other.
-    /// Returns its path and size too. A location with the backups of several clusters or timelines is an error.
+    /// Returns its path and size too. A location with several clusters or timelines is an error.
     pub fn open_backup(backup: &str) -> Result<(Reader, String, u64), BackupError> {
         Location::open_backup_with(backup, None)
     }

@@ -19,7 +19,7 @@ pub struct Pruned {
 
 impl Location {
     /// Deletes a cluster's scheduled backups except the newest `keep` and the newest `keep` complete ones,
-    /// and the unfinished files that killed nodes left before the newest. Returns their paths. Damaged backups
+    /// and the unfinished files that killed nodes left before the newest. Returns their paths. Damaged ones
     /// do not count, and each timeline counts on its own.
     pub fn prune(&self, cluster: u64, keep: usize) -> Result<Vec<String>, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());

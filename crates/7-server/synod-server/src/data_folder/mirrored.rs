@@ -1,4 +1,4 @@
-//! [`Mirrored`]: a small TOML file that nothing else could replace. It has a checksum, and a copy `NAME.copy`.
+//! [`Mirrored`]: a small TOML file that nothing else could replace. It has a checksum and a copy `NAME.copy`.
 //!
 //! The checksum is a comment, so releases up to 0.3.0 read the file. They write neither a checksum nor the
 //! copy, which is therefore brought up to date at every start.
