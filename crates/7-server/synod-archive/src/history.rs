@@ -50,9 +50,15 @@ impl History {
     /// `None` if another cluster has written to its series. List `files` before reading the history.
     pub fn verified(mut self, files: &[BackupFile]) -> Option<Self> {
         let names = files.iter().map(|file| file.name.as_str());
+        // This release stores the time of an unrecorded backup too.
+        for name in names.clone().filter(|name| !name::is_recorded(name)) {
+            self.released.retain(|second| *second != entry(name).0.second());
+        }
         let own = names.filter(|name| name::series(name) == Some(self.series));
         let own = Vec::from_iter(own.filter(|name| name::is_recorded(name)).map(entry));
-        let released = own.iter().rposition(|(stamp, _)| self.released.contains(&stamp.second()));
+        // The last backup of an older release may be in another location.
+        let last_released = self.released.iter().max().copied();
+        let released = own.iter().rposition(|(stamp, _)| Some(stamp.second()) <= last_released);
         for (stamp, _) in &own[..released.map_or(0, |last| last + 1)] {
             self.known_until = self.known_until.max(*stamp);
         }

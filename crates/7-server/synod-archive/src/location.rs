@@ -14,7 +14,7 @@ use crate::envelope::{Envelope, Input};
 use crate::error::BackupError;
 use crate::format::{Manifest, Reader};
 use crate::incremental::{PieceReader, Pieces};
-use crate::name::{self, SUFFIX, Series};
+use crate::name::{self, SUFFIX, Series, Stamp};
 use crate::order::{self, BackupFile};
 use crate::owner::HistoryStore;
 
@@ -69,29 +69,30 @@ impl Location {
         backup: &str,
         key: Option<BackupKey>,
     ) -> Result<(Reader, String, u64), BackupError> {
-        let is_file = backup.ends_with(SUFFIX) || fs::metadata(backup).is_ok_and(|m| !m.is_dir());
-        let (location, name) = match backup.rsplit_once('/') {
-            Some((folder, name)) if is_file => {
-                (Location::open(&format!("{folder}/"))?, name.to_owned())
-            }
-            None if is_file => (Location::open(".")?, backup.to_owned()),
-            _ => {
-                let location = Location::open(backup)?;
-                let name = location.newest()?;
-                (location, name)
-            }
-        };
-        let location = location.with_key(key);
-        let (envelope, input, mut bytes) = location.open_file(&name)?;
+        let path = Location::find_backup(backup)?;
+        let (folder, name) = path.rsplit_once('/').unwrap_or((".", path.as_str()));
+        let location = Location::open(&format!("{folder}/"))?.with_key(key);
+        let (envelope, input, mut bytes) = location.open_file(name)?;
         let mut reader = envelope.reader(input, location.key.as_ref())?;
         if location.key.is_some() && !envelope.is_encrypted() {
             return Err(BackupError::NotEncrypted);
         }
+        check_name(name, &reader)?;
         if let Some(sizes) = envelope.pieces {
             bytes += sizes.values().sum::<u64>();
             reader.pieces = Some(PieceReader::new(location.pieces()?, sizes)?);
         }
-        Ok((reader, location.path_of(&name), bytes))
+        Ok((reader, location.path_of(name), bytes))
+    }
+
+    /// The path of the file that [`Location::open_backup`] opens.
+    #[doc(hidden)]
+    pub fn find_backup(backup: &str) -> Result<String, BackupError> {
+        if backup.ends_with(SUFFIX) || fs::metadata(backup).is_ok_and(|file| !file.is_dir()) {
+            return Ok(backup.to_owned());
+        }
+        let location = Location::open(backup)?;
+        Ok(location.path_of(&location.newest()?))
     }
 
     fn newest(&self) -> Result<String, BackupError> {
@@ -188,6 +189,16 @@ impl Location {
     pub(crate) fn path_of(&self, name: &str) -> String {
         format!("{}/{name}", self.prefix)
     }
+}
+
+/// Detects a file that was overwritten with another backup. A name that the user has chosen says nothing.
+pub(crate) fn check_name(name: &str, reader: &Reader) -> Result<(), BackupError> {
+    let named = name::series(name).and(name::stamp(name));
+    if named.is_some_and(|stamp| stamp != Stamp::at(reader.manifest.time_ms)) {
+        let why = "its contents are from another time than its name; rename it to use it anyway";
+        return Err(reader.damaged(why));
+    }
+    Ok(())
 }
 
 fn open_folder(location: &str) -> io::Result<Arc<dyn Folder>> {

@@ -68,7 +68,10 @@ impl Location {
         all.retain(|(series, _)| Some(*series) != own);
         let describe = |(series, files): (Series, Vec<&BackupFile>)| {
             let (newest, count) = (files.last()?.name.clone(), files.len());
-            Some(ForeignBackups { newest, count, has_same_cluster_id: series.cluster == cluster })
+            // Unrecorded ones may be the owner's, from before it had a timeline.
+            let has_same_cluster_id =
+                series.cluster == cluster && files.iter().any(|file| name::is_recorded(&file.name));
+            Some(ForeignBackups { newest, count, has_same_cluster_id })
         };
         Ok(all.into_iter().filter_map(describe).collect())
     }
@@ -124,9 +127,8 @@ impl Location {
             history.add(&name);
             owner.write(revision, &history).map(|()| name)
         };
-        if !manifest.is_stale
-            && let Some(name) = (0..MAX_ATTEMPTS).find_map(|_| attempt().ok())
-        {
+        let attempts = if manifest.is_stale { 1 } else { MAX_ATTEMPTS };
+        if let Some(name) = (0..attempts).find_map(|_| attempt().ok()) {
             return Ok(name);
         }
         // A cluster that takes no writes needs its backup most, so this is no error. The name reports it.

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 
 use crate::error::BackupError;
 use crate::incremental::{Entry, PieceReader, Pieces};
-use crate::location::Location;
-use crate::name::{self, Series, Stamp};
+use crate::location::{Location, check_name};
+use crate::name::{self, Series};
 use crate::order::{self, BackupFile};
 
 /// What retention has done and found, by path.
 #[derive(Debug, Default)]
 pub struct Pruned {
     pub deleted: Vec<String>,
-    /// These stay, and do not count among the kept ones.
+    /// These stay, and do not count among the kept ones. With `BackupError::Io`, one may be intact.
     pub damaged: Vec<(String, BackupError)>,
 }
 
@@ -127,9 +127,7 @@ impl Verifier<'_> {
             Err(BackupError::NeedsKey | BackupError::WrongKey) => return Ok(()),
             reader => reader?,
         };
-        if name::stamp(name) != Some(Stamp::at(reader.manifest.time_ms)) {
-            return Err(reader.damaged("it has the contents of another backup"));
-        }
+        check_name(name, &reader)?;
         match &envelope.pieces {
             _ if !is_thorough => return Ok(()),
             None => reader.copy_to(&mut std::io::sink(), &mut |_| {})?,

@@ -172,3 +172,14 @@ fn a_damaged_backup_displaces_no_intact_one_and_expires_in_its_turn() {
         assert_eq!(backups.keep_two(1), [3, 4]);
     }
 }
+
+#[test]
+fn a_file_with_the_contents_of_an_older_backup_opens_only_under_another_name() {
+    let backups = Scheduled::new();
+    let [old, new] = [1, 2].map(|time_ms| backups.save(1, time_ms, time_ms));
+    std::fs::copy(old, &new).unwrap();
+    assert!(matches!(Location::open_backup(backups.path()), Err(BackupError::Damaged { .. })));
+    let renamed = format!("{}/mine.backup", backups.path());
+    std::fs::rename(new, &renamed).unwrap();
+    assert!(Location::open_backup(&renamed).is_ok());
+}

@@ -31,7 +31,7 @@ pub enum WalError {
     /// The files belong to another cluster or another node.
     #[error(
         "the write-ahead log belongs to node {found_node} of cluster {found_cluster}, not to node \
-         {node} of cluster {cluster}; either `wal` or identity.toml is from another data directory, \
+         {node} of cluster {cluster}; either `wal` or identity.toml is from another directory, \
          so put the right one back (identity.toml.copy may be it), or replace the member"
     )]
     OtherIdentity {

@@ -58,6 +58,10 @@ impl Pieces {
             BackupError::Io(error) if error.kind() == io::ErrorKind::NotFound => {
                 BackupError::MissingPiece { name: piece.name.clone(), count: 1 }
             }
+            BackupError::Io(error) => {
+                let what = format!("cannot read pieces/{}: {error}", piece.name);
+                BackupError::Io(io::Error::new(error.kind(), what))
+            }
             other => other,
         })?;
         match zstd::bulk::decompress(&stored, piece.length.min(MAX_PIECE_BYTES) as usize) {

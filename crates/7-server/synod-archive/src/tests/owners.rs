@@ -94,8 +94,10 @@ fn a_copy_of_a_cluster_leaves_the_timeline_of_its_original_also_after_many_failu
 #[test]
 fn a_series_continues_through_an_upgrade_a_rollback_a_full_store_and_other_locations() {
     let (backups, cluster) = (Scheduled::new(), Cluster::default());
+    let second_location = Scheduled::new();
+    cluster.run_released(&second_location, 0);
     (1..=2).for_each(|second| cluster.run_released(&backups, second));
-    cluster.run(&Scheduled::new(), [3]);
+    cluster.run(&second_location, [3]);
     assert_eq!(cluster.run(&backups, [4]), [2, 4]);
     (5..=6).for_each(|second| cluster.run_released(&backups, second));
     assert_eq!(cluster.run(&backups, [7]), [6, 7]);
@@ -106,4 +108,12 @@ fn a_series_continues_through_an_upgrade_a_rollback_a_full_store_and_other_locat
         (backups.choices(), cluster.at(&backups).foreign().unwrap()),
         (vec![80_000], vec![])
     );
+}
+
+#[test]
+fn an_unrecorded_backup_does_not_make_a_new_cluster_pass_for_an_upgraded_one() {
+    let (backups, new) = (Scheduled::new(), Cluster::default());
+    Cluster::default().run_released(&backups, 1);
+    Cluster { is_full: true, ..new.clone() }.run(&backups, [2]);
+    assert_eq!(new.run(&backups, 3..=5), [1, 2, 4, 5]);
 }

@@ -40,7 +40,7 @@ fn may_exist(folder: &Path, path: &str) -> bool {
 const SYSTEMS: [System; 5] = [
     System {
         name: "etcd",
-        paths: &["member/snap", "member/wal"],
+        paths: &["member/snap"],
         migration: "run `etcdctl snapshot save FILE` against etcd, and then `synod restore FILE`",
     },
     System {

@@ -254,16 +254,17 @@ fn list(location: &str, key: Option<BackupKey>, json: bool) -> Outcome {
 
 /// Reads a backup to its end. Returns its path and manifest.
 fn verify(backup: &str, key: Option<BackupKey>) -> Result<(String, Manifest), Failure> {
-    let (mut reader, path, bytes) = match Location::open_backup_with(backup, key.clone()) {
+    let path = match Location::find_backup(backup) {
         // Verifying changes nothing, so it need not ask.
         Err(BackupError::Ambiguous(mut paths)) => {
             let newest = paths.pop().unwrap_or_default();
             let others = plain(&paths.join(" "));
             eprintln!("synod: warning: the backups of other clusters are not verified: {others}");
-            open(&newest, key)?
+            newest
         }
-        opened => opened.map_err(|error| failure(backup, error))?,
+        found => found.map_err(|error| failure(backup, error))?,
     };
+    let (mut reader, path, bytes) = open(&path, key)?;
     let mut bar = Bar::new("verifying");
     while reader.next_record().map_err(|error| failure(&path, error))?.is_some() {
         bar.show(reader.offset(), bytes);
@@ -272,7 +273,8 @@ fn verify(backup: &str, key: Option<BackupKey>) -> Result<(String, Manifest), Fa
 }
 
 fn open(backup: &str, key: Option<BackupKey>) -> Result<(Reader, String, u64), Failure> {
-    Location::open_backup_with(backup, key).map_err(|error| failure(backup, error))
+    let path = Location::find_backup(backup).map_err(|error| failure(backup, error))?;
+    Location::open_backup_with(&path, key).map_err(|error| failure(&path, error))
 }
 
 /// Says what a stale or partial backup lacks.

@@ -139,8 +139,14 @@ impl Scheduler {
                 Ok(Pruned { deleted, damaged }) => {
                     deleted.iter().for_each(|old| tracing::info!("deleted the backup {old}"));
                     damaged.iter().for_each(|(path, error)| tracing::warn!("{path}: {error}"));
-                    report.set_damaged(damaged.into_iter().map(|(path, _)| path).collect());
-                    retention.succeed();
+                    let (unreadable, corrupt): (Vec<_>, Vec<_>) =
+                        damaged.into_iter().partition(|own| matches!(own.1, BackupError::Io(_)));
+                    report.set_damaged(corrupt.into_iter().map(|(path, _)| path).collect());
+                    if let Some((path, error)) = unreadable.first() {
+                        retention.fail_now(format!("cannot read {path}: {error}"));
+                    } else {
+                        retention.succeed();
+                    }
                 }
                 Err(error) if location.list().is_ok() => {
                     retention.fail_now(format!("cannot delete old backups: {error}"))
