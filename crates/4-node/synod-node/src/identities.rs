@@ -160,7 +160,15 @@ impl Node {
         token: RequestToken,
         command: AuthCommand,
     ) -> Result<(), RequestError> {
-        if self.is_full() {
+        // A full disk must not keep anyone from withdrawing access.
+        let is_removal = matches!(
+            command,
+            AuthCommand::UserDelete { .. }
+                | AuthCommand::UserRevokeRole { .. }
+                | AuthCommand::RoleDelete { .. }
+                | AuthCommand::RoleRevokePermission { .. }
+        );
+        if self.is_full() && !is_removal {
             return Err(RequestError::DiskFull);
         }
         if !self.state.auth.is_within_limits(&command) {
