@@ -89,7 +89,8 @@ const MAX_RESERVED: u64 = 2048;
 /// A connection in the overflow has at least this long for its requests.
 const MIN_OVERFLOW_AGE: Duration = Duration::from_secs(1);
 
-const REPORT_FOR: Duration = Duration::from_secs(5);
+/// Long enough for the next scrape of the metrics.
+const REPORT_FOR: Duration = Duration::from_secs(60);
 
 static EXHAUSTED_AT: Mutex<Option<Instant>> = Mutex::new(None);
 

@@ -259,8 +259,8 @@ fn disk_usage(scrape: &Scrape) -> Option<String> {
 
 fn descriptors(name: &str, scrape: &Scrape) -> Option<Finding> {
     let what = format!(
-        "{name} is out of file descriptors for clients, so it refuses new connections or closes \
-         them early."
+        "{name} ran out of file descriptors for clients in the last minute, so it refuses new \
+         connections or closes them early."
     );
     let advice = "Close idle connections, or raise the node's limit of open files (`ulimit -n`).";
     scrape.is_set("synod_file_descriptors_exhausted").then(|| problem(what, advice))
