@@ -41,7 +41,7 @@ pub(crate) struct ControlWrites {
     stored_bytes: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Writer {
     Node,
     /// Another node, or its client.

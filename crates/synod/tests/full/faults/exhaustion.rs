@@ -117,10 +117,10 @@ fn descriptors() {
         client.require_writes(25);
         eventually("a deletion", || client.delete_all_but(5));
     });
-    drop(idle);
     if port != "peer" {
-        cluster.nodes[0].require_problem(&["descriptor", "connections"]);
+        cluster.nodes[0].require_problem(&["descriptors"]);
     }
+    drop(idle);
     cluster.clients.extend(connected);
     cluster.write(1);
     cluster.verify(0);
