@@ -80,7 +80,8 @@ impl MinFreeSpace {
             let why = "out of space: the rest of this disk is reserved for keys and leases";
             return Err(io::Error::new(ErrorKind::StorageFull, why));
         }
-        if disk.f_files > 0 && disk.f_favail < MIN_FREE_INODES {
+        // Some file systems always report 0. On the others, creating the file fails then.
+        if (1..MIN_FREE_INODES).contains(&disk.f_favail) {
             let why = "out of inodes: the rest on this disk is reserved for keys and leases";
             return Err(io::Error::new(ErrorKind::StorageFull, why));
         }

@@ -21,7 +21,7 @@ fn three_nodes() {
     under_load(3);
 }
 
-/// The syncs of the log, of flushes and compactions, and of segments, each with the most that a cut waits for.
+/// The syncs of the log, flushes, compactions and segments, each with the most that a cut waits for.
 const SYNCS: [(&str, usize); 8] = [
     ("*/wal/*", 200),
     ("*/engine/partitions*", 30),

@@ -1,4 +1,4 @@
-//! `cargo xtask faults`: repeats the trials in `crates/synod/tests/full/faults` with new seeds, for a given time.
+//! `cargo xtask faults`: repeats the trials in `crates/synod/tests/full/faults` with new seeds.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};

@@ -1,8 +1,8 @@
 //! Returns the space of deleted keys to the file system.
 //!
 //! A delete only adds a tombstone, and only new writes cause the compaction that drops the old value. So a
-//! *reclaim pass* follows many deletes, and runs whenever the disk is full or scans have wasted as much work on
-//! tombstones as it costs. It:
+//! *reclaim pass* follows many deletes, and runs whenever the disk is full or scans have wasted as much work
+//! on tombstones as it costs. It:
 //!
 //! 1. flushes the memtable;
 //! 2. if space is short, drops the tables whose keys are all deleted, which needs none;
