@@ -19,6 +19,7 @@ use synod_proto::v3electionpb::{CampaignRequest, LeaderRequest};
 use synod_proto::v3lockpb::LockRequest;
 use synod_proto::v3lockpb::lock_client::LockClient;
 use synod_server::{InitialState, JoinError, Listeners, Server, ServerError, ServerOptions};
+use synod_testkit::port::Ports;
 use tempfile::TempDir;
 use tokio_stream::StreamExt;
 use tonic::metadata::MetadataValue;
@@ -29,6 +30,7 @@ struct Cluster {
     dirs: Vec<TempDir>,
     options: Vec<ServerOptions>,
     servers: Vec<Option<Server>>,
+    _peer_ports: Ports,
 }
 
 /// Three nodes on free ports, all ready.
@@ -51,7 +53,7 @@ fn started(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
-/// Three nodes that have not been started, with ports that were free a moment ago.
+/// Three nodes that have not been started.
 fn three_folders() -> Cluster {
     let dirs: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let mut options: Vec<ServerOptions> = dirs
@@ -59,18 +61,14 @@ fn three_folders() -> Cluster {
         .enumerate()
         .map(|(i, dir)| ServerOptions::new(dir.path(), format!("n{}", i + 1)))
         .collect();
-    let listeners: Vec<Listeners> = options.iter().map(|o| Listeners::bind(o).unwrap()).collect();
-    let initial: Vec<(String, String)> = options
-        .iter()
-        .zip(&listeners)
-        .map(|(o, l)| (o.name.clone(), format!("http://{}", l.peer_addresses()[0])))
-        .collect();
-    for (options, listeners) in options.iter_mut().zip(&listeners) {
-        options.initial_cluster = initial.clone();
+    let ports = Ports::claim(3);
+    let member = |i| (format!("n{}", i + 1), format!("http://{}", ports.address(i)));
+    for (i, options) in (0..).zip(&mut options) {
+        options.initial_cluster = (0..3).map(member).collect();
         // A restart listens where the others look for it.
-        options.listen_peer = vec![listeners.peer_addresses()[0].to_string()];
+        options.listen_peer = vec![ports.address(i)];
     }
-    Cluster { dirs, options, servers: vec![None, None, None] }
+    Cluster { dirs, options, servers: vec![None, None, None], _peer_ports: ports }
 }
 
 impl Cluster {
