@@ -27,7 +27,11 @@ impl Cluster {
         let nodes =
             (0..size).map(|index| Node::new(format!("n{index}"), directory.path())).collect();
         let mut cluster = Cluster { nodes, clients: Vec::new(), database: None, directory };
-        cluster.add_flags(&[&cluster.members_flag(), "--memory-budget=64MiB"]);
+        cluster.add_flags(&[
+            &cluster.members_flag(),
+            "--memory-budget=64MiB",
+            "--max-request-bytes=3000000",
+        ]);
         cluster.add_flags(flags);
         cluster
     }
@@ -91,9 +95,12 @@ impl Cluster {
 
     /// Writes enough for blob files in both trees, and for segments of topics and files.
     pub fn add_bulk_data(&mut self) {
-        let kinds = ["etcd", "redis-strings", "kafka-records", "s3"];
-        let mut clients = kinds.map(|kind| self.bulk_client(kind, 800_000));
-        in_parallel(&mut clients, |client| client.require_writes(7));
+        // A flush writes a blob file only for 2 MiB of large values.
+        let (blob, batch) = (2_200_000, 800_000);
+        let kinds =
+            [("etcd", blob), ("redis-strings", blob), ("kafka-records", batch), ("s3", batch)];
+        let mut clients = kinds.map(|(kind, bytes)| self.bulk_client(kind, bytes));
+        in_parallel(&mut clients, |client| client.require_writes(2));
         self.clients.extend(clients);
     }
 

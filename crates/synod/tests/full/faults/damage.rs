@@ -9,7 +9,7 @@ use std::time::Duration;
 use synod_testkit::{TIMEOUT, redis, wait_for};
 
 use super::cluster::Cluster;
-use super::file_damage::{DAMAGES, MEMBER_FILES, NODE_FILES, files_of_kind};
+use super::file_damage::{DAMAGES, Damage, MEMBER_FILES, NODE_FILES, files_of_kind};
 use super::power_loss::{WRITES_UNTIL_BYPASS, bypassing_client};
 use super::trial::Trial;
 use crate::workloads::{Failure, Kind, eventually, retry};
@@ -38,10 +38,15 @@ fn run(size: usize, kinds: &[&str], check: fn(&mut Cluster, &Path)) {
         // A crash matters most to the newest files.
         let candidates = if trial.random.bool() { 2.min(files.len()) } else { files.len() };
         let file = &files[files.len() - 1 - trial.random.usize(..candidates)];
-        // A file that did not exist yet gets the contents of another one, as from a misdirected write.
-        let others = files_of_kind(&older, kind);
-        let source = others.iter().find(|own| *own == file).or(others.last());
-        let source = source.map_or(newest.join(file), |source| older.join(source));
+        // A file without an older state gets the contents of another one, as from a misdirected write.
+        let (others, current) = (files_of_kind(&older, kind), fs::read(newest.join(file)).unwrap());
+        let mut sources = [file].into_iter().chain(others.iter().rev()).map(|own| older.join(own));
+        let source = sources.find(|path| fs::read(path).is_ok_and(|bytes| bytes != current));
+        if damage == Damage::OlderCopy && source.is_none() {
+            println!("{kind} has no older state");
+            continue;
+        }
+        let source = source.unwrap_or_default();
         let stop = if crashes { "a crash" } else { "a clean stop" };
         trial.check(&format!("{damage:?} of {kind} after {stop}"), |random| {
             cluster.load("newest");
@@ -62,8 +67,8 @@ fn prepare_images(cluster: &mut Cluster, kind: &str, crashes: bool) {
     cluster.stop();
     cluster.save("older");
     cluster.start();
-    cluster.write(4);
-    cluster.delete_all_but(6);
+    cluster.write(2);
+    cluster.delete_all_but(3);
     match crashes {
         true => cluster.under_load(|cluster, writers| {
             writers.require_progress("before the crash");

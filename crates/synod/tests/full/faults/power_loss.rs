@@ -38,7 +38,7 @@ fn under_load(size: usize) {
     let disks = Vec::from_iter(cluster.nodes.iter_mut().map(Disk::of));
     cluster.populate();
     cluster.add_bulk_data();
-    cluster.clients.iter_mut().for_each(|client| client.window = Some(8));
+    cluster.clients.iter_mut().for_each(|client| client.window = Some(4));
     cluster.under_load(|cluster, writers| {
         for _ in 0..synod_features::by_tier(2, 6) {
             let (pattern, most) = trial.random.choice(SYNCS).unwrap();
@@ -107,8 +107,8 @@ fn snapshots() {
     cluster.nodes[2].stop();
     let small = std::mem::take(&mut cluster.clients);
     cluster.add_bulk_data();
-    cluster.write(20);
-    cluster.delete_all_but(6);
+    cluster.write(10);
+    cluster.delete_all_but(3);
     cluster.clients.extend(small);
     for _ in 0..6 {
         let when = cut(&mut cluster.nodes[2], &disk, trial.random.usize(1..60), "*");

@@ -25,7 +25,7 @@ impl Target {
     pub fn value(&self, number: usize) -> String {
         static TEXT: LazyLock<String> = LazyLock::new(|| {
             let mut random = fastrand::Rng::with_seed(1);
-            (0..1_000_000).map(|_| random.alphanumeric()).collect()
+            (0..2_300_000).map(|_| random.alphanumeric()).collect()
         });
         match self.padding {
             0 => self.key(number),
