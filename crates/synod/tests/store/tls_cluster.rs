@@ -73,9 +73,10 @@ fn nodes_with_certificates_form_a_cluster_and_let_no_stranger_in() {
     let arguments: Vec<&str> = arguments.map(|argument| argument.to_str().unwrap()).collect();
     let arguments: Vec<&str> =
         arguments.into_iter().filter(|argument| *argument != "--stop-with-stdin").collect();
-    let line = refused(&arguments, 1);
-    assert!(line.contains("does not trust the CA of our certificate"), "{line}");
+    // The log's rate limit may hide the first attempt.
     wait_for("a complaint", TIMEOUT, || {
+        let line = refused(&arguments, 1);
+        assert!(line.contains("does not trust the CA of our certificate"), "{line}");
         let log = cluster.nodes[0].process().stderr();
         log.contains("the peer's certificate is signed by an untrusted CA").then_some(())
     });
