@@ -27,7 +27,8 @@ fn reads_after_deletions() {
     let node = &mut cluster.nodes[0];
     let address = node.address.clone();
     address.cli("tables create queue");
-    address.cli("tables put queue last waiting");
+    let last = json!({ "write": [{ "put": 1_000_000_000, "value": "waiting" }] });
+    eventually("the last row", || address.post("tables/queue/txn", &last));
     let mut redis = redis::Client::connect(address.redis_port);
     redis.call_until_executed(&["ZADD", "set", "inf", "last"]);
     redis.call_until_executed(&["HSET", "hash", "last", "waiting"]);
@@ -47,7 +48,7 @@ fn reads_after_deletions() {
     let fresh = cost();
     trial.announce(&format!("{read} after 50,000 deletions"));
     (0..50).for_each(|round| add_and_delete(&address, read, round * 1000));
-    let levels_off = retry(Duration::from_secs(20), || match cost() {
+    let levels_off = retry(Duration::from_secs(10), || match cost() {
         aged if aged > 4 * fresh + Duration::from_millis(2) => Err(Failure::unknown((fresh, aged))),
         _ => Ok(()),
     });
