@@ -18,7 +18,8 @@ use crate::workloads::{Address, Failure, eventually, retry};
 #[test]
 fn reads_after_deletions() {
     let (mut trial, mut cluster) = (Trial::new(), Cluster::new(1, &[]));
-    let read = trial.choose(&["rows", "SCAN 0", "ZRANGE set 0 0", "HGETALL hash", "RANDOMKEY"]);
+    let read =
+        trial.choose(&["rows", "SCAN 0 COUNT 1000", "ZRANGE set 0 0", "HGETALL hash", "RANDOMKEY"]);
     if trial.choose(&[true, false]) {
         // The deletions then stay in the write buffer.
         cluster.nodes[0].flags.retain(|flag| !flag.starts_with("--memory-budget"));
@@ -43,11 +44,12 @@ fn reads_after_deletions() {
         };
         let mut costs = Vec::from_iter((0..9).map(once));
         costs.sort();
+        println!("CPU time of each read: {costs:.1?}");
         costs[costs.len() / 2]
     };
     let fresh = cost();
-    trial.announce(&format!("{read} after 50,000 deletions"));
-    (0..50).for_each(|round| add_and_delete(&address, read, round * 1000));
+    trial.announce(&format!("{read} after 200,000 deletions"));
+    (0..200).for_each(|round| add_and_delete(&address, read, round * 1000));
     let levels_off = retry(Duration::from_secs(10), || match cost() {
         aged if aged > 4 * fresh + Duration::from_millis(2) => Err(Failure::unknown((fresh, aged))),
         _ => Ok(()),
