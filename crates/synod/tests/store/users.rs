@@ -46,8 +46,7 @@ fn a_user_is_who_knows_the_password_or_has_the_certificate() {
     run(with(&ann, &["put", "soup/pea", "1"]));
     assert!(fail(with(&ann, &["put", "salt", "1"])).contains("permission denied"));
     assert_eq!(run(with(&nobody, &["--user", "bob:b", "get", "soup/pea"])), "soup/pea\n1\n");
-    // The login counts toward the dial timeout of 2 s, which a busy machine can exceed.
-    let error = fail(with(&nobody, &["--dial-timeout=30s", "--user", "bob:x", "get", "soup/pea"]));
+    let error = fail(with(&nobody, &["--user", "bob:x", "get", "soup/pea"]));
     assert!(error.contains("invalid user"), "{error}");
 
     // Whoever may no longer read gets no more events.

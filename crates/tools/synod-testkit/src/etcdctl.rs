@@ -86,6 +86,8 @@ impl Etcdctl {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "3").env_remove("ETCDCTL_ENDPOINTS");
+        // A login counts toward the dial timeout, whose default of 2 s a busy machine can exceed.
+        command.arg("--dial-timeout=20s");
         command.args(["--endpoints", &self.endpoints, "--command-timeout", "20s"]).args(arguments);
         command
     }
