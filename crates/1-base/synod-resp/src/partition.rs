@@ -36,10 +36,6 @@ pub const BUSY: &str =
 /// A pseudo-setting that stands for `CONFIG RESETSTAT`.
 pub const RESET_STATS: &str = "resetstat";
 
-/// How a node spells `SCRIPT LOAD`'s subcommand when it sends the script of an `EVAL` to all partitions,
-/// which may evict it. Older leaders ignore the case, but would refuse a further argument.
-pub const LOAD_FOR_EVAL: &str = "lOaD";
-
 /// The scripts of `EVAL` that a partition keeps, as in Redis.
 pub const MAX_EVAL_SCRIPTS: usize = 500;
 
@@ -152,6 +148,8 @@ pub enum Mode {
     CancelWait,
     /// The one command is `WATCH`.
     Watch,
+    /// The one command is `SCRIPT LOAD` with the script of an `EVAL`, which may be evicted. Since format 5.
+    LoadForEval,
 }
 
 /// A key registered by `WATCH`.
@@ -393,7 +391,9 @@ wire!(enum Request {
 wire!(struct Combined { count, all });
 wire!(struct Ticket { lane, number });
 wire!(struct Batch { ticket, is_retry, db, protocol, permissions, mode, commands });
-wire!(enum Mode { 0 => Each, 1 => Exec(watched), 2 => Wait, 3 => CancelWait, 4 => Watch });
+wire!(enum Mode {
+    0 => Each, 1 => Exec(watched), 2 => Wait, 3 => CancelWait, 4 => Watch, 5 => LoadForEval,
+});
 wire!(struct Watched { key, mark });
 wire!(struct TermSeq { term, count });
 wire!(struct Invalidation { origin, keys });

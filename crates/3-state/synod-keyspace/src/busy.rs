@@ -28,7 +28,7 @@ pub fn refusal(call: &Bytes) -> Option<Bytes> {
     match request(call)? {
         Request::Run(Batch {
             is_retry: false,
-            mode: Mode::Each | Mode::Exec(_) | Mode::Watch,
+            mode: Mode::Each | Mode::Exec(_) | Mode::Watch | Mode::LoadForEval,
             ..
         })
         | Request::Txn(TxnStep::Begin | TxnStep::Lend { .. }) => Some(refused),

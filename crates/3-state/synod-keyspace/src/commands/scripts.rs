@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use synod_lua::{Entry, Host, Library, Limits, Scripts, Sha};
 use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, NO_SCRIPT, Spec, WRITE};
-use synod_resp::partition::LOAD_FOR_EVAL;
 use synod_resp::{Protocol, Reply, glob};
 
 use super::admission::check_writable;
@@ -27,7 +26,7 @@ pub(super) const COMMANDS: Family = &[
     ("fcall_ro", |db, args| with_lua(db, args, by_name)),
     ("script|load", |db, args| {
         with_lua(db, args, |db, args, lua| {
-            let is_for_eval = args.words[1] == LOAD_FOR_EVAL;
+            let is_for_eval = db.caller.loads_for_eval;
             load(db, lua, args.word()?, is_for_eval).map(Reply::bulk)
         })
     }),

@@ -106,6 +106,8 @@ pub(crate) struct Caller {
     /// False in scripts and transactions.
     pub may_wait: bool,
     pub is_script: bool,
+    /// What `SCRIPT LOAD` stores may be evicted.
+    pub loads_for_eval: bool,
     /// Skips the space checks, so that a script or transaction is not stopped halfway.
     pub has_room: bool,
     /// The command has waited, and runs again because this key was written.

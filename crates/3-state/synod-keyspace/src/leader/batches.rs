@@ -66,7 +66,7 @@ impl Leader {
             self.waiters.remove_up_to(batch_id, &mut self.answers);
         }
         let done = match &batch.mode {
-            Mode::Each => self.run_each(batch_id, batch),
+            Mode::Each | Mode::LoadForEval => self.run_each(batch_id, batch),
             Mode::CancelWait => Ok(Answer::Nothing),
             Mode::Watch => self.watch(&batch.commands[0][1..]),
             Mode::Exec(watched) if !self.are_unmodified(watched)? => Ok(Answer::Nothing),
@@ -100,7 +100,8 @@ impl Leader {
         ensure(*db < DATABASES && has_some && !commands.iter().any(Vec::is_empty), MALFORMED)?;
         let (db, protocol, permissions, may_wait) =
             (*db, *protocol, permissions.clone(), *mode == Mode::Wait);
-        self.db.caller = Caller { db, protocol, permissions, may_wait, ..Caller::default() };
+        let loads_for_eval = *mode == Mode::LoadForEval;
+        self.db.caller = Caller { db, protocol, permissions, may_wait, loads_for_eval, ..Caller::default() };
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use synod_base::{Decoder, Encoder, Wire};
 use synod_resp::partition::{
-    Answer, Batch, Combined, LOAD_FOR_EVAL, Mode, NameRanges, Permissions, Request, Ticket,
+    Answer, Batch, Combined, Mode, NameRanges, Permissions, Request, Ticket,
 };
 use synod_resp::{Protocol, Reply, commands};
 
@@ -136,13 +136,16 @@ fn batches_that_may_wait_cannot_come_together() {
 #[test]
 fn only_unused_scripts_of_eval_are_evicted() {
     let mut partition = Partition::new(Protocol::Resp3, WALL_CLOCK_MS);
-    let mut run = |line: &str| partition.run(&words(line));
-    let hashes = [("load", 1), (LOAD_FOR_EVAL, 2), (LOAD_FOR_EVAL, 3), (LOAD_FOR_EVAL, 4)].map(
-        |(load, number)| match run(&format!("script {load} return({number})")) {
+    let hashes = [1, 2, 3, 4].map(|number| {
+        partition.batch.mode = if number == 1 { Mode::Each } else { Mode::LoadForEval };
+        // The mode decides, however a client spells the command.
+        match partition.run(&words(&format!("script lOaD return({number})"))) {
             Reply::Bulk(sha) => commands::printable(&sha),
             other => panic!("{other:?}"),
-        },
-    );
+        }
+    });
+    partition.batch.mode = Mode::Each;
+    let mut run = |line: &str| partition.run(&words(line));
     run("eval return(1) 0");
     run("script load return(2)");
     for number in 10..1100 {

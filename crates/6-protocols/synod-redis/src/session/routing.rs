@@ -3,9 +3,10 @@
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
+use synod_base::FormatVersion;
 use synod_base::memory::{LARGE_BYTES, Reservation};
 use synod_resp::commands::{Spec, WRITE};
-use synod_resp::partition::{Answer, Executed, LOAD_FOR_EVAL, MAX_EVAL_SCRIPTS, Mode};
+use synod_resp::partition::{Answer, Executed, MAX_EVAL_SCRIPTS, Mode};
 use synod_resp::{Reply, number, slot};
 use tokio::time::Instant;
 
@@ -192,10 +193,13 @@ impl Session<'_> {
                 && super::is(&words[0], "eval")
                 && !self.loaded_scripts.contains(&words[1])
             {
-                let load = vec!["script".into(), LOAD_FOR_EVAL.into(), words[1].clone()];
+                let may_evict = self.service.router.has_format(FormatVersion::V5).await;
+                let mode = if may_evict { Mode::LoadForEval } else { Mode::Each };
+                let load = vec!["script".into(), "load".into(), words[1].clone()];
                 self.broadcast(
                     partition_client,
                     &Vec::from_iter(0..partition_client.partitions()),
+                    mode,
                     load,
                 )
                 .await
@@ -269,7 +273,7 @@ impl Session<'_> {
         let classify =
             if spec.is(WRITE) { CommandError::into_unknown } else { CommandError::into_retryable };
         let mut replies =
-            self.broadcast(&partition_client, &partitions, words).await.map_err(classify)?;
+            self.broadcast(&partition_client, &partitions, Mode::Each, words).await.map_err(classify)?;
         // `RANDOMKEY` uses the first non-nil reply, so vary the order.
         replies.rotate_left(
             (self.service.traffic.commands.load(super::Relaxed) % partitions.len() as u64) as usize,
@@ -309,9 +313,10 @@ impl Session<'_> {
         &mut self,
         partition_client: &PartitionClient,
         partitions: &[u32],
+        mode: Mode,
         words: Words,
     ) -> Result<Vec<Reply>, CommandError> {
-        let batch = &self.batch(Mode::Each, vec![words]);
+        let batch = &self.batch(mode, vec![words]);
         let request = |partition| async move {
             let replies =
                 expect_executed(partition_client.run(partition, &mut batch.clone()).await?)?
