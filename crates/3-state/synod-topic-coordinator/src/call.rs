@@ -112,6 +112,15 @@ pub enum GroupCall {
     /// Takes each partition with its topic's name. Returns the `BTreeSet<PartitionId>` that is still in use.
     DeleteOffsets(Vec<(String, PartitionId)>),
     Delete,
+    /// Returns the `Option<String>` member ID that this instance ID has. Since format 5.
+    FindInstance(String),
+    /// The `Join` of a static member without a member ID. It is refused unless `FindInstance` would still
+    /// return `replaces`, so that a delayed call cannot fence a later one. Since format 5.
+    JoinInstance {
+        request: JoinGroupRequest,
+        client: Client,
+        replaces: Option<String>,
+    },
 }
 
 /// Where a member runs.
@@ -225,7 +234,7 @@ wire!(enum GroupCall {
     0 => Join { request, client, needs_member_id }, 1 => Sync(request), 2 => Heartbeat(request),
     3 => Leave(members), 4 => ConsumerHeartbeat(heartbeat), 5 => DescribeClassic,
     6 => DescribeConsumer, 7 => Commit { committer, offsets }, 8 => DeleteOffsets(partitions),
-    9 => Delete,
+    9 => Delete, 10 => FindInstance(id), 11 => JoinInstance { request, client, replaces },
 });
 wire!(struct Client { id, host });
 wire!(struct Committer { generation, member_id, instance_id });

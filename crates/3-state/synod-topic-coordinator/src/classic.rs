@@ -252,7 +252,7 @@ impl ClassicGroup {
         ErrorCode::UNKNOWN_MEMBER_ID.unless(self.members.contains_key(id))
     }
 
-    fn id_of_instance(&self, instance_id: Option<&String>) -> Option<&String> {
+    pub fn id_of_instance(&self, instance_id: Option<&String>) -> Option<&String> {
         let wanted = Some(instance_id?);
         Some(self.members.iter().find(|(_, member)| member.instance_id.as_ref() == wanted)?.0)
     }

@@ -295,7 +295,7 @@ impl ConsumerGroup {
         self.members.get(id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
     }
 
-    fn id_of_instance(&self, instance_id: Option<&String>) -> Option<&String> {
+    pub fn id_of_instance(&self, instance_id: Option<&String>) -> Option<&String> {
         let wanted = Some(instance_id?);
         Some(self.members.iter().find(|(_, member)| member.instance_id.as_ref() == wanted)?.0)
     }

@@ -99,6 +99,14 @@ impl Group {
                 }
                 reply(self.consumer.join(request, client, needs_member_id, context)?)
             }
+            GroupCall::FindInstance(instance) => reply(self.id_of_instance(Some(&instance)).cloned()),
+            GroupCall::JoinInstance { request, client, replaces } => {
+                let current = self.id_of_instance(request.instance_id.as_ref());
+                // Only a client that still waits for this join repeats it.
+                ErrorCode::NOT_COORDINATOR.unless(current == replaces.as_ref())?;
+                let join = GroupCall::Join { request, client, needs_member_id: false };
+                return self.dispatch(id, join, context);
+            }
             GroupCall::Sync(request) if self.is_consumer_protocol => {
                 reply(self.consumer.sync(request, context)?)
             }
@@ -154,6 +162,10 @@ impl Group {
             }
         };
         result.map(Progress::Done)
+    }
+
+    fn id_of_instance(&self, instance: Option<&String>) -> Option<&String> {
+        self.classic.id_of_instance(instance).or_else(|| self.consumer.id_of_instance(instance))
     }
 
     /// The first member that uses KIP-848 joins. The group stays classic unless it is admitted.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use regex::{Regex, RegexBuilder};
-use synod_base::Wire;
+use synod_base::{FormatVersion, Wire};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, RequestHeader};
 use synod_topic_coordinator::{
@@ -62,15 +62,13 @@ impl Session<'_> {
     ) -> JoinGroupResponse {
         let member_id = request.member_id.clone();
         loop {
-            let (client, needs_member_id) = (self.client(header), header.version >= 4);
-            let call = GroupCall::Join { request: request.clone(), client, needs_member_id };
             // A client that has disconnected joins again elsewhere. If this call came later, it would
             // look like a restart and fence that client.
             let can_fence = request.member_id.is_empty() && request.instance_id.is_some();
             let result = tokio::select! {
                 biased;
                 _ = self.closing.wait(), if can_fence => Err(NO_COORDINATOR),
-                result = self.call_with_catalog(&request.group_id, call) => result,
+                result = self.call_join(request.clone(), header) => result,
             };
             match result {
                 Ok(JoinGroupResponse {
@@ -82,6 +80,24 @@ impl Session<'_> {
                 Err(error) => return JoinGroupResponse { error, member_id, ..Default::default() },
             }
         }
+    }
+
+    async fn call_join(
+        &self,
+        request: JoinGroupRequest,
+        header: &RequestHeader,
+    ) -> Result<JoinGroupResponse, ErrorCode> {
+        let (id, client) = (request.group_id.clone(), self.client(header));
+        let call = if request.member_id.is_empty()
+            && let Some(instance) = request.instance_id.clone()
+            && self.broker.router.has_format(FormatVersion::V5).await
+        {
+            let replaces = self.call_group(&id, GroupCall::FindInstance(instance)).await?;
+            GroupCall::JoinInstance { request, client, replaces }
+        } else {
+            GroupCall::Join { request, client, needs_member_id: header.version >= 4 }
+        };
+        self.call_with_catalog(&id, call).await
     }
 
     pub async fn sync_group(&self, request: SyncGroupRequest) -> SyncGroupResponse {

@@ -13,7 +13,17 @@ use super::{Link, run_script};
 
 #[test]
 fn a_static_member_is_not_fenced_by_the_join_that_it_gave_up() {
-    run_script(|[link]| async move {
+    give_up_a_join(false);
+}
+
+#[test]
+fn a_static_member_is_not_fenced_by_a_join_that_was_already_sent_to_the_leader() {
+    give_up_a_join(true);
+}
+
+/// Delays the join itself if `is_sent`, and otherwise makes the broker repeat its first call.
+fn give_up_a_join(is_sent: bool) {
+    run_script(move |[link]| async move {
         let join = JoinGroupRequest {
             group_id: "group".into(),
             session_timeout_ms: 30_000,
@@ -25,12 +35,19 @@ fn a_static_member_is_not_fenced_by_the_join_that_it_gave_up() {
         // With a running group, the later joins do not wait.
         assert_eq!(call(&link, &join).await.error, ErrorCode::NONE);
 
-        let mut calls = link.hold_calls(|_, call| matches!(call, LeaderCall::Execute(_)));
+        let mut calls = link.hold_calls(move |_, call| {
+            let LeaderCall::Execute(bytes) = call else { return false };
+            // Only the join has the protocol type.
+            !is_sent || bytes.windows(4).any(|part| part == b"test")
+        });
         let connection = send(&link, &join).await;
         let abandoned = calls.recv().await.unwrap();
         drop((calls, connection));
         let joined = call(&link, &join).await;
-        abandoned.refuse(CallError::Unreachable);
+        match is_sent {
+            true => abandoned.deliver().await,
+            false => abandoned.refuse(CallError::Unreachable),
+        }
         sleep(Duration::from_secs(2)).await;
 
         let heartbeat = HeartbeatRequest {
