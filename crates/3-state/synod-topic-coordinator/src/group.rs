@@ -99,7 +99,9 @@ impl Group {
                 }
                 reply(self.consumer.join(request, client, needs_member_id, context)?)
             }
-            GroupCall::FindInstance(instance) => reply(self.id_of_instance(Some(&instance)).cloned()),
+            GroupCall::FindInstance(instance) => {
+                reply(self.id_of_instance(Some(&instance)).cloned())
+            }
             GroupCall::JoinInstance { request, client, replaces } => {
                 let current = self.id_of_instance(request.instance_id.as_ref());
                 // Only a client that still waits for this join repeats it.

@@ -21,6 +21,8 @@ struct Leader {
     engine: MemoryEngine,
     clock_ms: u64,
     catalog_age_ms: u64,
+    /// How often the catalog's topic was deleted and created again.
+    recreations: u32,
     last_call: u64,
     replies: BTreeMap<u64, Bytes>,
 }
@@ -29,11 +31,11 @@ const PARTITION: PartitionId = PartitionId { topic: TopicId(9), index: 0 };
 const TXN_EXPIRY_MS: u64 = 3_600_000;
 const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
-struct OneTopic;
+struct OneTopic(TopicId);
 
 impl CatalogEntries for OneTopic {
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        (name == "t").then_some((PARTITION.topic, 2))
+        (name == "t").then_some((self.0, 2))
     }
 
     fn is_deleted(&self, _: TopicId) -> bool {
@@ -62,10 +64,11 @@ impl Leader {
             retention_ms: RETENTION_MS,
             retention_check_interval_ms: 600_000,
         };
+        let topic = TopicId(PARTITION.topic.0 + self.recreations);
         let (read_ms, entries) =
-            (self.clock_ms - self.catalog_age_ms, std::sync::Arc::new(OneTopic));
+            (self.clock_ms - self.catalog_age_ms, std::sync::Arc::new(OneTopic(topic)));
         self.coordinator.set_catalog(Some(Catalog {
-            revision: 9,
+            revision: 9 + i64::from(self.recreations),
             read_ms,
             settings,
             txn_expiry_ms: TXN_EXPIRY_MS,

@@ -101,7 +101,8 @@ impl Leader {
         let (db, protocol, permissions, may_wait) =
             (*db, *protocol, permissions.clone(), *mode == Mode::Wait);
         let loads_for_eval = *mode == Mode::LoadForEval;
-        self.db.caller = Caller { db, protocol, permissions, may_wait, loads_for_eval, ..Caller::default() };
+        self.db.caller =
+            Caller { db, protocol, permissions, may_wait, loads_for_eval, ..Caller::default() };
         Ok(())
     }
 

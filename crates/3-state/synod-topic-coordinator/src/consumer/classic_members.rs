@@ -154,7 +154,7 @@ impl ConsumerGroup {
         {
             self.start_epoch();
         }
-        let must_join = self.has_step_for(&self.members[id]);
+        let must_join = self.has_step_for(&self.members[id], context);
         if must_join && let Some(own) = self.members.get_mut(id).and_then(|m| m.classic.0.as_mut())
         {
             own.awaited_since_ms.get_or_insert(context.now_ms);
@@ -163,12 +163,38 @@ impl ConsumerGroup {
     }
 
     /// A join interrupts an eager member, so it waits until all its new partitions are free.
-    fn has_step_for(&self, member: &Member) -> bool {
+    fn has_step_for(&self, member: &Member, context: &Context) -> bool {
         let missing = &member.target - &member.assigned;
         let has_none = |other: &Member| !other.owned().any(|one| missing.contains(one));
         member.epoch < self.epoch
             || !member.revoking.is_empty()
-            || (!missing.is_empty() && self.members.values().all(has_none))
+            || (!missing.is_empty()
+                && self.members.values().all(has_none)
+                && !missing.iter().any(|one| self.is_read_under_old_id(one.topic, member, context)))
+    }
+
+    /// Whether a classic member may want or own a deleted topic with the name of `topic`, which `taker`
+    /// wants. It fetches by name, so it reads the new topic until it gives up the old one.
+    pub(super) fn is_read_under_old_id(
+        &self,
+        topic: TopicId,
+        taker: &Member,
+        context: &Context,
+    ) -> bool {
+        let catalog = context.catalog.as_ref().filter(|own| own.revision >= taker.revision.0);
+        let Subscription { names, regex } = &taker.subscription;
+        let may_be_named = |name: &String| match catalog {
+            Some(catalog) => catalog.entries.topic(name).is_some_and(|(id, _)| id == topic),
+            None => names.contains(name) || !regex.is_empty(),
+        };
+        self.members.values().any(|other| {
+            other.classic.0.iter().flat_map(|own| &own.topic_names).any(|(old, name)| {
+                !taker.topics.contains_key(old)
+                    && may_be_named(name)
+                    && (other.topics.contains_key(old)
+                        || other.owned().any(|one| one.topic == *old))
+            })
+        })
     }
 
     fn renew_session(

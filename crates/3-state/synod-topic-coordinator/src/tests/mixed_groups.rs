@@ -118,8 +118,17 @@ fn a_cooperative_member_keeps_its_partitions_if_the_group_is_converted_during_a_
 
 /// A KIP-848 member joins, and its broker sees `count` partitions. Returns those that it gets.
 fn join_seeing(leader: &mut Leader, revision: i64, count: i32) -> Result<Vec<i32>, ErrorCode> {
-    let request = ConsumerGroupHeartbeatRequest { member_id: "new".into(), ..Default::default() };
-    let (client, topics) = (Client::default(), Some([(PARTITION.topic, count)].into()));
+    join_seeing_topic(leader, revision, (PARTITION.topic, count))
+}
+
+fn join_seeing_topic(
+    leader: &mut Leader,
+    revision: i64,
+    topic: (TopicId, i32),
+) -> Result<Vec<i32>, ErrorCode> {
+    let (member_id, topic_names) = ("new".into(), Some(vec!["t".into()]));
+    let request = ConsumerGroupHeartbeatRequest { member_id, topic_names, ..Default::default() };
+    let (client, topics) = (Client::default(), Some([topic].into()));
     let call =
         GroupCall::ConsumerHeartbeat(ConsumerHeartbeat { request, client, revision, topics });
     let HeartbeatReply::Response(response) = leader.group(call)? else { panic!("it has topics") };
@@ -147,6 +156,24 @@ fn a_conversion_waits_for_a_catalog_that_tells_whether_an_owned_topic_is_new_or_
     assert_eq!(join_seeing(leader, 9, 2), Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
     leader.pass(400);
     assert_eq!(join_seeing(leader, 9, 2), Ok(vec![]));
+}
+
+#[test]
+fn a_recreated_topic_gets_no_owner_until_a_classic_member_has_given_up_its_old_id() {
+    let leader = &mut Leader::default();
+    let mut old = Classic::owning_both(leader);
+    assert_eq!(join_seeing(leader, 9, 2), Ok(vec![]));
+
+    // The other member's broker sees the new topic before the coordinator does.
+    let count_taken =
+        |leader: &mut Leader| join_seeing_topic(leader, 10, (TopicId(10), 2)).unwrap().len();
+    assert_eq!(count_taken(leader), 0);
+    leader.recreations = 1;
+    assert_eq!(count_taken(leader), 0);
+    assert_eq!((old.heartbeat(leader), old.join(leader, &[0, 1])), (REJOIN, Ok(false)));
+    assert_eq!((old.sync(leader).len(), count_taken(leader)), (0, 0));
+    assert_eq!(old.join(leader, &[]), Ok(false));
+    assert_eq!((old.sync(leader).len(), count_taken(leader)), (1, 1));
 }
 
 #[test]

@@ -272,8 +272,10 @@ impl Session<'_> {
         };
         let classify =
             if spec.is(WRITE) { CommandError::into_unknown } else { CommandError::into_retryable };
-        let mut replies =
-            self.broadcast(&partition_client, &partitions, Mode::Each, words).await.map_err(classify)?;
+        let mut replies = self
+            .broadcast(&partition_client, &partitions, Mode::Each, words)
+            .await
+            .map_err(classify)?;
         // `RANDOMKEY` uses the first non-nil reply, so vary the order.
         replies.rotate_left(
             (self.service.traffic.commands.load(super::Relaxed) % partitions.len() as u64) as usize,
