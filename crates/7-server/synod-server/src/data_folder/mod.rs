@@ -27,6 +27,7 @@ mod mirrored;
 mod presence;
 mod rebuild;
 mod wal_dir;
+mod wal_label;
 
 pub(crate) use directory_ids::{DirectoryId, DirectoryIds};
 pub(crate) use identity::{Identity, Stage};
@@ -130,6 +131,7 @@ impl DataFolder {
     /// Whose folder it is; `None` if it is new, or its first start did not come to its end.
     pub(crate) fn identity(&self) -> Result<Option<Identity>, FolderError> {
         let identity = self.identity_or_reset()?;
+        wal_label::check(&self.path, &wal_path(&self.path))?;
         match identity {
             Some(_) => wal_dir::check_linked_is_own(&self.path)?,
             None => wal_dir::check_linked_is_empty(&self.path)?,
@@ -160,10 +162,11 @@ impl DataFolder {
     pub(crate) fn confirm_identity(&self) -> Result<(), FolderError> {
         let lost = || FolderError::LostIdentity { path: self.path.clone() };
         let stored = Identity::load(&self.path)?.ok_or_else(lost)?;
-        match self.store(&Identity { stage: Stage::Started, ..stored.clone() }) {
+        let started = Identity { stage: Stage::Started, ..stored.clone() };
+        match wal_label::store(&self.path, &stored).and_then(|()| self.store(&started)) {
             // A node must be able to restart on a full disk.
             Err(error) if stored.stage == Stage::Started => {
-                tracing::warn!("cannot keep two copies of the identity: {error}");
+                tracing::warn!("cannot keep two copies of the identity, or label the log: {error}");
                 Ok(())
             }
             result => result,

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DataFolder, Identity, sync_dir, wal_dir, write_durably};
+use super::{DataFolder, Identity, sync_dir, wal_dir, wal_label, write_durably};
 use crate::error::FolderError;
 
 /// Why a data directory is rebuilt.
@@ -97,6 +97,7 @@ impl DataFolder {
 
     /// Deletes the member's state, so that the next start is a first start.
     pub(crate) fn clear(&self) -> Result<(), FolderError> {
+        wal_label::check(&self.path, &wal_dir::wal_path(&self.path))?;
         wal_dir::clear_linked(&self.path).map_err(unusable(&self.path))?;
         self.remove_own()
     }

@@ -18,7 +18,7 @@ use synod_storage::wal::{WalIdentity, segment_number};
 use thiserror::Error;
 
 use super::lock::LockedFile;
-use super::{DataFolder, Identity, Rebuild, sync_dir};
+use super::{DataFolder, Identity, Rebuild, sync_dir, wal_label};
 use crate::error::FolderError;
 
 /// Why a directory cannot hold the write-ahead log. No log was lost or changed.
@@ -101,6 +101,9 @@ pub fn set_wal_dir(data: &Path, wal_dir: &Path) -> Result<(), WalDirError> {
         // This data directory is a copy, and its link still leads to the log of the original.
         own.clear();
     }
+    if !found.is_empty() {
+        wal_label::check(&data, &path)?;
+    }
     match (has_run, own.is_empty(), found.is_empty()) {
         (false, _, false) => return Err(WalDirError::Occupied { path }),
         // An interrupted rebuild may already have deleted the log.
@@ -114,6 +117,9 @@ pub fn set_wal_dir(data: &Path, wal_dir: &Path) -> Result<(), WalDirError> {
             if !found.is_subset(&own) || !are_copies(&found, &link, &path).map_err(unusable)? {
                 return Err(WalDirError::Occupied { path });
             }
+            // The start that follows labels the moved log.
+            wal_label::check(&data, &link)?;
+            wal_label::replace(&path, None)?;
             copy(own.difference(&found), &link, &path).map_err(unusable)?;
         }
         // A log that was moved here is checked when it is opened: its headers name the member.

@@ -4,7 +4,7 @@ use synod_base::{ClusterId, NodeId};
 use tempfile::TempDir;
 
 use super::*;
-use crate::data_folder::{Identity, Stage};
+use crate::data_folder::{DirectoryIds, Identity, Stage};
 
 const FIRST: &str = "0000000000000001.wal";
 const SECOND: &str = "0000000000000002.wal";
@@ -157,5 +157,58 @@ fn while_its_disk_is_missing_a_node_neither_starts_nor_takes_the_log_of_another(
     assert!(restart(&data).unwrap_err().contains("may not be mounted"));
     assert!(matches!(set_wal_dir(&data, &other_wal), Err(WalDirError::Occupied { .. })));
     fs::rename(&unmounted, &wal).unwrap();
+    assert_eq!(restart(&data), Ok(()));
+}
+
+fn start_with_new_directory_id(data: &Path) {
+    DirectoryIds::generate().store(data).unwrap();
+    DataFolder::open(data).unwrap().confirm_identity().unwrap();
+}
+
+#[test]
+fn the_log_of_a_cluster_with_the_same_ids_is_neither_used_nor_deleted() {
+    for is_linked in [false, true] {
+        let [(root, data, wal), (_other_root, other_data, _)] =
+            [(); 2].map(|()| node(Stage::Started));
+        if is_linked {
+            set_wal_dir(&data, &wal).unwrap();
+        }
+        start_with_new_directory_id(&data);
+        start_with_new_directory_id(&other_data);
+        let (own, aside) = (wal_path(&data).canonicalize().unwrap(), root.path().join("aside"));
+        fs::rename(&own, &aside).unwrap();
+        fs::rename(wal_path(&other_data), &own).unwrap();
+        assert!(set_wal_dir(&data, &wal).is_err());
+        assert!(DataFolder::open(&data).unwrap().clear().is_err());
+        assert!(restart(&data).unwrap_err().contains("another data directory"));
+        assert_eq!(log(&own), "onetwo");
+        fs::rename(&own, wal_path(&other_data)).unwrap();
+        fs::rename(&aside, &own).unwrap();
+        assert_eq!([restart(&data), restart(&other_data)], [Ok(()), Ok(())]);
+    }
+}
+
+#[test]
+fn an_outdated_label_does_not_keep_a_node_from_its_own_log() {
+    let (_root, data, wal) = node(Stage::Started);
+    start_with_new_directory_id(&data);
+    write(&wal, "label-0000000000000001-0000000000000002-0000000000000003", "");
+    set_wal_dir(&data, &wal).unwrap();
+    assert_eq!(restart(&data), Ok(()));
+
+    // An older release rebuilds the member.
+    start_with_new_directory_id(&data);
+    let rebuilt = Identity { node: NodeId(3), ..Identity::load(&data).unwrap().unwrap() };
+    DataFolder::open(&data).unwrap().store(&rebuilt).unwrap();
+    DirectoryIds::generate().store(&data).unwrap();
+    assert_eq!(restart(&data), Ok(()));
+
+    // The directory loses its ID, and the start that gives it another is interrupted.
+    start_with_new_directory_id(&data);
+    for name in ["directory-ids.toml", "directory-ids.toml.copy"] {
+        fs::remove_file(data.join(name)).unwrap();
+    }
+    assert_eq!(restart(&data), Ok(()));
+    DirectoryIds::generate().store(&data).unwrap();
     assert_eq!(restart(&data), Ok(()));
 }
