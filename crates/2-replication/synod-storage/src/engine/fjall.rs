@@ -8,6 +8,7 @@
 mod blob;
 mod blob_directory;
 mod compaction;
+mod current_copy;
 mod cursor;
 mod error;
 mod file_list;
@@ -76,6 +77,9 @@ impl FjallEngine {
     }
 
     fn open_trees(path: &Path, options: FjallOptions) -> Result<Self, EngineError> {
+        for name in [COORDINATION, PARTITIONS] {
+            current_copy::restore_if_newer(&path.join(name))?;
+        }
         file_list::check(path)?;
         let cache = Arc::new(Cache::with_capacity_bytes(options.cache_bytes));
         let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);

@@ -21,7 +21,7 @@ pub const NODE_FILES: &[&str] = &[
     "engine/coordination/blobs/*",
     "identity.toml",
     "directory-ids.toml",
-    "*.toml.copy",
+    "*.copy",
     "wal/synced",
     "alerts.*",
     "wal/spare-*",
@@ -36,8 +36,15 @@ pub const BACKUP_FILES: &[&str] = &["*.backup", "pieces/*.piece"];
 
 /// Files that are empty, or exist only during an operation, so that a trial cannot count on them.
 /// The trials of power loss tear and drop them.
-const TEMPORARY_FILES: &[&str] =
-    &["engine/lock", "jobs/*", "wal/part", "wal/label-*", "*.new", "*.tmp*", "segments/*.displaced"];
+const TEMPORARY_FILES: &[&str] = &[
+    "engine/lock",
+    "jobs/*",
+    "wal/part",
+    "wal/label-*",
+    "*.new",
+    "*.tmp*",
+    "segments/*.displaced",
+];
 
 /// The relative paths of a directory's files of one kind, newest last. Fails if any file is of no known kind.
 pub fn files_of_kind(directory: &Path, kind: &str) -> Vec<PathBuf> {

@@ -260,6 +260,31 @@ mod tests {
     }
 
     #[test]
+    fn the_previous_list_deletes_only_the_files_of_an_interrupted_flush() {
+        for is_interrupted in [false, true] {
+            let folder = tempfile::tempdir().unwrap();
+            let (folder, tree) = (folder.path(), folder.path().join(PARTITIONS));
+            let reopen = || drop(FjallEngine::open(folder, FjallOptions::default()).unwrap());
+            reopen();
+            let empty = fs::read(tree.join(list_name(folder))).unwrap();
+            write(folder, 1);
+            let flushed = listed_files(&tree).unwrap();
+            let previous = highest_number(&tree, "v").unwrap().unwrap() - 1;
+            let mut current = previous.to_le_bytes().to_vec();
+            current.extend(xxh3_128(&empty).to_le_bytes());
+            current.push(0);
+            fs::write(tree.join(format!("v{previous}")), empty).unwrap();
+            fs::write(tree.join("current"), &current).unwrap();
+            if is_interrupted {
+                fs::write(tree.join("current.copy"), &current).unwrap();
+            }
+            reopen();
+            assert_eq!(listed_files(&tree).unwrap().is_empty(), is_interrupted);
+            assert_ne!(flushed[0].0.exists(), is_interrupted);
+        }
+    }
+
+    #[test]
     fn an_older_list_does_not_delete_the_newer_files() {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path(), 1);

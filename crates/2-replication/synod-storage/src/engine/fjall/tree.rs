@@ -30,7 +30,7 @@ use super::keys::stored_key;
 use super::memtable::FilteredMemtable;
 use super::version::Version;
 use super::view::View;
-use super::{FjallOptions, sync_directory, verify};
+use super::{FjallOptions, current_copy, sync_directory, verify};
 use crate::engine::{EngineError, EngineStatus, WriteOp};
 
 /// Owns the threads.
@@ -48,6 +48,8 @@ pub(super) struct Tree {
     pub compacting: Mutex<()>,
     /// Shared by the jobs that write files.
     pub jobs: RwLock<()>,
+    /// Held while `current` is copied.
+    copying: Mutex<()>,
     /// Replaced versions. They are dropped in the background, because that frees memtables and deletes files.
     retired: Mutex<Vec<Arc<Version>>>,
     writing: Mutex<()>,
@@ -113,12 +115,14 @@ impl OpenTree {
             path: path.to_owned(),
             compacting: Mutex::default(),
             jobs: RwLock::default(),
+            copying: Mutex::default(),
             retired: Mutex::default(),
             writing: Mutex::default(),
             changed: Condvar::new(),
             needs_cleanup: AtomicBool::new(false),
             is_closing,
         });
+        tree.copy_current();
         let mut open = OpenTree { tree, threads: Vec::new() };
         open.spawn("engine-flush", Tree::run_flushes)?;
         open.spawn("engine-compact", Tree::run_compactions)?;
@@ -237,7 +241,14 @@ impl Tree {
         self.publish(|old| old.sealed.clone().filter(|_| self.lsm.sealed_memtable_count() > 0));
         self.needs_cleanup.fetch_or(result.is_err(), Relaxed);
         drop(running);
+        self.copy_current();
         result.or_else(|error| self.clean_up().and(Err(from_job(error))))
+    }
+
+    fn copy_current(&self) {
+        let _copying = lock(&self.copying);
+        // A full disk must not fail a start or a completed job. The next job tries again.
+        drop(current_copy::update(&self.path));
     }
 
     /// Deletes the files that failed jobs have left.
