@@ -3,13 +3,17 @@
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_kafka_wire::ErrorCode;
-use synod_kafka_wire::batch::{MAX_BATCH_BYTES, Producer};
+use synod_kafka_wire::batch::{Batch, BatchEncoder, MAX_BATCH_BYTES, Producer};
 use synod_request::groups::DeletionMark;
 
 use crate::cursors::SourceRange;
 
 /// The limit on an encoded command.
 pub const MAX_COMMAND_BYTES: usize = MAX_BATCH_BYTES + 1024;
+
+/// More than the records of any lost end of a log. Twice this fits into one batch, which the substitute in
+/// `empty_batches.rs` needs after a group has both dropped lost entries and restarted.
+const SKIPPED_OFFSETS: i64 = 1_000_000_000;
 
 /// A change to the log. Times are milliseconds since 1970, by the clock of the node that proposed it.
 #[derive(Clone, Debug)]
@@ -104,6 +108,21 @@ pub struct Fetch {
 }
 
 impl Command {
+    /// Appends an empty batch that covers the offsets that lost writes may have had.
+    #[must_use]
+    pub fn skip_lost_offsets(now_ms: i64) -> Self {
+        let any = BatchEncoder::marker(Producer::NONE, false, 0);
+        let empty = Batch::parse(&any).expect("it has just been encoded").placeholder();
+        let empty = Batch::parse(&empty).expect("it has just been encoded");
+        Command::Append(Append {
+            now_ms,
+            segment_bytes: u64::MAX,
+            segment_ms: i64::MAX,
+            follows_first_batch: false,
+            batch: empty.extended_to(SKIPPED_OFFSETS).expect("the count fits into 31 bits"),
+        })
+    }
+
     /// Whether these bytes are a `Deliver`.
     #[must_use]
     pub fn is_delivery(encoded: &Bytes) -> bool {

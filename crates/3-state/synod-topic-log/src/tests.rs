@@ -231,3 +231,19 @@ fn producers_that_follow_no_protocol_break_no_invariant() {
     }
     assert!(appended > 500, "{appended}");
 }
+
+#[test]
+fn a_consumer_that_had_read_lost_records_gets_all_new_ones() {
+    let (mut replica, one) = (Replica::new(), [Record::default()]);
+    replica.append(BatchEncoder::default(), &one).unwrap();
+    for _ in 0..2 {
+        replica.apply(Command::skip_lost_offsets(1)).unwrap();
+    }
+    replica.sync();
+    replica.crash();
+    assert_eq!(replica.read(500, 1000), Ok(Vec::new()));
+    let offset = replica.append(BatchEncoder::default(), &one).unwrap();
+    let new = Record { offset, ..Record::default() };
+    assert_eq!(replica.read(500, 1), Ok(vec![new.clone()]));
+    assert_eq!(replica.read(0, 1000), Ok(vec![Record::default(), new]));
+}

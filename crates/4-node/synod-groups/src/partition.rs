@@ -139,6 +139,8 @@ pub struct Kind {
     pub(crate) replicated_part: fn(&[u8]) -> &[u8],
     pub(crate) export: Export,
     pub(crate) busy_rules: Option<BusyRules>,
+    /// Encodes the command that takes the place of writes that were given up. It gets the cluster time in ms.
+    pub(crate) loss_command: Option<fn(u64) -> Bytes>,
 }
 
 /// How a leader treats encoded calls once its partition has set [`Interrupt::busy_after`].
@@ -161,6 +163,7 @@ impl Kind {
             executes_on_leader: false,
             has_lazy_followers: false,
             busy_rules: None,
+            loss_command: None,
             max_command_bytes: MAX_ENTRY_BYTES - HEADERS_BYTES,
             open: |context| Ok(Box::new(P::open(context)?)),
             check_command: P::check_command,

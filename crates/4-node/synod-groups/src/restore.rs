@@ -89,7 +89,7 @@ impl ReplicaRestore {
         scope.write(batch)
     }
 
-    /// Prepares the state under `prefix`, and returns its record. An empty one starts after `initial`.
+    /// Prepares the state under `prefix`, and returns its record. A command is applied after `initial`.
     pub(crate) fn adapt(
         &self,
         prefix: StatePrefix,
@@ -113,6 +113,7 @@ impl ReplicaRestore {
             Err(command) => {
                 let position = LogStart { index: applied.index.next(), ..applied };
                 partition.apply(position, &command, &mut batch, None)?;
+                partition.write_files(true)?;
                 partition.flush(true, &mut batch)
             }
         };

@@ -7,7 +7,7 @@
 //! So does a replica whose log has *lost entries*, of which a part was only in a damaged segment file. It may
 //! have acknowledged them, so the snapshot must contain or replace them.
 
-use synod_base::{GroupId, LogIndex, LogStart, NodeId};
+use synod_base::{Entry, GroupId, LogIndex, LogStart, NodeId};
 use synod_request::repair::Quarantine;
 use synod_storage::engine::EngineError;
 use synod_storage::files::{FileId, LostEntries};
@@ -71,15 +71,20 @@ impl PartitionHost {
         at.index >= log.start.index && !needs_lost_entries && self.is_log_durable(group)
     }
 
-    /// Opens a replica with the entries before its first lost one, all as committed. Only an operator may
-    /// decide this. Returns whether it had lost entries.
+    /// Opens a replica with the entries before its first lost one and its kind's loss command, all as
+    /// committed. Only an operator may decide this. Returns whether it had lost entries.
     pub(super) fn give_up_lost_entries(&mut self, group: GroupId) -> Result<bool, OpenError> {
         let lost = self.unreadable.get_mut(&group).and_then(|replica| replica.lost.take());
         let Some((lost, record)) = lost else { return Ok(false) };
         self.unreadable.remove(&group);
         let (RecoveredGroup { hard_state, mut entries, .. }, start) =
             (self.log_of(group), record.applied);
-        entries.retain(|entry| start.index < entry.index && entry.index < lost.first);
+        entries.retain(|entry| start.index < entry.index && entry.index <= lost.first);
+        if let Some(first_lost) = entries.pop()
+            && let Some(payload) = record.kind.and_then(|kind| self.loss_command(kind))
+        {
+            entries.push(Entry { payload, ..first_lost });
+        }
         // These go into one frame, so a crash keeps all of them or none.
         let records = &mut self.out.records;
         records.push(LogRecord::Forget { group });

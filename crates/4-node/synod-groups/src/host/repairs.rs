@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_base::checksum::crc32c_append;
 use synod_base::{GroupId, LogIndex, LogStart, ProposalId, Wire};
 use synod_consensus::new_core;
-use synod_request::groups::{CallError, CallResult, Outcome};
+use synod_request::groups::{CallError, CallResult, Outcome, PartitionKind};
 use synod_request::repair::{FilePrefix, LogBounds, REPAIR_CHUNK_BYTES, RepairCall, Reset};
 use synod_storage::engine::{EngineError, WriteBatch};
 use synod_storage::files::{Contents, FileId, FileStore};
@@ -12,6 +12,7 @@ use synod_storage::wal::LogRecord;
 
 use super::{PartitionHost, had_space};
 use crate::effects::StopReason;
+use crate::kinds;
 use crate::partition::ApplyError;
 use crate::record::{StatePrefix, Tombstone};
 use crate::restore::{ReplicaRestore, RestoredGroup, first_id_at};
@@ -131,6 +132,10 @@ impl PartitionHost {
         Ok(Outcome::Done)
     }
 
+    pub(super) fn loss_command(&self, kind: PartitionKind) -> Option<Bytes> {
+        kinds::find(self.config.kinds, kind)?.loss_command.map(|encode| encode(self.wall_clock_ms))
+    }
+
     fn reset(&mut self, group: GroupId, reset: Reset) -> Result<CallResult, StopReason> {
         let Reset { kind, protocol, after, first_commands } = reset;
         let position = LogStart { index: after.index.next(), ..after };
@@ -145,7 +150,7 @@ impl PartitionHost {
             (Some(old), None) if self.storage.files.has_unsynced_files(old.prefix.0) => {
                 return Ok(Ok(Outcome::InProgress));
             }
-            (Some(old), None) => (old.prefix, Ok(position)),
+            (Some(old), None) => (old.prefix, self.loss_command(kind).map_or(Ok(position), Err)),
             (None, Some(commands)) => (StatePrefix(self.next_number()), Err(commands)),
             _ => return Ok(Err(CallError::Malformed)),
         };

@@ -11,8 +11,10 @@ use synod_topic_log::{Command, Log, MAX_COMMAND_BYTES};
 use crate::partition::{ApplyError, Kind, OpenContext, Partition, PartitionStatus};
 use crate::readers::Reader;
 
-pub(super) const KIND: Kind =
-    Kind::new::<TopicPartition>(PartitionKind::TOPIC).with_max_command_bytes(MAX_COMMAND_BYTES);
+pub(super) const KIND: Kind = Kind {
+    loss_command: Some(|now_ms| Command::skip_lost_offsets(now_ms as i64).to_bytes()),
+    ..Kind::new::<TopicPartition>(PartitionKind::TOPIC).with_max_command_bytes(MAX_COMMAND_BYTES)
+};
 
 struct TopicPartition(Log);
 

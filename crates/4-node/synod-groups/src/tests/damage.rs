@@ -1,7 +1,7 @@
 //! A log with a damaged extent, and a log that does not continue the stored state.
 
 use synod_base::{Entry, EntryKind, LogIndex, Term};
-use synod_request::repair::{LogBounds, RepairCall};
+use synod_request::repair::{LogBounds, RepairCall, Reset};
 use synod_storage::files::{BypassLimits, FileId, FileSet, Placement};
 use synod_storage::wal::{LogRecord, Recovered, RecoveredGroup};
 
@@ -92,4 +92,31 @@ fn a_state_that_is_older_or_newer_than_its_log_is_refused() {
     assert!(check(&fixture.engine, applied.index.0 + 1).unwrap_err().contains("older"));
     assert!(check(&fixture.engine, applied.index.0 - 1).unwrap_err().contains("newer"));
     assert!(check(&MemoryEngine::new(), applied.index.0).unwrap_err().contains("older"));
+}
+
+#[test]
+fn the_loss_command_takes_the_place_of_the_entries_that_are_given_up() {
+    const WITH_GAPS: &[Kind] =
+        &[Kind { loss_command: Some(|_| "gap".to_owned().to_bytes()), ..Kind::new::<Topic>(TOPIC) }];
+    let mut fixture = with_lost_entry().0.restart(WITH_GAPS).unwrap();
+    let give_up = Call::Repair { group: GROUP, call: RepairCall::CommitLog };
+    assert_eq!(fixture.call(ME, give_up), Some(Ok(Outcome::Done)));
+    let mut fixture = fixture.restart(WITH_GAPS).unwrap();
+    assert_eq!(fixture.ask(append("next")), Ok(3u64.to_bytes()));
+    assert_eq!(fixture.ask(LeaderCall::Read(2u64.to_bytes())).unwrap(), "gap");
+}
+
+#[test]
+fn a_topic_that_restarts_from_one_replica_skips_offsets() {
+    let kind = PartitionKind::TOPIC;
+    let mut fixture = Fixture::open(VirtualDisk::new(1), MemoryEngine::new(), 1, KINDS).unwrap();
+    assert_eq!(fixture.call(ME, create(kind, ME)), Some(Ok(Outcome::Done)));
+    fixture.run(5);
+    let after = LogStart { index: LogIndex(1 << 36), term: Term(1 << 16) };
+    let call = RepairCall::Reset(Reset { kind, protocol: Raft, after, first_commands: None });
+    assert_eq!(fixture.call(ME, Call::Repair { group: GROUP, call }), Some(Ok(Outcome::Done)));
+    let mut fixture = fixture.restart(KINDS).unwrap();
+    let latest = synod_topic_log::Query::ListOffset { timestamp: -1, read_committed: false };
+    let expected: Result<(i64, i64), CallError> = Ok((1_000_000_000, -1));
+    assert_eq!(fixture.ask(LeaderCall::Read(latest.to_bytes())), Ok(expected.to_bytes()));
 }
