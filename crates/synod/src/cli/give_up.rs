@@ -1,6 +1,7 @@
 //! `synod give-up`: says which data of a partition has no copy left, and makes the partition work without it.
 
 use std::io::{self, Write};
+use std::ops::Range;
 
 use clap::Args;
 use synod::client::Remote;
@@ -47,15 +48,19 @@ impl GiveUp {
             let table = remote.overview().await?.catalog.table(name)?.clone();
             let mut lost_files = self.report(&remote, &table, &expected).await?;
             let mut has_losses = !expected.is_empty();
+            let files = Files::new(remote.clone());
             if self.yes {
                 let mut further = remote.give_up(name, *index, false).await?;
                 further.retain(|loss| !expected.contains(loss));
                 has_losses |= !further.is_empty();
                 lost_files.extend(self.report(&remote, &table, &further).await?);
-                let files = Files::new(remote);
                 for page in lost_files {
                     files.remove_versions(&page).await?;
                 }
+            }
+            // Only a partition that serves can tell which chunks it lacks.
+            if name == FILE_CHUNKS_TABLE && (self.yes || !has_losses) {
+                has_losses |= self.give_up_incomplete_files(&files, &table).await?;
             }
             let result = match (has_losses, self.yes) {
                 (false, _) => format!("no data of {name}/{index} is known to be lost"),
@@ -64,6 +69,32 @@ impl GiveUp {
             };
             Ok(writeln!(io::stdout(), "{result}")?)
         })
+    }
+
+    /// Prints the files whose chunks were in lost writes, or that an interrupted command has left, and with
+    /// `--yes` removes them. Returns whether there were any.
+    async fn give_up_incomplete_files(&self, files: &Files, table: &Table) -> Result<bool, Failure> {
+        let (mut next, mut has_any) = (Some(String::new()), false);
+        while let Some(after) = next {
+            let page = files.list_with_markers(List { after, ..List::below("") }).await?;
+            for file in page.files {
+                match read_blocks_in(files, &file, self.partition.1 as usize, table).await {
+                    Ok(()) | Err(FileError::Changed(_)) => continue,
+                    Err(FileError::MissingChunk(_)) => has_any = true,
+                    Err(error) => {
+                        let path = plain(&file.path);
+                        writeln!(io::stderr(), "cannot check {path}; run the command again")?;
+                        return Err(error.into());
+                    }
+                }
+                writeln!(io::stdout(), "lost: the file {}", plain(&file.path))?;
+                if self.yes {
+                    files.remove_versions(&[file]).await?;
+                }
+            }
+            next = page.next;
+        }
+        Ok(has_any)
     }
 
     /// Prints the losses. Returns the files that they affect, in pages.
@@ -83,7 +114,7 @@ impl GiveUp {
             let page = files.list_with_markers(List { after, ..List::below("") }).await?;
             let is_lost = |own: &FileInfo| {
                 losses.contains(&Loss::File(own.id.0))
-                    || (losses == [Loss::Everything] && has_block_in(own, index, table))
+                    || (losses == [Loss::Everything] && !blocks_in(own, index, table).is_empty())
             };
             let mut lost = Vec::new();
             for file in page.files {
@@ -134,12 +165,30 @@ async fn contents_of(files: &Files, file: &FileInfo) -> Result<Vec<FileInfo>, Fi
     Ok(parts.iter().map(|part| as_file(part.id, part.size_bytes)).collect())
 }
 
-/// Consecutive blocks are in consecutive partitions, starting at the file's content ID.
-fn has_block_in(file: &FileInfo, index: usize, table: &Table) -> bool {
+/// Reads and discards the bytes of a file that this partition stores.
+async fn read_blocks_in(files: &Files, file: &FileInfo, index: usize, table: &Table) -> Result<(), FileError> {
+    let mut part_start = 0;
+    for part in contents_of(files, file).await? {
+        for block in blocks_in(&part, index, table) {
+            let mut download = files.read(file, part_start + block.start..part_start + block.end);
+            while download.next().await?.is_some() {}
+        }
+        part_start += part.size_bytes;
+    }
+    Ok(())
+}
+
+/// As ranges of bytes. Consecutive blocks are in consecutive partitions, starting at the file's content ID.
+fn blocks_in(file: &FileInfo, index: usize, table: &Table) -> Vec<Range<u64>> {
     let (layout, count) = (file.layout, table.partitions.len() as u64);
-    let blocks = file.size_bytes.div_ceil(layout.chunk_bytes * layout.chunks_per_block);
-    !layout.is_inline(file.size_bytes)
-        && (0..blocks.min(count)).any(|block| file.id.0.wrapping_add(block) % count == index as u64)
+    if layout.is_inline(file.size_bytes) {
+        return Vec::new();
+    }
+    let block_bytes = layout.chunk_bytes * layout.chunks_per_block;
+    (0..file.size_bytes.div_ceil(block_bytes))
+        .filter(|block| file.id.0.wrapping_add(*block) % count == index as u64)
+        .map(|block| block * block_bytes..file.size_bytes.min((block + 1) * block_bytes))
+        .collect()
 }
 
 fn partition(text: &str) -> Result<(String, u32), String> {

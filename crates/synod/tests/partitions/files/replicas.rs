@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::FileExt;
 
+use synod_tables::{FILE_CHUNKS_TABLE, Tables};
+
 use super::*;
 
 #[test]
@@ -130,4 +132,23 @@ fn giving_up_a_missing_block_names_and_removes_only_its_file() {
     wait_for("the quarantine to end", TIMEOUT, || {
         (!doctor().contains("quarantined")).then_some(())
     });
+}
+
+#[test]
+fn giving_up_finds_the_files_whose_chunks_the_partition_does_not_know() {
+    let f = Fixture::start(1, &[]);
+    let index = f.wait(f.files.put("lost", random(50_000))).id.0 % 32;
+    fs::remove_file(segments(&f.cluster.nodes[0]).remove(0)).unwrap();
+    while f.wait(f.files.put("kept", random(50_000))).id.0 % 32 != index {}
+    f.run("backup create backups --stale");
+    // Unlike the command, this leaves the file in the index, as the loss of a log's end does.
+    let client = f.runtime.block_on(async { remote(&f.cluster.clients()) });
+    wait_for("the loss", TIMEOUT, || {
+        f.runtime.block_on(client.give_up(FILE_CHUNKS_TABLE, index as u32, false)).ok()?.pop()
+    });
+    for (flag, paths) in [("", "kept lost"), (" --yes", "kept")] {
+        let output = f.run(&format!("give-up files:chunks/{index}{flag}"));
+        assert!(output.contains("lost: the file lost\n"), "{output}");
+        assert_eq!(f.paths(""), paths);
+    }
 }
