@@ -35,7 +35,7 @@ impl FileStore {
     /// Marks the file if the error says that it is damaged. Returns the error.
     pub fn note_error(&self, id: FileId, error: EngineError) -> EngineError {
         let EngineError::Damaged(what) = &error else { return error };
-        let what = self.layout.with_real_path(id, what);
+        let what = what.replace(&id.path(), &self.real_path(id));
         if self.mark(id, &what) && self.is_missing(id) {
             // Files are often deleted together, and each unmarked one would fail another backup.
             self.mark_missing_files(id.owner);
@@ -85,7 +85,7 @@ impl FileStore {
     }
 
     pub(super) fn mark_missing(&self, id: FileId) {
-        self.mark(id, &format!("{} is missing", id.path()));
+        self.mark(id, &format!("{} is missing", self.real_path(id)));
     }
 
     pub(super) fn unmark(&self, id: FileId) {

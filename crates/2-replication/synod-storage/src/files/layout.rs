@@ -35,6 +35,19 @@ impl FileStore {
         self.layout.uses_subdirectories.store(format >= FormatVersion::V5, SeqCst);
     }
 
+    /// Unlike [`FileId::path`], it includes the subdirectory. For a missing file, it is where a copy belongs.
+    pub fn real_path(&self, id: FileId) -> String {
+        let (layout, path) = (&self.layout, id.path());
+        let Some((directory, nested)) = nested_place(&path) else { return path };
+        let open = |path: &str| layout.disk.open(path, OpenMode::Existing).map(|_| path.to_owned());
+        let has_directory = lock(&layout.subdirectories).contains_key(&directory);
+        match layout.find(&path, open) {
+            Ok(found) => found,
+            Err(_) if has_directory => nested,
+            Err(_) => path,
+        }
+    }
+
     /// Leaves this many inodes to the WAL and the engine, without which no file could be deleted.
     pub fn keep_inodes(&self, count: u64) {
         self.layout.kept_inodes.store(count, SeqCst);
@@ -45,13 +58,6 @@ impl Layout {
     pub fn new(disk: Arc<dyn Disk>) -> Self {
         let (uses_subdirectories, kept_inodes, subdirectories) = Default::default();
         Layout { disk, uses_subdirectories, kept_inodes, subdirectories }
-    }
-
-    /// Replaces [`FileId::path`] in a message with the path at which the file is.
-    pub fn with_real_path(&self, id: FileId, message: &str) -> String {
-        let open = |path: &str| self.disk.open(path, OpenMode::Existing).map(|_| path.to_owned());
-        let path = id.path();
-        message.replace(&path, self.find(&path, open).as_ref().unwrap_or(&path))
     }
 
     /// Calls `access` with the path at which the file is.

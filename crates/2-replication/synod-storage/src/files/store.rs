@@ -299,7 +299,7 @@ impl FileStore {
                 }
                 drop(state);
                 if damaged.contains_key(&number) {
-                    self.mark(new, &format!("{} is damaged", old.path()));
+                    self.mark(new, &format!("{} is damaged", self.real_path(old)));
                 }
             }
         }
@@ -312,7 +312,7 @@ impl FileStore {
         let known = self.lock().files.get(&id).copied();
         if bytes.is_empty() {
             self.lock().files.insert(id, at.before);
-            self.mark(id, &format!("{} was copied from a damaged file", id.path()));
+            self.mark(id, &format!("{} was copied from a damaged file", self.real_path(id)));
             return Ok(());
         } else if at.before.length > 0 && known != Some(at.before) {
             return Ok(());

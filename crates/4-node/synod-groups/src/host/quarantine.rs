@@ -188,7 +188,7 @@ impl PartitionHost {
         let with_files = self.replicas.iter().filter_map(|(&group, replica)| {
             let owner = replica.prefix.0;
             let damaged = self.storage.files.damaged_files(owner);
-            let path = FileId { owner, number: *damaged.keys().next()? }.path();
+            let path = self.storage.files.real_path(FileId { owner, number: *damaged.keys().next()? });
             let reason = match damaged.len() - 1 {
                 0 => format!("{path} is missing or corrupt"),
                 more => format!("{path} and {more} more are missing or corrupt"),

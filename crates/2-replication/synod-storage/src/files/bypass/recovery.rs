@@ -122,7 +122,7 @@ impl FileStore {
             Ok(()) if Contents::default().extended(out) == contents => Ok(()),
             Ok(()) | Err(EngineError::Damaged(_)) => Err(EngineError::Damaged(format!(
                 "{} is missing or corrupt, and has a part of log entry {} of group {}",
-                if has_copy { path } else { file.path() },
+                if has_copy { path } else { self.real_path(file) },
                 needed.entry.index,
                 needed.group
             ))),

@@ -203,3 +203,28 @@ fn an_entry_with_a_damaged_extent_stays_lost_when_it_is_logged_again() {
     let replica = Replica::open(replica.disk, replica.engine, 0).unwrap();
     assert_eq!(replica.recovered, ["<first>", "<second>", "<third>"]);
 }
+
+#[test]
+fn the_error_for_a_damaged_or_missing_extent_names_its_subdirectory() {
+    const PATH: &str = "segments/01/0000000000000001-00001000";
+    for is_missing in [false, true] {
+        let mut replica = Replica::open(VirtualDisk::new(1), MemoryEngine::new(), 0).unwrap();
+        replica.store.set_format(synod_base::FormatVersion::V5);
+        replica.log(1, 1, "a");
+        replica.files.buffer(0x1000).push(b'a');
+        replica.files.write(true).unwrap();
+        let predict = |all: &[Entry]| {
+            let bytes = all[0].payload.clone();
+            vec![Placement { index: all[0].index, file: 0x1000, position: 1, bytes }]
+        };
+        replica.files.set_predictor(LogIndex(1), Box::new(predict));
+        replica.log(2, 1, "second");
+        replica.disk.flip_bit(PATH, 2).unwrap();
+        if is_missing {
+            replica.disk.remove(PATH).unwrap();
+            replica.disk.sync_dir("segments/01").unwrap();
+        }
+        let reason = replica.restart(0).unwrap().lost.unwrap().reason;
+        assert!(reason.contains(PATH), "{reason}");
+    }
+}
