@@ -11,6 +11,7 @@ mod barrier;
 mod config;
 mod duplicates;
 mod effects;
+mod file_lists;
 mod full_peers;
 mod host;
 mod kinds;

@@ -73,7 +73,11 @@ impl GiveUp {
 
     /// Prints the files whose chunks were in lost writes, or that an interrupted command has left, and with
     /// `--yes` removes them. Returns whether there were any.
-    async fn give_up_incomplete_files(&self, files: &Files, table: &Table) -> Result<bool, Failure> {
+    async fn give_up_incomplete_files(
+        &self,
+        files: &Files,
+        table: &Table,
+    ) -> Result<bool, Failure> {
         let (mut next, mut has_any) = (Some(String::new()), false);
         while let Some(after) = next {
             let page = files.list_with_markers(List { after, ..List::below("") }).await?;
@@ -166,7 +170,12 @@ async fn contents_of(files: &Files, file: &FileInfo) -> Result<Vec<FileInfo>, Fi
 }
 
 /// Reads and discards the bytes of a file that this partition stores.
-async fn read_blocks_in(files: &Files, file: &FileInfo, index: usize, table: &Table) -> Result<(), FileError> {
+async fn read_blocks_in(
+    files: &Files,
+    file: &FileInfo,
+    index: usize,
+    table: &Table,
+) -> Result<(), FileError> {
     let mut part_start = 0;
     for part in contents_of(files, file).await? {
         for block in blocks_in(&part, index, table) {

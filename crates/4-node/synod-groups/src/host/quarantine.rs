@@ -15,6 +15,7 @@ use synod_storage::wal::{LogRecord, RecoveredGroup};
 
 use super::lifecycle::{OpenError, continues_from};
 use super::{PartitionHost, term_at};
+use crate::file_lists::keep_first_damaged;
 use crate::marks::Marks;
 use crate::message::Message;
 use crate::record::{ReplicaRecord, StatePrefix};
@@ -188,7 +189,8 @@ impl PartitionHost {
         let with_files = self.replicas.iter().filter_map(|(&group, replica)| {
             let owner = replica.prefix.0;
             let damaged = self.storage.files.damaged_files(owner);
-            let path = self.storage.files.real_path(FileId { owner, number: *damaged.keys().next()? });
+            let path =
+                self.storage.files.real_path(FileId { owner, number: *damaged.keys().next()? });
             let reason = match damaged.len() - 1 {
                 0 => format!("{path} is missing or corrupt"),
                 more => format!("{path} and {more} more are missing or corrupt"),
@@ -196,6 +198,6 @@ impl PartitionHost {
             let files = damaged.into_iter().map(|(file, own)| (file, (own.length, own.checksum)));
             Some(Quarantine { group, reason, files: files.collect() })
         });
-        unreadable.chain(with_files).collect()
+        keep_first_damaged(unreadable.chain(with_files).collect())
     }
 }

@@ -16,6 +16,7 @@ use synod_storage::files::FileTable;
 
 use super::{PartitionHost, had_space};
 use crate::effects::StopReason;
+use crate::file_lists::keep_largest;
 use crate::kinds::inference;
 use crate::message::{Message, SnapshotChunk};
 use crate::record::{ReplicaRecord, StatePrefix};
@@ -247,7 +248,7 @@ impl PartitionHost {
         let Some(incoming) = self.transfers.incoming.get(&key) else { return };
         let ((from, transfer), files) = (key, self.storage.files.files_of(incoming.prefix.0));
         if !files.is_empty() {
-            self.out.send(from, Message::HasFiles { transfer, files });
+            self.out.send(from, Message::HasFiles { transfer, files: keep_largest(files) });
         }
     }
 

@@ -96,8 +96,10 @@ fn a_state_that_is_older_or_newer_than_its_log_is_refused() {
 
 #[test]
 fn the_loss_command_takes_the_place_of_the_entries_that_are_given_up() {
-    const WITH_GAPS: &[Kind] =
-        &[Kind { loss_command: Some(|_| "gap".to_owned().to_bytes()), ..Kind::new::<Topic>(TOPIC) }];
+    const WITH_GAPS: &[Kind] = &[Kind {
+        loss_command: Some(|_| "gap".to_owned().to_bytes()),
+        ..Kind::new::<Topic>(TOPIC)
+    }];
     let mut fixture = with_lost_entry().0.restart(WITH_GAPS).unwrap();
     let give_up = Call::Repair { group: GROUP, call: RepairCall::CommitLog };
     assert_eq!(fixture.call(ME, give_up), Some(Ok(Outcome::Done)));
