@@ -342,8 +342,8 @@ impl Startup<'_> {
         listeners: Listeners,
     ) -> Result<JoinSet<()>, ServerError> {
         let PeerPort { local, dialer, listener } = &node.peers;
-        let alerts =
-            AlertState::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
+        let (has_leader, gossip) = (node.node_loop.has_leader(), listener.gossip(Topic::Alerts));
+        let alerts = AlertState::new(&node.handle, has_leader, *local, dialer.clone(), gossip);
         let shared = self.context(node, alerts.clone())?;
         shared.extensions().insert(node.peers.clone());
         shared.extensions().insert(shared.broker.clone());

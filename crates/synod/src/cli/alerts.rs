@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use futures_util::future::select_all;
 use hyper::StatusCode;
+use serde_json::Value;
 use synod::alerts::{Alert, AlertError, Alerts, Overview, Rule, State, Webhook};
 use synod::client::Access;
 use synod_base::address;
@@ -135,6 +137,49 @@ enum Hook {
     Delete,
 }
 
+/// A node's response to `GET /alerts`.
+pub struct Board {
+    pub overview: Overview,
+    /// No quorum has confirmed the rules. Nodes before 0.4.0 do not report this.
+    is_stale: bool,
+}
+
+impl Board {
+    fn parse(body: &[u8]) -> serde_json::Result<Board> {
+        let object: Value = serde_json::from_slice(body)?;
+        let is_stale = object["stale"].as_bool().unwrap_or(false);
+        Ok(Board { overview: serde_json::from_value(object)?, is_stale })
+    }
+
+    /// Replaces a stale response, if any endpoint gives a current one within the timeout.
+    async fn or_current(self, cluster: &Cluster, access: &Access) -> Board {
+        if !self.is_stale {
+            return self;
+        }
+        let endpoints = address::endpoints(&cluster.endpoints);
+        let mut polls = Vec::new();
+        for endpoint in endpoints.chunks(1) {
+            polls.push(Box::pin(async move {
+                loop {
+                    match board(endpoint, access, cluster.timeout).await {
+                        Ok(Some(current)) if !current.is_stale => return current,
+                        _ => tokio::time::sleep(RETRY_DELAY).await,
+                    }
+                }
+            }));
+        }
+        let first = tokio::time::timeout(cluster.timeout, select_all(polls)).await;
+        first.map_or(self, |(current, ..)| current)
+    }
+
+    fn warn_if_stale(self) -> Overview {
+        if self.is_stale {
+            eprintln!("synod: the rules may be out of date: no quorum has confirmed them");
+        }
+        self.overview
+    }
+}
+
 impl AlertsCommand {
     pub fn run(self) -> Outcome {
         let AlertsCommand { command, json: outer_json, cluster } = self;
@@ -150,15 +195,20 @@ impl AlertsCommand {
             };
             let message = match command.unwrap_or(Action::List { json: false }) {
                 Action::List { json } if json || outer_json => {
-                    serde_json::json!(board.await?).to_string()
+                    let Board { overview, is_stale } = board.await?;
+                    let mut object = serde_json::json!(overview);
+                    object["stale"] = Value::Bool(is_stale);
+                    object.to_string()
                 }
-                Action::List { .. } => return Ok(print_alerts(&board.await?)?),
-                Action::Rules(Rules::List { json }) if json || outer_json => {
-                    let board = board.await?;
+                Action::List { .. } => return Ok(print_alerts(&board.await?.warn_if_stale())?),
+                Action::Rules(Rules::List { json }) => {
+                    let board = board.await?.or_current(&cluster, &access).await.warn_if_stale();
+                    if !json && !outer_json {
+                        return Ok(print_rules(&board)?);
+                    }
                     warn(&board);
                     return print_objects(board.rules.iter().map(|rule| serde_json::json!(rule)));
                 }
-                Action::Rules(Rules::List { .. }) => return Ok(print_rules(&board.await?)?),
                 Action::Rules(Rules::Create { rule, name }) => {
                     let rule: Rule = rule.join(" ").parse()?;
                     let name = name.unwrap_or_else(|| rule.name());
@@ -204,7 +254,7 @@ pub async fn board(
     endpoints: &[String],
     access: &Access,
     timeout: Duration,
-) -> Result<Option<Overview>, String> {
+) -> Result<Option<Board>, String> {
     let mut reason = String::new();
     for endpoint in address::endpoints(endpoints) {
         let user = access.credentials.as_ref();
@@ -212,8 +262,7 @@ pub async fn board(
         let answer = tokio::time::timeout(timeout, asked).await;
         match answer.unwrap_or_else(|_| Err("request timed out".into())) {
             Ok((StatusCode::OK, body)) => {
-                let read = serde_json::from_slice(&body);
-                return read.map_err(|_| {
+                return Board::parse(&body).map(Some).map_err(|_| {
                     format!("unexpected response from {endpoint}; check that it is a Synod node")
                 });
             }
@@ -297,5 +346,6 @@ impl From<AlertError> for Failure {
     }
 }
 
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_BOARD_BYTES: usize = 32 * 1024 * 1024;
 const MAX_REASON_CHARS: usize = 200;

@@ -47,7 +47,8 @@ pub(super) async fn examine(cluster: &Cluster, all: &mut Diagnostics) -> Outcome
     }
     all.routers = all.record_error("routers", routers).unwrap_or_default();
     all.dead_tasks = all.record_error("tasks", dead_tasks).unwrap_or_default();
-    all.board = all.record_error("alerts", board).flatten().unwrap_or_default();
+    let board = all.record_error("alerts", board).flatten();
+    all.board = board.map(|board| board.overview).unwrap_or_default();
     Ok(())
 }
 

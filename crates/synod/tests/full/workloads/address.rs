@@ -44,6 +44,8 @@ impl Address {
         let [stdout, stderr] =
             [output.stdout, output.stderr].map(|b| String::from_utf8(b).unwrap());
         match output.status.code() {
+            // A listing that no quorum has confirmed counts as not served.
+            Some(0) if stderr.contains("may be out of date") => Err(Failure::unknown(stderr)),
             Some(0) => Ok(stdout),
             Some(1) => Err(Failure { is_rejected: false, message: stdout + &stderr }),
             _ => panic!("synod {command}: {}: {stderr}", output.status),

@@ -93,6 +93,21 @@ fn a_lost_majority_is_told_once_also_by_a_node_that_starts_without_it() {
 }
 
 #[test]
+fn a_listing_has_every_acknowledged_rule_or_says_that_it_is_stale() {
+    let mut cluster = Cluster::start(3);
+    let (at, _receiver) = watched(&cluster.nodes, &["no leader"]);
+    cluster.nodes[0].kill();
+    at[1].insist("alerts rules create member down");
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    cluster.nodes[0].start();
+    at[0].until("alerts list --json", 0, &["\"stale\":true"]);
+    at[0].until("alerts rules list --timeout 1s", 0, &["may be out of date"]);
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    assert!(at[0].run("alerts rules list --timeout 60s").contains("member-down"));
+    at[0].until("alerts list --json", 0, &["\"stale\":false"]);
+}
+
+#[test]
 fn two_that_are_left_of_four_tell_it_once_between_them() {
     let mut cluster = Cluster::start(4);
     let (at, receiver) = watched(&cluster.nodes, &["no leader"]);

@@ -14,6 +14,7 @@ mod state_file;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
@@ -35,6 +36,7 @@ use synod_state::auth::{Access, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
 use synod_topics::{group_permission_key, topic_permission_key};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::ServerContext;
 use crate::peer::{Dialer, Gossip, Local};
@@ -53,6 +55,8 @@ pub(crate) struct AlertState {
     /// Set by `topic_metrics.rs`; `None` while it is unknown.
     pub(super) lag: watch::Sender<Option<Arc<[ConsumerLag]>>>,
     settings: Mirror<Settings>,
+    kv: Embedded,
+    has_leader: watch::Receiver<bool>,
     overview: watch::Sender<Overview>,
     clock: ClusterClock,
     local: Local,
@@ -60,35 +64,55 @@ pub(crate) struct AlertState {
     gossip: Arc<Gossip>,
 }
 
+/// The body of `GET /alerts`. [`Overview`] is released, and cannot gain fields.
+#[derive(serde::Serialize)]
+struct Listing {
+    #[serde(flatten)]
+    overview: Overview,
+    /// The rules, silences and webhook may lack acknowledged changes.
+    stale: bool,
+}
+
 impl AlertState {
     /// Of this node, which so reaches its peers and is reached by them.
     pub(crate) fn new(
         node: &NodeHandle,
+        has_leader: watch::Receiver<bool>,
         local: Local,
         dialer: Dialer,
         gossip: Arc<Gossip>,
     ) -> Self {
-        let settings = Mirror::start(&Embedded::new(node.clone()), keys::all());
+        let (kv, clock) = (Embedded::new(node.clone()), node.clock().clone());
+        let settings = Mirror::start(&kv, keys::all());
         let (lag, overview) = Default::default();
-        AlertState { lag, settings, overview, clock: node.clock().clone(), local, dialer, gossip }
+        AlertState { lag, settings, kv, has_leader, overview, clock, local, dialer, gossip }
     }
 
     /// All alerts and rules, for where no users are asked for.
-    pub(crate) fn overview(&self) -> Overview {
+    async fn listing(&self) -> Listing {
+        let stale = !self.catch_up().await;
         let overview = self.overview.borrow().clone();
-        self.settings.read(|settings| match settings.is_loaded() {
+        let overview = self.settings.read(|settings| match settings.is_loaded() {
             // Who has just changed a rule sees that before the next round.
             true => overview.with(settings, self.clock.now_ms()),
             false => overview,
-        })
+        });
+        Listing { overview, stale }
+    }
+
+    /// Returns whether the settings now have every acknowledged change. It does not wait for an election.
+    async fn catch_up(&self) -> bool {
+        let has_leader = *self.has_leader.borrow();
+        let caught_up = Box::pin(self.settings.catch_up(&self.kv));
+        has_leader && matches!(timeout(LEADER_TIMEOUT, caught_up).await, Ok(Ok(())))
     }
 
     /// What the one may see on whose behalf `node` is asked: nothing without the right to read the rules, and
     /// of services, topics and consumer groups only those that it may read.
-    pub(crate) async fn overview_for(&self, node: &NodeHandle) -> Result<Overview, RequestError> {
+    async fn listing_for(&self, node: &NodeHandle) -> Result<Listing, RequestError> {
         let read = |range| authorize(node, Permission { access: Access::Read, range });
         read(keys::rules()).await?;
-        let mut overview = self.overview();
+        let Listing { mut overview, stale } = self.listing().await;
         let labels = BTreeSet::from_iter(overview.alerts.iter().flat_map(|one| one.labels.clone()));
         for (label, value) in labels {
             let range = match label.as_str() {
@@ -104,7 +128,7 @@ impl AlertState {
                 other => other?,
             }
         }
-        Ok(overview)
+        Ok(Listing { overview, stale })
     }
 }
 
@@ -113,7 +137,8 @@ impl AlertSource for AlertState {
         &'a self,
         node: &'a NodeHandle,
     ) -> BoxFuture<'a, Result<Overview, RequestError>> {
-        Box::pin(self.overview_for(node))
+        // The console checks for a quorum itself, for the whole page.
+        Box::pin(async move { self.listing_for(node).await.map(|listing| listing.overview) })
     }
 }
 
@@ -125,17 +150,17 @@ async fn show(
     if accepted.is_some_and(|accepted| accepted.contains("text/html")) {
         return Redirect::to("/console/alerts").into_response();
     }
-    let overview = async {
+    let listing = async {
         // A node that has restarted without a majority may answer nothing, not even that all are welcome.
         if request.extensions.get::<Sender>().is_none() {
-            return Ok(alert_state.overview());
+            return Ok(alert_state.listing().await);
         }
         let who = logins.who(&request.extensions, basic(&request.headers)).await?;
-        alert_state.overview_for(&node.on_behalf_of(who)).await
+        alert_state.listing_for(&node.on_behalf_of(who)).await
     };
-    match overview.await {
-        Ok(overview) => {
-            let answer = respond(StatusCode::OK, JSON, json(&overview));
+    match listing.await {
+        Ok(listing) => {
+            let answer = respond(StatusCode::OK, JSON, json(&listing));
             ([(CACHE_CONTROL, "no-store")], answer).into_response()
         }
         Err(error) => refusal(&error),
@@ -145,3 +170,6 @@ async fn show(
 fn json(value: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("the keys of its maps are texts or numbers")
 }
+
+/// A node may still name a leader that has lost its quorum.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
