@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use synod::alerts::doctor::{Diagnostics, Finding};
+use synod_client::Consistency;
 use synod_tables::{GroupId, Overview, Partition, QuarantinedReplica, Table, Tables};
 
 use super::within;
@@ -22,8 +23,9 @@ pub(super) async fn examine(
         return Ok(Vec::new());
     }
     let remote = cluster.connect_to(&endpoints)?;
+    let asked = has_tables(&remote, Consistency::Serializable);
     let has_tables =
-        tokio::time::timeout(cluster.timeout, has_tables(&remote)).await == Ok(Ok(true));
+        tokio::time::timeout(cluster.timeout, asked).await == Ok(Ok(true));
     let overview = within(cluster.timeout, remote.overview()).await;
     // Without tables the call may fail for harmless reasons: the server may be an etcd.
     let overview = if has_tables { all.record_error("tables", overview) } else { overview.ok() };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::json;
 use synod::NodeId;
-use synod::client::{ClientError, Member, Remote, RequestError};
+use synod::client::{ClientError, Consistency, Member, Remote, RequestError};
 use synod::tables::{Overview, SiteChange, TableError, Tables};
 
 use super::wait::Wait;
@@ -114,7 +114,8 @@ impl Remove {
     /// The members that are left.
     pub async fn run(self) -> Result<Vec<Member>, Failure> {
         let remote = self.cluster.connect()?;
-        let had_rows = has_tables(&remote).await? && self.evacuate(&remote).await?;
+        // A node that lags may not know of the first table yet.
+        let had_rows = has_tables(&remote, Consistency::Linearizable).await? && self.evacuate(&remote).await?;
         let began = Instant::now();
         loop {
             match remote.member_remove(self.id).await {

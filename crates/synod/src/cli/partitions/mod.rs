@@ -21,22 +21,22 @@ use synod_base::readable::counted;
 use super::failure::Failure;
 use super::output::plain;
 
-/// Whether the asked node tells of a table. It needs no leader for that, and may be an etcd.
-pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {
+/// Whether the asked node tells of a table. It may be an etcd.
+pub async fn has_tables(remote: &Remote, consistency: Consistency) -> Result<bool, ClientError> {
     // Keys that start with a dot can outlive the tables.
-    has_catalog_keys_besides(remote, &["."]).await
+    has_catalog_keys_besides(remote, &["."], consistency).await
 }
 
-/// The same without the deleted tables.
+/// The same without the deleted tables. It needs no leader.
 pub async fn has_live_tables(remote: &Remote) -> Result<bool, ClientError> {
-    has_catalog_keys_besides(remote, &[".", "deleted:"]).await
+    has_catalog_keys_besides(remote, &[".", "deleted:"], Consistency::Serializable).await
 }
 
-async fn has_catalog_keys_besides(remote: &Remote, ignored: &[&str]) -> Result<bool, ClientError> {
+async fn has_catalog_keys_besides(remote: &Remote, ignored: &[&str], consistency: Consistency) -> Result<bool, ClientError> {
     let count = |prefix: &str| {
         let range = KeyRange::prefix(format!("{CATALOG_PREFIX}{prefix}"));
         let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
-        remote.range(request, Consistency::Serializable)
+        remote.range(request, consistency)
     };
     let mut others = 0;
     for prefix in ignored {
