@@ -36,6 +36,29 @@ impl LoopStatus {
         LoopStatus { name, supervisor: current().map(|own| (own.clone(), own.on_start(name))) }
     }
 
+    /// For a loop that reports at least once a minute, even without work. If it reports nothing for ten
+    /// minutes, it is shown as hanging.
+    ///
+    /// # Panics
+    /// As [`LoopStatus::new`].
+    #[must_use]
+    pub fn periodic(name: &'static str) -> Self {
+        LoopStatus::new(name).with_limit(HANG_LIMIT)
+    }
+
+    /// For a loop that waits for work. Keep the result during one attempt: if that takes ten minutes, the
+    /// loop is shown as hanging.
+    #[must_use]
+    pub fn attempt(&self) -> LoopStatus {
+        self.sibling().with_limit(HANG_LIMIT)
+    }
+
+    /// As [`LoopStatus::attempt`], for work that grows with the data. It may take a day.
+    #[must_use]
+    pub fn long_attempt(&self) -> LoopStatus {
+        self.sibling().with_limit(LONG_HANG_LIMIT)
+    }
+
     /// Records the result of an attempt, and returns its value.
     pub fn record<T>(&self, result: Result<T, impl Display>) -> Option<T> {
         result.inspect(|_| self.succeed()).map_err(|error| self.fail(error)).ok()
@@ -65,6 +88,20 @@ impl LoopStatus {
             supervisor.on_failure(self.name, *id, grace, &error.to_string());
         }
     }
+
+    /// It has the same supervisor on any thread.
+    fn sibling(&self) -> LoopStatus {
+        let name = self.name;
+        let supervisor = self.supervisor.as_ref().map(|(own, _)| (own.clone(), own.on_start(name)));
+        LoopStatus { name, supervisor }
+    }
+
+    fn with_limit(self, limit: Duration) -> Self {
+        if let Some((supervisor, id)) = &self.supervisor {
+            supervisor.on_limit(self.name, *id, limit);
+        }
+        self
+    }
 }
 
 impl Drop for LoopStatus {
@@ -79,6 +116,8 @@ impl Drop for LoopStatus {
 pub trait Supervise: Debug + Send + Sync {
     /// Returns a new ID for the loop.
     fn on_start(&self, name: &'static str) -> u64;
+    /// From now on, the loop hangs if it reports nothing for `limit`.
+    fn on_limit(&self, name: &'static str, id: u64, limit: Duration);
     /// Ends the loop's run of failures.
     fn on_success(&self, name: &'static str, id: u64);
     /// Starts or continues a run of failures, which counts once it has lasted for `grace`.
@@ -87,6 +126,8 @@ pub trait Supervise: Debug + Send + Sync {
     fn on_end(&self, name: &'static str, id: u64);
     /// An essential task or thread has ended.
     fn on_panic(&self, name: &'static str, panic: &Panic);
+    /// An essential task has ended with an error.
+    fn on_fatal_error(&self, name: &'static str, error: &str);
 }
 
 /// Restores the thread's previous supervisor when it is dropped.
@@ -119,6 +160,13 @@ pub fn essential_thread<T>(name: &'static str, work: impl FnOnce() -> T) -> impl
     move || {
         let _entered = supervisor.map(enter);
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|payload| Panic(payload).report(name))
+    }
+}
+
+/// Reports that a task which its node cannot do without has failed for good. The supervisor stops the node.
+pub fn fail_essential(name: &'static str, error: impl Display) {
+    if let Some(supervisor) = current() {
+        supervisor.on_fatal_error(name, &error.to_string());
     }
 }
 
@@ -162,3 +210,6 @@ thread_local! {
 
 /// Several elections fit into it.
 const GRACE: Duration = Duration::from_secs(10);
+/// Far above the timeout of any request, so that an overloaded machine does not reach it.
+const HANG_LIMIT: Duration = Duration::from_mins(10);
+const LONG_HANG_LIMIT: Duration = Duration::from_hours(24);

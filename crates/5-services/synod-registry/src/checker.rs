@@ -87,7 +87,7 @@ struct ServiceProbes {
 
 impl<K: Kv, P: Prober> Checker<K, P> {
     async fn follow(self: &Arc<Self>) {
-        let status = LoopStatus::new("deregistration");
+        let status = LoopStatus::periodic("deregistration");
         let mut services: BTreeMap<String, ServiceProbes> = BTreeMap::new();
         let (began, mut reaper, mut seen) = (Instant::now(), Reaper::default(), None);
         loop {

@@ -24,7 +24,7 @@ use crate::{Store, keys};
 
 impl<K: Kv> Store<K> {
     pub(crate) async fn clean_up(&self, shards: &impl Recovery, routers: &Mirror<Routers>) {
-        let status = LoopStatus::new("sql-cleanup");
+        let status = LoopStatus::periodic("sql-cleanup");
         let mut finished_before = BTreeSet::new();
         loop {
             sleep(CLEANUP_INTERVAL).await;

@@ -64,7 +64,7 @@ type Branches = BTreeMap<String, PreparedBranch>;
 
 impl<K: Kv> Store<K> {
     pub(crate) async fn recover(&self, shards: &impl Recovery, routers: &Mirror<Routers>) {
-        let status = LoopStatus::new("sql-recovery");
+        let status = LoopStatus::periodic("sql-recovery");
         let mut known: BTreeMap<ShardId, Branches> = BTreeMap::new();
         loop {
             self.shared.commits.lock().needs_recovery = false;

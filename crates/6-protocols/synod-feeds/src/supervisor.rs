@@ -28,7 +28,7 @@ impl Relay {
     async fn follow_catalog(self: &Arc<Self>) {
         let (mut tasks, mut started) =
             (JoinSet::new(), BTreeMap::<u32, (Feed, AbortHandle)>::new());
-        let status = LoopStatus::new("feeds");
+        let status = LoopStatus::periodic("feeds");
         loop {
             let feeds = self.router.feeds(None, Consistency::Serializable).await;
             if let Some(feeds) = status.record(feeds) {

@@ -25,7 +25,7 @@ impl FileService {
     }
 
     async fn expire_uploads(&self) {
-        let (status, mut ages) = (LoopStatus::new("upload-expiry"), Ages::new());
+        let (status, mut ages) = (LoopStatus::periodic("upload-expiry"), Ages::new());
         loop {
             let (all, backlog) = self.next_round(&status).await;
             let expired = advance(&mut ages, &backlog, self.options.upload_timeout_seconds);
@@ -48,6 +48,7 @@ impl FileService {
             let before_ms = (now.as_millis() as u64).saturating_sub(timeout_ms);
             let activity = self.options.readers.find::<IndexActivity>();
             let is_due = activity.is_some_and(|own| own.has_multipart_before(before_ms));
+            let _attempt = status.attempt();
             let expire = async {
                 if is_due && let Some(all) = self.partitions().await? {
                     all.write_index::<bool>(IndexCommand::ExpireMultiparts { before_ms }).await?;
@@ -62,6 +63,7 @@ impl FileService {
         let status = LoopStatus::new("file-garbage");
         loop {
             let (all, backlog) = self.next_round(&status).await;
+            let _attempt = status.long_attempt();
             if status.record(delete_all(all, backlog).await).is_none() {
                 sleep(FAILURE_BACKOFF).await;
             }

@@ -32,7 +32,7 @@ impl Broker {
     /// Runs forever. It accesses nothing while the cluster has no partitions.
     pub async fn maintain(&self) {
         let refresh = async {
-            let status = LoopStatus::new("topic-catalog");
+            let status = LoopStatus::periodic("topic-catalog");
             loop {
                 sleep(INTERVAL).await;
                 if self.router.has_partitions().await
@@ -74,6 +74,7 @@ impl Broker {
         let mut paused = BTreeMap::<GroupId, (u64, String)>::new();
         for round in 0u64.. {
             let (led, mut result) = (self.next_cleanup(|policy| policy.compacts).await, Ok(()));
+            let _attempt = status.long_attempt();
             paused.retain(|_, (until, _)| *until > round);
             for partition in &led {
                 let Led { topic, group, .. } = partition;
@@ -138,6 +139,7 @@ impl Broker {
         let [retention, txns] = ["topic-retention", "topic-transactions"].map(LoopStatus::new);
         let (mut unstable, mut checked_at) = (BTreeSet::new(), Instant::now());
         loop {
+            let _attempt = retention.attempt();
             let (led, before) = (self.next_cleanup(|_| true).await, std::mem::take(&mut unstable));
             let Ok(now_ms) = self.now_ms().await else {
                 retention.fail("the cluster time is unknown");
@@ -201,7 +203,7 @@ impl Broker {
     }
 
     async fn finish_txns(&self) {
-        let status = LoopStatus::new("topic-transactions");
+        let status = LoopStatus::periodic("topic-transactions");
         loop {
             sleep(INTERVAL).await;
             if let Some(group) = self.topics.cached().coordinator

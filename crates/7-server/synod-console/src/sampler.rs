@@ -65,7 +65,7 @@ impl Sampler {
     }
 
     async fn run(&self) {
-        let status = LoopStatus::new("charts");
+        let status = LoopStatus::periodic("charts");
         let step_ms = Period::Hour.step_ms();
         loop {
             sleep(Duration::from_millis(step_ms - self.now_ms() % step_ms)).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_base::Revision;
 use synod_client::background::LoopStatus;
 use synod_client::mirror::Mirror;
-use synod_client::{Advice, ClientError, Kv, Session};
+use synod_client::{Advice, ClientError, Kv, RequestError, Session};
 use synod_registry::{Registry, RegistryError, Router, View};
 use synod_request::kv::KeyValue;
 use synod_routing::compatibility::SCHEMA;
@@ -32,7 +32,7 @@ impl<K: Kv> Subscriptions<K> {
         let (status, mut has_warned) = (LoopStatus::new("gateway"), false);
         loop {
             match Self::try_open(kv, name, has_routes).await {
-                Err(RegistryError::Client(error)) if error.advice() != Advice::Fix => {
+                Err(RegistryError::Client(error)) if is_temporary(&error) => {
                     status.fail(&error);
                     if !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!("gateway: waiting for the store: {error}");
@@ -51,6 +51,11 @@ impl<K: Kv> Subscriptions<K> {
         let router = registry.router(None, &format!("{kind} {name}")).await?;
         Ok(Subscriptions { router, services: registry.view().await?, routes })
     }
+}
+
+/// The store refuses a registration while it is full, or if the lease has expired meanwhile.
+fn is_temporary(error: &ClientError) -> bool {
+    error.advice() != Advice::Fix || matches!(error, ClientError::Request(RequestError::Refused(_)))
 }
 
 /// All keys of the registry and of the current routes, each time with their revision.

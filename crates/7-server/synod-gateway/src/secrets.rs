@@ -44,7 +44,7 @@ impl Default for LiveSecrets {
 
 /// Never returns.
 pub(crate) async fn follow<K: Kv>(state: &State, kv: &K) {
-    let status = LoopStatus::new("gateway-secrets");
+    let status = LoopStatus::periodic("gateway-secrets");
     loop {
         _ = timeout(RETRY_DELAY, state.secrets.routes_changed.notified()).await;
         status.record(open_if_needed(state, kv).await);

@@ -29,7 +29,7 @@ pub async fn run_jobs(cluster: Arc<Cluster>) {
 }
 
 async fn resume_jobs(cluster: &Arc<Cluster>) {
-    let (status, mut tasks) = (LoopStatus::new("sql-jobs"), JoinSet::new());
+    let (status, mut tasks) = (LoopStatus::periodic("sql-jobs"), JoinSet::new());
     loop {
         sleep(POLL_INTERVAL).await;
         let mut result = Ok(());

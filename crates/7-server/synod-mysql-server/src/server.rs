@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::Embedded;
-use synod_client::background::{LoopStatus, essential_thread};
+use synod_client::background::{LoopStatus, essential_thread, fail_essential};
 use synod_mysql::Router;
 use synod_mysql_jobs::{job_stage, run_jobs};
 use synod_mysql_shards::Cluster;
@@ -96,11 +96,7 @@ impl SqlServer {
         let serve = |socket, acceptor| self.clone().serve(socket, acceptor);
         match NetworkThreads::start(thread_count, new_runtime).await {
             Ok(threads) => self.port.listen(bound, threads.dispatcher(), serve).await,
-            Err(error) => {
-                let status = LoopStatus::new("mysql-port");
-                status.fail_now(format!("cannot start its threads; restart the node: {error}"));
-                self.port.stopped().await;
-            }
+            Err(error) => fail_essential("mysql-port", format!("cannot start threads: {error}")),
         }
     }
 

@@ -1,8 +1,9 @@
 //! [`Supervisor`]: the state of all background loops of a node, a worker or a gateway.
 //!
-//! A loop is *failing* once its failures have lasted for the grace time. Time alone never makes it so:
-//! a loop that failed once in an election, and then sleeps for minutes, is not reported. Only running loops
-//! have such a state, and only names have metrics. Loops report through `synod_client::background`.
+//! A loop is *failing* once its failures have lasted for the grace time. One that failed once in an
+//! election, and then sleeps for minutes, is not reported. A loop that has set itself a limit is also failing
+//! while it reports nothing for longer than that. Only running loops have such a state, and only names have
+//! metrics. Loops report through `synod_client::background`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,10 +17,10 @@ use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::registry::Registry;
 use synod_base::lock;
-use synod_base::readable::cut;
+use synod_base::readable::{about, cut};
 use synod_client::background::{self, Entered, Panic, Supervise};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// Clones share their state.
 #[derive(Clone, Debug, Default)]
@@ -34,11 +35,20 @@ pub struct FailingLoop {
     pub last_error: String,
 }
 
+/// How an essential task has ended.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TaskEnd {
+    Panicked,
+    /// The message names the task.
+    Failed(String),
+}
+
 #[derive(Debug, Default)]
 struct Shared {
     by_name: Mutex<BTreeMap<&'static str, Loops>>,
     next_id: AtomicU64,
-    has_panicked: watch::Sender<bool>,
+    /// The first one, which may have caused the others.
+    task_end: watch::Sender<Option<TaskEnd>>,
 }
 
 /// The loops that share a name.
@@ -49,6 +59,8 @@ struct Loops {
     failure_count: u64,
     /// By ID, those whose last attempt failed.
     runs: BTreeMap<u64, FailureRun>,
+    /// By ID, those that have a limit.
+    silences: BTreeMap<u64, Silence>,
     warned_at: Option<Instant>,
     /// The last line in the log says that they fail.
     is_logged: bool,
@@ -61,16 +73,33 @@ struct FailureRun {
     is_failing: bool,
 }
 
+/// The time since a loop's last report.
+#[derive(Debug)]
+struct Silence {
+    /// Counted in checks, so it does not grow while the process is suspended.
+    duration: Duration,
+    limit: Duration,
+}
+
 impl Supervisor {
     /// Supervises the tasks of this thread, and the essential threads that it starts.
     pub fn enter(&self) -> Entered {
         background::enter(self.0.clone())
     }
 
-    /// Returns once an essential task has panicked. The caller must then stop.
-    pub async fn panicked(&self) {
-        let mut has_panicked = self.0.has_panicked.subscribe();
-        has_panicked.wait_for(|has| *has).await.expect("the supervisor has the sender");
+    /// Checks for loops that hang, until an essential task ends. The caller must then stop.
+    pub async fn run(&self) -> TaskEnd {
+        let mut task_end = self.0.task_end.subscribe();
+        loop {
+            let ended = task_end.borrow_and_update().clone();
+            if let Some(ended) = ended {
+                return ended;
+            }
+            tokio::select! {
+                _ = task_end.changed() => {}
+                () = sleep(CHECK_INTERVAL) => self.0.check_silences(),
+            }
+        }
     }
 
     /// Ordered by name, with at most a few for each.
@@ -123,9 +152,17 @@ impl Supervise for Shared {
         self.update(name, |_| self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
+    fn on_limit(&self, name: &'static str, id: u64, limit: Duration) {
+        let silence = Silence { duration: Duration::ZERO, limit };
+        self.update(name, |loops| loops.silences.insert(id, silence));
+    }
+
     fn on_success(&self, name: &'static str, id: u64) {
-        self.update(name, |loops| loops.last_success_ms = synod_client::system_time_ms());
-        self.on_end(name, id);
+        self.update(name, |loops| {
+            loops.last_success_ms = synod_client::system_time_ms();
+            loops.end_silence(id);
+        });
+        self.end_run(name, id);
     }
 
     fn on_failure(&self, name: &'static str, id: u64, grace: Duration, error: &str) {
@@ -138,19 +175,51 @@ impl Supervise for Shared {
     }
 
     fn on_end(&self, name: &'static str, id: u64) {
+        self.update(name, |loops| loops.silences.remove(&id));
+        self.end_run(name, id);
+    }
+
+    fn on_panic(&self, name: &'static str, panic: &Panic) {
+        if self.record_end(TaskEnd::Panicked) {
+            tracing::error!("stopping, because the task {name} {panic}");
+        }
+    }
+
+    fn on_fatal_error(&self, name: &'static str, error: &str) {
+        let message = format!("the task {name} failed: {error}");
+        tracing::error!("stopping, because {message}");
+        self.record_end(TaskEnd::Failed(message));
+    }
+}
+
+impl Shared {
+    fn check_silences(&self) {
+        let mut warnings = Vec::new();
+        for (name, loops) in lock(&self.by_name).iter_mut() {
+            warnings.extend(loops.on_check(Instant::now()).map(|error| (*name, error)));
+        }
+        for (name, error) in warnings {
+            tracing::warn!("the background task {name} is failing: {error}");
+        }
+    }
+
+    fn end_run(&self, name: &'static str, id: u64) {
         if self.update(name, |loops| loops.end_run(id)) {
             tracing::info!("the background task {name} is no longer failing");
         }
     }
 
-    fn on_panic(&self, name: &'static str, panic: &Panic) {
-        if !self.has_panicked.send_replace(true) {
-            tracing::error!("stopping, because the task {name} {panic}");
-        }
+    /// Returns whether it is the first.
+    fn record_end(&self, end: TaskEnd) -> bool {
+        self.task_end.send_if_modified(|first| {
+            let is_first = first.is_none();
+            if is_first {
+                *first = Some(end);
+            }
+            is_first
+        })
     }
-}
 
-impl Shared {
     fn update<T>(&self, name: &'static str, change: impl FnOnce(&mut Loops) -> T) -> T {
         change(lock(&self.by_name).entry(name).or_default())
     }
@@ -160,6 +229,36 @@ impl Loops {
     /// Returns whether to log a warning.
     fn on_failure(&mut self, now: Instant, id: u64, grace: Duration, error: &str) -> bool {
         self.failure_count += 1;
+        self.end_silence(id);
+        self.extend_run(now, id, grace, error)
+    }
+
+    /// Marks the loops that hang as failing. Returns the error to log, if any.
+    fn on_check(&mut self, now: Instant) -> Option<String> {
+        let (mut hanging, mut warning) = (Vec::new(), None);
+        for (id, silence) in &mut self.silences {
+            silence.duration += CHECK_INTERVAL;
+            if silence.duration > silence.limit {
+                hanging.push((*id, about(silence.duration)));
+            }
+        }
+        for (id, time) in hanging {
+            let error = format!("it hangs, with no result for {time}");
+            if self.extend_run(now, id, Duration::ZERO, &error) {
+                warning = Some(error);
+            }
+        }
+        warning
+    }
+
+    fn end_silence(&mut self, id: u64) {
+        if let Some(silence) = self.silences.get_mut(&id) {
+            silence.duration = Duration::ZERO;
+        }
+    }
+
+    /// Returns whether to log a warning.
+    fn extend_run(&mut self, now: Instant, id: u64, grace: Duration, error: &str) -> bool {
         let since = self.runs.get(&id).map_or(now, |run| run.since);
         let is_failing = now - since >= grace;
         self.runs.insert(id, FailureRun { since, last_error: error.to_owned(), is_failing });
@@ -181,6 +280,7 @@ impl Loops {
     }
 }
 
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ERROR_CHARS: usize = 600;
 const MAX_LISTED_PER_NAME: usize = 5;
@@ -218,9 +318,32 @@ mod tests {
     }
 
     #[test]
+    fn a_loop_that_hangs_is_listed_but_no_idle_or_slow_one() {
+        let supervisor = Supervisor::default();
+        let _entered = supervisor.enter();
+        let listed_after = |minutes: u64| {
+            (0..minutes * 60 / CHECK_INTERVAL.as_secs())
+                .for_each(|_| supervisor.0.check_silences());
+            Vec::from_iter(supervisor.failing().into_iter().map(|one| one.name))
+        };
+        let [polls, retries] = ["polls", "retries"].map(LoopStatus::periodic);
+        let [_idle, works, copies] = ["idle", "works", "copies"].map(LoopStatus::new);
+        let (attempt, _copy) = (works.attempt(), copies.long_attempt());
+        assert_eq!(listed_after(9), [""; 0]);
+        retries.fail("an election");
+        assert_eq!(listed_after(2), ["polls", "works"]);
+        assert!(supervisor.failing()[0].last_error.contains("hangs"));
+        assert!(supervisor.0.update("polls", |loops| loops.is_logged));
+        polls.succeed();
+        drop((attempt, retries));
+        assert_eq!(listed_after(9), [""; 0]);
+        assert_eq!(listed_after(24 * 60), ["copies", "polls"]);
+    }
+
+    #[test]
     fn only_an_essential_panic_stops_and_only_its_own_supervisor() {
         let [outer, inner] = <[Supervisor; 2]>::default();
-        let stopped = || [&outer, &inner].map(|own| own.panicked().now_or_never().is_some());
+        let stopped = || [&outer, &inner].map(|own| own.0.task_end.borrow().is_some());
         let (_outer, entered) = (outer.enter(), inner.enter());
         let bug = || assert_eq!(1, "".len(), "a bug");
         let caught = catch_panic(async { bug() }).now_or_never().unwrap();

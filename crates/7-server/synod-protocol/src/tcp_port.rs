@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_base::lock;
+use synod_client::background::fail_essential;
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::listen::Bound;
 use synod_net::log_limit::LogLimit;
@@ -52,7 +53,7 @@ impl TcpPort {
     {
         let Bound { socket, is_tls } = match bound.into_tokio() {
             Ok(bound) => bound,
-            Err(error) => return tracing::error!("{} port: cannot listen: {error}", self.name),
+            Err(error) => return fail_essential(self.name, format!("cannot listen: {error}")),
         };
         let on_refused = |refused| match refused {
             AcceptError::CannotAccept(error) => self.warn(&format!("cannot accept: {error}")),

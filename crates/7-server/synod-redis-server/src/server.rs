@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use synod_client::NodeHandle;
+use synod_client::background::fail_essential;
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::auth::logins::Logins;
 use synod_net::auth::{AuthSnapshot, Passwords};
@@ -88,7 +89,7 @@ impl RedisServer {
     async fn listen(self: Arc<Self>, bound: Bound) {
         let Bound { socket, is_tls } = match bound.into_tokio() {
             Ok(bound) => bound,
-            Err(error) => return tracing::error!("Redis port: cannot listen: {error}"),
+            Err(error) => return fail_essential("redis-port", format!("cannot listen: {error}")),
         };
         let on_refused = |refused| match refused {
             AcceptError::CannotAccept(error) => {

@@ -51,6 +51,7 @@ impl ClusterTime {
             let (mut bad_checks, mut has_rule) = (0_u64, false);
             loop {
                 sleep(CHECK_INTERVAL).await;
+                let _attempt = attempts.attempt();
                 let status = *lock(&self.last);
                 offset.set(status.map_or(0.0, |status| status.offset_ms as f64 / 1e3));
                 let problem = status.and_then(describe);

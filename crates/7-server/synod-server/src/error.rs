@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use synod_base::NodeId;
 use synod_net::listen::BindError;
+use synod_net::supervisor::TaskEnd;
 use synod_net::tls::TlsError;
 use synod_node::StopReason;
 use synod_worker::TooLittleMemory;
@@ -236,6 +237,13 @@ pub enum ServerError {
 }
 
 impl ServerError {
+    pub(crate) fn of_task(end: TaskEnd) -> ServerError {
+        match end {
+            TaskEnd::Panicked => ServerError::Panicked,
+            TaskEnd::Failed(message) => ServerError::Runtime(io::Error::other(message)),
+        }
+    }
+
     /// Whether the engine or the WAL is corrupt, missing or outdated.
     pub(crate) fn is_damage(&self) -> bool {
         match self {

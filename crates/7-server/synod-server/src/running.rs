@@ -174,7 +174,7 @@ impl Running {
                 biased;
                 ended = node_loop => ended,
                 Some(error) = failed.recv() => Err(error.into()),
-                () = supervisor.panicked() => Err(ServerError::Panicked),
+                end = supervisor.run() => Err(ServerError::of_task(end)),
             }
         });
         // `ready` is not `Send`, so until then the loop stays on this thread.

@@ -104,7 +104,7 @@ pub fn run_worker(
         let serving = serve(kv.map_err(bad)?, options, (&folder, tls), ready, drain, stop);
         tokio::select! {
             ended = Box::pin(serving) => ended,
-            () = supervisor.panicked() => Err(ServerError::Panicked),
+            end = supervisor.run() => Err(ServerError::of_task(end)),
         }
     });
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);

@@ -20,7 +20,7 @@ use crate::server::{POLL_INTERVAL, SitesServer};
 
 /// Replication stops when this future is dropped.
 pub(crate) async fn run(server: &SitesServer) {
-    let (status, mut running) = (LoopStatus::new("site-links"), BTreeMap::new());
+    let (status, mut running) = (LoopStatus::periodic("site-links"), BTreeMap::new());
     loop {
         status.record(reconcile(server, &mut running).await);
         sleep(POLL_INTERVAL).await;

@@ -18,7 +18,7 @@ pub(crate) struct LinkMetrics(Arc<Mutex<Vec<LinkReport>>>);
 
 impl LinkMetrics {
     pub async fn collect(&self, server: &SitesServer) {
-        let status = LoopStatus::new("site-metrics");
+        let status = LoopStatus::periodic("site-metrics");
         let mut updated_at = Instant::now();
         loop {
             if let Some(report) = status.record(server.read_report().await) {

@@ -124,6 +124,7 @@ async fn run_rounds(
             true => router.local_catalog_revision().await,
             false => None,
         };
+        let attempt = reconciler.statuses.round.attempt();
         // The next round retries whatever failed.
         let round = reconciler.round(router, started_at, &mut report).await;
         if let Some(overview) = reconciler.statuses.round.record(round) {
@@ -149,6 +150,7 @@ async fn run_rounds(
             let is_idle =
                 unavailable == 0 && reconciler.tasks.is_empty() && reconciler.scrub.is_idle();
             if let Some(revision) = revision.filter(|_| is_idle) {
+                drop(attempt);
                 sleep(RECONCILE_INTERVAL).await;
                 pace::wait_while_unchanged(router, revision, &overview).await;
                 continue;

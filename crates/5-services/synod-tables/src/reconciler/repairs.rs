@@ -56,6 +56,7 @@ impl Repairs {
                 synod_base::sort::by_key(&mut sources, |source| *source == node);
                 self.tasks.spawn(async move {
                     let (permit, started_at) = (permits.acquire().await, Instant::now());
+                    let _attempt = status.upgrade().map(|own| own.long_attempt());
                     let result = catch_panic(repair(&router, node, quarantine, &sources))
                         .await
                         .unwrap_or_else(|panic| Err(panic.to_string()));

@@ -34,6 +34,8 @@ pub(super) struct Statuses {
 /// One attempt at an operation.
 pub(super) struct Attempt {
     status: Arc<LoopStatus>,
+    /// Reports the attempt if it hangs.
+    _running: LoopStatus,
     action: String,
     obstacles: String,
     may_wait_for_copy: bool,
@@ -77,8 +79,10 @@ impl Statuses {
 
     pub fn attempt(&mut self, target: &Target, operation: &Operation) -> Attempt {
         let new = || Arc::new(LoopStatus::new("table-operations"));
+        let status = self.operations.entry(target.clone()).or_insert_with(new).clone();
         Attempt {
-            status: self.operations.entry(target.clone()).or_insert_with(new).clone(),
+            _running: status.long_attempt(),
+            status,
             action: describe(operation),
             obstacles: self.obstacles.clone(),
             may_wait_for_copy: self.is_copying
@@ -95,7 +99,7 @@ impl Statuses {
 impl Attempt {
     /// Returns whether it has succeeded.
     pub fn end(self, result: Result<Result<(), TableError>, Panic>) -> bool {
-        let Attempt { status, action, obstacles, may_wait_for_copy } = self;
+        let Attempt { status, action, obstacles, may_wait_for_copy, .. } = self;
         match &result {
             Ok(Ok(())) => status.succeed(),
             Ok(Err(TableError::Unavailable(why) | TableError::Unknown(why))) => {

@@ -89,7 +89,7 @@ impl Limiter {
 
     /// Renews and rebalances the shares until dropped. Without limits, it does not use the store.
     pub async fn run<K: Kv>(&self, kv: &K) {
-        let (status, mut progress) = (LoopStatus::new("rate-limits"), Progress::default());
+        let (status, mut progress) = (LoopStatus::periodic("rate-limits"), Progress::default());
         let mut random = fastrand::Rng::with_seed(xxh3_64(&self.key));
         loop {
             // A failed round is repeated, and the shares expire if none succeeds.

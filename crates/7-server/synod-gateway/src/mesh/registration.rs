@@ -60,7 +60,7 @@ pub(crate) async fn keep_until<K: Kv>(
 
 async fn report_health<K: Kv>(state: &State, kv: &K, member: &Member, inbound: &Inbound) {
     let Instance { service, id, .. } = &inbound.instance;
-    let attempts = LoopStatus::new("mesh-health");
+    let attempts = LoopStatus::periodic("mesh-health");
     loop {
         sleep(CHECK_INTERVAL).await;
         let result = check(member, inbound).await;

@@ -56,6 +56,7 @@ impl Reclaimer {
         let status = self.status.clone();
         let pass = essential_thread("space-reclaim", move || {
             let began = Instant::now();
+            let _attempt = status.long_attempt();
             status.record(engine.reclaim(&control));
             Instant::now() + began.elapsed()
         });

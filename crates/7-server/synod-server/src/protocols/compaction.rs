@@ -43,6 +43,7 @@ async fn compact(node: NodeHandle, keep: Option<KeepHistory>) {
     let (attempts, began) = (LoopStatus::new("key-compaction"), Instant::now());
     loop {
         let next_sample = sample.tick().await + history.interval();
+        let _attempt = attempts.attempt();
         let status = node.request(Request::Status).await;
         let Ok((header, Response::Status(status))) = status else { continue };
         let Some(revision) = history.sample(began.elapsed(), header.revision) else { continue };

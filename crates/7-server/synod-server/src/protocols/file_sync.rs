@@ -17,7 +17,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let storage = Storage { engine: context.engine.clone(), files: context.files.clone() };
     let (fail, mut stop) = (context.fail.clone(), context.stop.clone());
     Some(Service::default().with_named_task("file-sync", async move {
-        let status = LoopStatus::new("file-sync");
+        let status = LoopStatus::periodic("file-sync");
         loop {
             let due = poll_fn(|task| match storage.files.is_sync_due(task.waker()) {
                 true => Poll::Ready(()),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_client::Embedded;
-use synod_client::background::{LoopStatus, essential_thread};
+use synod_client::background::{essential_thread, fail_essential};
 use synod_files_server::FileAccess;
 use synod_gateway::{FileSource, Gateway, GatewayError, GatewayOptions, Listeners, Snapshots};
 use synod_net::tls::IdentityFiles;
@@ -47,7 +47,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
         runtime.block_on(gateway.run(kv, || (), stopped))
     };
     let (on_end, ended) = oneshot::channel();
-    let (run, mut stop) = (essential_thread("gateway", run), context.stop.clone());
+    let run = essential_thread("gateway", run);
     std::thread::Builder::new().name("gateway".into()).spawn(move || drop(on_end.send(run())))?;
     Ok(Service::default().with_named_task("gateway", async move {
         let ended = tokio::select! {
@@ -55,9 +55,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
             never = polling => match never {},
         };
         if let Ok(Err(error)) = ended {
-            let status = LoopStatus::new("gateway");
-            status.fail_now(format!("the gateway has stopped until the node restarts: {error}"));
-            drop(stop.wait_for(|stop| *stop).await);
+            fail_essential("gateway", error);
         }
     }))
 }

@@ -19,7 +19,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let metrics = Box::new(MemoryMetrics(memory.clone()));
     context.metrics.with(|registry| registry.register_collector(metrics));
     Some(Service::default().with_named_task("memory", async move {
-        let status = LoopStatus::new("memory");
+        let status = LoopStatus::periodic("memory");
         while timeout(Duration::from_secs(1), stop.wait_for(|stop| *stop)).await.is_err() {
             let connections = memory.evict_stalled();
             status.succeed();

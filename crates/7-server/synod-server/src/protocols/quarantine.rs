@@ -23,7 +23,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let (router, kv) = (context.tables.clone(), Embedded::new(context.node.clone()));
     let (id, name) = (context.node_id, context.name.clone());
     let watch = async move {
-        let status = LoopStatus::new("quarantines");
+        let status = LoopStatus::periodic("quarantines");
         let mut known = Quarantines::new();
         loop {
             // Without partitions, a call would start traffic that the first release does not understand.

@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::sync::{Arc, LazyLock};
 
+use synod_client::background::fail_essential;
 use synod_client::single_node::{while_leader, while_locked};
 use synod_client::{Embedded, Kv, OwnershipError, Session};
 use synod_server::protocol::{Protocol, Service};
@@ -55,6 +56,19 @@ async fn a_panic_in_a_task_stops_its_server_and_no_other() {
         assert!(matches!(server.stop(), Err(ServerError::Panicked)));
     }
     other.stop().unwrap();
+}
+
+#[tokio::test]
+async fn a_port_that_ends_with_an_error_stops_its_server() {
+    let (data, mut extra) = (TempDir::new().unwrap(), ExtraOptions::default());
+    extra.protocols.push(Protocol::new(|_, _| {
+        let port = async { fail_essential("port", "cannot listen") };
+        Ok(Service::default().with_named_task("port", port))
+    }));
+    let server = Server::start_with(ServerOptions::new(data.path(), "n1"), extra).unwrap();
+    let kv = Embedded::new(server.node().clone());
+    timeout(PATIENCE, async { while kv.get("key").await.is_ok() {} }).await.unwrap();
+    assert_eq!(server.stop().unwrap_err().to_string(), "the task port failed: cannot listen");
 }
 
 /// Nodes of the previous release take their locks through a `Session`.

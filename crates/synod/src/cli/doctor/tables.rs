@@ -24,8 +24,7 @@ pub(super) async fn examine(
     }
     let remote = cluster.connect_to(&endpoints)?;
     let asked = has_tables(&remote, Consistency::Serializable);
-    let has_tables =
-        tokio::time::timeout(cluster.timeout, asked).await == Ok(Ok(true));
+    let has_tables = tokio::time::timeout(cluster.timeout, asked).await == Ok(Ok(true));
     let overview = within(cluster.timeout, remote.overview()).await;
     // Without tables the call may fail for harmless reasons: the server may be an etcd.
     let overview = if has_tables { all.record_error("tables", overview) } else { overview.ok() };

@@ -229,7 +229,7 @@ pub(in crate::cli) fn serve_until_signal(
                 ended.map_err(failed)
             }
             () = second => Err(Failure::Code(1)),
-            () = supervisor.panicked() => Err(Failure::Code(1)),
+            _ = supervisor.run() => Err(Failure::Code(1)),
         }
     })
 }

@@ -86,7 +86,7 @@ impl WriteFiles {
             tokio::select! {
                 _ = renewals.changed() => {}
                 () = stop.next() => return Ok(()),
-                () = supervisor.panicked() => return Err(Failure::Code(1)),
+                _ = supervisor.run() => return Err(Failure::Code(1)),
             }
         }
     }

@@ -115,7 +115,8 @@ impl Remove {
     pub async fn run(self) -> Result<Vec<Member>, Failure> {
         let remote = self.cluster.connect()?;
         // A node that lags may not know of the first table yet.
-        let had_rows = has_tables(&remote, Consistency::Linearizable).await? && self.evacuate(&remote).await?;
+        let had_rows =
+            has_tables(&remote, Consistency::Linearizable).await? && self.evacuate(&remote).await?;
         let began = Instant::now();
         loop {
             match remote.member_remove(self.id).await {

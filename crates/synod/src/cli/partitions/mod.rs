@@ -32,7 +32,11 @@ pub async fn has_live_tables(remote: &Remote) -> Result<bool, ClientError> {
     has_catalog_keys_besides(remote, &[".", "deleted:"], Consistency::Serializable).await
 }
 
-async fn has_catalog_keys_besides(remote: &Remote, ignored: &[&str], consistency: Consistency) -> Result<bool, ClientError> {
+async fn has_catalog_keys_besides(
+    remote: &Remote,
+    ignored: &[&str],
+    consistency: Consistency,
+) -> Result<bool, ClientError> {
     let count = |prefix: &str| {
         let range = KeyRange::prefix(format!("{CATALOG_PREFIX}{prefix}"));
         let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };

@@ -122,9 +122,10 @@ impl AlertDriver {
                     pause_before_round(self.members.len(), self.is_relay, self.now().wall_ms)
                 });
                 let must_ask_all = self.alert_manager.must_ask_all();
+                let attempt = status.attempt();
                 rounds.spawn(async move {
                     sleep(pause).await;
-                    (poller.round(must_ask_all).await, poller)
+                    (poller.round(must_ask_all).await, poller, attempt)
                 });
             }
             let known = &self.settings;
@@ -136,7 +137,7 @@ impl AlertDriver {
                 settings = self.alert_state.settings.wait_for(if_new) => self.settings = settings,
                 () = self.alert_state.gossip.arrival() => self.take_ledgers(),
                 Some(done) = rounds.join_next() => {
-                    let (polled, poller) = done.expect("a round does not panic");
+                    let (polled, poller, _attempt) = done.expect("a round does not panic");
                     self.members = resting.insert(poller).members.clone();
                     self.is_relay = false;
                     let Some(polled) = polled else { continue };

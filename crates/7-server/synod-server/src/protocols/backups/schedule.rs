@@ -54,6 +54,7 @@ impl Scheduler {
         let attempts = LoopStatus::new("backups");
         let longest_wait = self.schedule.interval.min(MAX_WAIT);
         loop {
+            let _attempt = attempts.long_attempt();
             let wait = match self.time_until_due().await {
                 Ok(Duration::ZERO) => match self.take_turn().await {
                     Ok(()) => {
