@@ -205,7 +205,7 @@ pub enum CallError {
     #[error("too many requests")]
     Overloaded,
     /// Retry after freeing space.
-    #[error("a disk is full")]
+    #[error("a disk is full: it has too few free bytes or inodes")]
     DiskFull,
     #[error("the request is malformed")]
     Malformed,

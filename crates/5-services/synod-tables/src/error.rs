@@ -28,7 +28,10 @@ pub enum TableError {
     #[error("{0}")]
     Forbidden(String),
     /// Free disk space or raise the quota.
-    #[error("out of space: a disk is full, or the key-value store has exceeded its quota")]
+    #[error(
+        "out of space: a disk is full, or the key-value store has exceeded its quota; check free \
+         bytes and inodes with `synod doctor`"
+    )]
     NoRoom,
     /// Try again.
     #[error("the request was not applied, try again: {0}")]
@@ -88,3 +91,14 @@ wire!(enum TableError {
     4 => Forbidden(why), 5 => NoRoom, 6 => Unavailable(why), 7 => Unknown(why),
     60 => QuotaExceeded(why),
 });
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_error_mentions_inodes() {
+        let text = TableError::from(ClientError::Request(RequestError::DiskFull)).to_string();
+        assert!(text.starts_with("out of space: a disk is full") && text.contains("inodes"));
+    }
+}

@@ -49,7 +49,8 @@ fn a_replica_that_cannot_write_a_file_holds_up_no_other_and_can_be_removed() {
 
     disk.set_capacity(Some(disk.used_bytes()));
     assert_eq!(write(&mut fixture, 3), None);
-    assert!(fixture.increment(1).unwrap().starts_with(b"-OOM"), "Redis answers");
+    let reply = String::from_utf8_lossy(&fixture.increment(1).unwrap()).into_owned();
+    assert!(reply.starts_with("-OOM") && reply.contains("inodes"), "{reply}");
     fixture.call(ME, Call::Remove(vec![(CHUNKS, None)]));
     assert_eq!(fixture.increment(2).unwrap(), ":1\r\n");
 }

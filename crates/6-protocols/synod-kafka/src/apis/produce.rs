@@ -417,6 +417,12 @@ mod tests {
     }
 
     #[test]
+    fn a_full_disk_error_mentions_inodes() {
+        let text = to_kafka_error(CallError::DiskFull).message;
+        assert!(text.starts_with("a disk is full") && text.contains("inodes"));
+    }
+
+    #[test]
     fn a_batch_that_would_break_offsets_or_transactions_is_rejected() {
         let (plain, producer) = (BatchEncoder::default(), Producer { id: 1, epoch: 0 });
         let valid = batch(plain, [1, 2]);
