@@ -310,16 +310,21 @@ fn history(scrape: &Scrape) -> Option<Finding> {
     let (revision, first) =
         (scrape.value("synod_revision")?, scrape.value("synod_compact_revision")?);
     // Keys that were written only once have no history to compact.
-    let is_long = revision - scrape.value("synod_keys")? > LONG_HISTORY_REVISIONS;
-    let kept = count(revision as u64);
-    let what = format!(
-        "History has never been compacted: all {kept} revisions use memory and disk space."
-    );
+    let is_long = revision - first - scrape.value("synod_keys")? > LONG_HISTORY_REVISIONS;
+    let what = if first <= 1.0 {
+        let kept = count(revision as u64);
+        format!("History has never been compacted: all {kept} revisions use memory and disk space.")
+    } else if scrape.is_set("synod_history_unbounded") {
+        let kept = count((revision - first) as u64);
+        format!("History is no longer compacted: {kept} revisions use memory and disk space.")
+    } else {
+        return None;
+    };
     let advice = format!(
         "{} With --keep-history 1h, the nodes compact automatically.",
         compaction_advice(scrape)
     );
-    (first <= 1.0 && is_long).then(|| problem(what, advice))
+    is_long.then(|| problem(what, advice))
 }
 
 fn compaction_advice(scrape: &Scrape) -> String {

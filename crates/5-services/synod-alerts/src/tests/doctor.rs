@@ -21,10 +21,14 @@ fn each_problem_is_reported_from_its_threshold() {
     let lag = "etcd_server_proposals_committed_total 9\netcd_server_proposals_applied_total";
     let quota = "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes";
     let history = "synod_revision 200000\nsynod_keys 5\nsynod_compact_revision";
+    let compacted_once = format!("{history} 10000\nsynod_history_unbounded");
+    let unbounded = format!("synod_history_unbounded 1\n{history}");
     for (scrape, well, ill, words) in [
         (lag, 9, 8, "n1 is more than a second behind"),
         (quota, 80, 81, "near its quota"),
         (history, 7, 0, "never been compacted"),
+        (compacted_once.as_str(), 0, 1, "no longer compacted"),
+        (unbounded.as_str(), 150_000, 10_000, "no longer compacted"),
         ("synod_disk_size_bytes 100\nsynod_disk_free_bytes", 10, 9, "nearly full"),
         ("synod_disk_inodes 100\nsynod_disk_free_inodes", 10, 9, "nearly out of inodes"),
         ("synod_disk_inodes_full", 0, 1, "is out of inodes"),

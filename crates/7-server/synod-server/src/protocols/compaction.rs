@@ -6,6 +6,7 @@ mod own_history;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use prometheus_client::metrics::gauge::Gauge;
 use synod_base::Revision;
 use synod_client::background::LoopStatus;
 use synod_client::single_node::while_leader;
@@ -28,14 +29,17 @@ const MAX_INTERVAL: Duration = Duration::from_mins(5);
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let keep = context.options.keep_history;
+    let unbounded: Gauge = Gauge::default();
+    let help = "1 if this node, as leader, has found old key history that only a client may compact";
+    context.metrics.with(|all| all.register("synod_history_unbounded", help, unbounded.clone()));
     Some(Service::default().with_loop(
         context,
         "key-compaction",
-        compact(context.node.clone(), keep),
+        compact(context.node.clone(), keep, unbounded),
     ))
 }
 
-async fn compact(node: NodeHandle, keep: Option<KeepHistory>) {
+async fn compact(node: NodeHandle, keep: Option<KeepHistory>, unbounded: Gauge) {
     let (kv, mut own) = (Embedded::new(node.clone()), keep.is_none().then(OwnHistory::default));
     let keep = keep.unwrap_or(KeepHistory::For(OwnHistory::KEPT_FOR));
     let mut history = History { keep, seen: VecDeque::new() };
@@ -46,6 +50,8 @@ async fn compact(node: NodeHandle, keep: Option<KeepHistory>) {
         let _attempt = attempts.attempt();
         let status = node.request(Request::Status).await;
         let Ok((header, Response::Status(status))) = status else { continue };
+        let is_refused = own.as_ref().is_some_and(|own| own.is_refused(status.compact_revision));
+        unbounded.set(i64::from(is_refused));
         let Some(revision) = history.sample(began.elapsed(), header.revision) else { continue };
         if revision <= status.compact_revision {
             attempts.succeed();

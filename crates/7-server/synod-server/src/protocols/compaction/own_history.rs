@@ -20,6 +20,11 @@ pub(super) struct OwnHistory {
 impl OwnHistory {
     pub const KEPT_FOR: Duration = Duration::from_hours(1);
 
+    /// Whether a client's key is known to keep all history after this compacted revision.
+    pub fn is_refused(&self, compacted: Revision) -> bool {
+        self.refused_at == Some(compacted)
+    }
+
     /// How far towards `wanted` to compact now.
     pub async fn limit(
         &mut self,
@@ -27,7 +32,7 @@ impl OwnHistory {
         compacted: Revision,
         wanted: Revision,
     ) -> Result<Option<Revision>, ClientError> {
-        if wanted.0 - compacted.0 < MIN_REVISIONS || self.refused_at == Some(compacted) {
+        if wanted.0 - compacted.0 < MIN_REVISIONS || self.is_refused(compacted) {
             return Ok(None);
         }
         let last = wanted.min(Revision(compacted.0 + MAX_REVISIONS));
