@@ -5,6 +5,7 @@
 //! and failure thresholds, and `reaper.rs` decides when to deregister an instance.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,13 @@ use crate::status_counter::StatusCounter;
 pub trait Prober: Send + Sync + 'static {
     /// Probes once. The future is dropped when the check times out.
     fn probe(&self, probe: &Probe) -> impl Future<Output = CheckResult> + Send;
+
+    /// As [`probe`](Prober::probe), but fails if this process lacks the resources for it. The check then
+    /// keeps its status.
+    #[doc(hidden)]
+    fn try_probe(&self, probe: &Probe) -> impl Future<Output = io::Result<CheckResult>> + Send {
+        async move { Ok(self.probe(probe).await) }
+    }
 
     /// Whether this prober supports the probe. If not, [`probe`](Prober::probe) returns the reason, and a
     /// routable instance only gets a warning, because the fault is not its own.
@@ -149,7 +157,7 @@ impl<K: Kv, P: Prober> Checker<K, P> {
             // A response that triggers a bug must not stop one node after another.
             match catch_panic(self.probe_once(&record, &check, &mut status_counter)).await {
                 Ok(Ok(())) => status.succeed(),
-                Ok(Err(error)) => status.fail(format!("cannot store the health of {id}: {error}")),
+                Ok(Err(error)) => status.fail(error),
                 Err(panic) => status.fail_now(format!("the check of {id} {panic}")),
             }
         }
@@ -160,15 +168,16 @@ impl<K: Kv, P: Prober> Checker<K, P> {
         record: &InstanceRecord,
         check: &Check,
         status_counter: &mut StatusCounter,
-    ) -> Result<(), RegistryError> {
+    ) -> Result<(), String> {
         let slot = self.slots.acquire().await;
         let max_wait = Duration::from_millis(check.timeout_ms);
-        let found = timeout(max_wait, self.prober.probe(&check.probe)).await;
+        let found = timeout(max_wait, self.prober.try_probe(&check.probe)).await;
         drop(slot);
         let late =
             |_| CheckResult::new(Status::Critical, &format!("no response within {max_wait:?}"));
-        let found = found.unwrap_or_else(late);
         let Instance { service, id, .. } = &record.instance;
+        let found = found.unwrap_or_else(|elapsed| Ok(late(elapsed)));
+        let found = found.map_err(|error| format!("cannot probe {id}: {error}"))?;
         let known = |all: &Catalog| Some(all.instance(service, id)?.results.get(&check.id)?.status);
         let known = self.view.read(known);
         let before = known.unwrap_or(check.initial);
@@ -183,7 +192,8 @@ impl<K: Kv, P: Prober> Checker<K, P> {
                 }
             };
             // The next probe tries again.
-            self.registry.update(service, id, store_result).await?;
+            let stored = self.registry.update(service, id, store_result).await;
+            stored.map_err(|error| format!("cannot store the health of {id}: {error}"))?;
         }
         Ok(())
     }

@@ -2,6 +2,8 @@
 //! so that a check cannot be used to read through the node.
 
 use std::error::Error;
+use std::io;
+use std::os::unix::net::UnixDatagram;
 use std::process::Stdio;
 use std::sync::{Arc, OnceLock};
 
@@ -9,10 +11,12 @@ use axum::http::{Request, StatusCode};
 use futures_util::FutureExt;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group};
 use synod_client::Access;
 use synod_client::remote::connect_for_http2;
 use synod_client::tls::{PemError, Tls, Trust};
+use synod_net::descriptors::check_backend_socket;
 use synod_net::http_client::{HttpClient, drive};
 use synod_proto::grpc::health::v1::HealthCheckRequest;
 use synod_proto::grpc::health::v1::health_check_response::ServingStatus;
@@ -28,11 +32,11 @@ use super::http_check::HttpCheck;
 #[derive(Clone, Debug)]
 pub struct Probes {
     runs_commands: bool,
-    /// The machine's authorities are read once.
-    system: Arc<OnceLock<Result<Tls, Arc<PemError>>>>,
+    /// The machine's authorities are read until that has succeeded once.
+    system: Arc<OnceLock<Tls>>,
 }
 
-/// Whatever the error is, the check is critical and shows its text.
+/// Unless descriptors have run out, the check is critical and shows the error's text.
 type ProbeResult = Result<CheckResult, Box<dyn Error + Send + Sync>>;
 
 impl Probes {
@@ -81,12 +85,15 @@ impl Probes {
         Ok(CheckResult::new(status, &format!("HTTP {code}")))
     }
 
-    fn access(&self, is_tls: bool, skip_verify: bool) -> Result<Access, Arc<PemError>> {
-        let tls = |trust| Tls::new(&trust, None).map_err(Arc::new);
+    fn access(&self, is_tls: bool, skip_verify: bool) -> Result<Access, PemError> {
+        let tls = |trust| Tls::new(&trust, None);
         let tls = match (is_tls, skip_verify) {
             (false, _) => None,
             (true, true) => Some(tls(Trust::Anybody)?),
-            (true, false) => Some(self.system.get_or_init(|| tls(Trust::System)).clone()?),
+            (true, false) => {
+                let read = self.system.get().cloned().map_or_else(|| tls(Trust::System), Ok)?;
+                Some(self.system.get_or_init(|| read).clone())
+            }
         };
         Ok(Access { tls, credentials: None })
     }
@@ -101,6 +108,25 @@ impl Prober for Probes {
         let found = self.run_probe(probe).await;
         found.unwrap_or_else(|error| CheckResult::new(Status::Critical, &error.to_string()))
     }
+
+    async fn try_probe(&self, probe: &Probe) -> io::Result<CheckResult> {
+        // The probe's socket gets the same number as this one, unless another thread is faster.
+        let spare = UnixDatagram::unbound()?;
+        check_backend_socket(&spare)?;
+        drop(spare);
+        self.run_probe(probe).await.or_else(|error| result_of_failure(&error.to_string()))
+    }
+}
+
+/// Fails if the cause is a lack of descriptors here. Some clients pass on only the text of an OS error.
+fn result_of_failure(why: &str) -> io::Result<CheckResult> {
+    let own = [Errno::MFILE, Errno::NFILE].map(io::Error::from);
+    if let Some(error) = own.into_iter().find(|error| why.contains(&error.to_string())) {
+        return Err(error);
+    }
+    // The resolver reports a lack of descriptors as an unknown name.
+    UnixDatagram::unbound()?;
+    Ok(CheckResult::new(Status::Critical, why))
 }
 
 async fn grpc(address: &str, service: &str, access: &Access) -> ProbeResult {
@@ -113,8 +139,14 @@ async fn grpc(address: &str, service: &str, access: &Access) -> ProbeResult {
     let answer =
         drive(connection.boxed(), health.check(HealthCheckRequest { service: service.into() }))
             .await;
-    let answer = answer.map_err(|error| format!("{:?}: {}", error.code(), error.message()))?;
-    let reported = answer.into_inner().status();
+    let reported = match answer {
+        Ok(answer) => answer.into_inner().status(),
+        // This text is the instance's, which may have run out of descriptors itself.
+        Err(error) => {
+            let why = format!("{:?}: {}", error.code(), error.message());
+            return Ok(CheckResult::new(Status::Critical, &why));
+        }
+    };
     let status =
         if reported == ServingStatus::Serving { Status::Passing } else { Status::Critical };
     Ok(CheckResult::new(status, reported.as_str_name()))
@@ -156,3 +188,18 @@ impl Drop for Running {
 }
 
 const MAX_OUTPUT_BYTES: u64 = 4 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lack_of_descriptors_is_no_failure_of_the_instance() {
+        let status = |errno: Errno| {
+            let why = format!("cannot connect: {}", io::Error::from(errno));
+            result_of_failure(&why).ok().map(|result| result.status)
+        };
+        let found = [Errno::MFILE, Errno::NFILE, Errno::CONNREFUSED].map(status);
+        assert_eq!(found, [None, None, Some(Status::Critical)]);
+    }
+}
