@@ -168,7 +168,7 @@ fn on_flushed(State { flushes, failure, .. }: &mut State, result: Result<SeqNo, 
 }
 
 /// Blob files are never merged while their values live, so small ones would accumulate.
-fn is_worth_a_blob_file(memtable: &Memtable) -> bool {
+pub(super) fn is_worth_a_blob_file(memtable: &Memtable) -> bool {
     let (mut bytes, mut previous) = (0, None);
     let is_large = |entry: &lsm_tree::InternalValue| entry.value.len() >= MIN_BLOB_BYTES;
     memtable.iter().filter(is_large).any(|entry| {

@@ -22,6 +22,7 @@ use synod_base::lock;
 use super::MIB;
 use super::compaction::next_rewrite;
 use super::error::from_tree;
+use super::flush::is_worth_a_blob_file;
 use super::tree::{NO_SNAPSHOTS, Tree};
 use super::view::View;
 use crate::engine::{EngineError, MAX_WORKING_BYTES};
@@ -32,21 +33,36 @@ pub(super) struct ReclaimTimer {
     last_pass_took: Duration,
     deletes: u64,
     last_delete: Instant,
+    due_since: Option<Instant>,
 }
 
 impl ReclaimTimer {
     pub fn new() -> Self {
         let (now, last_pass_took) = (Instant::now(), Duration::ZERO);
-        ReclaimTimer { last_pass: now, last_pass_took, deletes: 0, last_delete: now }
+        ReclaimTimer { last_pass: now, last_pass_took, deletes: 0, last_delete: now, due_since: None }
     }
 
     pub fn reclaim_if_due(&mut self, tree: &Tree) -> Result<(), EngineError> {
-        if self.is_due(tree) {
+        if self.should_start(tree) {
             let began = Instant::now();
             tree.reclaim_now(&AtomicBool::new(false))?;
             (self.last_pass, self.last_pass_took) = (Instant::now(), began.elapsed());
         }
         Ok(())
+    }
+
+    /// A pass during a large deletion would flush values that are about to be deleted. One live value among
+    /// them would then keep their whole blob file, because the last stale one is never rewritten.
+    fn should_start(&mut self, tree: &Tree) -> bool {
+        let due_since = self.due_since.take().unwrap_or_else(Instant::now);
+        if !self.is_due(tree) {
+            return false;
+        }
+        let waits = self.last_delete.elapsed() < QUIET
+            && due_since.elapsed() < MAX_DELAY
+            && is_worth_a_blob_file(&tree.version().active.entries);
+        self.due_since = waits.then_some(due_since);
+        !waits
     }
 
     fn is_due(&mut self, tree: &Tree) -> bool {
@@ -216,6 +232,9 @@ const ENTRY_BYTES: u64 = 16;
 
 /// A pass starts this long after the last of many deletes.
 const QUIET: Duration = Duration::from_secs(2);
+
+/// How long a pass that is due may wait for deletes to end.
+const MAX_DELAY: Duration = Duration::from_secs(30);
 
 /// After few deletes, passes rewrite no more than this on average.
 const BYTES_PER_SECOND: u64 = 32 * 1024;

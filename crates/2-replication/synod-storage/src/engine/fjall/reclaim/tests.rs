@@ -189,3 +189,21 @@ fn the_working_space_includes_a_large_compaction_until_it_ends() {
     engine.partitions.compact(drop_dead_blob_files()).unwrap();
     assert_eq!(engine.working_bytes(), 0);
 }
+
+#[test]
+fn a_pass_waits_for_a_running_deletion_before_it_flushes_large_values() {
+    let folder = TempDir::new().unwrap();
+    let engine = open(&folder);
+    let (tree, mut batch) = (engine.tree(Space::Data), WriteBatch::default());
+    let _no_passes = lock(&tree.compacting);
+    (0..KEYS).for_each(|key| batch.put(Space::Data, name(key), value(key)));
+    engine.write(batch).unwrap();
+    delete(&engine, Space::Data, |key| *key < 10);
+    tree.version().gaps.wasted_steps.store(u64::MAX, Relaxed);
+    let long_ago = Instant::now().checked_sub(MAX_DELAY).unwrap();
+    let timer = || ReclaimTimer { last_pass: long_ago, ..ReclaimTimer::new() };
+    assert!(!timer().should_start(tree));
+    assert!(ReclaimTimer { due_since: Some(long_ago), ..timer() }.should_start(tree));
+    let deletes = tree.deletes.load(Relaxed);
+    assert!(ReclaimTimer { deletes, last_delete: long_ago, ..timer() }.should_start(tree));
+}
