@@ -5,7 +5,8 @@
 //! the whole allowance returns once there is room.
 //!
 //! Standalone gateways and instances that report their own health are ordinary clients. They have a smaller
-//! allowance of their own, only for status records, so no client can use up that of the nodes.
+//! allowance of their own, only for status records, so no client can use up that of the nodes. Over the quota,
+//! the size of the replicated store limits them too, which neither a restart nor another node changes.
 //!
 //! All this is decided before a command is proposed, so the log has nothing new for older versions.
 
@@ -16,7 +17,7 @@ use synod_consensus::Role;
 use synod_request::CONTROL_LEASE;
 use synod_state::Machine;
 use synod_state::kv::{
-    Command, Compare, CompareResult, CompareTarget, Kv, PutRequest, TxnOp, TxnRequest,
+    Command, Compare, CompareResult, CompareTarget, KeyRange, Kv, PutRequest, TxnOp, TxnRequest,
 };
 
 use crate::node::Node;
@@ -38,6 +39,15 @@ pub(crate) struct ControlWrites {
     /// By writer and [`frequent_kind`].
     charged_bytes: BTreeMap<(Writer, Option<usize>), u64>,
     /// The size of the store at the last charge.
+    stored_bytes: u64,
+    /// For each of `CLIENT_KINDS`.
+    measured: [Measurement; CLIENT_KINDS.len()],
+}
+
+/// The size of a kind of records with their history, and that of the whole store at the time.
+#[derive(Clone, Copy, Debug, Default)]
+struct Measurement {
+    kind_bytes: u64,
     stored_bytes: u64,
 }
 
@@ -77,6 +87,9 @@ impl Node {
         if matches!(command, Command::LeaseGrant { id, .. } if *id != CONTROL_LEASE) {
             return Err(RequestError::DiskFull);
         }
+        if !writer_is_node && puts_of(command).iter().any(|put| self.exceeds_client_limit(put)) {
+            return Err(RequestError::DiskFull);
+        }
         let writer = if writer_is_node { Writer::Node } else { Writer::Client };
         let limit_bytes = if lacks_space { self.disk_allowance_bytes() } else { ALLOWANCE_BYTES };
         self.charge(writer, command, limit_bytes)
@@ -94,6 +107,22 @@ impl Node {
             true => self.charge(Writer::Follower, command, self.disk_allowance_bytes()),
             false => Ok(()),
         }
+    }
+
+    /// Whether the store is too far over its quota for this kind of record. A kind that takes little space
+    /// still passes, because a burst of other writes or a lower quota can cause any excess.
+    fn exceeds_client_limit(&mut self, put: &PutRequest) -> bool {
+        let (kv, stored_bytes) = (&self.state.kv, self.state.kv.stored_bytes());
+        let excess = stored_bytes.saturating_sub(self.config.rules.quota_bytes.unwrap_or(u64::MAX));
+        let is_over = |(all, max): &(&[&str], u64)| has_prefix(put, all) && excess > *max;
+        let Some(kind) = CLIENT_KINDS.iter().position(is_over) else { return false };
+        let measured = &mut self.io.control_writes.measured[kind];
+        if measured.stored_bytes.abs_diff(stored_bytes) > MEASURE_EVERY_BYTES {
+            let ranges = CLIENT_KINDS[kind].0.iter().map(|prefix| KeyRange::prefix(*prefix));
+            let kind_bytes = ranges.map(|range| kv.stored_bytes_in(&range, CLIENT_BYTES)).sum();
+            *measured = Measurement { kind_bytes, stored_bytes };
+        }
+        measured.kind_bytes > CLIENT_BYTES
     }
 
     fn leader_lacks_space(&self) -> bool {
@@ -140,20 +169,25 @@ impl Node {
 /// Some records are written all the time, so their history uses up any allowance in the end. Each such kind
 /// has its own, so that it cannot stop health checks, backups or repairs.
 fn frequent_kind(command: &Command) -> Option<usize> {
-    let put = match command {
-        Command::Put(put) => put,
-        Command::Txn(txn) => first_put(txn)?,
-        _ => return None,
-    };
-    [STATUS_PREFIXES, SQL_PREFIXES].iter().position(|all| has_prefix(put, all))
+    let first = *puts_of(command).first()?;
+    [STATUS_PREFIXES, SQL_PREFIXES].iter().position(|all| has_prefix(first, all))
 }
 
-fn first_put(txn: &TxnRequest) -> Option<&PutRequest> {
-    txn.success.iter().chain(&txn.failure).find_map(|op| match op {
-        TxnOp::Put(put) => Some(put),
-        TxnOp::Txn(inner) => first_put(inner),
-        TxnOp::Range(_) | TxnOp::DeleteRange(_) => None,
-    })
+fn puts_of(command: &Command) -> Vec<&PutRequest> {
+    match command {
+        Command::Put(put) => vec![put],
+        Command::Txn(txn) => puts_in(txn),
+        _ => Vec::new(),
+    }
+}
+
+fn puts_in(txn: &TxnRequest) -> Vec<&PutRequest> {
+    let puts = txn.success.iter().chain(&txn.failure).flat_map(|op| match op {
+        TxnOp::Put(put) => vec![put],
+        TxnOp::Txn(inner) => puts_in(inner),
+        TxnOp::Range(_) | TxnOp::DeleteRange(_) => Vec::new(),
+    });
+    puts.collect()
 }
 
 fn has_prefix(put: &PutRequest, prefixes: &[&str]) -> bool {
@@ -231,8 +265,15 @@ const STATUS_PREFIXES: &[&str] = &["synod/gateway/live/", "synod/mesh/live/", "s
 /// They have the results of health checks, and the state of drains.
 const INSTANCES: &[&str] = &["synod/services/"];
 
+/// What clients may write, and up to which excess over the quota. The most frequent records stop first.
+const CLIENT_KINDS: [(&[&str], u64); 2] =
+    [(STATUS_PREFIXES, CLIENT_BYTES), (INSTANCES, 2 * CLIENT_BYTES)];
+
 const ALLOWANCE_BYTES: u64 = 64 * 1024 * 1024;
 const CLIENT_DIVISOR: u64 = 8;
+const CLIENT_BYTES: u64 = ALLOWANCE_BYTES / CLIENT_DIVISOR;
+/// A measurement visits each revision of a kind's keys, so it waits until the store has changed this much.
+const MEASURE_EVERY_BYTES: u64 = 64 * 1024;
 const MAX_CLIENT_WRITE_BYTES: u64 = 64 * 1024;
 /// The longest lock delay of a Consul session.
 const MAX_LEASE_SECONDS: i64 = 60;

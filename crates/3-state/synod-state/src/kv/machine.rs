@@ -152,6 +152,22 @@ impl Kv {
         self.index.bytes()
     }
 
+    /// The part of [`Kv::stored_bytes`] within a range. It stops counting above `max_bytes`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_bytes_in(&self, range: &KeyRange, max_bytes: u64) -> u64 {
+        let mut bytes = 0;
+        for (key, history) in self.index.range(range, Revision(0)) {
+            for event in history.newest_first() {
+                bytes += event.history_bytes(key);
+                if bytes > max_bytes {
+                    return bytes;
+                }
+            }
+        }
+        bytes
+    }
+
     /// Looks up a lease by ID.
     #[must_use]
     pub fn lease(&self, id: LeaseId) -> Option<&Lease> {

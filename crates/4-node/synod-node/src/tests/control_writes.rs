@@ -90,3 +90,21 @@ fn the_allowances_are_separate_and_a_compaction_refills_them() {
     world.advance(seconds(1));
     assert_eq!(count(&mut world, Identity::Node), 16);
 }
+
+#[test]
+fn a_restart_does_not_let_clients_go_further_over_the_quota() {
+    let (mut world, node) = (World::new(1), NodeId(1));
+    world.ask(node, grant(7, 600)).unwrap();
+    world.write(node, "large", vec![0; 2_000]);
+    world.rules.quota_bytes = Some(1_000);
+    let status = put_with("synod/routers/x", vec![0; 60_000], LeaseId(7));
+    for _ in 0..2 {
+        world.crash(node, Crash::KeepEverything);
+        world.start(node);
+        world.advance(seconds(1));
+        assert!((0..200).any(|_| !admits(&mut world, node, Identity::Nobody, status.clone())));
+    }
+    assert_eq!(world.node(node).kv().stored_bytes() >> 20, 8);
+    assert!(admits(&mut world, node, Identity::Nobody, swap(INSTANCE, 2)));
+    assert!(admits(&mut world, node, Identity::Node, status));
+}
