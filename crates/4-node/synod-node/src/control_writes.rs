@@ -5,7 +5,7 @@
 //! the whole allowance returns once there is room.
 //!
 //! Standalone gateways and instances that report their own health are ordinary clients. They have a smaller
-//! allowance of their own, only for status records, so no client can use up that of the nodes. Over the quota,
+//! allowance of their own, only for a few records, so no client can use up that of the nodes. Over the quota,
 //! the size of the replicated store limits them too, which neither a restart nor another node changes.
 //!
 //! All this is decided before a command is proposed, so the log has nothing new for older versions.
@@ -87,7 +87,9 @@ impl Node {
         if matches!(command, Command::LeaseGrant { id, .. } if *id != CONTROL_LEASE) {
             return Err(RequestError::DiskFull);
         }
-        if !writer_is_node && puts_of(command).iter().any(|put| self.exceeds_client_limit(put)) {
+        let is_refused =
+            |put: &PutRequest| self.may_copy_much(put) || self.exceeds_client_limit(put);
+        if !writer_is_node && puts_of(command).into_iter().any(is_refused) {
             return Err(RequestError::DiskFull);
         }
         let writer = if writer_is_node { Writer::Node } else { Writer::Client };
@@ -107,6 +109,26 @@ impl Node {
             true => self.charge(Writer::Follower, command, self.disk_allowance_bytes()),
             false => Ok(()),
         }
+    }
+
+    /// How many bytes of renewed certificates the partitions accept while they have no room.
+    pub(crate) fn renewal_allowance_bytes(&self) -> u64 {
+        let quota = self.config.rules.quota_bytes.unwrap_or(u64::MAX);
+        if self.stored_bytes().saturating_sub(quota) > ALLOWANCE_BYTES
+            || (self.is_full() && self.io.control_writes.room.is_exhausted)
+        {
+            0
+        } else if self.is_full() {
+            self.disk_allowance_bytes().min(RENEWAL_BYTES)
+        } else {
+            RENEWAL_BYTES
+        }
+    }
+
+    /// A request for a lock rewrites its key with the stored value, which is not charged.
+    fn may_copy_much(&self, put: &PutRequest) -> bool {
+        let (key, max_bytes) = (KeyRange::one(put.key.clone()), MAX_LOCK_BYTES as u64);
+        put.ignore_value && self.state.kv.stored_bytes_in(&key, max_bytes) > max_bytes
     }
 
     /// Whether the store is too far over its quota for this kind of record. A kind that takes little space
@@ -167,10 +189,10 @@ impl Node {
 }
 
 /// Some records are written all the time, so their history uses up any allowance in the end. Each such kind
-/// has its own, so that it cannot stop health checks, backups or repairs.
+/// has its own, so that it cannot stop health checks, backups or repairs. ACME has its own too.
 fn frequent_kind(command: &Command) -> Option<usize> {
     let first = *puts_of(command).first()?;
-    [STATUS_PREFIXES, SQL_PREFIXES].iter().position(|all| has_prefix(first, all))
+    [STATUS_PREFIXES, SQL_PREFIXES, ACME].iter().position(|all| has_prefix(first, all))
 }
 
 fn puts_of(command: &Command) -> Vec<&PutRequest> {
@@ -228,10 +250,14 @@ fn put_bytes(writer: Writer, put: &PutRequest, conditions: &[Compare]) -> Option
             true
         }
         Writer::Node | Writer::Follower => {
-            [NODE_PREFIXES, SQL_PREFIXES, STATUS_PREFIXES, INSTANCES].into_iter().any(is_under)
+            [NODE_PREFIXES, SQL_PREFIXES, STATUS_PREFIXES, INSTANCES, ACME]
+                .into_iter()
+                .any(is_under)
         }
+        Writer::Client if is_under(ACME_LOCK) => put.value.len() <= MAX_LOCK_BYTES,
         // It would copy a value of unknown size.
         Writer::Client if put.ignore_value => false,
+        Writer::Client if is_under(ACME) => true,
         Writer::Client if is_under(INSTANCES) => replaced > Some(Revision(0)),
         Writer::Client => {
             is_under(STATUS_PREFIXES) && (put.lease != LeaseId::NONE || replaced.is_some())
@@ -264,10 +290,13 @@ const SQL_PREFIXES: &[&str] =
 const STATUS_PREFIXES: &[&str] = &["synod/gateway/live/", "synod/mesh/live/", "synod/routers/"];
 /// They have the results of health checks, and the state of drains.
 const INSTANCES: &[&str] = &["synod/services/"];
+/// The challenges, the outcomes of orders, and the lock of the gateway that orders.
+const ACME: &[&str] = &["synod/acme/"];
+const ACME_LOCK: &[&str] = &["synod/acme/lock/"];
 
 /// What clients may write, and up to which excess over the quota. The most frequent records stop first.
-const CLIENT_KINDS: [(&[&str], u64); 2] =
-    [(STATUS_PREFIXES, CLIENT_BYTES), (INSTANCES, 2 * CLIENT_BYTES)];
+const CLIENT_KINDS: [(&[&str], u64); 3] =
+    [(STATUS_PREFIXES, CLIENT_BYTES), (INSTANCES, 2 * CLIENT_BYTES), (ACME, 2 * CLIENT_BYTES)];
 
 const ALLOWANCE_BYTES: u64 = 64 * 1024 * 1024;
 const CLIENT_DIVISOR: u64 = 8;
@@ -275,6 +304,8 @@ const CLIENT_BYTES: u64 = ALLOWANCE_BYTES / CLIENT_DIVISOR;
 /// A measurement visits each revision of a kind's keys, so it waits until the store has changed this much.
 const MEASURE_EVERY_BYTES: u64 = 64 * 1024;
 const MAX_CLIENT_WRITE_BYTES: u64 = 64 * 1024;
+const MAX_LOCK_BYTES: usize = 1024;
+const RENEWAL_BYTES: u64 = 4 * 1024 * 1024;
 /// The longest lock delay of a Consul session.
 const MAX_LEASE_SECONDS: i64 = 60;
 const LEASE_BYTES: u64 = 128;

@@ -368,7 +368,11 @@ impl PartitionHost {
             }
             LeaderCall::Write(command) => {
                 let bytes = command.len();
-                let written = replica.write(id, command, admission != Admission::Open);
+                let is_renewal = admission == Admission::Full
+                    && replica.holds_rows()
+                    && self.space.admit_renewal(&command, self.renewal_allowance_bytes);
+                let written =
+                    replica.write(id, command, admission != Admission::Open && !is_renewal);
                 written.map_err(|error| admission.explain(error))?;
                 self.space.charge(bytes);
                 self.space.charge_files(replica.files_for(bytes as u64));

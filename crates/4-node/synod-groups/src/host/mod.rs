@@ -78,6 +78,8 @@ pub struct PartitionHost {
     pub round_trips: RoundTrips,
     /// The node stores more than its quota, so its leaders reject commands that add data.
     pub is_over_quota: bool,
+    /// How much its leaders accept in renewed certificates until there is room again.
+    pub renewal_allowance_bytes: u64,
     /// The data of all replicas, as of the last tick.
     pub stored_bytes: u64,
     /// The last known cluster time, since 1970.
@@ -143,6 +145,7 @@ impl PartitionHost {
             detector: FailureDetector::new(config.node, config.timing, Tuning::NONE),
             round_trips: RoundTrips::default(),
             is_over_quota: false,
+            renewal_allowance_bytes: 0,
             stored_bytes: 0,
             wall_clock_ms: 0,
             awaits_time: false,

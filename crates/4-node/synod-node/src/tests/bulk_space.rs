@@ -3,7 +3,7 @@
 use synod_base::disk::Crash;
 use synod_base::{MemoryBudget, NodeId, Wire};
 use synod_request::groups::{Call, CallError, LeaderCall};
-use synod_request::rows::{Command, Span, Summary, Txn};
+use synod_request::rows::{Command, Expect, Span, Summary, Txn};
 
 use crate::tests::groups::{ALL, FIRST};
 use crate::tests::seconds;
@@ -31,6 +31,21 @@ fn set_room(world: &mut World, nodes: &[NodeId], room: BulkRoom) {
         world.node_mut(*node).on_bulk_room(room);
     }
     world.advance(seconds(2));
+}
+
+#[test]
+fn without_room_certificates_are_renewed_within_an_allowance() {
+    let mut world = with_table();
+    let chain = bytes::Bytes::from(vec![7; 15_000]);
+    let swap = |key: &str, old| Command::Txn(Txn::default().when(key, old).put(key, chain.clone()));
+    let renew = |key: &str| swap(key, Expect::Value(chain.clone()));
+    write(&mut world, swap("acme/a", Expect::Absent)).unwrap();
+    set_room(&mut world, &ALL, BulkRoom::NONE);
+    assert_eq!(write(&mut world, swap("acme/b", Expect::Absent)), Err(CallError::DiskFull));
+    assert_eq!(write(&mut world, renew("other")), Err(CallError::DiskFull));
+    write(&mut world, renew("acme/a")).unwrap();
+    let refusal = (0..200).find_map(|_| write(&mut world, renew("acme/a")).err());
+    assert_eq!(refusal, Some(CallError::DiskFull));
 }
 
 #[test]

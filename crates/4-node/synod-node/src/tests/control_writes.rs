@@ -4,7 +4,7 @@ use synod_base::disk::Crash;
 use synod_base::{LeaseId, NodeId, Revision};
 use synod_request::CONTROL_LEASE;
 use synod_state::auth::Identity;
-use synod_state::kv::{Change, Command};
+use synod_state::kv::{Change, Command, PutRequest, TxnOp};
 
 use crate::tests::world::World;
 use crate::tests::{grant, put, put_with, seconds};
@@ -28,6 +28,12 @@ fn swap(key: &'static str, revision: i64) -> Request {
 #[track_caller]
 fn assert_only_control_writes_pass(world: &mut World, at: NodeId) {
     let mixed = Change::new().put(INSTANCE, "v").put("user", "v").into_txn();
+    let touch = |key: &'static str| {
+        let mut txn = Change::new().into_txn();
+        let put = PutRequest { key: key.into(), ignore_value: true, ..PutRequest::default() };
+        txn.failure.push(TxnOp::Put(put));
+        Request::Write(Command::Txn(txn))
+    };
     for (request, for_node, for_client) in [
         (put("user", "v"), false, false),
         (put("synod/tasks/q/1", "v"), false, false),
@@ -36,6 +42,9 @@ fn assert_only_control_writes_pass(world: &mut World, at: NodeId) {
         (grant(CONTROL_LEASE.0, 600), false, false),
         (put("synod/backup/last", "1"), true, false),
         (put("synod/routers/x", "v"), true, false),
+        (put("synod/acme/certificates/a", "v"), true, true),
+        (touch("synod/acme/certificates/a"), true, false),
+        (touch("synod/acme/lock/1"), true, true),
         (swap(INSTANCE, 0), true, false),
         (swap(INSTANCE, 2), true, true),
         (swap("synod/gateway/live/shares/1", 0), true, true),

@@ -14,7 +14,7 @@ use instant_acme::{
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde_json::json;
 use synod_base::LeaseId;
-use synod_client::{Access, ClientError, Kv, OwnershipError};
+use synod_client::{Access, ClientError, Kv, OwnershipError, Session};
 use synod_net::http_client::HttpClient;
 use synod_request::kv::PutRequest;
 use tokio::time::timeout;
@@ -49,7 +49,9 @@ impl Acme {
     /// Returns the chain and its new key, as PEM.
     pub(super) async fn order(&self, domain: &str) -> Result<String, OrderError> {
         let mut order = self.new_order(&NewOrder::new(&[Identifier::Dns(domain.into())])).await?;
-        self.offer_challenges(&mut order).await?;
+        // A full store grants only short leases, so this one is kept alive until the order ends.
+        let session = Session::open_for_control(&self.options.kv, CHALLENGE_SECONDS).await?;
+        self.offer_challenges(&mut order, session.lease()).await?;
         if order.poll_ready(&POLLING).await? != OrderStatus::Ready {
             let mut authorizations = order.authorizations();
             while let Some(mut authorization) = authorizations.next().await.transpose()? {
@@ -94,7 +96,7 @@ impl Acme {
         Ok(account.new_order(order).await?)
     }
 
-    async fn offer_challenges(&self, order: &mut Order) -> Result<(), OrderError> {
+    async fn offer_challenges(&self, order: &mut Order, lease: LeaseId) -> Result<(), OrderError> {
         let (kv, mut authorizations) = (&self.options.kv, order.authorizations());
         while let Some(mut authorization) = authorizations.next().await.transpose()? {
             if authorization.status != AuthorizationStatus::Pending {
@@ -102,7 +104,6 @@ impl Acme {
             }
             let mut challenge =
                 authorization.challenge(ChallengeType::Http01).ok_or(OrderError::NoChallenge)?;
-            let lease = kv.lease_grant(LeaseId::NONE, CHALLENGE_SECONDS).await?.1.id;
             let key = format!("{CHALLENGES}{}", challenge.token).into();
             let value = challenge.key_authorization().as_str().to_owned().into();
             kv.put(PutRequest { key, value, lease, ..PutRequest::default() }).await?;
@@ -144,7 +145,7 @@ async fn send(
 }
 
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::from_secs(120));
-const CHALLENGE_SECONDS: i64 = 180;
+const CHALLENGE_SECONDS: i64 = 60;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 128 * 1024;
 const UNKNOWN_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";

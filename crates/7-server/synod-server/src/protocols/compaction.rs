@@ -30,7 +30,8 @@ const MAX_INTERVAL: Duration = Duration::from_mins(5);
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let keep = context.options.keep_history;
     let unbounded: Gauge = Gauge::default();
-    let help = "1 if this node, as leader, has found old key history that only a client may compact";
+    let help =
+        "1 if this node, as leader, has found old key history that only a client may compact";
     context.metrics.with(|all| all.register("synod_history_unbounded", help, unbounded.clone()));
     Some(Service::default().with_loop(
         context,

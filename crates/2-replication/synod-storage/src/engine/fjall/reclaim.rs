@@ -39,7 +39,13 @@ pub(super) struct ReclaimTimer {
 impl ReclaimTimer {
     pub fn new() -> Self {
         let (now, last_pass_took) = (Instant::now(), Duration::ZERO);
-        ReclaimTimer { last_pass: now, last_pass_took, deletes: 0, last_delete: now, due_since: None }
+        ReclaimTimer {
+            last_pass: now,
+            last_pass_took,
+            deletes: 0,
+            last_delete: now,
+            due_since: None,
+        }
     }
 
     pub fn reclaim_if_due(&mut self, tree: &Tree) -> Result<(), EngineError> {
