@@ -7,6 +7,7 @@
 //! An `envelope` around the file adds `encryption`, or makes it `incremental`. The `history` of a
 //! location's `owner` tells `retention` which backups it may delete.
 
+mod copies;
 mod directory;
 mod download;
 mod encryption;
@@ -24,6 +25,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
+pub use copies::end_series_if_copied;
 pub use download::{BACKUP_PATH, BackupRequest, Download, Message};
 pub use encryption::BackupKey;
 pub use error::BackupError;

@@ -188,7 +188,7 @@ fn unavailable(why: impl std::fmt::Display) -> BackupError {
     BackupError::Unavailable(format!("{HISTORY_KEY}: {why}"))
 }
 
-const HISTORY_KEY: &str = "synod/backup/history";
+pub(crate) const HISTORY_KEY: &str = "synod/backup/history";
 const FORMAT: u8 = 1;
 const MAX_ATTEMPTS: usize = 3;
 

@@ -309,6 +309,37 @@ fn a_schedule_runs_once_per_cluster_keeps_the_newest_and_reports_when_it_fails()
 }
 
 #[test]
+fn a_restart_continues_a_series_and_a_copy_of_the_directory_keeps_the_backups_of_its_original() {
+    let folder = TempDir::new().unwrap();
+    let location = folder.path().join("backups");
+    fs::create_dir(&location).unwrap();
+    let flags = format!("--backup-to {} --backup-every 1s --backup-keep 1", location.display());
+    let mut op = Operator::with(1, &words(&flags));
+    let list = || {
+        let paths = fs::read_dir(&location).unwrap().map(|entry| entry.unwrap().path());
+        Vec::from_iter(paths.filter(|path| path.extension().is_some_and(|own| own == "backup")))
+    };
+    wait_for("a backup", TIMEOUT, || list().pop());
+    let node = &mut op.cluster.nodes[0];
+    for is_copy in [false, true] {
+        node.kill();
+        let earlier = list();
+        if is_copy {
+            let original = node.data().with_extension("original");
+            fs::rename(node.data(), &original).unwrap();
+            let mut copy = std::process::Command::new("cp");
+            assert!(copy.arg("-a").arg(original).arg(node.data()).status().unwrap().success());
+        }
+        node.start();
+        let new = wait_for("a new backup", 2 * TIMEOUT, || {
+            list().into_iter().find(|path| !earlier.contains(path))
+        });
+        wait_for("retention", TIMEOUT, || (!new.exists()).then_some(()));
+        assert!(earlier.iter().all(|path| path.exists() == is_copy), "{earlier:?}");
+    }
+}
+
+#[test]
 fn a_backup_goes_to_s3_needs_the_root_role_and_restores_the_users() {
     let op = Operator::of(1);
     let Some(s3) = S3::start(op.cluster.folder()).filter(|_| cfg!(feature = "s3")) else { return };

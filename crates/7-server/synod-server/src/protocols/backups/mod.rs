@@ -48,6 +48,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             schedule,
             is_incremental,
             key_file,
+            engine_path: context.folder.engine_path(),
             report: context.metrics.with(LocationReport::new),
             kv,
             backups: backups.clone(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use synod_archive::{
     BackupError, BackupKey, BackupRequest, Collected, Download, LAST_BACKUP_KEY, Listed, Location,
-    PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger,
+    PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger, end_series_if_copied,
 };
 use synod_base::lock;
 use synod_client::background::LoopStatus;
@@ -29,6 +29,7 @@ pub(super) struct Scheduler {
     pub schedule: BackupSchedule,
     pub is_incremental: bool,
     pub key_file: Option<PathBuf>,
+    pub engine_path: PathBuf,
     pub report: LocationReport,
     pub kv: Embedded,
     pub backups: Backups,
@@ -53,8 +54,16 @@ impl Scheduler {
     pub async fn run(self) {
         let attempts = LoopStatus::new("backups");
         let longest_wait = self.schedule.interval.min(MAX_WAIT);
+        let mut is_recorded = false;
         loop {
             let _attempt = attempts.long_attempt();
+            // A copy's first backup may be taken by a member that has never taken one.
+            if !is_recorded {
+                match self.check_for_copy().await {
+                    Ok(()) => is_recorded = true,
+                    Err(error) => tracing::debug!("cannot record the data directory: {error}"),
+                }
+            }
             let wait = match self.time_until_due().await {
                 Ok(Duration::ZERO) => match self.take_turn().await {
                     Ok(()) => {
@@ -83,6 +92,16 @@ impl Scheduler {
                 tracing::debug!("cannot list the backups: {error}");
             }
         }
+    }
+
+    async fn check_for_copy(&self) -> Result<(), BackupError> {
+        if end_series_if_copied(&self.kv, &self.engine_path).await? {
+            tracing::warn!(
+                "the data directory was copied or moved, so backups start a new series, and \
+                 retention keeps the earlier ones"
+            );
+        }
+        Ok(())
     }
 
     async fn update_report(&self) -> Result<(), ScheduleError> {
@@ -121,6 +140,8 @@ impl Scheduler {
         let BackupSchedule { location, keep, .. } = self.schedule.clone();
         let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
         let (key_file, kv, report) = (self.key_file.clone(), self.kv.clone(), self.report.clone());
+        // If this fails, the backup is taken, but none is deleted.
+        let checked = self.check_for_copy().await;
         let retention = LoopStatus::new("backup-retention");
         let saved = spawn_blocking(move || {
             // It is read each time, so that the key can change without a restart.
@@ -136,7 +157,7 @@ impl Scheduler {
             };
             let manifest = manifest?;
             tracing::info!("saved the backup {path}");
-            match location.prune_own(&path, keep.get()) {
+            match checked.and_then(|()| location.prune_own(&path, keep.get())) {
                 Ok(Pruned { deleted, damaged }) => {
                     deleted.iter().for_each(|old| tracing::info!("deleted the backup {old}"));
                     damaged.iter().for_each(|(path, error)| tracing::warn!("{path}: {error}"));
