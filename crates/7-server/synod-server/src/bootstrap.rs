@@ -1,12 +1,14 @@
 //! Determines a node's identity: read from its data directory, derived for a new cluster, or obtained by
 //! joining one.
 
-use synod_base::{ClusterId, ConsensusProtocol, FormatVersion};
+use std::collections::BTreeMap;
+
+use synod_base::{ClusterId, ConsensusProtocol, FormatVersion, NodeId};
 use synod_node::member::host_and_port;
 use synod_node::{Member, Start};
 
 use crate::cluster_naming::{cluster_id, first_members};
-use crate::data_folder::{DataFolder, Identity, Stage};
+use crate::data_folder::{DataFolder, DirectoryId, Identity, Stage};
 use crate::error::{JoinError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
@@ -19,6 +21,8 @@ pub(crate) struct Origin {
     pub(crate) start: Start,
     /// Members that are known before the node knows any.
     pub(crate) known: Vec<Member>,
+    /// For a member that joins, the data directories of the others.
+    pub(crate) directories: BTreeMap<NodeId, DirectoryId>,
 }
 
 /// Whose folder is it? A new one gets an identity, worked out or asked for.
@@ -31,7 +35,7 @@ pub(crate) async fn find_origin(
 ) -> Result<Origin, ServerError> {
     if let Some(identity) = folder.identity()? {
         identity.check(folder.path(), &options.name, &options.cluster_token)?;
-        return Ok(Origin { identity, start: Start::Restart, known: Vec::new() });
+        return Ok(Origin { identity, start: Start::Restart, known: Vec::new(), directories: BTreeMap::new() });
     }
     let mut own_urls = options.advertised_peer_urls();
     if own_urls.is_empty() {
@@ -78,7 +82,7 @@ pub(crate) async fn find_origin(
         format: answer.format.max(FormatVersion::V4),
     };
     folder.store(&identity)?;
-    Ok(Origin { identity, start: Start::Join, known: answer.members })
+    Ok(Origin { identity, start: Start::Join, known: answer.members, directories: answer.directories })
 }
 
 /// The cluster that these options found, and this member of it.
@@ -113,5 +117,5 @@ pub(crate) fn bootstrap_cluster(
         format: FormatVersion::CURRENT,
     };
     let start = Start::Bootstrap(members.clone(), protocol, identity.format);
-    Origin { identity, start, known: members }
+    Origin { identity, start, known: members, directories: BTreeMap::new() }
 }

@@ -147,7 +147,7 @@ pub(super) fn fill<T, E: From<RestoreFailure>>(
         FileStore::open(Arc::new(RealDisk::new(folder.path()))).map_err(RestoreFailure::from)?;
     files.set_format(origin.identity.format);
     let (state, rest) = write_state(&Storage { engine: engine.clone(), files }, &origin)?;
-    let Origin { mut identity, start, known } = origin;
+    let Origin { mut identity, start, known, .. } = origin;
     if known.len() > 1 {
         identity.cluster = restored_cluster_id(identity.cluster, &state);
     }

@@ -392,7 +392,7 @@ impl NodeLoop {
             PeerEvent::Join(answer) => {
                 let (cluster, format) = (self.node.header().cluster, self.node.format());
                 // The one who asked may have gone; then nobody is told.
-                drop(answer.send(JoinAnswer { cluster, members: self.node.members(), format }));
+                drop(answer.send(JoinAnswer::new(cluster, self.node.members(), format)));
             }
         }
     }

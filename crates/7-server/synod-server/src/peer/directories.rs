@@ -8,6 +8,9 @@
 //! the IDs of its peers, and a connection on which either side has another ID than the recorded one is
 //! rejected. IDs are recorded only while there is a leader, so that a cluster that has never had one can
 //! still be set up again node by node.
+//!
+//! A member that joins starts with the IDs that its cluster knows. Before it dials a peer whose ID it lacks,
+//! it compares them with that peer's, which may be a survivor of an earlier cluster.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -53,13 +56,13 @@ enum RecordError {
 
 impl Directories {
     /// Reads the IDs. A first start gets a new one, and so does a directory of a released version.
-    pub(crate) fn open(folder: &Path, is_first_start: bool) -> Result<Self, FolderError> {
+    pub(crate) fn open(folder: &Path, is_first_start: bool, peers: BTreeMap<NodeId, DirectoryId>) -> Result<Self, FolderError> {
         let mut recorded = if is_first_start { None } else { DirectoryIds::load(folder)? };
         if let Some(Err(error)) = recorded.as_ref().map(|ids| ids.store(folder)) {
             tracing::warn!("cannot keep two copies of the directory IDs: {error}");
         }
         if recorded.is_none() {
-            let new = DirectoryIds::generate();
+            let new = DirectoryIds { peers, ..DirectoryIds::generate() };
             match new.store(folder) {
                 Ok(()) => recorded = Some(new),
                 Err(error) if is_first_start => return Err(error),
@@ -85,6 +88,41 @@ impl Directories {
         let state = self.state();
         let recorded = state.recorded.as_ref()?;
         Some(ExpectedDirectories { from: recorded.own, to: recorded.peers.get(&peer).copied() })
+    }
+
+    /// The recorded IDs, with that of this node, `own`.
+    pub(super) fn known(&self, own: NodeId) -> BTreeMap<NodeId, DirectoryId> {
+        let Some(ids) = self.state().recorded.clone() else { return BTreeMap::new() };
+        ids.peers.into_iter().take(MAX_SENT).chain([(own, ids.own)]).collect()
+    }
+
+    /// Whether only [`Directories::compare`] could show that this peer is of another cluster.
+    pub(super) fn needs_comparison(&self, peer: NodeId) -> bool {
+        let state = self.state();
+        let is_unknown =
+            |ids: &DirectoryIds| ids.peers.len() >= MIN_CONFLICTS && !ids.peers.contains_key(&peer);
+        state.format > FormatVersion::V4 && state.recorded.as_ref().is_some_and(is_unknown)
+    }
+
+    /// Fails if a peer knows other directories for several members, and the same one for none.
+    pub(super) fn compare(
+        &self,
+        own: NodeId,
+        theirs: &BTreeMap<NodeId, DirectoryId>,
+    ) -> Result<(), HelloRefusal> {
+        let mut conflicts = Vec::new();
+        for (member, id) in self.known(own) {
+            match theirs.get(&member) {
+                Some(other) if *other == id => return Ok(()),
+                Some(_) => conflicts.push(member),
+                None => {}
+            }
+        }
+        if conflicts.len() < MIN_CONFLICTS {
+            return Ok(());
+        }
+        conflicts.iter().for_each(|member| self.report_lost(*member));
+        Err(HelloRefusal::LostData(conflicts[0]))
     }
 
     /// Checks the hello that `from` has sent to this node, `to`.
@@ -192,3 +230,29 @@ const REPORT_FOR: Duration = Duration::from_secs(10);
 
 /// Far more members than a cluster has in its lifetime.
 const MAX_PEERS: usize = 16 * 1024;
+
+/// So many IDs take an eighth of the response to a hello.
+const MAX_SENT: usize = 2 * 1024;
+
+/// It takes a majority to create a cluster again, and a cluster that one member creates has a random ID.
+const MIN_CONFLICTS: usize = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ids(pairs: &[(u64, u64)]) -> BTreeMap<NodeId, DirectoryId> {
+        pairs.iter().map(|&(member, id)| (NodeId(member), DirectoryId(id))).collect()
+    }
+
+    #[test]
+    fn a_joined_member_rejects_only_a_peer_that_contradicts_all_that_it_knows() {
+        let folder = tempfile::tempdir().unwrap();
+        Directories::open(folder.path(), true, ids(&[(2, 20), (3, 30), (4, 40)])).unwrap();
+        let restarted = Directories::open(folder.path(), false, BTreeMap::new()).unwrap();
+        let accepts = |theirs: &[(u64, u64)]| restarted.compare(NodeId(9), &ids(theirs)).is_ok();
+        assert!(accepts(&[]) && accepts(&[(1, 10), (5, 50)]) && accepts(&[(1, 10), (2, 21)]));
+        assert!(accepts(&[(1, 10), (2, 21), (3, 31), (4, 40)]));
+        assert!(!accepts(&[(1, 10), (2, 21), (3, 31)]));
+    }
+}

@@ -1,5 +1,7 @@
 //! The handshake of a peer connection, which identifies and validates both ends.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use synod_base::{ClusterId, DecodeError, Decoder, Encoder, FormatVersion, NodeId, Wire};
 use synod_node::Member;
@@ -87,6 +89,8 @@ pub(crate) struct JoinAnswer {
     pub(crate) members: Vec<Member>,
     /// Formats below 4 are sent as 4.
     pub(crate) format: FormatVersion,
+    /// Those that the node knows, with its own. Releases up to 0.3.0 neither send nor accept any.
+    pub(crate) directories: BTreeMap<NodeId, DirectoryId>,
 }
 
 /// Why a handshake is rejected.
@@ -120,6 +124,12 @@ pub(super) enum HelloRefusal {
     /// The response to `Hello::Replace`, `Hello::Add` or `Hello::Join`, with the reason.
     #[error("{0}")]
     MembersUnchanged(String),
+}
+
+impl JoinAnswer {
+    pub(crate) fn new(cluster: ClusterId, members: Vec<Member>, format: FormatVersion) -> Self {
+        JoinAnswer { cluster, members, format, directories: BTreeMap::new() }
+    }
 }
 
 impl Hello {
@@ -305,6 +315,9 @@ impl HelloAnswer {
             HelloAnswer::Members(answer) => {
                 put_format(answer.format, &mut out);
                 answer.members.put(out.u8(1).u64(answer.cluster.0));
+                for (member, directory) in &answer.directories {
+                    out.u64(member.0).u64(directory.0);
+                }
                 &mut out
             }
             HelloAnswer::Refused(HelloRefusal::Version(ours)) => out.u8(2).u32(*ours),
@@ -332,7 +345,15 @@ impl HelloAnswer {
             1 => {
                 let cluster = ClusterId(input.u64("cluster")?);
                 let members = Wire::take(&mut input)?;
-                HelloAnswer::Members(JoinAnswer { cluster, members, format })
+                let mut directories = BTreeMap::new();
+                while input.remaining() > 0 {
+                    let (member, what) = (NodeId(input.u64("member")?), "directory ID");
+                    match input.u64(what)? {
+                        0 => return Err(DecodeError::Invalid { what, value: 0 }),
+                        id => directories.insert(member, DirectoryId(id)),
+                    };
+                }
+                HelloAnswer::Members(JoinAnswer { cluster, members, format, directories })
             }
             2 => HelloAnswer::Refused(HelloRefusal::Version(input.u32("version")?)),
             3 => HelloAnswer::Refused(HelloRefusal::OtherCluster(ClusterId(input.u64("cluster")?))),
@@ -406,6 +427,7 @@ mod tests {
             HelloAnswer::Members(JoinAnswer {
                 cluster: ClusterId(9),
                 members,
+                directories: [(NodeId(7), DirectoryId(8))].into(),
                 format: FormatVersion::CURRENT,
             }),
             HelloAnswer::Refused(HelloRefusal::Version(4)),

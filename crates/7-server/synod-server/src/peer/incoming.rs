@@ -231,6 +231,9 @@ impl Shared {
         }
         // An older release must still be able to read that it has lost its data.
         list.format = list.format.min(format);
+        if format > FormatVersion::V4 {
+            list.directories = self.directories.known(self.local.node);
+        }
         Ok(HelloAnswer::Members(list))
     }
 

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::frame::{FrameReader, put_frame};
 use super::hello::{Hello, HelloAnswer, HelloRefusal};
 use super::*;
+use crate::data_folder::DirectoryId;
 use crate::error::JoinError;
 
 const OWN_URL: &str = "http://127.0.0.1:1";
@@ -277,7 +278,7 @@ async fn a_member_that_joins_finds_itself_by_its_address() {
     for members in [vec![member(2, "h:4")], vec![member(2, "h:4"), member(3, "h:5")]] {
         let PeerEvent::Join(answer) = port.event().await else { panic!() };
         answer
-            .send(JoinAnswer { cluster: ClusterId(1), members, format: FormatVersion::CURRENT })
+            .send(JoinAnswer::new(ClusterId(1), members, FormatVersion::CURRENT))
             .unwrap();
     }
     let (answer, own) = joining.await.unwrap().unwrap();
@@ -293,6 +294,35 @@ async fn a_member_that_nobody_knows_gives_up_and_says_so() {
     assert_eq!(refused.unwrap_err(), JoinError::NobodyToAsk);
 }
 
+#[tokio::test(flavor = "current_thread")]
+async fn a_joined_member_does_not_connect_to_a_survivor_of_an_earlier_cluster() {
+    let knowing = |id: u64| {
+        let folder = tempfile::tempdir().unwrap();
+        let peers = [3, 4].map(|member| (NodeId(member), DirectoryId(id + member)));
+        let directories = Directories::open(folder.path(), true, peers.into()).unwrap();
+        directories.on_format_stored(FormatVersion::CURRENT);
+        Arc::new(directories)
+    };
+    for (id, is_same_cluster) in [(10, true), (20, false)] {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = socket.local_addr().unwrap().to_string();
+        let (sender, mut events) = mpsc::channel(64);
+        let listener = Listener::new(local(2), knowing(id), sender, Capacity::default());
+        tokio::spawn(listener.run(socket, None));
+        let (sender, _own_events) = mpsc::channel(64);
+        let (dialer, capacity) = Default::default();
+        let mut transport =
+            Transport::new(local(1), OWN_URL.into(), dialer, knowing(10), sender, capacity);
+        add_voter(&mut transport, &address);
+        let first = timeout(TIMEOUT, events.recv()).await.unwrap();
+        let Some(PeerEvent::Join(answer)) = first else { panic!("it has not asked") };
+        answer.send(JoinAnswer::new(ClusterId(1), Vec::new(), FormatVersion::CURRENT)).unwrap();
+        // After a refusal, the next attempt asks again.
+        let second = timeout(TIMEOUT, events.recv()).await.unwrap();
+        assert_eq!(matches!(second, Some(PeerEvent::Connected { .. })), is_same_cluster);
+    }
+}
+
 /// A peer port that answers whoever asks with this table.
 async fn port_listing(members: Vec<Member>) -> String {
     let mut port = open_port(2).await;
@@ -302,7 +332,7 @@ async fn port_listing(members: Vec<Member>) -> String {
             let PeerEvent::Join(answer) = event else { panic!("{event:?}") };
             let members = members.clone();
             answer
-                .send(JoinAnswer { cluster: ClusterId(1), members, format: FormatVersion::CURRENT })
+                .send(JoinAnswer::new(ClusterId(1), members, FormatVersion::CURRENT))
                 .unwrap();
         }
     });

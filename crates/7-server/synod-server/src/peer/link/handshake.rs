@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use rustix::net::sockopt;
+use synod_base::FormatVersion;
 use synod_client::tls::reason_of_io;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -39,7 +40,25 @@ impl Route {
         self.open(&self.address(), Hello::Transfer { cluster, from, to, directories }).await
     }
 
+    async fn compare_directories(&self, address: &PeerAddress) -> Result<(), DialError> {
+        let Local { cluster, node } = self.origin.local;
+        let mut stream = self.origin.dialer.dial(address).await?;
+        match exchange(&mut stream, &Hello::Join { format: FormatVersion::CURRENT }).await? {
+            HelloAnswer::Members(answer) if answer.cluster == cluster => {
+                self.origin.directories.compare(node, &answer.directories).map_err(DialError::Refused)
+            }
+            HelloAnswer::Refused(HelloRefusal::Starting) => {
+                Err(DialError::Refused(HelloRefusal::Starting))
+            }
+            // The handshake deals with another cluster or release.
+            _ => Ok(()),
+        }
+    }
+
     async fn open(&self, address: &PeerAddress, hello: Hello) -> Result<Wire, DialError> {
+        if self.origin.directories.needs_comparison(self.peer) {
+            Box::pin(self.compare_directories(address)).await?;
+        }
         let mut stream = self.origin.dialer.dial(address).await?;
         set_timeouts(stream.socket())?;
         match exchange(&mut stream, &hello).await? {
