@@ -35,7 +35,12 @@ pub(crate) async fn find_origin(
 ) -> Result<Origin, ServerError> {
     if let Some(identity) = folder.identity()? {
         identity.check(folder.path(), &options.name, &options.cluster_token)?;
-        return Ok(Origin { identity, start: Start::Restart, known: Vec::new(), directories: BTreeMap::new() });
+        return Ok(Origin {
+            identity,
+            start: Start::Restart,
+            known: Vec::new(),
+            directories: BTreeMap::new(),
+        });
     }
     let mut own_urls = options.advertised_peer_urls();
     if own_urls.is_empty() {
@@ -82,7 +87,12 @@ pub(crate) async fn find_origin(
         format: answer.format.max(FormatVersion::V4),
     };
     folder.store(&identity)?;
-    Ok(Origin { identity, start: Start::Join, known: answer.members, directories: answer.directories })
+    Ok(Origin {
+        identity,
+        start: Start::Join,
+        known: answer.members,
+        directories: answer.directories,
+    })
 }
 
 /// The cluster that these options found, and this member of it.

@@ -235,7 +235,8 @@ impl Startup<'_> {
     ) -> Result<BootedNode, ServerError> {
         let Startup { options, extra, folder, .. } = *self;
         let identity = origin.identity;
-        let directories = Directories::open(folder.path(), origin.start != Start::Restart, origin.directories)?;
+        let directories =
+            Directories::open(folder.path(), origin.start != Start::Restart, origin.directories)?;
         directories.on_format_stored(identity.format);
         let directories = Arc::new(directories);
         let clock = Clock::start();

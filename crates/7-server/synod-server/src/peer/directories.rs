@@ -56,7 +56,11 @@ enum RecordError {
 
 impl Directories {
     /// Reads the IDs. A first start gets a new one, and so does a directory of a released version.
-    pub(crate) fn open(folder: &Path, is_first_start: bool, peers: BTreeMap<NodeId, DirectoryId>) -> Result<Self, FolderError> {
+    pub(crate) fn open(
+        folder: &Path,
+        is_first_start: bool,
+        peers: BTreeMap<NodeId, DirectoryId>,
+    ) -> Result<Self, FolderError> {
         let mut recorded = if is_first_start { None } else { DirectoryIds::load(folder)? };
         if let Some(Err(error)) = recorded.as_ref().map(|ids| ids.store(folder)) {
             tracing::warn!("cannot keep two copies of the directory IDs: {error}");

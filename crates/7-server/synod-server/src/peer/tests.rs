@@ -277,9 +277,7 @@ async fn a_member_that_joins_finds_itself_by_its_address() {
     };
     for members in [vec![member(2, "h:4")], vec![member(2, "h:4"), member(3, "h:5")]] {
         let PeerEvent::Join(answer) = port.event().await else { panic!() };
-        answer
-            .send(JoinAnswer::new(ClusterId(1), members, FormatVersion::CURRENT))
-            .unwrap();
+        answer.send(JoinAnswer::new(ClusterId(1), members, FormatVersion::CURRENT)).unwrap();
     }
     let (answer, own) = joining.await.unwrap().unwrap();
     assert_eq!((answer.cluster, own.id), (ClusterId(1), NodeId(3)));
@@ -331,9 +329,7 @@ async fn port_listing(members: Vec<Member>) -> String {
         while let Some(event) = port.events.recv().await {
             let PeerEvent::Join(answer) = event else { panic!("{event:?}") };
             let members = members.clone();
-            answer
-                .send(JoinAnswer::new(ClusterId(1), members, FormatVersion::CURRENT))
-                .unwrap();
+            answer.send(JoinAnswer::new(ClusterId(1), members, FormatVersion::CURRENT)).unwrap();
         }
     });
     address

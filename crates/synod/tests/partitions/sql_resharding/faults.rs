@@ -1,6 +1,7 @@
 //! Runners and routers are killed and frozen, and XA branches stay prepared.
 
-use std::thread::scope;
+use std::thread::{scope, sleep};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use synod_testkit::{TIMEOUT, wait_for};
@@ -104,6 +105,32 @@ fn prepared_branches_delay_the_start_and_the_switch_and_count_only_if_they_commi
     direct.execute("XA ROLLBACK 'undone'");
     wait_for_job(&deployment, "state", "done");
     assert_eq!(deployment.shard(1).text("SELECT * FROM t ORDER BY id"), "1,1;3,1;5,0");
+}
+
+#[test]
+fn the_cleanup_keeps_a_table_whose_rename_the_server_has_lost() {
+    let Some(mut deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut direct = deployment.shard(0);
+    direct.execute("CREATE TABLE t (id INT PRIMARY KEY, n INT)");
+    fill(&mut direct, "t", "n, 0", 5);
+    let held = hold(&deployment, 0, "t");
+    start(&deployment, "t", "id % 2");
+    wait_for_job(&deployment, "error", "tried again");
+    let areas = [0, 1].map(|shard| direct.text(format!("SHOW DATABASES LIKE '%{shard}_new'")));
+    let held_shadow = hold(&deployment, 0, &format!("{}.t", areas[0]));
+    drop(held);
+    wait_for_job(&deployment, "phase", "cleaning up");
+    // The next runner makes no audit, which would notice the missing table. A rename waits for 1 s.
+    crash(&mut deployment, || sleep(Duration::from_secs(2)));
+
+    // While it waits for the first shard, it has found the second one's table in place.
+    wait_for_blocked(&deployment, 0, "%RENAME%");
+    sleep(Duration::from_millis(200));
+    direct.execute(format!("RENAME TABLE app1.t TO {}.t", areas[1]));
+    drop(held_shadow);
+    wait_for_job(&deployment, "state", "done");
+    assert_eq!(direct.text("SELECT id FROM app1.t ORDER BY id"), "1;3;5");
+    assert_cleaned_up(&deployment);
 }
 
 fn prepare(deployment: &Deployment, name: &str, id: u32) -> Client {

@@ -44,9 +44,11 @@ impl Route {
         let Local { cluster, node } = self.origin.local;
         let mut stream = self.origin.dialer.dial(address).await?;
         match exchange(&mut stream, &Hello::Join { format: FormatVersion::CURRENT }).await? {
-            HelloAnswer::Members(answer) if answer.cluster == cluster => {
-                self.origin.directories.compare(node, &answer.directories).map_err(DialError::Refused)
-            }
+            HelloAnswer::Members(answer) if answer.cluster == cluster => self
+                .origin
+                .directories
+                .compare(node, &answer.directories)
+                .map_err(DialError::Refused),
             HelloAnswer::Refused(HelloRefusal::Starting) => {
                 Err(DialError::Refused(HelloRefusal::Starting))
             }
