@@ -90,7 +90,8 @@ fn soak() {
     for kind in ["etcd", "rows", "redis-strings", "kafka-records", "s3"] {
         cluster.clients.push(cluster.bulk_client(kind, 30_000));
     }
-    cluster.clients.iter_mut().for_each(|client| client.window = Some(40));
+    // A client keeps up to two windows, and a cluster has at most 64 alert rules.
+    cluster.clients.iter_mut().for_each(|client| client.window = Some(24));
     let (started, mut samples) = (Instant::now(), Vec::new());
     cluster.under_load(|cluster, writers| {
         while started.elapsed() < Duration::from_mins(minutes) {
