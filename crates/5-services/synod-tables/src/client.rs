@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use synod_base::{ConsensusProtocol, GroupId};
 use synod_request::repair::Loss;
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
@@ -14,10 +15,22 @@ use crate::deletion::DeletedTable;
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::router::QuarantinedReplica;
+use crate::scan::Scan;
 use crate::table::{Settings, Table, TableChange};
 use crate::transaction::{Transaction, TransactionResult};
 
 type Result<T> = std::result::Result<T, TableError>;
+
+/// [`Tables::ask`] of any implementation, for code that should be compiled only once.
+pub(crate) trait DynTables: Send + Sync {
+    fn ask_boxed(&self, ask: Ask) -> BoxFuture<'_, Result<Reply>>;
+}
+
+impl<T: Tables> DynTables for T {
+    fn ask_boxed(&self, ask: Ask) -> BoxFuture<'_, Result<Reply>> {
+        Box::pin(self.ask(ask))
+    }
+}
 
 /// Strictly serializable access to rows. No implementation resends a write whose outcome is unknown. The
 /// method names differ from those of `Kv`, because one client implements both.
@@ -102,6 +115,11 @@ pub trait Tables: Clone + Send + Sync + 'static {
                 _ => Err(TableError::unexpected()),
             }
         }
+    }
+
+    /// Returns one page of a [`Scan`]. While [`Page::next`] is set, continue with [`Scan::cursor`].
+    fn scan_rows(&self, table: &str, scan: &Scan) -> impl Future<Output = Result<Page>> + Send {
+        async move { scan.run(self, table).await }
     }
 
     /// Creates a table with the coordination group's consensus protocol, and waits until it serves.

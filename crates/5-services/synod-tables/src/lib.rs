@@ -23,6 +23,7 @@ mod remote;
 mod restore;
 pub mod ring;
 mod router;
+mod scan;
 mod snapshot;
 mod table;
 mod transaction;
@@ -52,6 +53,7 @@ pub use router::{
     Capture, CapturedPartition, ConfigEdit, NewTopic, QuarantinedReplica, Router, Section,
     StoredConfigs, TopicCatalog, TopicConfig,
 };
+pub use scan::Scan;
 pub use snapshot::{SnapshotCall, TableSnapshot};
 pub use synod_base::{ConsensusProtocol, GroupId};
 pub use synod_request::groups::{HostReport, ReplicaReport};

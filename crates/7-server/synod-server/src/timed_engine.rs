@@ -39,6 +39,16 @@ impl EngineRead for TimedEngine {
         self.engine.scan(space, from, to, visit)
     }
 
+    fn scan_reverse(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        self.engine.scan_reverse(space, from, to, visit)
+    }
+
     fn scan_keys(
         &self,
         space: Space,

@@ -38,6 +38,13 @@ impl Key {
         self.id().is_some() || self.text().is_some_and(|t| !t.is_empty() && as_id(t).is_none())
     }
 
+    /// A bound among the texts, even if it consists of digits.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn text_bound(text: &[u8]) -> Self {
+        Key([&[TEXT], text].concat().into())
+    }
+
     /// As it is stored: these bytes sort as the keys do.
     #[must_use]
     pub fn stored(&self) -> &Bytes {
@@ -85,7 +92,7 @@ impl fmt::Debug for Key {
 }
 
 impl Span {
-    /// The range `from..to`.
+    /// The range `from..to`. A bound such as `"2026"` is an ID, like the key.
     #[must_use]
     pub fn new(from: impl Into<Key>, to: impl Into<Key>) -> Self {
         Span { from: from.into(), to: Some(to.into()) }
@@ -95,6 +102,14 @@ impl Span {
     #[must_use]
     pub fn contains(&self, key: &Key) -> bool {
         self.from <= *key && self.to.as_ref().is_none_or(|to| key < to)
+    }
+
+    /// The keys that are in both spans.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn intersect(&self, other: &Span) -> Span {
+        let to = self.to.iter().chain(&other.to).min().cloned();
+        Span { from: (&self.from).max(&other.from).clone(), to }
     }
 
     /// Whether the span contains no key.

@@ -84,7 +84,45 @@ fn keys(engine: &dyn EngineRead, space: Space, from: &str, to: Option<&str>) -> 
             ControlFlow::Continue(())
         })
         .unwrap();
+    let mut expected = keys.iter().rev();
+    engine
+        .scan_reverse(space, from.as_bytes(), to.map(str::as_bytes), &mut |key, value| {
+            assert_eq!(Some(key), expected.next().map(String::as_bytes));
+            assert_eq!(engine.get(space, key).unwrap().as_deref(), Some(value));
+            ControlFlow::Continue(())
+        })
+        .unwrap();
+    assert_eq!(expected.next(), None, "the reverse scan has ended early");
     keys
+}
+
+#[test]
+fn both_directions_agree_across_flushes_and_long_deletions() {
+    for (name, rig) in rigs() {
+        let (engine, mut rng) = (rig.engine(), fastrand::Rng::with_seed(5));
+        let mut model = std::collections::BTreeSet::new();
+        for round in 0..40 {
+            let (mut batch, first, deletes) = (WriteBatch::default(), rng.u32(..900), rng.bool());
+            for key in (first..first + rng.u32(1..300)).map(|number| format!("{number:04}")) {
+                if deletes {
+                    model.remove(&key);
+                    batch.delete(Space::Data, key);
+                } else {
+                    model.insert(key.clone());
+                    batch.put(Space::Data, key, format!("{round:050}"));
+                }
+            }
+            engine.write(batch).unwrap();
+            if round % 7 == 0 {
+                engine.persist().unwrap();
+            }
+            // This lets the reverse scan find the gaps first.
+            engine.scan_reverse(Space::Data, b"", None, &mut |_, _| ControlFlow::Continue(())).unwrap();
+            let [from, to] = [rng.u32(..600), rng.u32(600..1200)].map(|end| format!("{end:04}"));
+            let found = keys(engine, Space::Data, &from, Some(&to));
+            assert_eq!(found, Vec::from_iter(model.range(from..to).cloned()), "{name}");
+        }
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod keys;
 mod memtable;
 mod migration;
 mod reclaim;
+mod reverse;
 mod tree;
 mod verify;
 mod version;
@@ -125,6 +126,16 @@ impl EngineRead for FjallEngine {
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
         self.tree(space).view().scan(space, from, to, visit)
+    }
+
+    fn scan_reverse(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        self.tree(space).view().scan_reverse(space, from, to, visit)
     }
 
     fn scan_keys(

@@ -166,6 +166,28 @@ pub trait EngineRead {
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError>;
 
+    /// As [`scan`](Self::scan), from the last key to the first. The default first reads all keys of the
+    /// range, so an engine that serves clients must replace it.
+    fn scan_reverse(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        let mut keys = Vec::new();
+        self.scan_keys(space, from, to, &mut |key| {
+            keys.push(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        for key in keys.iter().rev() {
+            if self.get(space, key)?.is_some_and(|value| visit(key, &value).is_break()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// As [`scan`](Self::scan), but need not read large values from the disk.
     fn scan_keys(
         &self,

@@ -75,6 +75,17 @@ impl<E: std::ops::Deref<Target: EngineRead>> EngineRead for Scope<E> {
         self.outer.scan(Space::Data, &from, Some(&to), &mut |key, value| visit(&key[skip..], value))
     }
 
+    fn scan_reverse(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        let ((from, to), skip) = (self.range(space, from, to), self.prefix.len() + 1);
+        self.outer.scan_reverse(Space::Data, &from, Some(&to), &mut |key, value| visit(&key[skip..], value))
+    }
+
     fn scan_keys(
         &self,
         space: Space,

@@ -12,6 +12,7 @@ mod load_sample;
 mod outbox;
 mod prepared;
 mod receipts;
+mod scan;
 mod view;
 
 use std::collections::BTreeMap;
@@ -184,6 +185,7 @@ impl Machine for Rows {
             Query::OpenInBlock(id) => Ok(self.open_in_block(*id)),
             Query::Receipt { request, time_ms } => self.find_receipt(request, *time_ms),
             Query::Scan { span, limit } => self.scan(span, *limit as usize),
+            Query::ScanReverse { span, limit } => self.scan_reverse(span, *limit as usize),
             Query::NextChunk { number, from } => {
                 Ok(self.with_outbox(*number, self.next_chunk(*number, from)?))
             }
@@ -232,24 +234,6 @@ impl Rows {
             }
         }
         Ok(Answer::Txn(result))
-    }
-
-    fn scan(&self, wanted: &Span, limit: usize) -> Result<Answer, EngineError> {
-        let Some(own) = self.header.span.as_ref().filter(|_| self.serves(&wanted.from)) else {
-            return Ok(Answer::Moved);
-        };
-        let border = own.to.clone().filter(|end| wanted.contains(end));
-        let mut span = Span { from: wanted.from.clone(), to: border.clone().or(wanted.to.clone()) };
-        // A locked row may be committed elsewhere already, so the page ends before it.
-        let lock = self.prepared.first_lock_in(&span);
-        match &lock {
-            Some((key, holder)) if *key == span.from => return Ok(Answer::Locked(*holder)),
-            Some((key, _)) => span.to = Some(key.clone()),
-            None => {}
-        }
-        let mut page = self.page(&span, limit)?;
-        page.next = page.next.or(lock.map(|(key, _)| key)).or(border);
-        Ok(Answer::Page(page))
     }
 
     fn serves(&self, key: &Key) -> bool {

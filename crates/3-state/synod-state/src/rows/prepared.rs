@@ -84,6 +84,11 @@ impl Prepared {
         span.contains(key).then(|| (key.clone(), *holder))
     }
 
+    pub fn last_lock_in(&self, span: &Span) -> Option<(Key, TxnId)> {
+        let (key, holder) = self.locks.range(&span.from..).rfind(|(key, _)| span.contains(key))?;
+        Some((key.clone(), *holder))
+    }
+
     fn hold(&mut self, record: Record) {
         let keys = record.part.iter().flat_map(Txn::keys);
         self.locks.extend(keys.map(|key| (key.clone(), record.id)));

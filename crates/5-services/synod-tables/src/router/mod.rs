@@ -20,6 +20,7 @@ mod repair;
 mod replication;
 mod retry;
 mod rows;
+mod scan;
 mod snapshots;
 mod topics;
 mod transaction;
@@ -37,6 +38,7 @@ use crate::catalog::check_name;
 use crate::client::Tables;
 use crate::deletion::DEFAULT_KEEP_DELETED;
 use crate::error::TableError;
+use crate::scan::Order;
 use crate::table::{Table, is_internal};
 pub use capture::{Capture, CapturedPartition, Section};
 pub use configs::{ConfigEdit, StoredConfigs};
@@ -103,7 +105,7 @@ impl Router {
 
     async fn manage(&self, ask: Ask) -> Result<Reply, TableError> {
         let begun = match ask {
-            Ask::Txn { .. } | Ask::Commit(_) | Ask::Scan { .. } => {
+            Ask::Txn { .. } | Ask::Commit(_) | Ask::Scan { .. } | Ask::ScanReverse { .. } => {
                 return Err(TableError::unexpected());
             }
             Ask::Snapshot { table, call } => {
@@ -174,6 +176,7 @@ impl Tables for Router {
         // Topics and files are created, deleted, read and written only through their own services.
         if let Ask::Txn { table, .. }
         | Ask::Scan { table, .. }
+        | Ask::ScanReverse { table, .. }
         | Ask::Snapshot { table, .. }
         | Ask::Create { table, .. }
         | Ask::CreateWith { table, .. }
@@ -189,7 +192,10 @@ impl Tables for Router {
             }
             Ask::Commit(txn) => Box::pin(self.run_transaction(&txn)).await.map(Reply::Commit),
             Ask::Scan { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit)).await.map(Reply::Page)
+                Box::pin(self.retry_context(&table).scan(span, limit, Order::Ascending)).await.map(Reply::Page)
+            }
+            Ask::ScanReverse { table, span, limit } => {
+                Box::pin(self.retry_context(&table).scan(span, limit, Order::Descending)).await.map(Reply::Page)
             }
             other => Box::pin(self.manage(other)).await,
         };

@@ -1,19 +1,18 @@
-//! Routes transactions and scans to their partitions.
+//! Routes transactions to their partitions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use synod_base::GroupId;
 use synod_request::rows::{
-    Answer, Command, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES,
-    PAGE_BYTES, Page, Query, Span, Txn, TxnId, TxnResult,
+    Answer, Command, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES,
+    Query, Txn, TxnId, TxnResult,
 };
 use tokio::time::Instant;
 
 use super::RetryContext;
 use crate::error::{TableError, ensure};
-use crate::table::{Scheme, Table};
+use crate::table::Table;
 
 /// One partition's share of a transaction.
 #[derive(Debug, Default)]
@@ -66,65 +65,6 @@ impl RetryContext<'_> {
         }
     }
 
-    pub(super) async fn scan(self, mut span: Span, limit: u32) -> Result<Page, TableError> {
-        let max_rows = limit as usize;
-        let is_valid = (1..=MAX_PAGE_ROWS).contains(&max_rows);
-        ensure(is_valid, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
-        check_span(&span)?;
-        let mut page = Page::default();
-        loop {
-            let table = self.table().await?;
-            if span.is_empty() {
-                return Ok(page);
-            }
-            let asked = match table.settings.scheme {
-                Scheme::Range(_) => &table.partitions[table.range_of(&span.from)..][..1],
-                Scheme::Hash(_) | Scheme::Modulo(_) => &table.partitions[..],
-                Scheme::Slots(_) => return Err(TableError::no_rows()),
-            };
-            let groups: Vec<GroupId> = asked.iter().map(|partition| partition.group).collect();
-            match self.scan_all(&groups, span.clone(), max_rows - page.rows.len()).await? {
-                Answer::Page(more) => {
-                    page.rows.extend(more.rows);
-                    page.next = more.next;
-                    let has_enough =
-                        trim(&mut page, max_rows) || self.started_at.elapsed() > MAX_SCAN_TIME;
-                    match &page.next {
-                        Some(next) if !has_enough => span.from = next.clone(),
-                        _ => return Ok(page),
-                    }
-                }
-                other => self.prepare_retry(other).await?,
-            }
-        }
-    }
-
-    /// The first rows of these partitions together, up to the first key at which one of them has stopped.
-    async fn scan_all(
-        self,
-        groups: &[GroupId],
-        mut span: Span,
-        max_rows: usize,
-    ) -> Result<Answer, TableError> {
-        let limit = max_rows.min(2 * max_rows / groups.len() + 8) as u32;
-        let mut page = Page::default();
-        for some in groups.chunks(MAX_CONCURRENT_SCANS) {
-            let query = &Query::Scan { span: span.clone(), limit };
-            let ask = |group| self.retry_on_lock(group, move || self.read(group, query));
-            let asked: Vec<_> = some.iter().copied().map(ask).collect();
-            for answer in try_join_all(asked).await? {
-                let Answer::Page(more) = answer else { return Ok(answer) };
-                page.rows.extend(more.rows);
-                page.next = page.next.into_iter().chain(more.next).min();
-            }
-            page.rows.retain(|(key, _)| page.next.as_ref().is_none_or(|next| key < next));
-            page.rows.sort_by(|a, b| a.0.cmp(&b.0));
-            trim(&mut page, max_rows);
-            span.to = page.next.clone().or(span.to);
-        }
-        Ok(Answer::Page(page))
-    }
-
     /// Retries while the keys are locked. Resolves a transaction that holds them past `LOCK_TIMEOUT`.
     pub(super) async fn retry_on_lock<F: Future<Output = Result<Answer, TableError>>>(
         self,
@@ -161,12 +101,6 @@ impl RetryContext<'_> {
             _ => Err(TableError::unexpected()),
         }
     }
-}
-
-pub(super) fn check_span(span: &Span) -> Result<(), TableError> {
-    let is_short =
-        span.to.iter().chain([&span.from]).all(|key| key.stored().len() <= 1 + MAX_KEY_BYTES);
-    ensure(is_short, || format!("the key exceeds the limit of {MAX_KEY_BYTES} bytes"))
 }
 
 fn check(txn: &Txn) -> Result<(), TableError> {
@@ -206,23 +140,6 @@ fn split_by_partition(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part
     Ok(parts)
 }
 
-/// Truncates a page to its limits and returns whether it is full.
-pub(super) fn trim(page: &mut Page, max_rows: usize) -> bool {
-    let mut bytes = 0;
-    let last = page.rows.iter().enumerate().position(|(number, (key, value))| {
-        bytes += key.stored().len() + value.len();
-        number + 1 == max_rows || bytes >= PAGE_BYTES
-    });
-    if let Some((key, _)) = last.and_then(|last| page.rows.drain(last + 1..).next()) {
-        page.next = Some(key);
-    }
-    last.is_some()
-}
-
 /// Parts are prepared sequentially, and all must finish within `LOCK_TIMEOUT`.
 pub(super) const MAX_PARTS: usize = 64;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-
-pub(super) const MAX_CONCURRENT_SCANS: usize = 16;
-/// After this time a scan returns a partial page.
-const MAX_SCAN_TIME: Duration = Duration::from_secs(1);

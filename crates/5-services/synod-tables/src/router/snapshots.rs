@@ -13,7 +13,8 @@ use synod_request::rows::{PAGE_BYTES, Page, Span, ViewQuery, ViewStatus};
 
 use super::capture::leaders;
 use super::records::Records;
-use super::rows::{MAX_CONCURRENT_SCANS, check_span, trim};
+use super::scan::{MAX_CONCURRENT_SCANS, check_span};
+use crate::scan::Order;
 use super::{CapturedPartition, Router};
 use crate::ask::Reply;
 use crate::catalog::MAX_PARTITIONS;
@@ -141,7 +142,7 @@ impl Router {
             }
             page.rows.retain(|(key, _)| page.next.as_ref().is_none_or(|next| key < next));
             page.rows.sort_by(|a, b| a.0.cmp(&b.0));
-            trim(&mut page, usize::MAX);
+            Order::Ascending.trim(&mut page, usize::MAX);
         }
         Ok(page)
     }

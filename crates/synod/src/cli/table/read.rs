@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use serde_json::Map;
-use synod::tables::{Key, MAX_PAGE_ROWS, Span, Tables};
+use synod::tables::{self, Key, MAX_PAGE_ROWS, Tables};
 
 use super::{Named, Row, with_retries};
 use crate::cli::{Outcome, output};
@@ -21,7 +21,10 @@ pub struct Get {
 
 /// Read rows in key order
 #[derive(Args, Debug)]
-#[command(after_help = "Example:\n  synod tables scan users --from 1000 --to 2000 --json")]
+#[command(after_help = "Examples:
+  synod tables scan users --from 1000 --to 2000 --json
+  synod tables scan sales --from 2026 --to 2027 --bounds text
+  synod tables scan orders --prefix 42/ --reverse --limit 10")]
 pub struct Scan {
     /// Start of the key range (inclusive)
     #[arg(long, value_name = "KEY")]
@@ -29,6 +32,18 @@ pub struct Scan {
     /// End of the key range (exclusive)
     #[arg(long, value_name = "KEY")]
     to: Option<String>,
+    /// Compare --from and --to as numeric IDs or as text; needed if digits could mean either
+    #[arg(long, value_name = "TYPE", value_parser = ["id", "text"])]
+    bounds: Option<String>,
+    /// Read only the keys that start with this text
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Read from the last key to the first
+    #[arg(long)]
+    reverse: bool,
+    /// Continue where the same scan reached its --limit
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    cursor: Option<String>,
     /// Maximum number of rows to return
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     limit: usize,
@@ -66,12 +81,20 @@ impl Scan {
         let (remote, table) = (self.named.cluster.connect()?, &self.named.table);
         // A wrong address fails at once; requests are retried only after the cluster has responded.
         let mut has_answered = false;
-        let border = |text: Option<String>| text.filter(|text| !text.is_empty()).map(Key::from);
-        let mut span = Span { from: border(self.from).unwrap_or_default(), to: border(self.to) };
+        let [bounds, from, to, prefix, mut cursor] =
+            [self.bounds, self.from, self.to, self.prefix, self.cursor].map(Option::unwrap_or_default);
+        let mut scan = tables::Scan::with_bounds(&bounds, &from, &to)?.prefix(&prefix);
+        if self.reverse {
+            scan = scan.reverse();
+        }
         let mut left = if self.limit == 0 { usize::MAX } else { self.limit };
         let mut out = io::BufWriter::new(io::stdout());
         while left > 0 {
-            let ask = || remote.scan(table, span.clone(), left.min(MAX_PAGE_ROWS) as u32);
+            scan = scan.limit(left.min(MAX_PAGE_ROWS) as u32);
+            if !cursor.is_empty() {
+                scan = scan.cursor(cursor.as_str());
+            }
+            let ask = || remote.scan_rows(table, &scan);
             let page = if has_answered { with_retries(ask).await? } else { ask().await? };
             has_answered = true;
             for (key, value) in &page.rows {
@@ -80,12 +103,10 @@ impl Scan {
             out.flush()?;
             left = left.saturating_sub(page.rows.len());
             let Some(next) = page.next else { return Ok(()) };
-            span.from = next;
+            cursor = next.to_string();
         }
-        eprintln!(
-            "synod: there may be more rows; continue with --from {:?}",
-            span.from.to_string()
-        );
+        let flag = if self.reverse || !bounds.is_empty() { "--cursor" } else { "--from" };
+        eprintln!("synod: there may be more rows; continue with {flag} {cursor:?}");
         Ok(())
     }
 }

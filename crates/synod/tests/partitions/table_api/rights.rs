@@ -120,6 +120,7 @@ async fn every_request_of_the_sdk_obeys_roles_as_they_change() {
     for (ask, who) in [
         (Ask::Overview, "lister"),
         (Ask::Describe { table: table() }, "reader both"),
+        (Ask::ScanReverse { table: table(), span: Span::default(), limit: 1 }, "reader both"),
         (Ask::Scan { table: table(), span: Span::default(), limit: 1 }, "reader both"),
         (txn(Txn::default().get(1)), "reader both"),
         (txn(Txn::default().put(1, "")), "writer both"),

@@ -174,7 +174,7 @@ impl PartialEq for Head {
 impl Eq for Head {}
 
 /// A seek costs about as much as these steps. Fewer tombstones in a row take no lock.
-const STEPS_PER_SEEK: u64 = 32;
+pub(super) const STEPS_PER_SEEK: u64 = 32;
 
 /// A gap is added or extended after these steps, including those before a seek.
-const MIN_GAP_STEPS: u64 = 2 * STEPS_PER_SEEK;
+pub(super) const MIN_GAP_STEPS: u64 = 2 * STEPS_PER_SEEK;

@@ -63,12 +63,17 @@ impl Gaps {
 
     /// Where the view `seqno` may continue a scan that has reached `key`.
     pub fn end_of_gap(&self, key: &[u8], seqno: SeqNo) -> Option<Vec<u8>> {
+        self.gap_at(key, seqno).map(|(_, end)| end)
+    }
+
+    /// The start and the end of a range around `key` in which the view `seqno` has no key.
+    pub fn gap_at(&self, key: &[u8], seqno: SeqNo) -> Option<(Vec<u8>, Vec<u8>)> {
         let mut map = lock(&self.map);
         map.clock += 1;
         let now = map.clock;
-        let (_, gap) = map.find(key).filter(|(_, gap)| gap.is_verified && gap.since <= seqno)?;
+        let (start, gap) = map.find(key).filter(|(_, gap)| gap.is_verified && gap.since <= seqno)?;
         gap.used_at = now;
-        Some(gap.end.clone())
+        Some((start.clone(), gap.end.clone()))
     }
 
     /// A scan has stepped over `tombstones` to find `keys`.

@@ -55,7 +55,7 @@ pub(super) fn lower_bound(from: &[u8]) -> Bound<&[u8]> {
 }
 
 /// Selects the stored keys before this one, which may also be too long for a key.
-fn upper_bound(to: &[u8]) -> Bound<&[u8]> {
+pub(super) fn upper_bound(to: &[u8]) -> Bound<&[u8]> {
     match to.len() > MAX_STORED_KEY_BYTES {
         true => Bound::Included(&to[..MAX_STORED_KEY_BYTES]),
         false => Bound::Excluded(to),

@@ -54,6 +54,18 @@ impl FilteredMemtable {
         NewestEntries { memtable, from, to, seqno, ready, chunk_keys: MIN_CHUNK_KEYS }
     }
 
+    /// The last key up to this bound that has any entry.
+    pub fn last_key(&self, to: Bound<UserKey>) -> Option<UserKey> {
+        // The entries of a key are ordered from the newest to the oldest.
+        let seqno = if matches!(to, Included(_)) { 0 } else { SeqNo::MAX };
+        let to = to.map(|key| {
+            let mut end = InternalValue::new_tombstone("-", seqno).key;
+            end.user_key = key;
+            end
+        });
+        self.entries.items.range((Unbounded, to)).next_back().map(|own| own.key().user_key.clone())
+    }
+
     fn bits_of(&self, hash: u64) -> (&AtomicU64, u64) {
         let bit = |shift: u32| 1 << ((hash >> shift) & 63);
         (&self.filter[(hash >> 32) as usize % self.filter.len()], bit(0) | bit(6) | bit(12))

@@ -103,7 +103,7 @@ impl Version {
         is_pointer.then(|| self.blobs.read(&entry.key.user_key, &entry.value)).transpose()
     }
 
-    fn memtables(&self) -> impl Iterator<Item = &FilteredMemtable> {
+    pub fn memtables(&self) -> impl Iterator<Item = &FilteredMemtable> {
         std::iter::once(&self.active).chain(&self.sealed)
     }
 

@@ -13,6 +13,7 @@ use lsm_tree::{InternalValue, SeqNo};
 use super::cursor::Cursor;
 use super::error::{from_tree, retry_read};
 use super::keys::{StoredRange, prefix, stored_key};
+use super::reverse::ReverseCursor;
 use super::version::Version;
 use crate::engine::{EngineError, EngineRead, Space, Visit, VisitKey};
 
@@ -97,6 +98,25 @@ impl EngineRead for View {
         self.scan_entries(space, from, to, |key, entry| {
             Ok(visit(key, self.version.blob(entry)?.as_deref().unwrap_or(&entry.value)))
         })
+    }
+
+    fn scan_reverse(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        let Some(range) = StoredRange::new(space, from, to) else { return Ok(()) };
+        let skip = usize::from(prefix(space).is_some());
+        let mut cursor = ReverseCursor::new(&self.version, range.bounds(), self.seqno);
+        while let Some(entry) = cursor.next_live()? {
+            let blob = self.version.blob(&entry)?;
+            if visit(&entry.key.user_key[skip..], blob.as_deref().unwrap_or(&entry.value)).is_break() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn scan_keys(

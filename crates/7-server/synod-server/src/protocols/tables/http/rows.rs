@@ -1,10 +1,12 @@
 //! The HTTP handlers for single rows and ordered scans.
 
+use std::collections::BTreeMap;
+
 use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
-use synod_tables::{Ask, Key, Reply, Span, Txn, TxnResult};
+use synod_tables::{Ask, Key, Reply, Scan, Span, Tables, Txn, TxnResult};
 
 use super::encoding;
 use super::{Answer, ApiError, Call, ParsedRequest, to_response};
@@ -34,34 +36,39 @@ pub(super) async fn delete(ParsedRequest(call, _): ParsedRequest) -> Answer {
 }
 
 pub(super) async fn scan(uri: Uri, ParsedRequest(call, _): ParsedRequest) -> Answer {
-    let (mut span, mut limit) = (Span::default(), DEFAULT_ROWS);
-    for pair in uri.query().unwrap_or_default().replace('+', " ").split('&') {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let value = percent_decode_str(value).decode_utf8().map_err(ApiError::invalid)?;
-        match (name, &*value) {
-            ("" | "from" | "to", "") | ("format", _) => {}
-            ("from", key) => span.from = key.into(),
-            ("to", key) => span.to = Some(key.into()),
-            ("limit", rows) => {
-                limit = rows
-                    .parse()
-                    .map_err(|_| ApiError::invalid("`limit` must be a number of rows"))?;
-            }
-            _ => {
-                return Err(ApiError::invalid(
-                    "a scan accepts only the parameters `from`, `to`, `limit` and `format`",
-                ));
-            }
-        }
-    }
-    let table = call.table.clone();
-    let Reply::Page(page) = call.ask(Ask::Scan { table, span, limit }).await? else {
-        unreachable!("a page is what was asked for")
-    };
+    let scan = parse_scan(uri.query().unwrap_or_default())?;
+    let any_scan = Ask::Scan { table: call.table.clone(), span: Span::default(), limit: 1 };
+    let page = call.allowed(&any_scan).await?.scan_rows(&call.table, &scan).await?;
     let rows: Vec<_> = page.rows.iter().map(|(key, value)| encoding::row(key, value)).collect();
     Ok(call
         .format
         .respond(&json!({ "rows": rows, "next": page.next.as_ref().map(Key::to_string) })))
+}
+
+fn parse_scan(query: &str) -> Result<Scan, ApiError> {
+    let (query, mut given) = (query.replace('+', " "), BTreeMap::new());
+    for pair in query.split('&').filter(|pair| !matches!(*pair, "" | "=")) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if !SCAN_PARAMETERS.contains(&name) {
+            let known = SCAN_PARAMETERS.join(", ");
+            return Err(ApiError::invalid(format!("a scan accepts only the parameters {known}")));
+        }
+        let value = percent_decode_str(value).decode_utf8().map_err(ApiError::invalid)?;
+        given.insert(name, value.into_owned());
+    }
+    let text = |name: &str| given.get(name).map_or("", String::as_str);
+    let limit = given.get("limit").map_or(Ok(DEFAULT_ROWS), |rows| rows.parse());
+    let limit = limit.map_err(|_| ApiError::invalid("`limit` must be a number of rows"))?;
+    let mut scan = Scan::with_bounds(text("bounds"), text("from"), text("to"))?;
+    match given.get("reverse").map(String::as_str) {
+        None | Some("false") => {}
+        Some("true") => scan = scan.reverse(),
+        Some(_) => return Err(ApiError::invalid("`reverse` must be `true` or `false`")),
+    }
+    if !text("cursor").is_empty() {
+        scan = scan.cursor(text("cursor"));
+    }
+    Ok(scan.prefix(text("prefix")).limit(limit))
 }
 
 async fn run(call: &Call, txn: Txn) -> Result<TxnResult, ApiError> {
@@ -71,5 +78,6 @@ async fn run(call: &Call, txn: Txn) -> Result<TxnResult, ApiError> {
     }
 }
 
+const SCAN_PARAMETERS: [&str; 8] = ["prefix", "from", "to", "bounds", "reverse", "cursor", "limit", "format"];
 /// Of a page, unless the request says.
 const DEFAULT_ROWS: u32 = 100;
