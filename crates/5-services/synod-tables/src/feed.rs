@@ -1,6 +1,6 @@
 //! A change feed's record in the catalog.
 
-use synod_base::{GroupId, wire};
+use synod_base::{DecodeError, Decoder, Encoder, GroupId, Wire, wire};
 use synod_request::rows::Destination;
 
 use crate::table::TOPIC_PREFIX;
@@ -16,6 +16,8 @@ pub struct FeedSettings {
     pub format: ValueFormat,
     /// A deletion is followed by a record without a value.
     pub has_tombstones: bool,
+    /// Keys and values carry their schema, for Kafka Connect. Since format 5.
+    pub has_schema: bool,
 }
 
 /// Whose changes a feed delivers.
@@ -87,7 +89,25 @@ impl Feed {
     }
 }
 
-wire!(struct FeedSettings { source, topic, format, has_tombstones });
+/// Without a schema, it has the encoding of released versions.
+impl Wire for FeedSettings {
+    fn put(&self, out: &mut Encoder) {
+        self.source.put(out);
+        self.topic.put(out);
+        self.format.put(out);
+        (u32::from(self.has_tombstones) | (u32::from(self.has_schema) << 1)).put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        let (source, topic, format) = (Wire::take(input)?, Wire::take(input)?, Wire::take(input)?);
+        let (has_tombstones, has_schema) = match u32::take(input)? {
+            flags @ 0..4 => (flags & 1 != 0, flags & 2 != 0),
+            flags => return Err(DecodeError::Invalid { what: "feed flags", value: flags.into() }),
+        };
+        Ok(FeedSettings { source, topic, format, has_tombstones, has_schema })
+    }
+}
+
 wire!(enum FeedSource { 0 => Table(name), 1 => Prefix(prefix) });
 wire!(enum ValueFormat { 0 => Json, 1 => Text, 2 => Base64 });
 wire!(enum FeedState { 0 => Scanning, 1 => Streaming, 2 => Deleting });

@@ -22,6 +22,8 @@ pub struct FeedReport {
     pub partitions: u32,
     pub format: String,
     pub tombstones: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub schema: bool,
     pub state: String,
     /// Changes whose delivery has not been recorded yet.
     pub lag_changes: u64,
@@ -96,6 +98,7 @@ impl Relay {
             partitions: feed.partitions,
             format: format.into(),
             tombstones: feed.settings.has_tombstones,
+            schema: feed.settings.has_schema,
             state: state.into(),
             may_differ: feed.may_differ,
             ..FeedReport::default()

@@ -1,4 +1,4 @@
-//! Writes changes as Debezium's JSON, without the wrapper of `schema` and `payload`.
+//! Writes changes as Debezium's JSON. `schema.rs` has the optional wrapper of `schema` and `payload`.
 //!
 //! A value has the same image whenever it is written, so each `before` equals the previous `after`.
 
@@ -11,6 +11,8 @@ use synod_base::{GroupId, Revision};
 use synod_kafka::Delivery;
 use synod_tables::{Feed, FeedSource, ValueFormat};
 use synod_topics::{Record, partition_of_key};
+
+use crate::schema::{self, Images};
 
 pub(crate) struct Envelopes<'a> {
     feed: &'a Feed,
@@ -51,7 +53,11 @@ impl<'a> Envelopes<'a> {
             Ok(text) => format!(r#""key":{}"#, quoted(text)),
             Err(_) => format!(r#""key_base64":"{}""#, BASE64_STANDARD.encode(&change.key)),
         };
-        let key = Bytes::from(["{", &key_field, "}"].concat());
+        let mut key = ["{", &key_field, "}"].concat();
+        if self.feed.settings.has_schema {
+            key = schema::wrap_key(&self.feed.name, &change.key, &key);
+        }
+        let key = Bytes::from(key);
         let partition = partition_of_key(&key, self.feed.partitions as usize) as u32;
         let (group, number, index) = match origin {
             Origin::Row { group, sequence } => (group.0, sequence, 0),
@@ -79,9 +85,15 @@ impl<'a> Envelopes<'a> {
         let value_bytes: usize = before.iter().chain(after).map(Bytes::len).sum();
         let mut out = String::with_capacity(value_bytes + 256);
         out.extend([r#"{"op":""#, op, r#"","before":"#]);
-        write_image(before.as_deref(), self.feed.settings.format, &mut out);
-        out.push_str(r#","after":"#);
-        write_image(after.as_deref(), self.feed.settings.format, &mut out);
+        let (before, after, settings) = (before.as_deref(), after.as_deref(), &self.feed.settings);
+        let images = settings.has_schema.then(|| Images::new(before, after, settings.format));
+        if let Some(Images { before, after }) = &images {
+            out.extend([before.payload.as_str(), r#","after":"#, &after.payload]);
+        } else {
+            write_image(before, settings.format, &mut out);
+            out.push_str(r#","after":"#);
+            write_image(after, settings.format, &mut out);
+        }
         out.extend([",", &self.shared, ",", key_field]);
         let written = match origin {
             Origin::Row { group, sequence } => {
@@ -90,11 +102,15 @@ impl<'a> Envelopes<'a> {
             Origin::Key { revision, .. } => write!(out, r#","revision":{}"#, revision.0),
         };
         written.expect("a string takes any text");
-        out + "}}"
+        out.push_str("}}");
+        match images {
+            Some(images) => images.wrap_envelope(&self.feed.name, origin, &out),
+            None => out,
+        }
     }
 }
 
-fn write_image(value: Option<&[u8]>, format: ValueFormat, out: &mut String) {
+pub(crate) fn write_image(value: Option<&[u8]>, format: ValueFormat, out: &mut String) {
     let Some(value) = value else { return out.push_str("null") };
     if format != ValueFormat::Base64
         && let Ok(text) = str::from_utf8(value)
@@ -127,7 +143,7 @@ fn is_readable_object(text: &str) -> bool {
     }
 }
 
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("any text is a JSON string")
 }
 
@@ -139,6 +155,52 @@ const MAX_TEXT_BYTES: usize = 4 * 1024 * 1024;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_schema_describes_every_field_of_its_payload() {
+        use serde_json::{Value, json};
+        use synod_tables::{FeedSettings, FeedState};
+
+        fn check(schema: &Value, value: &Value) {
+            match (schema["type"].as_str().unwrap(), value) {
+                (_, Value::Null) => assert_eq!(schema["optional"], true, "{schema}"),
+                ("struct", Value::Object(members)) => {
+                    let fields = schema["fields"].as_array().unwrap();
+                    assert!(members.keys().all(|name| fields.iter().any(|own| own["field"] == *name)));
+                    for field in fields {
+                        check(field, &value[field["field"].as_str().unwrap()]);
+                    }
+                }
+                ("int64", _) => assert!(value.is_i64()),
+                ("string", Value::String(_)) | ("boolean", Value::Bool(_)) | ("double", Value::Number(_)) => {}
+                _ => panic!("{value} does not fit {schema}"),
+            }
+        }
+
+        let (source, topic, format) = (FeedSource::Table("t".into()), "c".into(), ValueFormat::Json);
+        let settings = FeedSettings { source, topic, format, has_tombstones: false, has_schema: true };
+        let (name, topic_id, state) = ("my-feed".into(), GroupId(2), FeedState::Streaming);
+        let feed = Feed { id: 1, name, settings, topic_id, partitions: 1, state, may_differ: false };
+        let payload = |before: Option<&'static str>, after: Option<&'static str>| {
+            let (before, after) = (before.map(Bytes::from), after.map(Bytes::from));
+            let change = Change { key: "7".into(), before, after, is_initial: false };
+            let origin = Origin::Row { group: GroupId(3), sequence: 4 };
+            let text = Envelopes::new(&feed, 5).envelope(origin, r#""key":"7""#, &change);
+            let mut record: Value = serde_json::from_str(&text).unwrap();
+            assert_eq!(record["schema"]["name"], "synod.my_feed.Envelope");
+            check(&record["schema"], &record["payload"]);
+            record["payload"].take()
+        };
+        let row = r#"{"n": 1, "x": 1.5, "b": true, "list": [1], "big": 18446744073709551616, "z": null}"#;
+        let columns = json!({ "n": 1, "x": 1.5, "b": true, "list": "[1]", "big": "18446744073709551616" });
+        assert_eq!(payload(None, Some(row))["after"], columns);
+        assert_eq!(payload(Some(row), None)["before"], columns);
+        let changed = payload(Some(r#"{"a":1,"b":2}"#), Some(r#"{"a":"one"}"#));
+        assert_eq!(changed["after"], json!({ "a": "one", "b": null }));
+        assert_eq!(payload(None, Some("7"))["after"], json!({ "_text": "7" }));
+        let key: Value = serde_json::from_str(&schema::wrap_key("f", b"7", r#"{"key":"7"}"#)).unwrap();
+        check(&key["schema"], &key["payload"]);
+    }
 
     #[test]
     fn a_value_that_does_not_fit_its_format_gets_the_next_one() {

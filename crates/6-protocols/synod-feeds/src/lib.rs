@@ -10,6 +10,7 @@ mod key_feed;
 mod lag;
 mod outbox_worker;
 mod relay;
+mod schema;
 mod sink;
 mod supervisor;
 

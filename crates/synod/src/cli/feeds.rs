@@ -100,6 +100,10 @@ struct NewFeed {
     /// Follow each deletion by a record without a value, for a compacted topic
     #[arg(long)]
     tombstones: bool,
+    /// Give each key and value a schema, as Kafka Connect's JSON converter expects by default
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    schema: bool,
 }
 
 #[derive(Deserialize)]
@@ -178,7 +182,7 @@ async fn describe(api: &Api, name: &str, json: bool) -> Outcome {
         ("source", feed.source()),
         ("topic", feed.topic.clone()),
         ("partitions", feed.partitions.to_string()),
-        ("format", feed.format.clone()),
+        ("format", format!("{}{}", feed.format, if feed.schema { ", with a schema" } else { "" })),
         ("tombstones", if feed.tombstones { "yes" } else { "no" }.into()),
         ("state", feed.status()),
         ("lag", format!("{} changes, {}", feed.lag(), size(feed.lag_bytes))),

@@ -42,6 +42,9 @@ impl Router {
     /// Checks everything about a new feed except its topic.
     pub async fn check_feed(&self, name: &str, settings: &FeedSettings) -> Result<(), TableError> {
         self.read_catalog().await?.check_feed(name, settings)?;
+        if settings.has_schema {
+            self.require_format(FormatVersion::V5, "feeds with a schema").await?;
+        }
         self.require_format(FormatVersion::V4, "feeds").await
     }
 

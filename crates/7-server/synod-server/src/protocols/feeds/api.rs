@@ -34,6 +34,8 @@ enum Change {
         format: Option<String>,
         #[serde(default)]
         tombstones: bool,
+        #[serde(default)]
+        schema: bool,
     },
     Delete {
         name: String,
@@ -66,7 +68,7 @@ impl FeedApi {
         let invalid = |why: &str| ObjectError::new(StatusCode::BAD_REQUEST, why);
         let body = self.guard.admit_root(request).await?;
         match serde_json::from_slice(&body).map_err(|error| invalid(&error.to_string()))? {
-            Change::Create { name, table, prefix, topic, format, tombstones } => {
+            Change::Create { name, table, prefix, topic, format, tombstones, schema } => {
                 let source = match (table, prefix) {
                     (Some(table), None) => FeedSource::Table(table),
                     (None, Some(prefix)) => FeedSource::Prefix(prefix),
@@ -78,7 +80,7 @@ impl FeedApi {
                     Some("base64") => ValueFormat::Base64,
                     Some(_) => return Err(invalid("the format must be json, text or base64")),
                 };
-                let settings = FeedSettings { source, topic, format, has_tombstones: tombstones };
+                let settings = FeedSettings { source, topic, format, has_tombstones: tombstones, has_schema: schema };
                 self.relay.create_feed(&name, &settings).await.map_err(failed)?;
             }
             Change::Delete { name } => {
