@@ -88,6 +88,11 @@ pub fn table<const N: usize>(
     rows: impl IntoIterator<Item = [Html; N]>,
     if_empty: impl ToHtml,
 ) -> Html {
+    table_of(&headings, rows.into_iter().map(Vec::from).collect(), html!("{}", if_empty))
+}
+
+/// A [`table`] whose columns depend on the data.
+pub(crate) fn table_of(headings: &[&str], rows: Vec<Vec<Html>>, if_empty: Html) -> Html {
     let cell = |(heading, cell): (&&str, Html)| {
         let cell = html!("<div>{}</div>", cell).only_if(!cell.is_empty());
         html!("<td data-label='{}'>{}</td>", heading, cell)

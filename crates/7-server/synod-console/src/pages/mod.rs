@@ -11,6 +11,7 @@ mod memory;
 pub(super) mod nodes;
 pub(super) mod overview;
 pub(super) mod placement;
+mod row_list;
 pub(super) mod rows;
 pub(super) mod services;
 pub(super) mod tables;

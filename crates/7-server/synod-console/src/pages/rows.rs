@@ -5,12 +5,13 @@ use bytes::Bytes;
 use synod_base::readable::size;
 use synod_base::secret_tables::SECRET_TABLES;
 use synod_state::kv::KeyRange;
-use synod_tables::{Key, MAX_KEY_BYTES, REDIS_TABLE, Span, TableError, Tables};
+use synod_tables::{Key, MAX_KEY_BYTES, REDIS_TABLE, Scan, TableError, Tables};
 
-use crate::data::{key_link, preview, value_card};
+use super::row_list::RowList;
+use crate::data::{key_link, value_card};
 use crate::key_text::escape;
 use crate::widgets::{
-    ROWS, card, code, facts, hidden, input, link, next_page, search, table, text,
+    ROWS, card, code, facts, hidden, input, link, next_page, search, text,
 };
 use crate::{Link, Page, PageError, PageRequest};
 
@@ -20,24 +21,26 @@ pub(crate) const DOWNLOAD: &str = "/console/tables/download";
 
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let name = readable_table(request)?;
-    let (mut rows, mut next) = (Vec::new(), Some(key_in(request, "from")?.unwrap_or_default()));
+    let prefix = key_in(request, "prefix")?.unwrap_or_default().to_string();
+    let (mut rows, mut next) = (RowList::default(), Some(key_in(request, "from")?.unwrap_or_default()));
     for _ in 0..MAX_SCANS {
-        let Some(from) = next.take_if(|_| rows.len() < ROWS) else { break };
-        let page =
-            request.console.tables.scan(name, Span { from, to: None }, (ROWS - rows.len()) as u32);
-        let page = page.await.map_err(page_error)?;
-        rows.extend(page.rows.iter().map(|(key, value)| {
-            [
-                key_link(Link::to(VIEW).with("name", name), key.to_string().as_bytes()),
-                preview(value),
-            ]
-        }));
+        let Some(from) = next.take_if(|_| rows.count() < ROWS) else { break };
+        let scan = Scan::default().prefix(&prefix).cursor(from).limit((ROWS - rows.count()) as u32);
+        let page = request.console.tables.scan_rows(name, &scan).await.map_err(page_error)?;
+        for (key, value) in &page.rows {
+            rows.push(key_link(Link::to(VIEW).with("name", name), key.to_string().as_bytes()), value);
+        }
         next = page.next;
     }
-    let inputs = [hidden("name", name), input("From key", "from", request.fields.text("from"))];
+    let inputs = [
+        hidden("name", name),
+        input("Prefix", "prefix", request.fields.text("prefix")),
+        input("From key", "from", request.fields.text("from")),
+    ];
     let mut body = search(Link::to(PATH), inputs.into_iter().collect());
-    body += card("", table(["Key", "Value"], rows, "No rows found."));
-    body += next_page(page_of(name), next.map(|key| escape(key.to_string().as_bytes())));
+    body += card("", rows.into_table());
+    let list = page_of(name).with("prefix", request.fields.text("prefix"));
+    body += next_page(list, next.map(|key| escape(key.to_string().as_bytes())));
     Ok(Page::new(format!("Rows of {name}"), body))
 }
 

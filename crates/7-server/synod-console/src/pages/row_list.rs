@@ -1,0 +1,64 @@
+//! [`RowList`]: a page of rows, with the members of JSON objects as columns.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::value::RawValue;
+use synod_net::html::Html;
+
+use crate::data::{excerpt, preview};
+use crate::widgets::{table_of, text};
+
+/// A row that does not fit the columns also appears whole, in a last column.
+#[derive(Default)]
+pub(super) struct RowList {
+    columns: BTreeSet<String>,
+    rows: Vec<Row>,
+}
+
+struct Row {
+    key: Html,
+    cells: BTreeMap<String, Html>,
+    whole: Option<Html>,
+}
+
+impl RowList {
+    pub fn push(&mut self, key: Html, value: &[u8]) {
+        // Raw values keep the digits of large numbers.
+        let members: BTreeMap<String, &RawValue> = serde_json::from_slice(value).unwrap_or_default();
+        let (count, mut cells) = (members.len(), BTreeMap::new());
+        for (name, json) in members {
+            if self.columns.len() < MAX_COLUMNS && (1..=MAX_NAME_BYTES).contains(&name.len()) {
+                self.columns.insert(name.clone());
+            }
+            if self.columns.contains(&name) {
+                let string = serde_json::from_str::<String>(json.get());
+                let shown = string.as_deref().unwrap_or(json.get());
+                cells.insert(name, excerpt(shown.as_bytes(), CELL_BYTES));
+            }
+        }
+        let whole = (count == 0 || cells.len() < count).then(|| preview(value));
+        self.rows.push(Row { key, cells, whole });
+    }
+
+    pub fn count(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub fn into_table(self) -> Html {
+        let mut headings = vec!["Key"];
+        headings.extend(self.columns.iter().map(String::as_str));
+        let has_whole = self.rows.iter().any(|row| row.whole.is_some());
+        headings.extend(has_whole.then_some("Value"));
+        let rows = self.rows.into_iter().map(|Row { key, mut cells, whole }| {
+            let mut row = vec![key];
+            row.extend(self.columns.iter().map(|name| cells.remove(name).unwrap_or_default()));
+            row.extend(has_whole.then(|| whole.unwrap_or_default()));
+            row
+        });
+        table_of(&headings, rows.collect(), text("No rows found."))
+    }
+}
+
+const MAX_COLUMNS: usize = 10;
+const MAX_NAME_BYTES: usize = 40;
+const CELL_BYTES: usize = 80;
