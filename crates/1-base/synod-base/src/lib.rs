@@ -15,6 +15,7 @@ pub mod grpc_timeout;
 pub mod histogram;
 pub mod ids;
 pub mod interrupt;
+pub mod json_members;
 pub mod limits;
 pub mod log_entry;
 pub mod memory;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::value::RawValue;
+use synod_base::json_members;
 use synod_tables::ValueFormat;
 
 use crate::envelope::{Origin, quoted, write_image};
@@ -75,13 +75,13 @@ pub(crate) fn wrap_key(feed: &str, key: &[u8], payload: &str) -> String {
 fn columns(value: &[u8], format: ValueFormat) -> Columns {
     let mut image = String::new();
     write_image(Some(value), format, &mut image);
-    let members = serde_json::from_str::<BTreeMap<String, &RawValue>>(&image);
-    let fits = value.len() <= MAX_OBJECT_BYTES && members.as_ref().is_ok_and(|all| all.len() <= MAX_COLUMNS);
+    let members = json_members::split(&image);
+    let fits = value.len() <= MAX_OBJECT_BYTES && members.len() <= MAX_COLUMNS;
     if format == ValueFormat::Json && !fits {
         return columns(value, ValueFormat::Text);
     }
-    let members = members.expect("an image of text or Base64 is an object");
-    members.into_iter().filter_map(|(name, json)| Some((name, column(json.get())?))).collect()
+    let unquoted = |name: &str| serde_json::from_str::<String>(name).expect("an image is valid JSON");
+    members.into_iter().filter_map(|(name, json)| Some((unquoted(name), column(json)?))).collect()
 }
 
 /// `None` for `null`, which has no type. Whatever a flat table cannot hold exactly becomes JSON in a string.

@@ -1,8 +1,9 @@
 //! [`RowList`]: a page of rows, with the members of JSON objects as columns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use serde_json::value::RawValue;
+use serde::de::IgnoredAny;
+use synod_base::json_members;
 use synod_net::html::Html;
 
 use crate::data::{excerpt, preview};
@@ -11,7 +12,7 @@ use crate::widgets::{table_of, text};
 /// A row that does not fit the columns also appears whole, in a last column.
 #[derive(Default)]
 pub(super) struct RowList {
-    columns: BTreeSet<String>,
+    columns: Vec<String>,
     rows: Vec<Row>,
 }
 
@@ -23,18 +24,19 @@ struct Row {
 
 impl RowList {
     pub fn push(&mut self, key: Html, value: &[u8]) {
-        // Raw values keep the digits of large numbers.
-        let members: BTreeMap<String, &RawValue> = serde_json::from_slice(value).unwrap_or_default();
+        let json = str::from_utf8(value).ok().filter(|json| serde_json::from_str::<IgnoredAny>(json).is_ok());
+        let members = json.map(json_members::split).unwrap_or_default();
         let (count, mut cells) = (members.len(), BTreeMap::new());
-        for (name, json) in members {
-            if self.columns.len() < MAX_COLUMNS && (1..=MAX_NAME_BYTES).contains(&name.len()) {
-                self.columns.insert(name.clone());
+        let unquoted = |json: &str| serde_json::from_str::<String>(json).unwrap_or_else(|_| json.into());
+        for (name, json) in members.into_iter().take(MAX_COLUMNS) {
+            let name = unquoted(name);
+            if !self.columns.contains(&name) {
+                if self.columns.len() == MAX_COLUMNS || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
+                    continue;
+                }
+                self.columns.push(name.clone());
             }
-            if self.columns.contains(&name) {
-                let string = serde_json::from_str::<String>(json.get());
-                let shown = string.as_deref().unwrap_or(json.get());
-                cells.insert(name, excerpt(shown.as_bytes(), CELL_BYTES));
-            }
+            cells.insert(name, excerpt(unquoted(json).as_bytes(), CELL_BYTES));
         }
         let whole = (count == 0 || cells.len() < count).then(|| preview(value));
         self.rows.push(Row { key, cells, whole });
