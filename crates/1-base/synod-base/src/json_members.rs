@@ -4,7 +4,8 @@
 #[must_use]
 pub fn split(json: &str) -> Vec<(&str, &str)> {
     let Some(body) = json.trim_start().strip_prefix('{') else { return Vec::new() };
-    let (mut members, mut name, mut start, mut depth) = (Vec::new(), None::<&str>, 0_usize, 0_isize);
+    let (mut members, mut name, mut start, mut depth) =
+        (Vec::new(), None::<&str>, 0_usize, 0_isize);
     let (mut bytes, mut in_string) = (body.bytes().enumerate(), false);
     while let Some((at, byte)) = bytes.next() {
         match byte {

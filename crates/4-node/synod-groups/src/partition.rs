@@ -231,6 +231,8 @@ pub struct PartitionStatus {
     pub consistent_from: LogIndex,
     /// The messages that its leader has to deliver.
     pub outbox: Option<Arc<OutboxView>>,
+    /// From this cluster time on, its leader's node has to look for expired rows.
+    pub next_expiry_ms: Option<u64>,
 }
 
 /// What one replica of a kind that executes on its leader may keep in memory.

@@ -2,9 +2,9 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use synod_base::GroupId;
+use synod_base::{GroupId, lock};
 
 use crate::led_outboxes::LedOutboxes;
 
@@ -13,7 +13,10 @@ pub type Reader = Arc<dyn Any + Send + Sync>;
 
 /// The readers of a node's replicas. Clones share them.
 #[derive(Clone, Default)]
-pub struct Readers(Arc<RwLock<BTreeMap<GroupId, Reader>>>, LedOutboxes);
+pub struct Readers(Arc<RwLock<BTreeMap<GroupId, Reader>>>, LedOutboxes, NextExpiries);
+
+/// Of the partitions that the node leads.
+type NextExpiries = Arc<Mutex<BTreeMap<GroupId, u64>>>;
 
 impl Readers {
     /// `None` unless this node has a replica whose reader has that type.
@@ -35,8 +38,26 @@ impl Readers {
         &self.1
     }
 
+    /// The partitions that this node leads, and that may have expired rows at this cluster time.
+    #[must_use]
+    pub fn with_expired_rows(&self, now_ms: u64) -> Vec<GroupId> {
+        lock(&self.2)
+            .iter()
+            .filter(|(_, at_ms)| **at_ms <= now_ms)
+            .map(|(group, _)| *group)
+            .collect()
+    }
+
+    pub(crate) fn set_next_expiry(&self, group: GroupId, at_ms: Option<u64>) {
+        match at_ms {
+            Some(at_ms) => lock(&self.2).insert(group, at_ms),
+            None => lock(&self.2).remove(&group),
+        };
+    }
+
     pub(crate) fn set(&self, group: GroupId, reader: Option<Reader>) {
         self.1.set(group, None);
+        self.set_next_expiry(group, None);
         let mut readers = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match reader {
             Some(reader) => readers.insert(group, reader),

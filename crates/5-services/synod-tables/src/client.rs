@@ -60,6 +60,20 @@ pub trait Tables: Clone + Send + Sync + 'static {
         async { result.await.map(drop) }
     }
 
+    /// Writes a row that expires after this time.
+    fn put_row_with_ttl(
+        &self,
+        table: &str,
+        key: impl Into<Key>,
+        value: impl Into<Bytes>,
+        ttl: Duration,
+    ) -> impl Future<Output = Result<()>> + Send {
+        let key: Key = key.into();
+        let txn = Transaction::default().put(table, key.clone(), value).expire(table, key, ttl);
+        let result = self.commit_transaction(txn);
+        async { result.await.map(drop) }
+    }
+
     /// Deletes a row, if it is there.
     fn delete_row(
         &self,

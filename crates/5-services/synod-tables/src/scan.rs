@@ -120,7 +120,11 @@ impl Scan {
         }
     }
 
-    pub(crate) async fn run(&self, tables: &dyn DynTables, table: &str) -> Result<Page, TableError> {
+    pub(crate) async fn run(
+        &self,
+        tables: &dyn DynTables,
+        table: &str,
+    ) -> Result<Page, TableError> {
         let mut spans = self.spans();
         if let [first, .., last, _strings] = &spans[..] {
             let ids = Span { from: first.from.clone(), to: last.to.clone() };
@@ -173,11 +177,17 @@ impl Scan {
 
     /// An untyped bound of digits is an ID, as in released versions. That is refused if it selects no ID,
     /// and other strings than the text would.
-    async fn check_untyped_bounds(&self, tables: &dyn DynTables, table: &str) -> Result<(), TableError> {
+    async fn check_untyped_bounds(
+        &self,
+        tables: &dyn DynTables,
+        table: &str,
+    ) -> Result<(), TableError> {
         let as_text = |key: &Key| Key::text_bound(key.to_string().as_bytes());
         let (from, digits) = (&self.span.from, Key::text_bound(b"0"));
         let (bound, differing) = match &self.span.to {
-            Some(to) if to.id().is_some() => (to, Span::new(as_text(from).max(digits), as_text(to))),
+            Some(to) if to.id().is_some() => {
+                (to, Span::new(as_text(from).max(digits), as_text(to)))
+            }
             _ if from.id().is_some() => (from, Span::new(digits, as_text(from))),
             _ => return Ok(()),
         };

@@ -87,6 +87,7 @@ pub(crate) enum Action {
     Get,
     Write(Option<Bytes>),
     Add { delta: i64, at_least: i64, at_most: i64 },
+    Expire { ttl_ms: u64 },
 }
 
 impl Transaction {
@@ -113,6 +114,14 @@ impl Transaction {
     #[must_use]
     pub fn put(self, table: &str, key: impl Into<Key>, value: impl Into<Bytes>) -> Self {
         self.step(table, key.into(), Action::Write(Some(value.into())))
+    }
+
+    /// Lets a row expire after this time. It must follow a put of the row, or an addition to it. A later put
+    /// removes the deadline, and a later addition keeps it.
+    #[must_use]
+    pub fn expire(self, table: &str, key: impl Into<Key>, ttl: Duration) -> Self {
+        let ttl_ms = ttl.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX);
+        self.step(table, key.into(), Action::Expire { ttl_ms })
     }
 
     /// Deletes a row.
@@ -155,7 +164,10 @@ impl Transaction {
     /// The tables whose rows its result depends on, perhaps more than once.
     #[doc(hidden)]
     pub fn read_tables(&self) -> impl Iterator<Item = &str> {
-        let reading = self.steps.iter().filter(|step| !matches!(step.action, Action::Write(_)));
+        let reading = self
+            .steps
+            .iter()
+            .filter(|step| !matches!(step.action, Action::Write(_) | Action::Expire { .. }));
         reading.map(|step| step.table.as_str())
     }
 
@@ -225,7 +237,9 @@ impl Transaction {
         }
         let (table, mut txn) = (&self.steps.first()?.table, Txn::default());
         for step in &self.steps {
-            if step.table != *table || matches!(step.action, Action::Add { .. }) {
+            if step.table != *table
+                || matches!(step.action, Action::Add { .. } | Action::Expire { .. })
+            {
                 return None;
             }
             step.add_to(&mut txn);
@@ -251,6 +265,7 @@ impl Transaction {
             format!("a request ID must have 1 to {MAX_REQUEST_ID_BYTES} bytes")
         })?;
         self.steps.iter().try_for_each(RowStep::check)?;
+        self.check_expiry()?;
         self.tasks.iter().try_for_each(|(queue, task)| task.check(queue))?;
         let rows = self.steps.iter().map(RowStep::size_bytes);
         let records = self.records.iter().map(|(topic, record)| topic.len() + record.size_bytes());
@@ -258,6 +273,27 @@ impl Transaction {
         ensure(rows.chain(records).chain(tasks).sum::<usize>() <= MAX_TXN_BYTES, || {
             format!("the transaction exceeds the limit of {MAX_TXN_BYTES} bytes")
         })
+    }
+
+    pub(crate) fn has_expiry(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.action, Action::Expire { .. }))
+    }
+
+    fn check_expiry(&self) -> Result<(), TableError> {
+        for (index, step) in self.steps.iter().enumerate() {
+            let Action::Expire { ttl_ms } = step.action else { continue };
+            ensure((1..=MAX_DELAY_MS).contains(&ttl_ms), || {
+                "a row's time to live must be more than 0 and at most 100 years".into()
+            })?;
+            let write = self.steps[..index].iter().rfind(|own| {
+                (&own.table, &own.key) == (&step.table, &step.key)
+                    && matches!(own.action, Action::Write(_) | Action::Add { .. })
+            });
+            ensure(write.is_some_and(|own| own.action != Action::Write(None)), || {
+                "a row's expiry must follow a put of the row or an addition to it".into()
+            })?;
+        }
+        Ok(())
     }
 
     fn step(mut self, table: &str, key: Key, action: Action) -> Self {
@@ -273,6 +309,8 @@ impl RowStep {
         match &self.action {
             Action::Expect(expect) => txn.conditions.push((key, expect.clone())),
             Action::Get => txn.reads.push(key),
+            // Its write needs the time, so the router adds it.
+            Action::Expire { .. } => {}
             Action::Write(value) => txn.writes.push((key, value.clone())),
             Action::Add { .. } => txn.writes.push((key, Some(Bytes::new()))),
         }
@@ -421,6 +459,7 @@ wire!(struct Transaction { steps, records, tasks, request_id });
 wire!(struct RowStep { table, key, action });
 wire!(enum Action {
     0 => Expect(expect), 1 => Get, 2 => Write(value), 3 => Add { delta, at_least, at_most },
+    60 => Expire { ttl_ms },
 });
 wire!(struct TxnRecord { key, value, headers });
 wire!(struct TxnTask { payload, delay_ms, priority, attempts, backoff_ms, traceparent });

@@ -166,21 +166,28 @@ mod tests {
                 (_, Value::Null) => assert_eq!(schema["optional"], true, "{schema}"),
                 ("struct", Value::Object(members)) => {
                     let fields = schema["fields"].as_array().unwrap();
-                    assert!(members.keys().all(|name| fields.iter().any(|own| own["field"] == *name)));
+                    assert!(
+                        members.keys().all(|name| fields.iter().any(|own| own["field"] == *name))
+                    );
                     for field in fields {
                         check(field, &value[field["field"].as_str().unwrap()]);
                     }
                 }
                 ("int64", _) => assert!(value.is_i64()),
-                ("string", Value::String(_)) | ("boolean", Value::Bool(_)) | ("double", Value::Number(_)) => {}
+                ("string", Value::String(_))
+                | ("boolean", Value::Bool(_))
+                | ("double", Value::Number(_)) => {}
                 _ => panic!("{value} does not fit {schema}"),
             }
         }
 
-        let (source, topic, format) = (FeedSource::Table("t".into()), "c".into(), ValueFormat::Json);
-        let settings = FeedSettings { source, topic, format, has_tombstones: false, has_schema: true };
+        let (source, topic, format) =
+            (FeedSource::Table("t".into()), "c".into(), ValueFormat::Json);
+        let settings =
+            FeedSettings { source, topic, format, has_tombstones: false, has_schema: true };
         let (name, topic_id, state) = ("my-feed".into(), GroupId(2), FeedState::Streaming);
-        let feed = Feed { id: 1, name, settings, topic_id, partitions: 1, state, may_differ: false };
+        let feed =
+            Feed { id: 1, name, settings, topic_id, partitions: 1, state, may_differ: false };
         let payload = |before: Option<&'static str>, after: Option<&'static str>| {
             let (before, after) = (before.map(Bytes::from), after.map(Bytes::from));
             let change = Change { key: "7".into(), before, after, is_initial: false };
@@ -191,14 +198,17 @@ mod tests {
             check(&record["schema"], &record["payload"]);
             record["payload"].take()
         };
-        let row = r#"{"n": 1, "x": 1.5, "b": true, "list": [1], "big": 18446744073709551616, "z": null}"#;
-        let columns = json!({ "n": 1, "x": 1.5, "b": true, "list": "[1]", "big": "18446744073709551616" });
+        let row =
+            r#"{"n": 1, "x": 1.5, "b": true, "list": [1], "big": 18446744073709551616, "z": null}"#;
+        let columns =
+            json!({ "n": 1, "x": 1.5, "b": true, "list": "[1]", "big": "18446744073709551616" });
         assert_eq!(payload(None, Some(row))["after"], columns);
         assert_eq!(payload(Some(row), None)["before"], columns);
         let changed = payload(Some(r#"{"a":1,"b":2}"#), Some(r#"{"a":"one"}"#));
         assert_eq!(changed["after"], json!({ "a": "one", "b": null }));
         assert_eq!(payload(None, Some("7"))["after"], json!({ "_text": "7" }));
-        let key: Value = serde_json::from_str(&schema::wrap_key("f", b"7", r#"{"key":"7"}"#)).unwrap();
+        let key: Value =
+            serde_json::from_str(&schema::wrap_key("f", b"7", r#"{"key":"7"}"#)).unwrap();
         check(&key["schema"], &key["payload"]);
     }
 

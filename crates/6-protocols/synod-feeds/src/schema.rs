@@ -80,7 +80,8 @@ fn columns(value: &[u8], format: ValueFormat) -> Columns {
     if format == ValueFormat::Json && !fits {
         return columns(value, ValueFormat::Text);
     }
-    let unquoted = |name: &str| serde_json::from_str::<String>(name).expect("an image is valid JSON");
+    let unquoted =
+        |name: &str| serde_json::from_str::<String>(name).expect("an image is valid JSON");
     members.into_iter().filter_map(|(name, json)| Some((unquoted(name), column(json)?))).collect()
 }
 

@@ -18,8 +18,8 @@ pub struct TableRows {
     groups: BTreeSet<GroupId>,
     /// Of all tables of rows. Any of them may hold the decision of a transaction.
     row_groups: BTreeSet<GroupId>,
-    /// `None` at the end.
-    export: Option<TableExport>,
+    export: TableExport,
+    has_ended: bool,
 }
 
 impl TableRows {
@@ -36,13 +36,28 @@ impl TableRows {
         let tables = reader.manifest.capture.catalog.tables.iter();
         let of_rows = tables.filter(|table| table.kind() == PartitionKind::ROWS);
         let row_groups = of_rows.flat_map(Table::all_partitions).map(|own| own.group).collect();
-        Ok(TableRows { reader, table, groups, row_groups, export: Some(TableExport::default()) })
+        Ok(TableRows {
+            reader,
+            table,
+            groups,
+            row_groups,
+            export: TableExport::default(),
+            has_ended: false,
+        })
+    }
+
+    /// When a row that it has returned expires, in milliseconds since 1970.
+    #[must_use]
+    pub fn deadline_ms(&self, row: &Key) -> Option<u64> {
+        self.export.deadline_ms(row)
     }
 
     /// The next rows, which may be none. `None` after the end of an intact backup.
     pub fn next_rows(&mut self) -> Result<Option<Vec<(Key, Bytes)>>, BackupError> {
-        let Some(export) = &mut self.export else { return Ok(None) };
-        let mut rows = Vec::new();
+        if self.has_ended {
+            return Ok(None);
+        }
+        let (export, mut rows) = (&mut self.export, Vec::new());
         let is_own = |part| matches!(part, Part::Keys(group) if self.groups.contains(&group));
         match self.reader.next_wanted(&is_own)? {
             Some(Record::Partition { group, pairs }) if self.groups.contains(&group) => {
@@ -60,7 +75,10 @@ impl TableRows {
                 }
             }
             Some(_) => {}
-            None => rows.extend(self.export.take().into_iter().flat_map(TableExport::finish)),
+            None => {
+                rows.extend(export.finish());
+                self.has_ended = true;
+            }
         }
         Ok(Some(rows))
     }

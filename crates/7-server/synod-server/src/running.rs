@@ -347,6 +347,7 @@ impl Startup<'_> {
         let alerts = AlertState::new(&node.handle, has_leader, *local, dialer.clone(), gossip);
         let shared = self.context(node, alerts.clone())?;
         shared.extensions().insert(node.peers.clone());
+        shared.extensions().insert(node.readers.clone());
         shared.extensions().insert(shared.broker.clone());
         shared.extensions().insert(shared.topics.clone());
         shared.extensions().insert(shared.file_service.clone());

@@ -1,12 +1,14 @@
 //! The commands, queries and answers of a table partition. Commands are logged in this encoding.
 
 mod commit;
+mod expiry;
 mod key;
 mod outbox;
 mod txn;
 mod view;
 
 pub use commit::*;
+pub use expiry::Timed;
 pub use key::{Key, Span};
 pub use outbox::*;
 pub use txn::*;
@@ -53,6 +55,8 @@ pub enum Command {
         step: Step,
     },
     Outbox(OutboxCommand),
+    /// Deletes those of the rows that have expired at the time of its [`Timed`]. Since format 5.
+    Expire(Vec<Key>),
     /// Reserves numbers for transactions that this partition will decide. Since format 4, like all below.
     Reserve {
         time_ms: u64,
@@ -150,6 +154,8 @@ pub enum Query {
         /// The target's cursor.
         from: Cursor,
     },
+    /// Some rows that have expired at the time of its [`Timed`], and can be deleted. Since format 5.
+    Expired,
     /// A key that would divide the recent requests in two.
     LoadSplitKey,
     /// What the outbox holds. Since format 4.
@@ -184,6 +190,8 @@ pub enum Answer {
     NextCursor(Cursor),
     /// To `LoadSplitKey`.
     Key(Key),
+    /// Not done: `Expire` must first delete these rows.
+    Expired(Vec<Key>),
     /// Not done: a key is not served here.
     Moved,
     /// Not done: this transaction must end first.
@@ -233,6 +241,7 @@ pub struct Summary {
 }
 
 wire!(enum Command {
+    60 => Expire(keys),
     0 => Own(span), 1 => Txn(txn), 2 => Begin { primary, others, part }, 3 => Prepare { id, part },
     4 => Decide { id, commit }, 5 => Forget(id), 6 => Handover { number, step },
     30 => Reserve { time_ms }, 31 => PreparePart { id, part }, 32 => CommitPart(last),
@@ -245,11 +254,12 @@ wire!(enum Cursor { 0 => Rows(key), 1 => Journal(count), 30 => Receipts(key) });
 wire!(struct RowChunk { from, next, is_caught_up, rows });
 wire!(struct TxnId { primary, number });
 wire!(enum Query {
-    60 => ScanReverse { span, limit },
+    60 => ScanReverse { span, limit }, 61 => Expired,
     0 => Txn(txn), 1 => Scan { span, limit }, 2 => NextChunk { number, from }, 3 => LoadSplitKey,
     30 => Receipt { request, time_ms }, 31 => OpenInBlock(id), 40 => Backlogs,
 });
 wire!(enum Answer {
+    60 => Expired(keys),
     0 => Done, 1 => Txn(result), 2 => Prepared { id, result }, 3 => Committed(others), 4 => Nothing,
     5 => Page(page), 6 => RowChunk(chunk), 7 => NextCursor(cursor), 8 => Key(key), 9 => Moved,
     10 => Locked(id), 11 => Retry, 12 => TooLarge,

@@ -117,7 +117,9 @@ fn both_directions_agree_across_flushes_and_long_deletions() {
                 engine.persist().unwrap();
             }
             // This lets the reverse scan find the gaps first.
-            engine.scan_reverse(Space::Data, b"", None, &mut |_, _| ControlFlow::Continue(())).unwrap();
+            engine
+                .scan_reverse(Space::Data, b"", None, &mut |_, _| ControlFlow::Continue(()))
+                .unwrap();
             let [from, to] = [rng.u32(..600), rng.u32(600..1200)].map(|end| format!("{end:04}"));
             let found = keys(engine, Space::Data, &from, Some(&to));
             assert_eq!(found, Vec::from_iter(model.range(from..to).cloned()), "{name}");

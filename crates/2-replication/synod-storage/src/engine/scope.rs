@@ -83,7 +83,9 @@ impl<E: std::ops::Deref<Target: EngineRead>> EngineRead for Scope<E> {
         visit: &mut Visit<'_>,
     ) -> Result<(), EngineError> {
         let ((from, to), skip) = (self.range(space, from, to), self.prefix.len() + 1);
-        self.outer.scan_reverse(Space::Data, &from, Some(&to), &mut |key, value| visit(&key[skip..], value))
+        self.outer.scan_reverse(Space::Data, &from, Some(&to), &mut |key, value| {
+            visit(&key[skip..], value)
+        })
     }
 
     fn scan_keys(

@@ -191,6 +191,9 @@ impl Rows {
             result.sums.extend(sum.map(|sum| (addition.position, sum)));
             *value = Some(sum.unwrap_or(old).to_string().into());
         }
+        if !part.additions.is_empty() {
+            txn.to_mut().writes.extend(self.kept_deadlines(part)?);
+        }
         Ok(Ok(Evaluated { result, txn }))
     }
 

@@ -21,6 +21,9 @@ pub struct TableExport {
     committed: BTreeSet<TxnId>,
     /// The transaction that has locked each key, and what it would write there.
     prepared: BTreeMap<Key, (TxnId, Option<Bytes>)>,
+    /// Of each row, in each partition that stores it.
+    deadlines: BTreeMap<Key, Vec<(GroupId, u64)>>,
+    prepared_deadlines: BTreeMap<Key, u64>,
 }
 
 impl TableExport {
@@ -34,18 +37,29 @@ impl TableExport {
         match Scope::split_key(key) {
             Some((Space::Data, key)) => {
                 let key = Key::from_stored(key);
-                let is_replaced =
-                    self.prepared.get(&key).is_some_and(|(id, _)| self.committed.contains(id));
-                return Ok((!is_replaced && self.owns(group, &key)).then_some((key, value)));
+                return Ok(
+                    (!self.is_replaced(&key) && self.owns(group, &key)).then_some((key, value))
+                );
             }
             Some((Space::Meta, HEADER)) => drop(self.headers.insert(group, decode(value)?)),
             Some((Space::Meta, [PREFIX, ..])) => match decode(value)? {
                 Record { id, part: None, .. } => drop(self.committed.insert(id)),
                 Record { id, part: Some(part), .. } => {
-                    self.prepared
-                        .extend(part.writes.into_iter().map(|(key, new)| (key, (id, new))));
+                    for (key, new) in part.writes {
+                        if let Some((row, deadline)) = key.row_of_deadline().zip(new.clone()) {
+                            self.prepared_deadlines.insert(row, decode(deadline)?);
+                        } else {
+                            self.prepared_deadlines.remove(&key);
+                            self.prepared.insert(key, (id, new));
+                        }
+                    }
                 }
             },
+            Some((Space::Meta, key)) => {
+                if let Some(row) = Key::from_stored(key).row_of_deadline() {
+                    self.deadlines.entry(row).or_default().push((group, decode(value)?));
+                }
+            }
             _ => {}
         }
         Ok(None)
@@ -62,11 +76,22 @@ impl TableExport {
     }
 
     /// The remaining rows: those that committed transactions have yet to write.
-    pub fn finish(self) -> impl Iterator<Item = (Key, Bytes)> {
-        let committed = self.prepared.into_iter();
-        committed.filter_map(move |(key, (id, value))| {
-            Some((key, value.filter(|_| self.committed.contains(&id))?))
-        })
+    pub fn finish(&self) -> impl Iterator<Item = (Key, Bytes)> {
+        let committed = self.prepared.iter().filter(|(key, _)| self.is_replaced(key));
+        committed.filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)))
+    }
+
+    /// When one of the table's rows expires, in milliseconds since 1970.
+    #[must_use]
+    pub fn deadline_ms(&self, row: &Key) -> Option<u64> {
+        if self.is_replaced(row) {
+            return self.prepared_deadlines.get(row).copied();
+        }
+        self.deadlines.get(row)?.iter().find(|(group, _)| self.owns(*group, row)).map(|own| own.1)
+    }
+
+    fn is_replaced(&self, key: &Key) -> bool {
+        self.prepared.get(key).is_some_and(|(id, _)| self.committed.contains(id))
     }
 
     fn owns(&self, group: GroupId, key: &Key) -> bool {

@@ -124,6 +124,11 @@ impl Rows {
                 Cursor::Journal(at)
             }
         };
+        for index in 0..rows.len() {
+            let row = &rows[index].0;
+            let deadline = self.deadline(row)?.map(|at_ms| row.deadline_write(at_ms));
+            rows.extend(deadline);
+        }
         let is_caught_up = next == Cursor::Journal(journal);
         let next = (!(is_caught_up && is_sealed)).then_some(next);
         Ok(Answer::RowChunk(RowChunk { from: from.clone(), next, is_caught_up, rows }))

@@ -6,6 +6,7 @@
 //! keys.
 
 mod commit;
+mod expiry;
 mod export;
 mod handover;
 mod load_sample;
@@ -30,6 +31,7 @@ use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::Machine;
 use commit::Admission;
+use expiry::Deadlines;
 pub use export::TableExport;
 use handover::Role;
 use load_sample::LoadSample;
@@ -44,6 +46,7 @@ pub struct Rows {
     engine: Arc<dyn Engine>,
     /// Changed, and not in the engine yet.
     unwritten: BTreeMap<Key, Option<Bytes>>,
+    deadlines: Deadlines,
     header: Header,
     prepared: Prepared,
     admission: Admission,
@@ -79,6 +82,7 @@ impl Machine for Rows {
         let header = engine.get(Space::Meta, HEADER)?.map(decode).transpose()?.unwrap_or_default();
         let prepared = Prepared::load(&*engine)?;
         Ok(Rows {
+            deadlines: Deadlines::load(&*engine)?,
             outbox: Outbox::load(&*engine)?,
             admission: Admission::load(&*engine)?,
             mark: engine.get(Space::Meta, MARK)?.map(decode).transpose()?.unwrap_or_default(),
@@ -112,7 +116,16 @@ impl Machine for Rows {
         command: &Command,
         batch: &mut WriteBatch,
     ) -> Result<Answer, EngineError> {
+        if let Some(txn) = command.txn()
+            && !self.delete_expired(&mut txn.keys(), batch)?
+        {
+            return Ok(Answer::Retry);
+        }
         match command {
+            Command::Expire(rows) => {
+                let is_done = self.delete_expired(&mut rows.iter(), batch)?;
+                Ok(if is_done { Answer::Done } else { Answer::Retry })
+            }
             Command::Own(span) => {
                 if self.header.handover == 0 {
                     self.header.span = Some(span.clone());
@@ -175,12 +188,14 @@ impl Machine for Rows {
 
     fn on_written(&mut self) {
         self.unwritten.clear();
+        self.deadlines.unwritten.clear();
         self.receipts.on_written();
     }
 
     fn query(&mut self, query: &Query) -> Result<Answer, EngineError> {
         assert!(self.unwritten.is_empty(), "queries come after the write");
-        match query {
+        let answer = match query {
+            Query::Expired => self.find_expired(),
             Query::Txn(txn) => self.evaluate(txn),
             Query::OpenInBlock(id) => Ok(self.open_in_block(*id)),
             Query::Receipt { request, time_ms } => self.find_receipt(request, *time_ms),
@@ -193,7 +208,8 @@ impl Machine for Rows {
             Query::LoadSplitKey => {
                 Ok(self.load_sample.split_key().map_or(Answer::Nothing, Answer::Key))
             }
-        }
+        };
+        self.unless_expired(query, answer?)
     }
 
     fn summary(&self) -> Bytes {
@@ -284,16 +300,21 @@ impl Rows {
         rows.iter().try_for_each(|(key, value)| self.write_row(key, value, batch).map(drop))
     }
 
-    /// Returns the old value.
+    /// Writes a row or its deadline. Returns the old value of a row.
     fn write_row(
         &mut self,
         key: &Key,
         value: &Option<Bytes>,
         batch: &mut WriteBatch,
     ) -> Result<Option<Bytes>, EngineError> {
+        if let Some(row) = key.row_of_deadline() {
+            self.set_deadline(&row, value.clone().map(decode).transpose()?, batch)?;
+            return Ok(None);
+        }
         let size = |value: &Bytes| (key.stored().len() + value.len()) as u64;
         let old = self.get(key)?;
         if let Some(old) = &old {
+            self.set_deadline(key, None, batch)?;
             self.header.rows -= 1;
             self.header.bytes -= size(old);
         }

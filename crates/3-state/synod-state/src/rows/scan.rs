@@ -40,15 +40,32 @@ impl Rows {
         };
         let to = span.to.as_ref().map(|to| &to.stored()[..]);
         let (mut page, mut bytes, mut is_full) = (Page::default(), 0, false);
-        self.engine.scan_reverse(Space::Data, &from, to, &mut |key, value| {
+        let mut add = |key: &Key, value: &[u8]| {
             is_full = page.rows.len() >= limit.clamp(1, MAX_PAGE_ROWS) || bytes >= PAGE_BYTES;
             if is_full {
                 return ControlFlow::Break(());
             }
-            bytes += key.len() + value.len();
-            page.rows.push((Key::from_stored(key), Bytes::copy_from_slice(value)));
+            bytes += key.stored().len() + value.len();
+            page.rows.push((key.clone(), Bytes::copy_from_slice(value)));
             ControlFlow::Continue(())
+        };
+        let fresh = self
+            .unwritten
+            .range(Key::from_stored(&from)..)
+            .rev()
+            .filter(|(key, _)| span.contains(key));
+        let mut fresh = fresh.filter_map(|(key, value)| Some((key, value.as_ref()?))).peekable();
+        self.engine.scan_reverse(Space::Data, &from, to, &mut |key, value| {
+            let key = Key::from_stored(key);
+            while let Some((key, value)) = fresh.next_if(|(fresh, _)| **fresh >= key) {
+                add(key, value)?;
+            }
+            match self.unwritten.contains_key(&key) {
+                true => ControlFlow::Continue(()),
+                false => add(&key, value),
+            }
         })?;
+        let _full_or_not = fresh.try_for_each(|(key, value)| add(key, value));
         page.next = match (page.rows.last(), lock) {
             (None, Some((_, holder))) => return Ok(Answer::Locked(holder)),
             (Some((last, _)), lock) if is_full || lock.is_some() => Some(last.clone()),

@@ -64,7 +64,9 @@ fn scan(
         let record: Option<Record> =
             view.get(Space::Meta, &stored_key(id))?.map(decode).transpose()?;
         let writes = record.and_then(|record| record.part).unwrap_or_default().writes;
-        for (key, value) in writes.into_iter().filter(|(key, _)| span.contains(key)) {
+        for (key, value) in
+            writes.into_iter().filter(|(key, _)| span.contains(key) && !key.is_deadline())
+        {
             match value {
                 Some(value) => rows.insert(key, value),
                 None => rows.remove(&key),

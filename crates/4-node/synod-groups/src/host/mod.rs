@@ -328,6 +328,8 @@ impl PartitionHost {
             replica.turn(now, &mut self.out)?;
             let outbox = replica.status.outbox.as_ref().filter(|_| replica.is_leader());
             self.readers.outboxes().set(group, outbox);
+            let expiry_ms = replica.status.next_expiry_ms.filter(|_| replica.is_leader());
+            self.readers.set_next_expiry(group, expiry_ms);
             self.timers.extend(replica.thrifty.deadline().map(|until| (until, group)));
             self.timers.extend(replica.deferred_until().map(|until| (until, group)));
             if replica.wants_turn(&self.out) {

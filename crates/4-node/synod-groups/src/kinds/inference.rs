@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_base::{Decoder, Wire};
 use synod_keyspace::Cells;
 use synod_request::groups::{LeaderCall, PartitionKind};
-use synod_request::rows::Command;
+use synod_request::rows::{Command, Timed};
 use synod_storage::engine::{Engine, EngineError};
 
 use super::{redis, rows};
@@ -29,7 +29,7 @@ pub(crate) fn from_entry(payload: &Bytes) -> Option<Kind> {
     if Cells::takes(payload) {
         return Some(redis::KIND);
     }
-    match Command::take(&mut Decoder::new(payload.clone())) {
+    match Timed::<Command>::take(&mut Decoder::new(payload.clone())).map(|timed| timed.request) {
         Ok(Command::Own(_)) | Err(_) => None,
         Ok(_) => Some(rows::KIND),
     }

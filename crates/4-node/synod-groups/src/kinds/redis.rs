@@ -153,6 +153,7 @@ impl Partition for RedisPartition {
             needs_flush: self.cells.is_due(),
             consistent_from: self.cells.newest_loaded(),
             outbox: None,
+            next_expiry_ms: None,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_base::{Decoder, LogStart, Wire};
 use synod_request::groups::{CallError, PartitionKind};
-use synod_request::rows::{Command, Query, Summary, ViewQuery};
+use synod_request::rows::{Command, Query, Summary, Timed, ViewQuery};
 use synod_state::Machine;
 use synod_state::rows::{Rows, query_view};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
@@ -27,7 +27,7 @@ impl Partition for RowsPartition {
     }
 
     fn check_command(command: &Bytes, is_disk_full: bool) -> Result<(), CallError> {
-        match Command::from_bytes(command.clone()) {
+        match Timed::<Command>::from_bytes(command.clone()).map(|timed| timed.request) {
             Err(_) => Err(CallError::Malformed),
             Ok(command) if is_disk_full && Rows::needs_room(&command) => Err(CallError::DiskFull),
             Ok(_) => Ok(()),
@@ -44,7 +44,9 @@ impl Partition for RowsPartition {
         self.applied = position;
         let mut input = Decoder::new(payload.clone());
         while input.remaining() > 0 {
-            let result = self.rows.execute(&Command::take(&mut input)?, batch)?;
+            let Timed { time_ms, request } = Timed::<Command>::take(&mut input)?;
+            self.rows.set_time(time_ms);
+            let result = self.rows.execute(&request, batch)?;
             if let Some(results) = &mut results {
                 results.push(result.to_bytes());
             }
@@ -65,8 +67,9 @@ impl Partition for RowsPartition {
     }
 
     fn query(&mut self, query: Bytes) -> Result<Option<Bytes>, EngineError> {
-        let Ok(query) = Query::from_bytes(query) else { return Ok(None) };
-        Ok(Some(self.rows.query(&query)?.to_bytes()))
+        let Ok(query) = Timed::<Query>::from_bytes(query) else { return Ok(None) };
+        self.rows.set_time(query.time_ms);
+        Ok(Some(self.rows.query(&query.request)?.to_bytes()))
     }
 
     fn export(view: Arc<dyn Engine>, request: Bytes) -> Result<Option<Bytes>, EngineError> {
@@ -84,6 +87,13 @@ impl Partition for RowsPartition {
         let queues = outbox.iter().flat_map(|view| view.values());
         let stored_bytes = queues.fold(row_bytes, |sum, own| sum + own.tail.bytes - own.head.bytes);
         let stored_bytes = if self.rows.is_deleted() { 0 } else { stored_bytes };
-        PartitionStatus { summary, stored_bytes, outbox, ..PartitionStatus::default() }
+        let next_expiry_ms = self.rows.next_expiry_ms();
+        PartitionStatus {
+            summary,
+            stored_bytes,
+            outbox,
+            next_expiry_ms,
+            ..PartitionStatus::default()
+        }
     }
 }

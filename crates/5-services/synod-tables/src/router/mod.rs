@@ -8,6 +8,7 @@ mod capture;
 mod commit;
 mod configs;
 pub(crate) mod deletion;
+mod expiry;
 mod feeds;
 mod give_up;
 mod keyspace;
@@ -192,10 +193,14 @@ impl Tables for Router {
             }
             Ask::Commit(txn) => Box::pin(self.run_transaction(&txn)).await.map(Reply::Commit),
             Ask::Scan { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit, Order::Ascending)).await.map(Reply::Page)
+                Box::pin(self.retry_context(&table).scan(span, limit, Order::Ascending))
+                    .await
+                    .map(Reply::Page)
             }
             Ask::ScanReverse { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit, Order::Descending)).await.map(Reply::Page)
+                Box::pin(self.retry_context(&table).scan(span, limit, Order::Descending))
+                    .await
+                    .map(Reply::Page)
             }
             other => Box::pin(self.manage(other)).await,
         };

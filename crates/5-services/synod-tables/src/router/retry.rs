@@ -7,7 +7,7 @@ use synod_base::{GroupId, NodeId, Wire};
 use synod_request::groups::{
     Call, CallError, CallResult, ClusterView, LeaderCall, Outcome, is_large_cluster,
 };
-use synod_request::rows::{Answer, Command, Query};
+use synod_request::rows::{Answer, Command, Query, Timed};
 use synod_request::{Happened, Reply, Request, Response};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -81,15 +81,31 @@ impl RetryContext<'_> {
                 | Command::PreparePart { .. }
                 | Command::CommitPart(_)
         );
-        decode_answer(
-            self.call_leader(group, LeaderCall::Write(command.to_bytes()), at_most_once).await?,
-        )
+        let time_ms = self.router.request_time_ms(command.needs_time()).await?;
+        let call = LeaderCall::Write(Timed::encode(time_ms, command));
+        self.call_rows(group, call, at_most_once).await
     }
 
     /// Like `write`, answers `Moved` for a group that the table no longer has.
     pub(super) async fn read(self, group: GroupId, query: &Query) -> Result<Answer, TableError> {
-        let outcome = self.call_leader(group, LeaderCall::Read(query.to_bytes()), false).await;
-        decode_answer(outcome.map_err(TableError::into_retryable)?)
+        let time_ms = self.router.request_time_ms(query.needs_time()).await?;
+        let call = LeaderCall::Read(Timed::encode(time_ms, query));
+        self.call_rows(group, call, false).await.map_err(TableError::into_retryable)
+    }
+
+    async fn call_rows(
+        self,
+        group: GroupId,
+        call: LeaderCall,
+        at_most_once: bool,
+    ) -> Result<Answer, TableError> {
+        loop {
+            let outcome = self.call_leader(group, call.clone(), at_most_once).await?;
+            match decode_answer(outcome)? {
+                Answer::Expired(rows) => Box::pin(self.delete_expired(group, rows)).await?,
+                answer => return Ok(answer),
+            }
+        }
     }
 
     /// `None` if no table has the group any more.

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use synod_base::GroupId;
 use synod_request::rows::{
-    Answer, Command, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES,
-    Query, Txn, TxnId, TxnResult,
+    Answer, Command, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Query, Txn, TxnId, TxnResult,
 };
 use tokio::time::Instant;
 

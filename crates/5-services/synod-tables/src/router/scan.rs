@@ -12,7 +12,12 @@ use crate::scan::{Order, end_of_prefix};
 use crate::table::{Scheme, Table};
 
 impl RetryContext<'_> {
-    pub(super) async fn scan(self, mut span: Span, limit: u32, order: Order) -> Result<Page, TableError> {
+    pub(super) async fn scan(
+        self,
+        mut span: Span,
+        limit: u32,
+        order: Order,
+    ) -> Result<Page, TableError> {
         let max_rows = limit as usize;
         let is_valid = (1..=MAX_PAGE_ROWS).contains(&max_rows);
         ensure(is_valid, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
@@ -31,8 +36,8 @@ impl RetryContext<'_> {
                 Answer::Page(more) => {
                     page.rows.extend(more.rows);
                     page.next = more.next;
-                    let has_enough =
-                        order.trim(&mut page, max_rows) || self.started_at.elapsed() > MAX_SCAN_TIME;
+                    let has_enough = order.trim(&mut page, max_rows)
+                        || self.started_at.elapsed() > MAX_SCAN_TIME;
                     match &page.next {
                         Some(next) if !has_enough => span = order.split(&span, next).1,
                         _ => return Ok(page),
@@ -63,7 +68,8 @@ impl RetryContext<'_> {
             for answer in try_join_all(asked).await? {
                 let Answer::Page(more) = answer else { return Ok(answer) };
                 page.rows.extend(more.rows);
-                page.next = page.next.into_iter().chain(more.next).min_by(|a, b| order.compare(a, b));
+                page.next =
+                    page.next.into_iter().chain(more.next).min_by(|a, b| order.compare(a, b));
             }
             page.rows.sort_by(|a, b| order.compare(&a.0, &b.0));
             if let Some(next) = &page.next {

@@ -14,11 +14,11 @@ use synod_request::rows::{PAGE_BYTES, Page, Span, ViewQuery, ViewStatus};
 use super::capture::leaders;
 use super::records::Records;
 use super::scan::{MAX_CONCURRENT_SCANS, check_span};
-use crate::scan::Order;
 use super::{CapturedPartition, Router};
 use crate::ask::Reply;
 use crate::catalog::MAX_PARTITIONS;
 use crate::error::{TableError, ensure};
+use crate::scan::Order;
 use crate::snapshot::{SnapshotCall, Source, TableSnapshot};
 
 impl Router {

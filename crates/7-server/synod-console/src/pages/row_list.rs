@@ -24,14 +24,18 @@ struct Row {
 
 impl RowList {
     pub fn push(&mut self, key: Html, value: &[u8]) {
-        let json = str::from_utf8(value).ok().filter(|json| serde_json::from_str::<IgnoredAny>(json).is_ok());
+        let json = str::from_utf8(value)
+            .ok()
+            .filter(|json| serde_json::from_str::<IgnoredAny>(json).is_ok());
         let members = json.map(json_members::split).unwrap_or_default();
         let (count, mut cells) = (members.len(), BTreeMap::new());
-        let unquoted = |json: &str| serde_json::from_str::<String>(json).unwrap_or_else(|_| json.into());
+        let unquoted =
+            |json: &str| serde_json::from_str::<String>(json).unwrap_or_else(|_| json.into());
         for (name, json) in members.into_iter().take(MAX_COLUMNS) {
             let name = unquoted(name);
             if !self.columns.contains(&name) {
-                if self.columns.len() == MAX_COLUMNS || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
+                if self.columns.len() == MAX_COLUMNS || !(1..=MAX_NAME_BYTES).contains(&name.len())
+                {
                     continue;
                 }
                 self.columns.push(name.clone());

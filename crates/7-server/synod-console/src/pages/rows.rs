@@ -10,9 +10,7 @@ use synod_tables::{Key, MAX_KEY_BYTES, REDIS_TABLE, Scan, TableError, Tables};
 use super::row_list::RowList;
 use crate::data::{key_link, value_card};
 use crate::key_text::escape;
-use crate::widgets::{
-    ROWS, card, code, facts, hidden, input, link, next_page, search, text,
-};
+use crate::widgets::{ROWS, card, code, facts, hidden, input, link, next_page, search, text};
 use crate::{Link, Page, PageError, PageRequest};
 
 pub(crate) const PATH: &str = "/console/tables/rows";
@@ -22,13 +20,17 @@ pub(crate) const DOWNLOAD: &str = "/console/tables/download";
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let name = readable_table(request)?;
     let prefix = key_in(request, "prefix")?.unwrap_or_default().to_string();
-    let (mut rows, mut next) = (RowList::default(), Some(key_in(request, "from")?.unwrap_or_default()));
+    let (mut rows, mut next) =
+        (RowList::default(), Some(key_in(request, "from")?.unwrap_or_default()));
     for _ in 0..MAX_SCANS {
         let Some(from) = next.take_if(|_| rows.count() < ROWS) else { break };
         let scan = Scan::default().prefix(&prefix).cursor(from).limit((ROWS - rows.count()) as u32);
         let page = request.console.tables.scan_rows(name, &scan).await.map_err(page_error)?;
         for (key, value) in &page.rows {
-            rows.push(key_link(Link::to(VIEW).with("name", name), key.to_string().as_bytes()), value);
+            rows.push(
+                key_link(Link::to(VIEW).with("name", name), key.to_string().as_bytes()),
+                value,
+            );
         }
         next = page.next;
     }

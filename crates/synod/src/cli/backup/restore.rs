@@ -3,14 +3,17 @@
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
+use futures_util::future::try_join_all;
 use synod::backup::TableRows;
 use synod::client::Remote;
 use synod::server::{BackupRestore, BackupRestoreError, ServerOptions, restore_backup};
-use synod::tables::{Key, MAX_TXN_STEPS, Tables};
+use synod::tables::{Key, MAX_TXN_STEPS, TableError, Tables};
 use synod_base::readable::counted;
+use synod_client::system_time_ms;
 use synod_resp::limits::DATABASES;
 use tokio::runtime::Handle;
 
@@ -224,17 +227,41 @@ fn copy_rows(
     name: &str,
 ) -> Result<usize, Failure> {
     let (mut bar, mut count) = (Bar::new("restoring"), 0);
-    while let Some(some) = rows.next_rows().map_err(|error| failure(path, error))? {
+    while let Some(mut some) = rows.next_rows().map_err(|error| failure(path, error))? {
+        let now_ms = system_time_ms();
+        some.retain(|(key, _)| rows.deadline_ms(key).is_none_or(|at_ms| at_ms > now_ms));
+        count += some.len();
+        let expiring =
+            Vec::from_iter(some.extract_if(.., |row| rows.deadline_ms(&row.0).is_some()));
+        for batch in expiring.chunks(EXPIRING_ROWS_AT_ONCE) {
+            let writes = batch.iter().filter_map(|row| {
+                let at_ms = rows.deadline_ms(&row.0)?;
+                Some(with_retries(move || Box::pin(put_until(remote, name, row, at_ms))))
+            });
+            Handle::current().block_on(try_join_all(writes))?;
+        }
         let mut rest: &[(Key, Bytes)] = &some;
         while !rest.is_empty() {
             let batch;
             (batch, rest) = rest.split_at(batch_length(rest));
             Handle::current().block_on(with_retries(|| write_rows(remote, name, batch)))?;
         }
-        count += some.len();
         bar.show(rows.reader.offset(), bytes);
     }
     Ok(count)
+}
+
+async fn put_until(
+    remote: &Remote,
+    table: &str,
+    (key, value): &(Key, Bytes),
+    deadline_ms: u64,
+) -> Result<(), TableError> {
+    let ttl = Duration::from_millis(deadline_ms.saturating_sub(system_time_ms()).max(1));
+    remote
+        .put_row_with_ttl(table, key.clone(), value.clone(), ttl)
+        .await
+        .map_err(TableError::into_retryable)
 }
 
 /// How many of these rows fit into one transaction. A batch ends with the row that brings it to 1 MiB.
@@ -248,4 +275,5 @@ fn batch_length(rows: &[(Key, Bytes)]) -> usize {
     rows.iter().take(MAX_TXN_STEPS).take_while(fits).count()
 }
 
+const EXPIRING_ROWS_AT_ONCE: usize = 128;
 const MEMBER_FLAGS: [&str; 5] = ["data", "name", "initial_cluster", "restore_time", "without_auth"];

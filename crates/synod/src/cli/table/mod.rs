@@ -18,7 +18,7 @@ use synod::tables::{MAX_VALUE_BYTES, TableError, Tables};
 use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::deleted::{Kind, PurgeFlags, Undelete};
-use super::stdin;
+use super::{parse, stdin};
 
 pub use import::{resolve_key_flag, write_rows};
 
@@ -68,8 +68,12 @@ Examples:
     /// Write a row
     #[command(after_help = "Examples:
   synod tables put users 42 ann@example.org
+  synod tables put holds seat-7 ann --ttl 10m
   synod tables put photos 42 - < ann.jpg    read the value from standard input")]
     Put {
+        /// Delete the row after this time
+        #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+        ttl: Option<Duration>,
         #[command(flatten)]
         row: Row,
         /// Value, or `-` to read it from standard input
@@ -139,12 +143,16 @@ impl Command {
                 });
                 return purge.run(Kind::Table, &table, &remote, delete).await;
             }
-            Command::Put { row: Row { table, key, cluster }, value } => {
+            Command::Put { row: Row { table, key, cluster }, value, ttl } => {
                 let value = match value.as_str() {
                     "-" => stdin::read("the value", MAX_VALUE_BYTES)?,
                     _ => value.into_bytes(),
                 };
-                cluster.connect()?.put_row(&table, key, value).await?;
+                let remote = cluster.connect()?;
+                match ttl {
+                    Some(ttl) => remote.put_row_with_ttl(&table, key, value, ttl).await?,
+                    None => remote.put_row(&table, key, value).await?,
+                }
                 "OK".to_owned()
             }
             Command::Del(Row { table, key, cluster }) => {

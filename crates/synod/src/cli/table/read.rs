@@ -82,7 +82,8 @@ impl Scan {
         // A wrong address fails at once; requests are retried only after the cluster has responded.
         let mut has_answered = false;
         let [bounds, from, to, prefix, mut cursor] =
-            [self.bounds, self.from, self.to, self.prefix, self.cursor].map(Option::unwrap_or_default);
+            [self.bounds, self.from, self.to, self.prefix, self.cursor]
+                .map(Option::unwrap_or_default);
         let mut scan = tables::Scan::with_bounds(&bounds, &from, &to)?.prefix(&prefix);
         if self.reverse {
             scan = scan.reverse();

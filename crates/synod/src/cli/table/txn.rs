@@ -26,6 +26,7 @@ followed by the rows that were read. --json also shows the sums of `add`.
   put KEY VALUE
   del KEY
   add KEY AMOUNT [at-least N] [at-most N]
+  expire KEY TIME    after a put or add of that row, such as: expire 17 10m
   publish TOPIC VALUE [key KEY] [header NAME=VALUE]...
   enqueue QUEUE PAYLOAD [delay DURATION] [priority N] [attempts N]
 
@@ -121,6 +122,7 @@ fn step(
         ["if", key, "=", value] => txn.when(table?, key, Expect::Value(value.to_owned().into())),
         ["get", key] => txn.get(table?, key),
         ["put", key, value] => txn.put(table?, key, value.to_owned()),
+        ["expire", key, ttl] => txn.expire(table?, key, parse::duration(ttl)?),
         ["del", key] => txn.delete(table?, key),
         ["add", key, delta, ref rest @ ..] => txn.add(table?, key, number(delta)?, bounds(rest)?),
         ["publish", topic, value, ref rest @ ..] => txn.publish(topic, record(value, rest)?),
@@ -170,7 +172,7 @@ fn expected(what: &str) -> String {
 }
 
 const STEPS: &str = "if KEY = VALUE, if KEY absent, if KEY present, get KEY, put KEY VALUE, del KEY, \
-    add KEY AMOUNT, publish TOPIC VALUE, enqueue QUEUE PAYLOAD or table NAME";
+    add KEY AMOUNT, expire KEY TIME, publish TOPIC VALUE, enqueue QUEUE PAYLOAD or table NAME";
 
 /// Room for the largest transaction with every byte escaped.
 const MAX_TEXT_BYTES: usize = 3 * MAX_TXN_BYTES;

@@ -1,9 +1,11 @@
 //! Tables on real nodes as programs and browsers meet them: the SDK, HTTP, rights, the console, restarts.
 
 mod console;
+mod expiry;
 mod failover;
 mod http;
 mod restarts;
 mod retrying;
 mod rights;
+mod scans;
 mod sdk;

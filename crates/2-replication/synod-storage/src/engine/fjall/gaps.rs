@@ -71,7 +71,8 @@ impl Gaps {
         let mut map = lock(&self.map);
         map.clock += 1;
         let now = map.clock;
-        let (start, gap) = map.find(key).filter(|(_, gap)| gap.is_verified && gap.since <= seqno)?;
+        let (start, gap) =
+            map.find(key).filter(|(_, gap)| gap.is_verified && gap.since <= seqno)?;
         gap.used_at = now;
         Some((start.clone(), gap.end.clone()))
     }

@@ -87,7 +87,8 @@ impl<'a> ReverseCursor<'a> {
         for run in version.levels.iter().flatten() {
             let below = (Unbounded, self.left.1.clone());
             let end = run.partition_point(|own| below.contains(own.metadata.key_range.min()));
-            let entries = run[..end].iter().rev().flat_map(move |own| own.range(below.clone()).rev());
+            let entries =
+                run[..end].iter().rev().flat_map(move |own| own.range(below.clone()).rev());
             sources.push(Box::new(entries.map(|entry| entry.map(|own| own.key.user_key))));
         }
         sources.into_iter().map(|mut keys| Ok((keys.next().transpose()?, keys))).collect()

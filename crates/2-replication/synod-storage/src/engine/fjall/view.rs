@@ -112,7 +112,9 @@ impl EngineRead for View {
         let mut cursor = ReverseCursor::new(&self.version, range.bounds(), self.seqno);
         while let Some(entry) = cursor.next_live()? {
             let blob = self.version.blob(&entry)?;
-            if visit(&entry.key.user_key[skip..], blob.as_deref().unwrap_or(&entry.value)).is_break() {
+            if visit(&entry.key.user_key[skip..], blob.as_deref().unwrap_or(&entry.value))
+                .is_break()
+            {
                 break;
             }
         }

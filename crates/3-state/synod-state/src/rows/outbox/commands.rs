@@ -66,7 +66,8 @@ impl Rows {
         for (key, after) in writes {
             let before = self.write_row(key, after, batch)?;
             let Outbox { queues, feeds, is_changed, .. } = &mut self.outbox;
-            if feeds.feeds.is_empty() || (before.is_none() && after.is_none()) {
+            if feeds.feeds.is_empty() || key.is_deadline() || (before.is_none() && after.is_none())
+            {
                 continue;
             }
             let change =

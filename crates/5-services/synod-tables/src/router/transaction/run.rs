@@ -28,6 +28,9 @@ impl Router {
         };
         let context = self.retry_context(&row.table);
         self.require_format(FormatVersion::V4, FEATURE).await?;
+        if txn.has_expiry() {
+            self.require_format(FormatVersion::V5, "rows that expire").await?;
+        }
         self.clock().wait().await?;
         let request = txn.request_id.as_ref().filter(|_| !txn.only_reads()).map(|id| RequestId {
             name: id.clone().into(),
@@ -69,7 +72,7 @@ impl RetryContext<'_> {
                     tables.insert(name.as_str(), RetryContext { name, ..self }.table().await?);
                 }
             }
-            let parts = match split(txn, &tables, &messages) {
+            let parts = match split(txn, &tables, &messages, self.router.clock().now_ms()) {
                 Ok(parts) => parts,
                 Err(error) if is_fresh => return Err(error),
                 // Do not reject a request because of a stale cache.
@@ -136,6 +139,7 @@ fn split<'a>(
     txn: &'a Transaction,
     tables: &BTreeMap<&str, Arc<Table>>,
     messages: &[(&RowStep, Message)],
+    now_ms: u64,
 ) -> Result<Parts<'a>, TableError> {
     let mut parts = Parts::new();
     for (position, step) in (0..).zip(&txn.steps) {
@@ -146,6 +150,9 @@ fn split<'a>(
             Action::Add { delta, at_least, at_most } => {
                 let write = part.txn.writes.len() as u32;
                 part.additions.push(Addition { write, position, delta, at_least, at_most });
+            }
+            Action::Expire { ttl_ms } => {
+                part.txn.writes.push(step.key.deadline_write(now_ms + ttl_ms))
             }
             Action::Expect(_) | Action::Write(_) => {}
         }

@@ -80,7 +80,13 @@ impl FeedApi {
                     Some("base64") => ValueFormat::Base64,
                     Some(_) => return Err(invalid("the format must be json, text or base64")),
                 };
-                let settings = FeedSettings { source, topic, format, has_tombstones: tombstones, has_schema: schema };
+                let settings = FeedSettings {
+                    source,
+                    topic,
+                    format,
+                    has_tombstones: tombstones,
+                    has_schema: schema,
+                };
                 self.relay.create_feed(&name, &settings).await.map_err(failed)?;
             }
             Change::Delete { name } => {

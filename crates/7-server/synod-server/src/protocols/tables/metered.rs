@@ -42,7 +42,9 @@ impl MeteredRouter {
     async fn ask_within_budget(&self, ask: Ask) -> Result<Reply, TableError> {
         let (memory, only_reads) = (self.router.memory(), ask.only_reads());
         let _reserved = match ask {
-            Ask::Scan { .. } | Ask::ScanReverse { .. } | Ask::Snapshot { .. } => Some(memory.reserve(PAGE_BYTES).await),
+            Ask::Scan { .. } | Ask::ScanReverse { .. } | Ask::Snapshot { .. } => {
+                Some(memory.reserve(PAGE_BYTES).await)
+            }
             _ => None,
         };
         let reply = self.router.ask(ask).await?;

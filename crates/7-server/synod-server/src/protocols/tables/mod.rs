@@ -15,6 +15,7 @@ use axum::routing::post;
 use synod_client::NodeHandle;
 use synod_net::auth::AuthSnapshot;
 use synod_net::auth::logins::Logins;
+use synod_node::Readers;
 use synod_protocol::{Context, Protocol, Service, Sockets};
 use synod_tables::{ASK_PATH, reconcile_with};
 use tokio::sync::watch;
@@ -36,11 +37,17 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         users: context.users.clone(),
         logins: Logins::new(context.passwords.clone()),
     };
+    let readers: Readers = context.extensions().get()?;
+    let expiry = router
+        .clone()
+        .expire_rows(context.node_id, move |now_ms| readers.with_expired_rows(now_ms));
     let healing = healing(&context.settings);
     let mut events = Events::new(context);
     let reconciler = reconcile_with(router, healing, move |event| events.report(event));
     let routes = http::routes().route(ASK_PATH, post(grpc::answer));
-    Ok(Service::new(routes.with_state(Arc::new(api))).with_loop(context, "reconciler", reconciler))
+    Ok(Service::new(routes.with_state(Arc::new(api)))
+        .with_loop(context, "reconciler", reconciler)
+        .with_loop(context, "row-expiry", expiry))
 }
 
 /// What the routes share.

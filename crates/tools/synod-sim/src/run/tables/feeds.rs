@@ -57,7 +57,13 @@ pub(super) async fn operate(relay: Arc<Relay>, router: Router, checker: Shared, 
 
 fn settings(name: &str, topic: &str) -> FeedSettings {
     let source = if name == PREFIX { FeedSource::Prefix } else { FeedSource::Table }(name.into());
-    FeedSettings { source, topic: topic.into(), format: ValueFormat::Base64, has_tombstones: true, has_schema: false }
+    FeedSettings {
+        source,
+        topic: topic.into(),
+        format: ValueFormat::Base64,
+        has_tombstones: true,
+        has_schema: false,
+    }
 }
 
 /// Changes keys, and compacts their history before the feed has read it.

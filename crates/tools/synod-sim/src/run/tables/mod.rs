@@ -11,6 +11,7 @@ mod convergence;
 mod corruption;
 mod damage;
 mod deletions;
+mod expiry;
 mod feeds;
 mod files;
 mod queue;
@@ -103,6 +104,12 @@ impl Run {
                 tasks.spawn(reconcile_with(router.clone(), HEALING, move |event| {
                     corruption::on_event(&mut counts.open(), &event);
                 }));
+                let readers = host.process.as_ref().expect("the host is up").node.readers();
+                tasks.spawn(
+                    router
+                        .clone()
+                        .expire_rows(host.id, move |now_ms| readers.with_expired_rows(now_ms)),
+                );
                 let rng = &mut self.rng;
                 let workload = if matches!(self.kind, Kind::Redis | Kind::RedisSites) {
                     let endpoint = Endpoint::new(router.clone(), host.id, checker.clone());
@@ -135,6 +142,7 @@ impl Run {
                 } else {
                     tasks.spawn(work::bank(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
+                    tasks.spawn(expiry::write(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::operate(router.clone(), checker.clone(), rng.fork(), nodes));
                     if !has_feeds {
                         let (router, checker) = (router.clone(), checker.clone());

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use fastrand::Rng;
 use synod_base::Wire;
 use synod_tables::{
-    ConsensusProtocol, Expect, Key, Router, Scheme, Settings, SiteChange, Span, Splitting,
-    TableChange, TableError, Tables, Txn,
+    ConsensusProtocol, Expect, Router, Scan, Scheme, Settings, SiteChange, Splitting, TableChange,
+    TableError, Tables, Txn,
 };
 
 use super::checker::{Account, Shared};
@@ -19,7 +19,7 @@ pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves alterations \
     backups table_snapshots replacements scanned_rows feed_changes undeletions purges \
-    reused_names deleted_splits";
+    reused_names deleted_splits expired_rows";
 
 pub(super) const ACCOUNTS: u64 = 8;
 /// Account IDs are multiples of this. The rows of `write_own_rows` lie between them.
@@ -98,7 +98,7 @@ pub(super) async fn audit(
     Ok(())
 }
 
-/// Goes through a whole table; how many rows it has.
+/// Goes through a whole table, in reverse if the limit is odd; how many rows it has.
 pub(super) async fn scan(
     router: &Router,
     checker: &Shared,
@@ -106,11 +106,15 @@ pub(super) async fn scan(
     limit: u32,
 ) -> Result<u64, TableError> {
     let before = checker.open().newest.clone();
-    let (mut rows, mut next) = (Vec::new(), Some(Key::default()));
-    while let Some(from) = next {
-        let page = router.scan(table, Span { from, to: None }, limit).await?;
+    let (all, is_reverse) = (Scan::default().limit(limit), limit % 2 == 1);
+    let (mut rows, mut next) = (Vec::new(), Some(if is_reverse { all.reverse() } else { all }));
+    while let Some(scan) = next {
+        let page = router.scan_rows(table, &scan).await?;
         rows.extend(page.rows);
-        next = page.next;
+        next = page.next.map(|key| scan.cursor(key));
+    }
+    if is_reverse {
+        rows.reverse();
     }
     let mut checker = checker.open();
     checker.require(rows.is_sorted_by(|a, b| a.0 < b.0), "scan-order", || format!("{rows:?}"));

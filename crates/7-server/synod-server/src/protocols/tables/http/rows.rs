@@ -10,12 +10,13 @@ use synod_tables::{Ask, Key, Reply, Scan, Span, Tables, Txn, TxnResult};
 
 use super::encoding;
 use super::{Answer, ApiError, Call, ParsedRequest, to_response};
-use crate::protocols::http_api::JsonValue;
+use crate::protocols::http_api::{JsonValue, Seconds};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Put {
     value: JsonValue,
+    ttl_seconds: Option<Seconds>,
 }
 
 pub(super) async fn get(ParsedRequest(call, _): ParsedRequest) -> Answer {
@@ -26,7 +27,13 @@ pub(super) async fn get(ParsedRequest(call, _): ParsedRequest) -> Answer {
 }
 
 pub(super) async fn put(ParsedRequest(call, put): ParsedRequest<Put>) -> Answer {
-    run(&call, Txn::default().put(call.key.clone(), put.value.0)).await?;
+    let txn = Txn::default().put(call.key.clone(), put.value.0.clone());
+    if let Some(Seconds(ttl)) = put.ttl_seconds {
+        let tables = call.allowed(&Ask::Txn { table: call.table.clone(), txn }).await?;
+        tables.put_row_with_ttl(&call.table, call.key.clone(), put.value.0, ttl).await?;
+    } else {
+        run(&call, txn).await?;
+    }
     Ok(to_response(&json!({})))
 }
 
@@ -78,6 +85,7 @@ async fn run(call: &Call, txn: Txn) -> Result<TxnResult, ApiError> {
     }
 }
 
-const SCAN_PARAMETERS: [&str; 8] = ["prefix", "from", "to", "bounds", "reverse", "cursor", "limit", "format"];
+const SCAN_PARAMETERS: [&str; 8] =
+    ["prefix", "from", "to", "bounds", "reverse", "cursor", "limit", "format"];
 /// Of a page, unless the request says.
 const DEFAULT_ROWS: u32 = 100;

@@ -51,6 +51,7 @@ struct Write {
     amount: Option<i64>,
     at_least: Option<i64>,
     at_most: Option<i64>,
+    ttl_seconds: Option<Seconds>,
 }
 
 #[derive(Deserialize)]
@@ -130,7 +131,10 @@ impl Body {
             };
             txn = txn.get(&table_of(table)?, key.0);
         }
-        for Write { table, put, value, delete, add, amount, at_least, at_most } in self.write {
+        for Write { table, put, value, delete, add, amount, at_least, at_most, ttl_seconds } in
+            self.write
+        {
+            let row = put.as_ref().or(add.as_ref()).or(delete.as_ref()).map(|key| key.0.clone());
             let table = table_of(table)?;
             let bounds = at_least.unwrap_or(i64::MIN)..=at_most.unwrap_or(i64::MAX);
             txn = match ((put, value), delete, (add, amount, at_least.or(at_most))) {
@@ -141,6 +145,9 @@ impl Body {
                 }
                 _ => return Err(ApiError::invalid(WRITE_FORMS)),
             };
+            if let Some((row, Seconds(ttl))) = row.zip(ttl_seconds) {
+                txn = txn.expire(&table, row, ttl);
+            }
         }
         for Publish { topic, key, value, mut headers } in self.publish {
             if let Some(Traceparent(trace)) = trace {
