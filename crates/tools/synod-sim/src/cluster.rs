@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_base::NodeId;
-use synod_client::{Inbound, NodeHandle};
+use synod_client::{ClusterClock, Inbound, NodeHandle};
 use synod_node::{Node, Reply, RequestToken};
 use synod_tables::{Router, reconcile};
 use tokio::runtime::{Builder, Runtime};
@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use crate::faults::MILLIS;
-use crate::host::Host;
+use crate::host::{Host, wall_clock};
 use crate::network::LinkQuality;
 use crate::world::{World, WorldOutput};
 
@@ -59,7 +59,9 @@ impl Cluster {
         self.world.start(id).expect("a new host starts");
         let _entered = self.runtime.enter();
         let (node, inbox) = NodeHandle::new(INBOX);
-        let router = Router::new(node.clone());
+        let clock = ClusterClock::unset();
+        clock.set(wall_clock(id, self.world.now));
+        let router = Router::new(node.clone().with_clock(clock));
         self.runtime.spawn(reconcile(router.clone()));
         self.endpoints.insert(id, (Endpoint { node, router }, inbox));
     }

@@ -42,6 +42,32 @@ fn pair(key: &str) -> [String; 2] {
     ["a", "b"].map(|row| format!("{row}/{key}"))
 }
 
+/// A transaction writes a row that expires in ten years, and one that expires at once. It needs format 5.
+#[derive(Default)]
+pub struct Holds;
+
+impl Workload for Holds {
+    fn write(&mut self, to: &Target, number: usize) -> Result<()> {
+        let ([lasting, brief], value) = (pair(&to.key(number)), to.value(number));
+        let writes = json!([
+            { "put": lasting, "value": value, "ttl_seconds": 10 * 365 * 86_400 },
+            { "put": brief, "value": value, "ttl_seconds": 0.001 },
+        ]);
+        commit(to, TABLE, &json!({ "write": writes }))
+    }
+
+    fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {
+        let read = |prefix: String| Ok(from.numbers_in(&rows(from, TABLE, &prefix)?, "value"));
+        let [lasting, brief] = pair(&from.name);
+        let (lasting, none) = (read(lasting)?, Vec::new());
+        require_equal("the expired rows", &none, &read(brief)?).map(|()| lasting)
+    }
+
+    fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()> {
+        Rows.delete(from, numbers)
+    }
+}
+
 /// A transaction writes to two tables, of which one has a feed, publishes a record and submits a task.
 #[derive(Default)]
 pub struct Sales {
