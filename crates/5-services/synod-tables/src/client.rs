@@ -1,5 +1,6 @@
 //! [`Tables`]: the client interface for tables, embedded or remote.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use crate::catalog::SiteChange;
 use crate::consensus::ConsensusReport;
 use crate::deletion::DeletedTable;
 use crate::error::TableError;
+use crate::function::TxnScope;
 use crate::overview::Overview;
 use crate::router::QuarantinedReplica;
 use crate::scan::Scan;
@@ -21,14 +23,19 @@ use crate::transaction::{Transaction, TransactionResult};
 
 type Result<T> = std::result::Result<T, TableError>;
 
-/// [`Tables::ask`] of any implementation, for code that should be compiled only once.
+/// Any implementation of [`Tables`], for code that should be compiled only once.
 pub(crate) trait DynTables: Send + Sync {
     fn ask_boxed(&self, ask: Ask) -> BoxFuture<'_, Result<Reply>>;
+    fn commit_boxed(&self, txn: Transaction) -> BoxFuture<'_, Result<TransactionResult>>;
 }
 
 impl<T: Tables> DynTables for T {
     fn ask_boxed(&self, ask: Ask) -> BoxFuture<'_, Result<Reply>> {
         Box::pin(self.ask(ask))
+    }
+
+    fn commit_boxed(&self, txn: Transaction) -> BoxFuture<'_, Result<TransactionResult>> {
+        Box::pin(self.commit_transaction(txn))
     }
 }
 
@@ -113,6 +120,30 @@ pub trait Tables: Clone + Send + Sync + 'static {
                 _ => Err(TableError::unexpected()),
             }
         }
+    }
+
+    /// Runs a function that reads and writes rows of any tables as one transaction. If a row that it has
+    /// read changes before the commit, it runs again, for up to 30 seconds. So it should have no other
+    /// effects. If it returns an error, nothing is written.
+    ///
+    /// ```
+    /// # use synod_tables::{TableError, Tables};
+    /// # async fn sell(tables: impl Tables) -> Result<bool, TableError> {
+    /// tables.transact_with(|txn| async move {
+    ///     let Some(customer) = txn.get("holds", "seat-7").await? else { return Ok(false) };
+    ///     txn.delete("holds", "seat-7");
+    ///     txn.put("tickets", "seat-7", customer);
+    ///     Ok(true)
+    /// }).await
+    /// # }
+    /// ```
+    fn transact_with<T, E, F>(&self, function: impl FnMut(TxnScope) -> F + Send) -> impl Future<Output = std::result::Result<T, E>> + Send
+    where
+        T: Send,
+        E: From<TableError> + Send,
+        F: Future<Output = std::result::Result<T, E>> + Send,
+    {
+        crate::function::run(Arc::new(self.clone()), function)
     }
 
     /// Returns the first rows of a span in key order: at most `limit`, and possibly fewer even if

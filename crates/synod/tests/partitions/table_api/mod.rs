@@ -3,6 +3,7 @@
 mod console;
 mod expiry;
 mod failover;
+mod functions;
 mod http;
 mod restarts;
 mod retrying;

@@ -236,6 +236,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-tables/src/reconciler/repairs.rs", &["clock"], "pauses between attempts"),
     ("synod-tables/src/reconciler/scrub.rs", &["clock"], "limits the rate of a comparison"),
     ("synod-tables/src/client.rs", &["clock"], "as above"),
+    ("synod-tables/src/function.rs", &["clock"], "pauses between runs, and their deadline"),
     ("synod-tables/src/reconciler/preferred_leaders.rs", &["clock"], "the deadline of a call"),
     ("synod-tables/src/reconciler/purges.rs", &["clock"], "the deadline of a call"),
     ("synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),

@@ -1,0 +1,154 @@
+//! Runs a function as one transaction, with optimistic concurrency control in the client.
+//!
+//! Its reads take no locks, and its writes are buffered. The commit has a condition for each value that was
+//! read, so it succeeds only if the function would do the same at that moment. Otherwise it runs again.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_base::{Backoff, lock};
+use synod_client::ids::Uuids;
+use synod_request::rows::{Expect, Key, Txn};
+use tokio::time::{Instant, sleep};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::ask::{Ask, Reply};
+use crate::client::DynTables;
+use crate::error::TableError;
+use crate::{Transaction, TxnFinish, TxnRecord, TxnTask};
+
+/// One run of the function given to [`Tables::transact_with`](crate::Tables::transact_with). What it gets
+/// after that run has returned is not committed.
+#[derive(Clone)]
+pub struct TxnScope {
+    tables: Arc<dyn DynTables>,
+    buffer: Arc<Mutex<Buffer>>,
+}
+
+#[derive(Default)]
+struct Buffer {
+    read: Values,
+    written: Values,
+    effects: Transaction,
+}
+
+/// By table and key.
+type Values = BTreeMap<(String, Key), Option<Bytes>>;
+
+impl TxnScope {
+    /// Reads a row. It sees this run's own writes, and otherwise the same value each time.
+    pub async fn get(&self, table: &str, key: impl Into<Key>) -> Result<Option<Bytes>, TableError> {
+        let row: (String, Key) = (table.into(), key.into());
+        {
+            let buffer = lock(&self.buffer);
+            if let Some(known) = buffer.written.get(&row).or(buffer.read.get(&row)) {
+                return Ok(known.clone());
+            }
+        }
+        let ask = Ask::Txn { table: table.into(), txn: Txn::default().get(row.1.clone()) };
+        let Reply::Txn(mut found) = self.tables.ask_boxed(ask).await? else {
+            return Err(TableError::unexpected().into_retryable());
+        };
+        Ok(lock(&self.buffer).read.entry(row).or_insert(found.values.pop().flatten()).clone())
+    }
+
+    /// See [`Transaction::put`].
+    pub fn put(&self, table: &str, key: impl Into<Key>, value: impl Into<Bytes>) {
+        self.write(table, key.into(), Some(value.into()));
+    }
+
+    /// See [`Transaction::delete`].
+    pub fn delete(&self, table: &str, key: impl Into<Key>) {
+        self.write(table, key.into(), None);
+    }
+
+    /// See [`Transaction::expire`].
+    pub fn expire(&self, table: &str, key: impl Into<Key>, ttl: Duration) {
+        lock(&self.buffer).add(|txn| txn.expire(table, key, ttl));
+    }
+
+    /// See [`Transaction::publish`].
+    pub fn publish(&self, topic: &str, record: TxnRecord) {
+        lock(&self.buffer).add(|txn| txn.publish(topic, record));
+    }
+
+    /// See [`Transaction::enqueue`].
+    pub fn enqueue(&self, queue: &str, task: TxnTask) {
+        lock(&self.buffer).add(|txn| txn.enqueue(queue, task));
+    }
+
+    /// See [`Transaction::finish`].
+    pub fn finish(&self, task: TxnFinish) {
+        lock(&self.buffer).add(|txn| txn.finish(task));
+    }
+
+    fn write(&self, table: &str, key: Key, value: Option<Bytes>) {
+        let mut buffer = lock(&self.buffer);
+        buffer.written.insert((table.into(), key.clone()), value.clone());
+        buffer.add(|txn| match value {
+            Some(value) => txn.put(table, key, value),
+            None => txn.delete(table, key),
+        });
+    }
+
+    /// Returns false after a conflict. The reads of a failed run are checked too, because it may have failed
+    /// on values that never existed together.
+    async fn end(&self, commits: bool, id: &str) -> Result<bool, TableError> {
+        let Buffer { read, effects, .. } = std::mem::take(&mut *lock(&self.buffer));
+        let mut txn = if commits { effects } else { Transaction::default() };
+        if read.len() <= 1 && txn == Transaction::default() {
+            return Ok(true);
+        }
+        for ((table, key), value) in read {
+            txn = txn.when(&table, key, value.map_or(Expect::Absent, Expect::Value));
+        }
+        let (txn, started_at) = (txn.retry_id(id), Instant::now());
+        let (mut backoff, mut unknown) = (BACKOFF, None);
+        loop {
+            let error = match self.tables.commit_boxed(txn.clone()).await {
+                Ok(result) => return Ok(result.succeeded),
+                Err(error) => error,
+            };
+            if matches!(error, TableError::Unknown(_)) {
+                unknown = Some(error.clone());
+            }
+            let may_pass = matches!(error, TableError::Unknown(_) | TableError::Unavailable(_));
+            if !may_pass || started_at.elapsed() >= RETRY_TIMEOUT {
+                return Err(unknown.unwrap_or(error));
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+}
+
+impl Buffer {
+    fn add(&mut self, step: impl FnOnce(Transaction) -> Transaction) {
+        self.effects = step(std::mem::take(&mut self.effects));
+    }
+}
+
+pub(crate) async fn run<T, E: From<TableError>, F: Future<Output = Result<T, E>>>(
+    tables: Arc<dyn DynTables>,
+    mut function: impl FnMut(TxnScope) -> F,
+) -> Result<T, E> {
+    let no_id = || TableError::Unavailable("the system's random number generator has failed".into());
+    let (id, started_at) = (Uuids::default().next().ok_or_else(no_id)?, Instant::now());
+    let (mut backoff, mut runs) = (BACKOFF.with_jitter(xxh3_64(id.as_bytes())), 0_u32);
+    while started_at.elapsed() < RETRY_TIMEOUT {
+        runs += 1;
+        let scope = TxnScope { tables: tables.clone(), buffer: Arc::default() };
+        let result = function(scope.clone()).await;
+        let (commits, id) = (result.is_ok(), format!("{id}/{runs}"));
+        if scope.end(commits, &id).await? {
+            return result;
+        }
+        sleep(backoff.next_delay()).await;
+    }
+    let why = format!("the rows that the function reads have changed during each of its {runs} runs");
+    Err(TableError::Unavailable(why).into())
+}
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(100));
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
