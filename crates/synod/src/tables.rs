@@ -5,7 +5,8 @@ pub use synod_tables::{
     ConsensusReport, DeletedTable, Expect, GroupId, Handover, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS,
     MAX_PARTITIONS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page, Partition, Router, Scan,
     Scheme, Settings, SiteChange, Span, Splitting, Summary, Table, TableChange, TableConsensus,
-    TableError, Tables, Transaction, TransactionResult, Txn, TxnRecord, TxnResult, TxnScope, TxnTask,
+    TableError, Tables, Transaction, TransactionResult, Txn, TxnRecord, TxnResult, TxnScope,
+    TxnTask,
 };
 
 #[doc(hidden)]

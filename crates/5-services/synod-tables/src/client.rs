@@ -137,7 +137,10 @@ pub trait Tables: Clone + Send + Sync + 'static {
     /// }).await
     /// # }
     /// ```
-    fn transact_with<T, E, F>(&self, function: impl FnMut(TxnScope) -> F + Send) -> impl Future<Output = std::result::Result<T, E>> + Send
+    fn transact_with<T, E, F>(
+        &self,
+        function: impl FnMut(TxnScope) -> F + Send,
+    ) -> impl Future<Output = std::result::Result<T, E>> + Send
     where
         T: Send,
         E: From<TableError> + Send,

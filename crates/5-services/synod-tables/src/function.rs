@@ -133,7 +133,8 @@ pub(crate) async fn run<T, E: From<TableError>, F: Future<Output = Result<T, E>>
     tables: Arc<dyn DynTables>,
     mut function: impl FnMut(TxnScope) -> F,
 ) -> Result<T, E> {
-    let no_id = || TableError::Unavailable("the system's random number generator has failed".into());
+    let no_id =
+        || TableError::Unavailable("the system's random number generator has failed".into());
     let (id, started_at) = (Uuids::default().next().ok_or_else(no_id)?, Instant::now());
     let (mut backoff, mut runs) = (BACKOFF.with_jitter(xxh3_64(id.as_bytes())), 0_u32);
     while started_at.elapsed() < RETRY_TIMEOUT {
@@ -146,7 +147,8 @@ pub(crate) async fn run<T, E: From<TableError>, F: Future<Output = Result<T, E>>
         }
         sleep(backoff.next_delay()).await;
     }
-    let why = format!("the rows that the function reads have changed during each of its {runs} runs");
+    let why =
+        format!("the rows that the function reads have changed during each of its {runs} runs");
     Err(TableError::Unavailable(why).into())
 }
 

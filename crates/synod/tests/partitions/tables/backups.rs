@@ -407,3 +407,18 @@ fn a_cluster_restored_from_a_snapshot_names_its_empty_tables_and_serves_them() {
     op.run(&format!("table put t 9 9 --endpoints {}", node.client()));
     assert_eq!(balances(&op.run(&format!("table export t --endpoints {}", node.client()))), [9]);
 }
+
+#[test]
+fn a_restored_table_keeps_the_deadlines_of_its_rows() {
+    let op = Operator::of(1);
+    op.create("holds");
+    for row in ["a/1 stays", "a/2 later --ttl 1h", "a/3 soon --ttl 4s", "b other"] {
+        op.run(&format!("tables put holds {row}"));
+    }
+    op.run("backup create saved");
+    op.run("backup restore saved --table holds --as old");
+    wait_for("the restored row to expire", TIMEOUT, || {
+        let values = op.run("tables scan old --prefix a/ --reverse --values-only");
+        (values == "later\nstays\n").then_some(())
+    });
+}
