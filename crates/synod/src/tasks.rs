@@ -2,7 +2,7 @@
 
 pub use synod_tasks::{
     CronEntry, LeasedTask, Limits, NewTask, Queue, Task, TaskCounts, TaskError, TaskState,
-    WorkerOptions,
+    WorkerOptions, commit_step,
 };
 
 #[doc(hidden)]

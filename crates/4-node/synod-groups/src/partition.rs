@@ -49,6 +49,16 @@ pub trait Partition: Send {
         results: Option<&mut Vec<Bytes>>,
     ) -> Result<(), ApplyError>;
 
+    /// The ticket in a result of `apply` that only says that a later entry will produce the real one.
+    fn deferred_ticket(&self, _result: &Bytes) -> Option<u64> {
+        None
+    }
+
+    /// Called after each `apply`. Returns the results that it has produced for earlier commands, by ticket.
+    fn take_deferred_results(&mut self) -> Vec<(u64, Bytes)> {
+        Vec::new()
+    }
+
     /// Writes to its files, and syncs them if `all` is set. After `NoSpace` it is called again.
     fn write_files(&mut self, _all: bool) -> Result<(), EngineError> {
         Ok(())

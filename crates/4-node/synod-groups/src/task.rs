@@ -3,6 +3,7 @@
 //! Each replica has exactly one task, which moves between the host and the executor. Whoever holds it
 //! has the only right to write the replica's state and its record, so nothing is shared or locked.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -58,6 +59,8 @@ pub(crate) struct StateMachine {
     unflushed: (WriteBatch, Option<LogIndex>),
     /// Kept until the engine has accepted it, so that the write can be retried.
     unwritten: WriteBatch,
+    /// The callers whose commands wait in the partition, by ticket.
+    deferred: BTreeMap<u64, ProposalId>,
     node: NodeId,
     seed: u64,
 }
@@ -149,6 +152,7 @@ impl StateMachine {
             storage,
             unflushed: Default::default(),
             unwritten: WriteBatch::default(),
+            deferred: BTreeMap::new(),
             node: config.node,
             seed: config.seed ^ u64::from(group.0),
         });
@@ -179,6 +183,8 @@ impl StateMachine {
             self.output.answers.extend(partition.step_down().into_iter().map(redirect));
         }
         if self.input.close {
+            let waiting = std::mem::take(&mut self.deferred).into_values();
+            self.output.answers.extend(waiting.map(|id| (id, Err(CallError::Unknown))));
             self.partition = None;
             return Ok(());
         }
@@ -193,7 +199,7 @@ impl StateMachine {
     }
 
     fn apply_entries(&mut self) -> Result<(), TaskError> {
-        let StateMachine { group, record, input, output, .. } = self;
+        let StateMachine { group, record, input, output, deferred, .. } = self;
         let partition = self.partition.as_mut().expect("a closed replica gets no entries");
         let ((batch, changed_at), mut results) = (&mut self.unflushed, Vec::new());
         for CommittedEntry { position, payload, membership, callers } in input.entries.drain(..) {
@@ -205,8 +211,18 @@ impl StateMachine {
                 }
             })?;
             assert_eq!(results.len(), callers.len(), "each command has one result");
-            let results = results.drain(..).map(|result| Ok(Outcome::Answer(result)));
-            output.answers.extend(callers.into_iter().zip(results));
+            for (id, result) in callers.into_iter().zip(results.drain(..)) {
+                if let Some(ticket) = partition.deferred_ticket(&result) {
+                    deferred.insert(ticket, id);
+                } else {
+                    output.answers.push((id, Ok(Outcome::Answer(result))));
+                }
+            }
+            for (ticket, result) in partition.take_deferred_results() {
+                if let Some(id) = deferred.remove(&ticket) {
+                    output.answers.push((id, Ok(Outcome::Answer(result))));
+                }
+            }
             if let Some(membership) = membership {
                 (record.membership, *changed_at) = (*membership, Some(position.index));
             }

@@ -69,6 +69,14 @@ pub enum Reply {
 }
 
 impl Ask {
+    /// The oldest kind of request that can carry this transaction.
+    pub(crate) fn commit(txn: Transaction) -> Ask {
+        match txn.as_plain().filter(|_| !txn.wants_failed_step) {
+            Some((table, txn)) => Ask::Txn { table: table.into(), txn },
+            None => Ask::Commit(txn),
+        }
+    }
+
     /// Whether the request is read-only, and so safe to resend after an unknown outcome.
     #[must_use]
     pub fn only_reads(&self) -> bool {
@@ -89,7 +97,8 @@ wire!(enum Ask {
     0 => Txn { table, txn }, 1 => Scan { table, span, limit }, 2 => Create { table, settings },
     3 => Remove { table }, 4 => Describe { table }, 5 => Split { table, at },
     6 => Merge { table, at }, 7 => ChangeSite { node, change }, 8 => Overview,
-    70 => Queue { queue, call }, 58 => Snapshot { table, call }, 60 => ScanReverse { table, span, limit },
+    70 => Queue { queue, call }, 58 => Snapshot { table, call },
+    60 => ScanReverse { table, span, limit },
     9 => CreateWith { table, settings, consensus }, 10 => Alter { table, change },
     11 => Consensus, 12 => SetConsensus(protocol), 20 => Commit(txn),
     45 => Quarantined, 46 => GiveUp { table, partition, dry_run },

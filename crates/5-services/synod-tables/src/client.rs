@@ -107,18 +107,18 @@ pub trait Tables: Clone + Send + Sync + 'static {
         &self,
         txn: Transaction,
     ) -> impl Future<Output = Result<TransactionResult>> + Send {
-        let ask = match txn.as_plain() {
-            Some((table, txn)) => Ask::Txn { table: table.into(), txn },
-            None => Ask::Commit(txn),
-        };
+        // A single step that can fail need not be named by the node.
+        let wants_failed_step = txn.fallible_steps().nth(1).is_some();
+        let only = txn.fallible_steps().next().filter(|_| !wants_failed_step).map(|own| own.1);
+        let ask = Ask::commit(Transaction { wants_failed_step, ..txn });
         async move {
-            match self.ask(ask).await? {
-                Reply::Commit(result) => Ok(result),
-                Reply::Txn(TxnResult { succeeded, values }) => {
-                    Ok(TransactionResult { succeeded, values, ..TransactionResult::default() })
-                }
-                _ => Err(TableError::unexpected()),
-            }
+            let result = match self.ask(ask).await? {
+                Reply::Commit(result) => result,
+                Reply::Txn(result) => TransactionResult::of_plain(result),
+                _ => return Err(TableError::unexpected()),
+            };
+            let failed = result.failed.or(only).filter(|_| !result.succeeded);
+            Ok(TransactionResult { failed, ..result })
         }
     }
 

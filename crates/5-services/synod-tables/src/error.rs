@@ -42,6 +42,9 @@ pub enum TableError {
     /// Delete rows, or raise the table's quota.
     #[error("{0}")]
     QuotaExceeded(String),
+    /// Stop working on the task.
+    #[error("the transaction was not applied, because this attempt no longer holds its task")]
+    TaskLost,
 }
 
 impl TableError {
@@ -89,7 +92,7 @@ pub(crate) fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<()
 wire!(enum TableError {
     0 => Invalid(why), 1 => NoSuchTable(name), 2 => Exists(name), 3 => CrossPartition(name),
     4 => Forbidden(why), 5 => NoRoom, 6 => Unavailable(why), 7 => Unknown(why),
-    60 => QuotaExceeded(why),
+    60 => QuotaExceeded(why), 61 => TaskLost,
 });
 
 #[cfg(test)]

@@ -66,8 +66,8 @@ pub use synod_request::rows::{
 };
 pub use table::{
     COORDINATOR_TABLE, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, Handover, MAX_QUEUE_PARTITIONS,
-    Partition, QUEUE_PREFIX, REDIS_TABLE, Scheme, Settings, Splitting, TOPIC_PREFIX, Table,
-    TableChange, hash_of,
+    Partition, QUEUE_PREFIX, REDIS_TABLE, Scheme, Settings, Splitting, TOPIC_PREFIX,
+    TRANSACTIONS_TABLE, Table, TableChange, hash_of,
 };
-pub use transaction::{Transaction, TransactionResult, TxnRecord, TxnTask};
+pub use transaction::{FailedStep, Transaction, TransactionResult, TxnFinish, TxnRecord, TxnTask};
 pub use zones::decode_zones;

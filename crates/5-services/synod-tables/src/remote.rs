@@ -9,6 +9,7 @@ use synod_request::rows::MAX_TXN_BYTES;
 use crate::ask::{Ask, Reply};
 use crate::client::Tables;
 use crate::error::{TableError, ensure};
+use crate::transaction::Transaction;
 
 /// The unary gRPC method that takes an encoded [`Ask`] and returns its encoded result.
 pub const ASK_PATH: &str = "/synod.v1.Tables/Ask";
@@ -18,15 +19,30 @@ pub const MAX_ASK_BYTES: usize = MAX_TXN_BYTES + 1024 * 1024;
 
 impl Tables for Remote {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
-        let (message, only_reads) = (ask.to_bytes(), ask.only_reads());
-        ensure(message.len() <= MAX_ASK_BYTES, || {
-            format!("the request is too large: a transaction is limited to {MAX_TXN_BYTES} bytes")
-        })?;
-        match self.call_unary(ASK_PATH, message, only_reads, read).await {
-            Ok(result) => result,
-            Err(error) if only_reads => Err(to_table_error(error).into_retryable()),
-            Err(error) => Err(to_table_error(error)),
+        let result = send(self, &ask).await;
+        match (ask, result) {
+            // This is how a released node refuses what it cannot decode.
+            (Ask::Commit(txn), Err(TableError::Invalid(why)))
+                if (txn.is_retry_id || txn.wants_failed_step)
+                    && why.contains(&format!("{MAX_ASK_BYTES} bytes")) =>
+            {
+                let released = Transaction { is_retry_id: false, wants_failed_step: false, ..txn };
+                Box::pin(send(self, &Ask::commit(released))).await
+            }
+            (_, result) => result,
         }
+    }
+}
+
+async fn send(remote: &Remote, ask: &Ask) -> Result<Reply, TableError> {
+    let (message, only_reads) = (ask.to_bytes(), ask.only_reads());
+    ensure(message.len() <= MAX_ASK_BYTES, || {
+        format!("the request is too large: a transaction is limited to {MAX_TXN_BYTES} bytes")
+    })?;
+    match remote.call_unary(ASK_PATH, message, only_reads, read).await {
+        Ok(result) => result,
+        Err(error) if only_reads => Err(to_table_error(error).into_retryable()),
+        Err(error) => Err(to_table_error(error)),
     }
 }
 

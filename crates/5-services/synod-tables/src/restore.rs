@@ -18,7 +18,7 @@ use crate::feed::FEED_PREFIX;
 use crate::placement::place;
 use crate::router::records::{CONFIG_PREFIX, KIND_PREFIX, Records, encode, encode_table, key_of};
 use crate::router::{StoredConfigs, TopicConfig};
-use crate::table::{DELETED_PREFIX, Scheme, Table, is_internal};
+use crate::table::{DELETED_PREFIX, Scheme, TRANSACTIONS_TABLE, Table, is_internal};
 
 /// It depends only on the old catalog and the new members, so every member computes the same.
 #[derive(Debug)]
@@ -116,7 +116,7 @@ impl RestoredCatalog {
     /// The command with which an empty partition takes the place of the one with this index.
     #[must_use]
     pub fn first_command(table: &Table, index: usize) -> Bytes {
-        if is_internal(table.original_name()) {
+        if is_internal(table.original_name()) && table.name != TRANSACTIONS_TABLE {
             return Bytes::from_static(NOOP_COMMAND);
         }
         let span = match table.settings.scheme {

@@ -24,6 +24,9 @@ pub const FILE_INDEX_TABLE: &str = "files:index";
 /// The table whose partitions hold the contents of all files.
 pub const FILE_CHUNKS_TABLE: &str = "files:chunks";
 
+/// The table of rows with what transactions share: request IDs, records with keys, and finished tasks.
+pub const TRANSACTIONS_TABLE: &str = "transactions:state";
+
 /// The partitions of a task queue form a table with this prefix and its name.
 pub const QUEUE_PREFIX: &str = "tasks:";
 
@@ -142,11 +145,14 @@ impl Handover {
 }
 
 impl Table {
-    /// The kind that released versions infer from this record, or 0 if it is none of theirs. Replicas are
-    /// created with the kind that the catalog stores.
+    /// The kind that released versions infer from this record, or 0 if it is none of theirs and has no rows.
+    /// Replicas are created with the kind that the catalog stores.
     #[must_use]
     pub fn kind(&self) -> PartitionKind {
-        released_kind(&self.name, self.settings.scheme)
+        match self.name.as_str() {
+            TRANSACTIONS_TABLE => PartitionKind::ROWS,
+            name => released_kind(name, self.settings.scheme),
+        }
     }
 
     /// Its first group, which never changes and is never reused.

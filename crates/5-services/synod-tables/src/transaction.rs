@@ -1,18 +1,24 @@
 //! [`Transaction`]: rows of several tables, records and tasks in one commit.
 
-use std::borrow::Cow;
+mod encoding;
+mod finish;
+mod result;
+
 use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::wire;
 use synod_request::rows::{
-    Expect, Key, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, PartResult, Txn,
+    Expect, Key, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, TaskBody, TaskOptions, Txn,
 };
 use synod_request::tasks::MAX_TRACEPARENT_BYTES;
 
 use crate::catalog::check_name;
 use crate::error::{TableError, ensure};
+pub(crate) use encoding::Identity;
+pub use finish::TxnFinish;
+pub use result::{FailedStep, TransactionResult};
 
 /// Reads rows and then, if all conditions and bounds hold, writes rows, publishes records and enqueues tasks.
 /// Run it with [`Tables::commit_transaction`](crate::Tables::commit_transaction).
@@ -36,6 +42,10 @@ pub struct Transaction {
     /// Each with its queue.
     pub(crate) tasks: Vec<(String, TxnTask)>,
     pub(crate) request_id: Option<String>,
+    pub(crate) is_retry_id: bool,
+    /// Released clients cannot decode a result that has one.
+    pub(crate) wants_failed_step: bool,
+    pub(crate) finish: Option<Box<TxnFinish>>,
 }
 
 /// A record that a [`Transaction`] publishes.
@@ -52,26 +62,8 @@ pub struct TxnRecord {
 /// A task that a [`Transaction`] enqueues.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TxnTask {
-    pub(crate) payload: String,
-    pub(crate) delay_ms: u64,
-    pub(crate) priority: u32,
-    pub(crate) attempts: u32,
-    pub(crate) backoff_ms: u64,
-    pub(crate) traceparent: String,
-}
-
-/// What a [`Transaction`] has found.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct TransactionResult {
-    /// All conditions and bounds held, so it was committed.
-    pub succeeded: bool,
-    /// One for each read.
-    pub values: Vec<Option<Bytes>>,
-    /// The new number for each addition. Empty unless it succeeded.
-    pub sums: Vec<i64>,
-    /// This is the result of an earlier attempt with the same request ID.
-    pub repeated: bool,
+    pub(crate) body: TaskBody,
+    pub(crate) options: TaskOptions,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -91,11 +83,18 @@ pub(crate) enum Action {
 }
 
 impl Transaction {
-    /// Makes retries safe. For an hour, the same transaction with this ID changes nothing, and gets the first
-    /// result. A transaction that only reads is run again.
+    /// Makes retries safe. For an hour, the cluster applies at most one transaction with this ID. A retry
+    /// with the same steps gets the first result, and any other is refused. One that only reads is run again.
     #[must_use]
     pub fn request_id(self, id: impl Into<String>) -> Self {
-        Transaction { request_id: Some(id.into()), ..self }
+        Transaction { request_id: Some(id.into()), is_retry_id: false, ..self }
+    }
+
+    /// A cheaper [`request_id`](Self::request_id) for a loop that resends this very value under a random ID.
+    /// Another transaction with the same ID may be applied too.
+    #[must_use]
+    pub fn retry_id(self, id: impl Into<String>) -> Self {
+        Transaction { request_id: Some(id.into()), is_retry_id: true, ..self }
     }
 
     /// Adds a condition on a row as it was before the writes.
@@ -146,8 +145,8 @@ impl Transaction {
         self.step(table, key.into(), Action::Add { delta, at_least, at_most })
     }
 
-    /// Publishes a record to an existing topic, exactly once and shortly after the commit. It is ordered
-    /// with the writes of one row: the written row that has the record's key, or else the first written.
+    /// Publishes a record to an existing topic, exactly once and shortly after the commit. Records with the
+    /// same topic and key arrive in the order of their commits.
     #[must_use]
     pub fn publish(mut self, topic: &str, record: TxnRecord) -> Self {
         self.records.push((topic.into(), record));
@@ -159,6 +158,20 @@ impl Transaction {
     pub fn enqueue(mut self, queue: &str, task: TxnTask) -> Self {
         self.tasks.push((queue.into(), task));
         self
+    }
+
+    /// Makes a running task succeed with the commit. Of all the task's attempts, only one can commit such a
+    /// transaction. The others get [`TableError::TaskLost`].
+    #[must_use]
+    pub fn finish(self, task: TxnFinish) -> Self {
+        Transaction { finish: Some(Box::new(task)), ..self }
+    }
+
+    /// The argument of `finish`.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn finished_task(&self) -> Option<&TxnFinish> {
+        self.finish.as_deref()
     }
 
     /// The tables whose rows its result depends on, perhaps more than once.
@@ -201,27 +214,11 @@ impl Transaction {
             .filter(|step| matches!(step.action, Action::Write(_) | Action::Add { .. }))
     }
 
-    /// What a retry must repeat. Tracing libraries give each attempt its own `traceparent`.
-    pub(crate) fn without_traces(&self) -> Cow<'_, Self> {
-        let mut txn = Cow::Borrowed(self);
-        for (index, (_, task)) in self.tasks.iter().enumerate() {
-            if !task.traceparent.is_empty() {
-                txn.to_mut().tasks[index].1.traceparent.clear();
-            }
-        }
-        for (index, (_, record)) in self.records.iter().enumerate() {
-            if record.headers.iter().any(|(name, _)| name == "traceparent") {
-                txn.to_mut().records[index].1.headers.retain(|(name, _)| name != "traceparent");
-            }
-        }
-        txn
-    }
-
     pub(crate) fn only_reads(&self) -> bool {
-        self.writes().next().is_none()
+        self.writes().next().is_none() && self.finish.is_none()
     }
 
-    /// The row whose partition decides. It is never locked, so it should be the hottest: one that is added
+    /// The row whose partition decides. It needs no lock, so it should be the hottest: one that is added
     /// to. Taking the greatest of those keeps two orders for the same items from waiting for each other.
     pub(crate) fn deciding_row(&self) -> Option<&RowStep> {
         let additions = self.steps.iter().filter(|step| matches!(step.action, Action::Add { .. }));
@@ -232,7 +229,11 @@ impl Transaction {
     /// The same as a transaction of one table, which released nodes understand.
     pub(crate) fn as_plain(&self) -> Option<(&str, Txn)> {
         let needs_receipt = self.request_id.is_some() && !self.only_reads();
-        if needs_receipt || !self.records.is_empty() || !self.tasks.is_empty() {
+        if needs_receipt
+            || self.finish.is_some()
+            || !self.records.is_empty()
+            || !self.tasks.is_empty()
+        {
             return None;
         }
         let (table, mut txn) = (&self.steps.first()?.table, Txn::default());
@@ -250,7 +251,8 @@ impl Transaction {
     /// Checks all that does not depend on the catalog.
     #[doc(hidden)]
     pub fn check(&self) -> Result<(), TableError> {
-        let message_count = self.records.len() + self.tasks.len();
+        let message_count =
+            self.records.len() + self.tasks.len() + usize::from(self.finish.is_some());
         ensure(self.steps.len() + message_count <= MAX_TXN_STEPS, || {
             format!(
                 "the transaction exceeds the limit of {MAX_TXN_STEPS} conditions, reads, writes, \
@@ -258,7 +260,7 @@ impl Transaction {
             )
         })?;
         ensure(message_count == 0 || !self.only_reads(), || {
-            "a transaction with records or tasks must also write a row".into()
+            "a transaction with records or tasks must also write a row or finish a task".into()
         })?;
         let id_bytes = self.request_id.as_ref().map_or(1, String::len);
         ensure((1..=MAX_REQUEST_ID_BYTES).contains(&id_bytes), || {
@@ -267,9 +269,10 @@ impl Transaction {
         self.steps.iter().try_for_each(RowStep::check)?;
         self.check_expiry()?;
         self.tasks.iter().try_for_each(|(queue, task)| task.check(queue))?;
+        self.finish.iter().try_for_each(|task| task.check())?;
         let rows = self.steps.iter().map(RowStep::size_bytes);
         let records = self.records.iter().map(|(topic, record)| topic.len() + record.size_bytes());
-        let tasks = self.tasks.iter().map(|(queue, task)| queue.len() + task.payload.len());
+        let tasks = self.tasks.iter().map(|(queue, task)| queue.len() + task.body.payload.len());
         ensure(rows.chain(records).chain(tasks).sum::<usize>() <= MAX_TXN_BYTES, || {
             format!("the transaction exceeds the limit of {MAX_TXN_BYTES} bytes")
         })
@@ -370,60 +373,82 @@ impl TxnTask {
     /// A task that is due immediately and has five attempts.
     #[must_use]
     pub fn new(payload: impl Into<String>) -> Self {
-        TxnTask {
+        let body = TaskBody {
             payload: payload.into(),
             delay_ms: 0,
             priority: 5,
             attempts: 5,
             backoff_ms: 1000,
             traceparent: String::new(),
-        }
+        };
+        TxnTask { body, options: TaskOptions::default() }
+    }
+
+    /// Names the task. The queue deduplicates it as it does any other submission with this ID.
+    #[must_use]
+    pub fn id(mut self, id: impl Into<String>) -> Self {
+        self.options.id = Some(id.into());
+        self
+    }
+
+    /// An attempt fails if it runs for longer.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout_ms = Some(timeout.as_millis().try_into().unwrap_or(u64::MAX));
+        self
     }
 
     /// The minimum time from the commit to the first attempt.
     #[must_use]
-    pub fn delay(self, delay: Duration) -> Self {
-        TxnTask { delay_ms: delay.as_millis().try_into().unwrap_or(u64::MAX), ..self }
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.body.delay_ms = delay.as_millis().try_into().unwrap_or(u64::MAX);
+        self
     }
 
     /// 0 to 9; lower values run first. The default is 5.
     #[must_use]
-    pub fn priority(self, priority: u8) -> Self {
-        TxnTask { priority: priority.into(), ..self }
+    pub fn priority(mut self, priority: u8) -> Self {
+        self.body.priority = priority.into();
+        self
     }
 
     /// The maximum number of attempts.
     #[must_use]
-    pub fn attempts(self, attempts: u32) -> Self {
-        TxnTask { attempts, ..self }
+    pub fn attempts(mut self, attempts: u32) -> Self {
+        self.body.attempts = attempts;
+        self
     }
 
     /// The delay after the first failure, by default a second. It doubles with each further one.
     #[must_use]
-    pub fn backoff(self, backoff: Duration) -> Self {
-        TxnTask { backoff_ms: backoff.as_millis().try_into().unwrap_or(u64::MAX), ..self }
+    pub fn backoff(mut self, backoff: Duration) -> Self {
+        self.body.backoff_ms = backoff.as_millis().try_into().unwrap_or(u64::MAX);
+        self
     }
 
     /// The W3C trace context that workers get over HTTP.
     #[must_use]
-    pub fn traceparent(self, traceparent: impl Into<String>) -> Self {
-        TxnTask { traceparent: traceparent.into(), ..self }
+    pub fn traceparent(mut self, traceparent: impl Into<String>) -> Self {
+        self.body.traceparent = traceparent.into();
+        self
     }
 
     fn check(&self, queue: &str) -> Result<(), TableError> {
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(&byte);
-        ensure((1..=200).contains(&queue.len()) && queue.bytes().all(fits), || {
-            "a queue name must be 1 to 200 characters from a-z A-Z 0-9 - _ . : @".into()
+        let TxnTask { body, options } = self;
+        check_task_name("a queue name", queue)?;
+        options.id.iter().try_for_each(|id| check_task_name("a task ID", id))?;
+        ensure(options.timeout_ms.is_none_or(|own| (1..=MAX_DELAY_MS).contains(&own)), || {
+            "a task's timeout must be between a millisecond and 100 years".into()
         })?;
-        ensure(self.priority <= 9, || "a task's priority must be 0 to 9".into())?;
-        ensure(self.attempts > 0, || "a task must have at least one attempt".into())?;
-        ensure(self.delay_ms.max(self.backoff_ms) <= MAX_DELAY_MS, || {
+        ensure(body.priority <= 9, || "a task's priority must be 0 to 9".into())?;
+        ensure(body.attempts > 0, || "a task must have at least one attempt".into())?;
+        ensure(body.delay_ms.max(body.backoff_ms) <= MAX_DELAY_MS, || {
             "a task's delay and backoff must be at most 100 years".into()
         })?;
-        ensure(self.traceparent.len() <= MAX_TRACEPARENT_BYTES, || {
+        ensure(body.traceparent.len() <= MAX_TRACEPARENT_BYTES, || {
             format!("a traceparent exceeds the limit of {MAX_TRACEPARENT_BYTES} bytes")
         })?;
-        let escaped = self.payload.bytes().map(|byte| match byte {
+        let escaped = body.payload.bytes().map(|byte| match byte {
             b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
             ..0x20 => 6,
             _ => 1,
@@ -434,15 +459,11 @@ impl TxnTask {
     }
 }
 
-impl TransactionResult {
-    pub(crate) fn new(mut all: PartResult, repeated: bool) -> Self {
-        synod_base::sort::by_key(&mut all.values, |(position, _)| *position);
-        synod_base::sort::by_key(&mut all.sums, |(position, _)| *position);
-        let succeeded = !all.has_failed;
-        let values = all.values.into_iter().map(|(_, value)| value).collect();
-        let sums = all.sums.into_iter().filter(|_| succeeded).map(|(_, sum)| sum).collect();
-        TransactionResult { succeeded, values, sums, repeated }
-    }
+fn check_task_name(what: &str, name: &str) -> Result<(), TableError> {
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(&byte);
+    ensure((1..=200).contains(&name.len()) && name.bytes().all(fits), || {
+        format!("{what} must be 1 to 200 characters from a-z A-Z 0-9 - _ . : @")
+    })
 }
 
 /// `None` if the bound excludes all numbers.
@@ -455,15 +476,12 @@ fn inclusive(bound: Bound<&i64>, inward: i64, unbounded: i64) -> Option<i64> {
 }
 
 // Receipts store a hash of this encoding, so it must not change.
-wire!(struct Transaction { steps, records, tasks, request_id });
 wire!(struct RowStep { table, key, action });
 wire!(enum Action {
     0 => Expect(expect), 1 => Get, 2 => Write(value), 3 => Add { delta, at_least, at_most },
     60 => Expire { ttl_ms },
 });
 wire!(struct TxnRecord { key, value, headers });
-wire!(struct TxnTask { payload, delay_ms, priority, attempts, backoff_ms, traceparent });
-wire!(struct TransactionResult { succeeded, values, sums, repeated });
 
 const MAX_REQUEST_ID_BYTES: usize = 128;
 const MAX_PAYLOAD_BYTES: usize = 512 * 1024;

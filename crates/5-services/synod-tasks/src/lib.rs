@@ -28,6 +28,7 @@ mod polling;
 mod queue;
 mod record;
 mod snapshot;
+mod step;
 mod task;
 mod txn;
 mod worker;
@@ -40,6 +41,7 @@ pub use lease::LeasedTask;
 pub use limits::Limits;
 pub use queue::{Queue, TaskCounts, TaskError, TaskState};
 pub use record::TaskRecord;
+pub use step::{TablesWithTasks, commit_step, deliver_completions};
 pub use task::{NewTask, Task};
 pub use worker::WorkerOptions;
 

@@ -3,9 +3,9 @@
 use synod_base::GroupId;
 use synod_client::Consistency;
 use synod_kafka::Delivery;
-use synod_request::rows::{Body, Destination};
+use synod_request::rows::{Body, Destination, TaskBody, TaskOptions};
 use synod_tables::{Feed, FeedState, TOPIC_PREFIX, TableError};
-use synod_tasks::{SequencedTask, TaskDelivery, TaskRecord};
+use synod_tasks::{SequencedTask, TaskDelivery, TaskRecord, deliver_completions};
 use synod_topics::Record;
 
 use crate::envelope::{Change, Envelopes, Origin};
@@ -14,7 +14,7 @@ use crate::relay::Relay;
 
 pub(crate) enum Sink {
     Topic { id: GroupId, name: String },
-    Queue(TaskDelivery),
+    Queue { delivery: TaskDelivery, name: String },
     Feed { id: u32, name: String },
 }
 
@@ -25,7 +25,7 @@ impl Sink {
     pub fn new(destination: &Destination) -> Self {
         match destination.clone() {
             Destination::Topic { id, name } => Sink::Topic { id, name },
-            Destination::Queue(name) => Sink::Queue(TaskDelivery::new(&name)),
+            Destination::Queue(name) => Sink::Queue { delivery: TaskDelivery::new(&name), name },
             Destination::Feed { id, name } => Sink::Feed { id, name },
         }
     }
@@ -41,8 +41,11 @@ impl Sink {
                     );
                 }
             }
-            Sink::Queue(queue) => {
-                queue.deliver(relay.router.store(), tasks(batches, now_ms), now_ms).await?;
+            Sink::Queue { delivery, name } => {
+                // They come first, because a task may enqueue its own ID again.
+                let finished = completions(&batches);
+                Box::pin(deliver_completions(&relay.router, name, &finished)).await?;
+                delivery.deliver(relay.router.store(), tasks(batches, now_ms), now_ms).await?;
             }
             Sink::Feed { id, name } => {
                 if let Some(feed) = relay.live_feed(*id, name).await? {
@@ -92,29 +95,41 @@ fn records(batches: Batches, now_ms: u64) -> Delivery {
     delivery
 }
 
+fn completions(batches: &Batches) -> Vec<(String, u64, String)> {
+    let mut all = Vec::new();
+    for (_, body) in batches.iter().flat_map(|(_, messages)| messages) {
+        if let Body::Finish { id, instance, result } = body {
+            all.push((id.clone(), *instance, result.clone()));
+        }
+    }
+    all
+}
+
 fn tasks(batches: Batches, now_ms: u64) -> Vec<SequencedTask> {
     let task = |(group, sequence, body): (GroupId, u64, Body)| {
-        let Body::Task { payload, delay_ms, priority, attempts, backoff_ms, traceparent } = body
-        else {
-            unreachable!("{MISMATCH}")
+        let (task, TaskOptions { id, timeout_ms }) = match body {
+            Body::Task(task) => (task, TaskOptions::default()),
+            Body::TaskWith(task, options) => (task, options),
+            Body::Finish { .. } => return None,
+            Body::Record { .. } | Body::Change { .. } => unreachable!("{MISMATCH}"),
         };
+        let TaskBody { payload, delay_ms, priority, attempts, backoff_ms, traceparent } = task;
         let task = TaskRecord {
+            is_named: id.is_some(),
             // Tasks that are due at the same time run in the order of their IDs.
-            id: format!("{}-{sequence:016}", group.0),
-            is_named: false,
+            id: id.unwrap_or_else(|| format!("{}-{sequence:016}", group.0)),
             payload,
             priority: priority.min(9) as u8,
             due_ms: now_ms + delay_ms.min(MAX_DELAY_MS),
-            begun: 0,
             attempts: attempts.max(1),
             backoff_ms,
-            after: Vec::new(),
-            error: String::new(),
+            timeout_ms: timeout_ms.unwrap_or(0),
             traceparent,
+            ..TaskRecord::default()
         };
-        (group, sequence, task)
+        Some((group, sequence, task))
     };
-    each(batches).map(task).collect()
+    each(batches).filter_map(task).collect()
 }
 
 fn changes(feed: &Feed, batches: Batches, now_ms: u64) -> Delivery {

@@ -8,7 +8,8 @@ use synod::client::Remote;
 use synod::files::{FileError, FileInfo, Files, Layout, List};
 use synod_files::objects::has_parts;
 use synod_tables::{
-    COORDINATOR_TABLE, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, Loss, QUEUE_PREFIX, Table, Tables,
+    COORDINATOR_TABLE, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, Loss, QUEUE_PREFIX, TRANSACTIONS_TABLE,
+    Table, Tables,
 };
 
 use super::Outcome;
@@ -145,6 +146,7 @@ fn describe(loss: Loss, table: &Table, index: usize) -> String {
         _ if table.topic_name().is_some() => "all records; offsets start again at 0".into(),
         _ => match table.name.as_str() {
             COORDINATOR_TABLE => "all consumer groups, their offsets, and open transactions".into(),
+            TRANSACTIONS_TABLE => "its share of recent request IDs and undelivered records".into(),
             FILE_INDEX_TABLE => "all files".into(),
             FILE_CHUNKS_TABLE => "all blocks of files in this partition".into(),
             name if name.starts_with(QUEUE_PREFIX) => "all tasks in this partition".into(),

@@ -1,7 +1,7 @@
 //! What partitions get of a transaction that has several tables, additions, messages or a request ID.
 
 use bytes::Bytes;
-use synod_base::{GroupId, wire};
+use synod_base::{DecodeError, Decoder, Encoder, GroupId, Wire, wire};
 
 use super::{Key, Message, Txn, TxnId};
 
@@ -17,6 +17,8 @@ pub struct Part {
     pub txn: Txn,
     /// For each read, its position in the whole transaction.
     pub read_positions: Vec<u32>,
+    /// The same for each condition. Empty before format 5.
+    pub condition_positions: Vec<u32>,
     pub additions: Vec<Addition>,
     pub messages: Vec<Message>,
 }
@@ -37,7 +39,10 @@ pub struct Addition {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartResult {
     pub has_failed: bool,
+    /// Those that had a position.
+    pub false_conditions: Vec<u32>,
     pub values: Vec<(u32, Option<Bytes>)>,
+    /// Of the additions that kept their bounds.
     pub sums: Vec<(u32, i64)>,
 }
 
@@ -66,10 +71,22 @@ pub struct RequestId {
     pub row: Key,
 }
 
+/// A command that waits in the partition while its rows are locked.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Waiting {
+    /// The cluster time at which its request began. The oldest goes first.
+    pub since_ms: u64,
+    /// A `Dismiss` with this time or a later one ends the wait.
+    pub until_ms: u64,
+    /// Encoded.
+    pub command: Bytes,
+}
+
 impl PartResult {
     /// Adds the result of further parts.
     pub fn merge(&mut self, other: PartResult) {
         self.has_failed |= other.has_failed;
+        self.false_conditions.extend(other.false_conditions);
         self.values.extend(other.values);
         self.sums.extend(other.sums);
     }
@@ -90,8 +107,49 @@ impl TxnId {
     }
 }
 
-wire!(struct Part { txn, read_positions, additions, messages });
+/// The positions of conditions follow those of reads in one list, which keeps the encoding of format 4.
+impl Wire for Part {
+    fn put(&self, out: &mut Encoder) {
+        Wire::put(&self.txn, out);
+        [&self.read_positions[..], &self.condition_positions[..]].concat().put(out);
+        self.additions.put(out);
+        self.messages.put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        let (txn, mut read_positions): (Txn, Vec<u32>) = Wire::take(input)?;
+        let read_count = txn.reads.len().min(read_positions.len());
+        let condition_positions = read_positions.split_off(read_count);
+        let (additions, messages) = Wire::take(input)?;
+        Ok(Part { txn, read_positions, condition_positions, additions, messages })
+    }
+}
+
+/// Without false conditions, it has the encoding of format 4.
+impl Wire for PartResult {
+    fn put(&self, out: &mut Encoder) {
+        match self.false_conditions.is_empty() {
+            true => self.has_failed.put(out),
+            false => self.false_conditions.put(out.u8(2)),
+        }
+        self.values.put(out);
+        self.sums.put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        let what = "PartResult";
+        let (has_failed, false_conditions) = match input.u8(what)? {
+            0 => (false, Vec::new()),
+            1 => (true, Vec::new()),
+            2 => (true, Wire::take(input)?),
+            tag => return Err(DecodeError::Invalid { what, value: tag.into() }),
+        };
+        let (values, sums) = Wire::take(input)?;
+        Ok(PartResult { has_failed, false_conditions, values, sums })
+    }
+}
+
+wire!(struct Waiting { since_ms, until_ms, command });
 wire!(struct Addition { write, position, delta, at_least, at_most });
-wire!(struct PartResult { has_failed, values, sums });
 wire!(struct LastPart { part, others, earlier, max_read_bytes, request, time_ms });
 wire!(struct RequestId { name, fingerprint, row });

@@ -64,7 +64,14 @@ impl Command {
     /// Whether its effect may depend on which rows have expired.
     #[must_use]
     pub fn needs_time(&self) -> bool {
-        self.txn().is_some() || matches!(self, Command::Decide { .. } | Command::CommitAll(_))
+        self.txn().is_some()
+            || matches!(
+                self,
+                Command::Decide { .. }
+                    | Command::CommitAll(_)
+                    | Command::InLine(_)
+                    | Command::Dismiss { .. }
+            )
     }
 }
 

@@ -83,6 +83,20 @@ pub enum Command {
     ForgetAll(Vec<TxnId>),
     /// The partitions of topics have this command too, with the same encoding.
     Mark(DeletionMark),
+    /// Runs a command as soon as its rows are free. Since format 5, like all below.
+    InLine(Waiting),
+    /// Answers `Locked` to the commands that were to wait no longer than this.
+    Dismiss {
+        until_ms: u64,
+    },
+    /// A query as a command, so that it can wait in line.
+    Read(Box<Query>),
+    /// Keeps the first value for a request ID as a receipt, renews it, and answers `Repeated` with it.
+    Remember {
+        request: RequestId,
+        value: Bytes,
+        time_ms: u64,
+    },
 }
 
 /// The steps of a handover, in their order.
@@ -228,6 +242,8 @@ pub enum Answer {
     },
     /// To `Close` and `OpenInBlock`: the reserved IDs that have not ended here.
     Open(Vec<TxnId>),
+    /// To `InLine`: a later command produces the answer, under this ticket. No router gets this.
+    Deferred(u64),
 }
 
 /// The statistics that a partition reports.
@@ -247,6 +263,8 @@ wire!(enum Command {
     30 => Reserve { time_ms }, 31 => PreparePart { id, part }, 32 => CommitPart(last),
     33 => Abort(id), 34 => Close { time_ms }, 35 => Reopen { closed_at_ms },
     36 => CommitAll(ids), 37 => ForgetAll(ids),
+    70 => InLine(waiting), 71 => Dismiss { until_ms }, 72 => Read(query),
+    73 => Remember { request, value, time_ms },
     40 => Outbox(command), 50 => Mark(mark),
 });
 wire!(enum Step { 0 => Expect(span), 1 => Offer(span), 2 => Ingest(chunk), 3 => Seal, 4 => Clear });
@@ -265,7 +283,7 @@ wire!(enum Answer {
     10 => Locked(id), 11 => Retry, 12 => TooLarge,
     30 => Reserved { from, to }, 31 => Evaluated(result), 32 => Repeated(result),
     33 => RequestIdReused, 34 => NotANumber(key), 35 => Aborted, 36 => Closed { at_ms },
-    37 => Open(ids),
+    37 => Open(ids), 70 => Deferred(ticket),
     40 => OutboxFull(why), 41 => OutboxHeld, 42 => LastChunk(last), 43 => Backlogs(all),
 });
 wire!(struct Summary { rows, bytes, open });

@@ -1,5 +1,5 @@
 //! The messages that a table partition keeps until they are delivered, and the commands of its outbox.
-//! All of them came with format 4.
+//! They came with format 4, unless noted.
 
 use bytes::Bytes;
 use synod_base::{GroupId, wire};
@@ -30,7 +30,7 @@ pub enum Destination {
     Feed { id: u32, name: String },
 }
 
-/// The contents of a message: one variant for each kind of destination.
+/// The contents of a message. Each variant is for one kind of destination.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {
     Record {
@@ -39,17 +39,41 @@ pub enum Body {
         value: Option<Bytes>,
         headers: Vec<(String, Option<Bytes>)>,
     },
-    /// The delay counts from the delivery.
-    Task {
-        payload: String,
-        delay_ms: u64,
-        priority: u32,
-        attempts: u32,
-        backoff_ms: u64,
-        traceparent: String,
+    Task(TaskBody),
+    /// Since format 5.
+    TaskWith(TaskBody, TaskOptions),
+    /// To a queue: this submission of a task has succeeded. Since format 5.
+    Finish {
+        id: String,
+        instance: u64,
+        result: String,
     },
     /// `is_initial` marks a row that the feed's initial scan has found.
-    Change { key: Key, before: Option<Bytes>, after: Option<Bytes>, is_initial: bool },
+    Change {
+        key: Key,
+        before: Option<Bytes>,
+        after: Option<Bytes>,
+        is_initial: bool,
+    },
+}
+
+/// A task for a queue.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TaskBody {
+    pub payload: String,
+    /// It counts from the delivery.
+    pub delay_ms: u64,
+    pub priority: u32,
+    pub attempts: u32,
+    pub backoff_ms: u64,
+    pub traceparent: String,
+}
+
+/// What format 5 adds to a task.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TaskOptions {
+    pub id: Option<String>,
+    pub timeout_ms: Option<u64>,
 }
 
 /// A place between two chunks of a queue, with the totals before it.
@@ -132,9 +156,11 @@ wire!(struct Message { destination, body });
 wire!(enum Destination { 0 => Topic { id, name }, 1 => Queue(name), 2 => Feed { id, name } });
 wire!(enum Body {
     0 => Record { partition, key, value, headers },
-    1 => Task { payload, delay_ms, priority, attempts, backoff_ms, traceparent },
+    1 => Task(task), 3 => TaskWith(task, options), 4 => Finish { id, instance, result },
     2 => Change { key, before, after, is_initial },
 });
+wire!(struct TaskBody { payload, delay_ms, priority, attempts, backoff_ms, traceparent });
+wire!(struct TaskOptions { id, timeout_ms });
 wire!(struct QueuePosition { generation, chunks, messages, bytes });
 wire!(struct FeedSet { version, feeds });
 wire!(struct OutboxHandover { feeds, undelivered });

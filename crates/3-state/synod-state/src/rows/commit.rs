@@ -1,5 +1,5 @@
 //! Transactions whose primary comes last: the other parts are prepared (`prepared.rs`), and then one command
-//! evaluates the primary's part and decides. Its rows are never locked, so a hot row takes many transactions
+//! evaluates the primary's part and decides. Its rows need no locks, so a hot row takes many transactions
 //! in one log entry.
 //!
 //! The primary knows nothing of a transaction before that command. So routers reserve numbers in blocks, and
@@ -102,6 +102,10 @@ impl Rows {
         last: &LastPart,
         batch: &mut WriteBatch,
     ) -> Result<Answer, EngineError> {
+        if let Some((id, _)) = last.others {
+            // To keep the order of locks, the router may have prepared this part too.
+            self.decide(id, false, batch)?;
+        }
         self.receipts.expire(last.time_ms, batch)?;
         if let Some(request) = &last.request {
             match self.find_receipt(request, last.time_ms)? {
@@ -177,7 +181,13 @@ impl Rows {
             refusal => return Ok(Err(refusal)),
         };
         let values = part.read_positions.iter().copied().zip(found.values).collect();
-        let mut result = PartResult { has_failed: !found.succeeded, values, sums: Vec::new() };
+        let mut result =
+            PartResult { has_failed: !found.succeeded, values, ..PartResult::default() };
+        for ((key, expect), position) in part.txn.conditions.iter().zip(&part.condition_positions) {
+            if result.has_failed && !expect.holds(self.get(key)?.as_ref()) {
+                result.false_conditions.push(*position);
+            }
+        }
         let mut txn = Cow::Borrowed(&part.txn);
         for addition in &part.additions {
             let writes = txn.to_mut().writes.get_mut(..=addition.write as usize);

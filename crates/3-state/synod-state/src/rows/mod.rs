@@ -9,6 +9,7 @@ mod commit;
 mod expiry;
 mod export;
 mod handover;
+mod line;
 mod load_sample;
 mod outbox;
 mod prepared;
@@ -34,6 +35,7 @@ use commit::Admission;
 use expiry::Deadlines;
 pub use export::TableExport;
 use handover::Role;
+use line::Line;
 use load_sample::LoadSample;
 use outbox::Outbox;
 pub use outbox::{OutboxView, QueueView};
@@ -49,6 +51,7 @@ pub struct Rows {
     deadlines: Deadlines,
     header: Header,
     prepared: Prepared,
+    line: Line,
     admission: Admission,
     mark: DeletionMark,
     receipts: Receipts,
@@ -84,6 +87,7 @@ impl Machine for Rows {
         Ok(Rows {
             deadlines: Deadlines::load(&*engine)?,
             outbox: Outbox::load(&*engine)?,
+            line: Line::load(&*engine)?,
             admission: Admission::load(&*engine)?,
             mark: engine.get(Space::Meta, MARK)?.map(decode).transpose()?.unwrap_or_default(),
             receipts: Receipts::load(engine.clone())?,
@@ -106,7 +110,9 @@ impl Machine for Rows {
             Command::Handover { step: Step::Ingest(chunk), .. } => {
                 matches!(chunk.from, Cursor::Rows(_) | Cursor::Receipts(_))
             }
-            Command::Outbox(OutboxCommand::Scan(_)) => true,
+            Command::Outbox(OutboxCommand::Scan(_)) | Command::Remember { .. } => true,
+            Command::InLine(waiting) => Command::from_bytes(waiting.command.clone())
+                .is_ok_and(|own| !matches!(own, Command::InLine(_)) && Rows::needs_room(&own)),
             _ => false,
         }
     }
@@ -116,6 +122,36 @@ impl Machine for Rows {
         command: &Command,
         batch: &mut WriteBatch,
     ) -> Result<Answer, EngineError> {
+        let answer = self.apply(command, batch)?;
+        self.advance_line(command, batch)?;
+        Ok(answer)
+    }
+
+    fn before_write(&mut self, batch: &mut WriteBatch) {
+        batch.put(Space::Meta, HEADER, self.header.to_bytes());
+        self.outbox.save(batch);
+        self.receipts.before_write(batch);
+    }
+
+    fn on_written(&mut self) {
+        self.unwritten.clear();
+        self.deadlines.unwritten.clear();
+        self.receipts.on_written();
+    }
+
+    fn query(&mut self, query: &Query) -> Result<Answer, EngineError> {
+        assert!(self.unwritten.is_empty(), "queries come after the write");
+        self.answer(query)
+    }
+
+    fn summary(&self) -> Bytes {
+        let open = self.prepared.oldest().take(REPORTED_TXNS).collect();
+        Summary { rows: self.header.rows, bytes: self.header.bytes, open }.to_bytes()
+    }
+}
+
+impl Rows {
+    fn apply(&mut self, command: &Command, batch: &mut WriteBatch) -> Result<Answer, EngineError> {
         if let Some(txn) = command.txn()
             && !self.delete_expired(&mut txn.keys(), batch)?
         {
@@ -152,6 +188,12 @@ impl Machine for Rows {
             Command::Reserve { time_ms } => Ok(self.admission.reserve(*time_ms, batch)),
             Command::PreparePart { id, part } => self.prepare_part(*id, part, batch),
             Command::CommitPart(last) => self.commit_last_part(last, batch),
+            Command::InLine(waiting) => self.join_line(waiting, batch),
+            Command::Dismiss { .. } => Ok(Answer::Done),
+            Command::Read(query) => self.answer(query),
+            Command::Remember { request, value, time_ms } => {
+                self.remember(request, value, *time_ms, batch)
+            }
             Command::Abort(id) => Ok(self.abort(*id, batch)),
             Command::Close { time_ms } => Ok(self.close(*time_ms, batch)),
             Command::Reopen { closed_at_ms } => Ok(self.admission.reopen(*closed_at_ms, batch)),
@@ -180,20 +222,7 @@ impl Machine for Rows {
         }
     }
 
-    fn before_write(&mut self, batch: &mut WriteBatch) {
-        batch.put(Space::Meta, HEADER, self.header.to_bytes());
-        self.outbox.save(batch);
-        self.receipts.before_write(batch);
-    }
-
-    fn on_written(&mut self) {
-        self.unwritten.clear();
-        self.deadlines.unwritten.clear();
-        self.receipts.on_written();
-    }
-
-    fn query(&mut self, query: &Query) -> Result<Answer, EngineError> {
-        assert!(self.unwritten.is_empty(), "queries come after the write");
+    fn answer(&mut self, query: &Query) -> Result<Answer, EngineError> {
         let answer = match query {
             Query::Expired => self.find_expired(),
             Query::Txn(txn) => self.evaluate(txn),
@@ -212,13 +241,6 @@ impl Machine for Rows {
         self.unless_expired(query, answer?)
     }
 
-    fn summary(&self) -> Bytes {
-        let open = self.prepared.oldest().take(REPORTED_TXNS).collect();
-        Summary { rows: self.header.rows, bytes: self.header.bytes, open }.to_bytes()
-    }
-}
-
-impl Rows {
     /// Whether its table is deleted but kept.
     #[must_use]
     pub fn is_deleted(&self) -> bool {

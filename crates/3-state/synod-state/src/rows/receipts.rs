@@ -168,6 +168,31 @@ impl Rows {
         Ok(same.map_or(otherwise, |receipt| Answer::Repeated(receipt.result)))
     }
 
+    /// The value must outlive the receipt that the transaction is about to get in another partition.
+    pub(super) fn remember(
+        &mut self,
+        request: &RequestId,
+        value: &Bytes,
+        time_ms: u64,
+        batch: &mut WriteBatch,
+    ) -> Result<Answer, EngineError> {
+        if !self.serves(&request.row) {
+            return Ok(Answer::Moved);
+        }
+        self.load_sample.record(&request.row);
+        self.receipts.expire(time_ms, batch)?;
+        let list = self.receipts.list(&receipt_key(request))?;
+        let result = match list.into_iter().max_by_key(|receipt| receipt.time_ms) {
+            Some(last) if last.time_ms >= time_ms.saturating_add(MARGIN_MS) => {
+                return Ok(Answer::Repeated(last.result));
+            }
+            Some(last) if !is_expired(last.time_ms, time_ms) => last.result,
+            _ => PartResult { values: vec![(0, Some(value.clone()))], ..PartResult::default() },
+        };
+        self.add_receipt(request, time_ms.saturating_add(2 * MARGIN_MS), result.clone(), batch)?;
+        Ok(Answer::Repeated(result))
+    }
+
     pub(super) fn add_receipt(
         &mut self,
         request: &RequestId,
@@ -207,3 +232,5 @@ const QUEUE: u8 = b'e';
 
 /// More than a command adds, so that the queue shrinks after a peak.
 const EXPIRED_PER_COMMAND: u64 = 16;
+/// Much longer than a router tries to commit.
+const MARGIN_MS: u64 = 60_000;

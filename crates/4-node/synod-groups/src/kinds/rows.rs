@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_base::{Decoder, LogStart, Wire};
 use synod_request::groups::{CallError, PartitionKind};
-use synod_request::rows::{Command, Query, Summary, Timed, ViewQuery};
+use synod_request::rows::{Answer, Command, Query, Summary, Timed, ViewQuery};
 use synod_state::Machine;
 use synod_state::rows::{Rows, query_view};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
@@ -55,6 +55,18 @@ impl Partition for RowsPartition {
         Ok(())
     }
 
+    fn deferred_ticket(&self, result: &Bytes) -> Option<u64> {
+        match (result.len() <= MAX_DEFERRED_BYTES).then(|| Answer::from_bytes(result.clone())) {
+            Some(Ok(Answer::Deferred(ticket))) => Some(ticket),
+            _ => None,
+        }
+    }
+
+    fn take_deferred_results(&mut self) -> Vec<(u64, Bytes)> {
+        let answers = self.rows.take_deferred_answers();
+        answers.into_iter().map(|(ticket, answer)| (ticket, answer.to_bytes())).collect()
+    }
+
     fn flush(&mut self, _all: bool, batch: &mut WriteBatch) -> LogStart {
         if std::mem::replace(&mut self.flushed, self.applied) != self.applied {
             self.rows.before_write(batch);
@@ -97,3 +109,6 @@ impl Partition for RowsPartition {
         }
     }
 }
+
+/// A tag and the longest encoding of a number.
+const MAX_DEFERRED_BYTES: usize = 11;

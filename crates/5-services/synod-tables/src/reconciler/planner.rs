@@ -237,7 +237,8 @@ impl Round<'_> {
             let (size, rate) = (status.summary(), self.new.meters[&group].rate);
             before = Some((group, size.bytes, rate));
             let bytes = (size.bytes > when.bytes).then_some(size.bytes / 2);
-            if size.rows > 1
+            // The table of transactions has load without rows.
+            if (size.rows > 1 || table.is_internal())
                 && (bytes.is_some() || rate > when.rate)
                 && self.led.len() < MAX_PARTITIONS
             {

@@ -55,7 +55,7 @@ impl RetryContext<'_> {
                     Command::Prepare { id, part }
                 }
             };
-            match self.retry_on_lock(group, || self.write(group, &command)).await? {
+            match self.write_in_line(group, &command).await? {
                 Answer::Prepared { id, result } => {
                     *name = Some(id);
                     whole.succeeded &= result.succeeded;
@@ -88,6 +88,7 @@ impl RetryContext<'_> {
     /// Commits a transaction that is open in this group if its primary has committed, and otherwise aborts
     /// it.
     pub(crate) async fn resolve_txn(self, group: GroupId, id: TxnId) -> Result<(), TableError> {
+        self.dismiss_line(group).await?;
         if id.is_reserved() {
             // A router that has died has left all its transactions open.
             let Answer::Open(ids) = self.read(group, &Query::OpenInBlock(id)).await? else {

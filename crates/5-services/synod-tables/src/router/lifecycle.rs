@@ -262,7 +262,7 @@ impl RetryContext<'_> {
         loop {
             let context = self.with_new_deadline();
             let query = Query::Scan { span: span.clone(), limit: MAX_PAGE_ROWS as u32 };
-            let answer = context.retry_on_lock(group, || context.read(group, &query)).await?;
+            let answer = context.read_in_line(group, &query).await?;
             let Answer::Page(page) = answer else { return Ok(None) };
             for (key, value) in page.rows {
                 if bytes == 0 {

@@ -13,6 +13,7 @@ mod feeds;
 mod give_up;
 mod keyspace;
 mod lifecycle;
+mod line;
 mod outbox;
 mod queues;
 mod quotas;

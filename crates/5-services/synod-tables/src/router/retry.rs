@@ -80,6 +80,7 @@ impl RetryContext<'_> {
                 | Command::Prepare { .. }
                 | Command::PreparePart { .. }
                 | Command::CommitPart(_)
+                | Command::InLine(_)
         );
         let time_ms = self.router.request_time_ms(command.needs_time()).await?;
         let call = LeaderCall::Write(Timed::encode(time_ms, command));

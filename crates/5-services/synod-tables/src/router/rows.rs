@@ -49,11 +49,11 @@ impl RetryContext<'_> {
                     None => return Ok(TxnResult { succeeded: true, values: Vec::new() }),
                     Some((group, part)) if txn.writes.is_empty() => {
                         let query = Query::Txn(part.txn);
-                        self.retry_on_lock(group, || self.read(group, &query)).await?
+                        self.read_in_line(group, &query).await?
                     }
                     Some((group, part)) => {
                         let command = Command::Txn(part.txn);
-                        self.retry_on_lock(group, || self.write(group, &command)).await?
+                        self.write_in_line(group, &command).await?
                     }
                 }
             };
@@ -72,12 +72,14 @@ impl RetryContext<'_> {
     ) -> Result<Answer, TableError> {
         let mut met: Option<(TxnId, Instant)> = None;
         loop {
+            let asked_at = Instant::now();
             let holder = match ask().await? {
                 Answer::Locked(holder) => holder,
                 other => return Ok(other),
             };
             met.take_if(|(known, _)| *known != holder);
-            if met.get_or_insert((holder, Instant::now())).1.elapsed() > LOCK_TIMEOUT {
+            let was_met = met.is_some();
+            if met.get_or_insert((holder, asked_at)).1.elapsed() > LOCK_TIMEOUT && was_met {
                 Box::pin(self.resolve_txn(group, holder))
                     .await
                     .map_err(TableError::into_retryable)?;

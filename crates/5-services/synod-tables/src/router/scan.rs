@@ -63,7 +63,7 @@ impl RetryContext<'_> {
                 Order::Ascending => Query::Scan { span: span.clone(), limit },
                 Order::Descending => Query::ScanReverse { span: span.clone(), limit },
             };
-            let ask = |group| self.retry_on_lock(group, move || self.read(group, query));
+            let ask = |group| self.read_in_line(group, query);
             let asked: Vec<_> = some.iter().copied().map(ask).collect();
             for answer in try_join_all(asked).await? {
                 let Answer::Page(more) = answer else { return Ok(answer) };

@@ -6,7 +6,9 @@ use std::str::FromStr;
 
 use clap::Args;
 use serde_json::json;
-use synod::tables::{Expect, MAX_TXN_BYTES, Tables, Transaction, Txn, TxnRecord, TxnTask};
+use synod::tables::{
+    Expect, FailedStep, MAX_TXN_BYTES, Tables, Transaction, Txn, TxnFinish, TxnRecord, TxnTask,
+};
 
 use super::read::Form;
 use crate::cli::connect::Cluster;
@@ -19,7 +21,7 @@ use crate::cli::{Outcome, parse, stdin};
 #[derive(Args, Debug)]
 #[command(
     after_help = r#"It commits only if every `if` condition and every bound holds. Prints SUCCESS or FAILURE,
-followed by the rows that were read. --json also shows the sums of `add`.
+followed by the rows that were read. --json also shows the sums of `add`, or the line that failed.
   table NAME         the table of the following lines
   if KEY = VALUE     also: if KEY absent, if KEY present
   get KEY            reads the row as it was before the writes
@@ -28,7 +30,8 @@ followed by the rows that were read. --json also shows the sums of `add`.
   add KEY AMOUNT [at-least N] [at-most N]
   expire KEY TIME    after a put or add of that row, such as: expire 17 10m
   publish TOPIC VALUE [key KEY] [header NAME=VALUE]...
-  enqueue QUEUE PAYLOAD [delay DURATION] [priority N] [attempts N]
+  enqueue QUEUE PAYLOAD [delay DURATION] [priority N] [attempts N] [id ID] [time-limit DURATION]
+  finish QUEUE ID ATTEMPT DUE_MS [result VALUE]     makes a running task succeed
 
 Example:
   synod tables txn orders --request-id order-17 <<'END'
@@ -55,7 +58,7 @@ pub struct Transact {
 impl Transact {
     pub async fn run(self) -> Outcome {
         let text = stdin::read("the transaction text", MAX_TEXT_BYTES)?;
-        let txn = transaction(&text, self.table).map_err(Failure::WrongUse)?;
+        let (txn, lines) = transaction(&text, self.table).map_err(Failure::WrongUse)?;
         let txn = self.request_id.iter().fold(txn, Transaction::request_id);
         let reads = Vec::from_iter(txn.read_keys().cloned());
         let result = self.cluster.connect()?.commit_transaction(txn).await?;
@@ -65,6 +68,12 @@ impl Transact {
         }
         if self.request_id.is_some() {
             summary["repeated"] = result.repeated.into();
+        }
+        if let Some((_, line)) = lines.iter().find(|(step, _)| Some(*step) == result.failed) {
+            summary["failed_line"] = (*line).into();
+            if !self.form.json {
+                eprintln!("the condition or bound in line {line} does not hold");
+            }
         }
         let mut out = std::io::stdout().lock();
         match (self.form.json, result.succeeded) {
@@ -86,15 +95,20 @@ pub fn deletion(key: &str) -> Txn {
     Txn::default().when(key, Expect::Present).delete(key)
 }
 
-fn transaction(text: &[u8], mut table: Option<String>) -> Result<Transaction, String> {
-    let mut txn = Transaction::default();
+/// The steps that can fail, with their line numbers.
+type Lines = Vec<(FailedStep, usize)>;
+
+fn transaction(text: &[u8], mut table: Option<String>) -> Result<(Transaction, Lines), String> {
+    let (mut txn, mut lines) = (Transaction::default(), Lines::new());
     for (number, line) in text.split(|byte| *byte == b'\n').enumerate() {
         txn = step(txn, &mut table, line).map_err(|why| format!("line {}: {why}", number + 1))?;
+        let added = txn.fallible_steps().nth(lines.len());
+        lines.extend(added.map(|(_, step)| (step, number + 1)));
     }
     if txn == Transaction::default() {
         return Err("the transaction is empty; see `synod tables txn --help`".into());
     }
-    Ok(txn)
+    Ok((txn, lines))
 }
 
 fn step(
@@ -127,6 +141,17 @@ fn step(
         ["add", key, delta, ref rest @ ..] => txn.add(table?, key, number(delta)?, bounds(rest)?),
         ["publish", topic, value, ref rest @ ..] => txn.publish(topic, record(value, rest)?),
         ["enqueue", queue, payload, ref rest @ ..] => txn.enqueue(queue, task(payload, rest)?),
+        ["finish", ..] if txn.finished_task().is_some() => {
+            return Err("a transaction can finish only one task".into());
+        }
+        ["finish", queue, id, attempt, due_ms, ref rest @ ..] => {
+            let task = TxnFinish::new(queue, id, number(attempt)?, number(due_ms)?);
+            match *rest {
+                [] => txn.finish(task),
+                ["result", result] => txn.finish(task.result(result)),
+                _ => return Err(expected("result VALUE after the due time")),
+            }
+        }
         _ => return Err(expected(STEPS)),
     })
 }
@@ -159,7 +184,9 @@ fn task(payload: &str, options: &[&str]) -> Result<TxnTask, String> {
         ["delay", delay] => Ok(task.delay(parse::duration(delay)?)),
         ["priority", priority] => Ok(task.priority(number(priority)?)),
         ["attempts", attempts] => Ok(task.attempts(number(attempts)?)),
-        _ => Err(expected("delay DURATION, priority N or attempts N after the payload")),
+        ["id", id] => Ok(task.id(*id)),
+        ["time-limit", limit] => Ok(task.timeout(parse::duration(limit)?)),
+        _ => Err(expected("delay, priority, attempts, id or time-limit after the payload")),
     })
 }
 
@@ -172,7 +199,8 @@ fn expected(what: &str) -> String {
 }
 
 const STEPS: &str = "if KEY = VALUE, if KEY absent, if KEY present, get KEY, put KEY VALUE, del KEY, \
-    add KEY AMOUNT, expire KEY TIME, publish TOPIC VALUE, enqueue QUEUE PAYLOAD or table NAME";
+    add KEY AMOUNT, expire KEY TIME, publish TOPIC VALUE, enqueue QUEUE PAYLOAD, \
+    finish QUEUE ID ATTEMPT DUE_MS or table NAME";
 
 /// Room for the largest transaction with every byte escaped.
 const MAX_TEXT_BYTES: usize = 3 * MAX_TXN_BYTES;

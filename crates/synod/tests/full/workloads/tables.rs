@@ -79,11 +79,13 @@ impl Workload for Sales {
     fn write(&mut self, to: &Target, number: usize) -> Result<()> {
         let key = to.key(number);
         let transaction = json!({
+            // An ID takes space for an hour, even if its sale is deleted.
+            "request_id": number.is_multiple_of(16).then(|| format!("sale/{key}")),
             "write": [
                 { "put": key, "value": { "sale": key } },
                 { "table": "totals", "add": key, "amount": 1 },
             ],
-            "publish": [{ "topic": "sold", "value": key }],
+            "publish": [{ "topic": "sold", "key": key, "value": key }],
             "enqueue": [{ "queue": "mails", "payload": key }],
         });
         commit(to, "sales", &transaction)

@@ -36,7 +36,11 @@ async fn a_table_is_made_written_split_scanned_and_removed() {
             "write": [{ "put": 1, "value": "new" }, { "delete": 20 }],
         });
         let answer = done(&format!("POST /t/txn {txn}"));
-        assert_eq!(answer, json!({ "succeeded": !exists, "values": ["3", null] }));
+        let mut expected = json!({ "succeeded": !exists, "values": ["3", null] });
+        if exists {
+            expected["failed"] = json!({ "when": 1 });
+        }
+        assert_eq!(answer, expected);
         assert_eq!(done("GET /t/rows/1"), json!({ "key": "1", "value": value }));
         assert_eq!(call(&web_client, "GET /t/rows/20").0, status);
     }

@@ -5,7 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use synod::client::{Access, Credentials, Remote, RemoteOptions};
 use synod::tables::{
-    Ask, Expect, SiteChange, Span, TableError, Tables, Transaction, Txn, TxnRecord, TxnTask,
+    Ask, Expect, SiteChange, Span, TableError, Tables, Transaction, Txn, TxnFinish, TxnRecord,
+    TxnTask,
 };
 use synod::topics::{TopicClient, TopicSettings};
 
@@ -143,6 +144,8 @@ async fn every_request_of_the_sdk_obeys_roles_as_they_change() {
             }
         }
     }
+    let step = put().finish(TxnFinish::new("q", "task", 1, 0));
+    assert!(matches!(users[1].commit_transaction(step).await, Err(TableError::Forbidden(_))));
     let revoked = json!({ "name": "reader", "role": "reader" });
     auth(&with_token(&web_client, "root"), "user/revoke", &revoked);
     assert!(matches!(users[0].get_row("t", 1).await, Err(TableError::Forbidden(_))));

@@ -51,7 +51,9 @@ fn an_order_commits_with_its_event_and_task_and_a_retry_gets_the_first_result() 
     assert_eq!(post(&op, &order("a", 3)).1["sums"], json!([2]));
     assert_eq!(post(&op, &order("a", 3)).1, first);
     has(&post(&op, &order("a", 1)).1.to_string(), "a different transaction");
-    assert_eq!(post(&op, &order("b", 3)).1["succeeded"], false);
+    assert_eq!(post(&op, &order("b", 3)).1["failed"], json!({ "write": 1 }));
+    let refused = op.feed("table txn orders --json", "if a present\n\nif a absent");
+    has(&refused.out, r#""failed_line":3"#);
 
     let text = "put c lamp\ntable stock\nget lamp\nadd lamp 8\nadd lamp -1 at-least 9 at-most 9\n\
         publish events c key lamp header h=v\nenqueue payments c priority 2 attempts 1";
@@ -118,8 +120,35 @@ fn what_could_not_be_delivered_or_applied_is_refused_before_anything_is_written(
     assert_eq!(post(&op, &order("a", 5)).1["sums"], json!([0]));
 }
 
+#[test]
+fn a_step_finishes_its_task_and_names_the_next_one() {
+    let (op, runtime) = (open_shop(), runtime());
+    let _entered = runtime.enter();
+    let queue = Queue::new(&remote(&op.cluster.clients()), "steps").unwrap();
+    let take = || wait_for("a task", TIMEOUT, || runtime.block_on(queue.take(600)).ok()?).task;
+    commit(&op, "orders", "put a placed\nenqueue steps a id pay time-limit 1h");
+    let due_ms = take().due_ms;
+    let step = |id: &str| {
+        json!({
+            "retry_id": id,
+            "write": [{ "table": "orders", "add": "paid", "amount": 1 }],
+            "enqueue": [{ "queue": "steps", "payload": "a", "id": "ship" }],
+            "finish": { "queue": "steps", "id": "pay", "attempt": 1, "due_ms": due_ms },
+        })
+    };
+    for _ in 0..2 {
+        assert_eq!(post(&op, &step("first")).1["sums"], json!([1]));
+    }
+    assert_eq!(post(&op, &step("second")).1["code"], "lease_lost");
+    commit(&op, "stock", &format!("finish steps ship 1 {} result sent", take().due_ms));
+    wait_for("the result", TIMEOUT, || {
+        let page = WebClient::at(&op.endpoints).send("GET", "/synod/v1/tasks/steps/ship", "");
+        page.html.contains("sent").then_some(())
+    });
+}
+
 fn commit(op: &Operator, table: &str, steps: &str) {
-    let line = format!("table txn {table} --request-id only");
+    let line = format!("table txn {table} --request-id only-{table}");
     wait_for(&line, TIMEOUT, || (op.feed(&line, steps).code == 0).then_some(()));
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use synod_base::GroupId;
 use synod_request::rows::{
-    Addition, Command, Cursor, Query, REQUEST_ID_TTL_MS, RequestId, Span, Step,
+    Addition, Command, Cursor, Query, REQUEST_ID_TTL_MS, RequestId, Span, Step, TxnResult, Waiting,
 };
 use synod_storage::engine::MemoryEngine;
 
@@ -23,11 +23,21 @@ impl Partition {
     }
 
     fn run(&self, command: Command) -> Answer {
+        self.run_with_line(command).0
+    }
+
+    /// Also returns the answers to the commands that have left the line.
+    fn run_with_line(&self, command: Command) -> (Answer, Vec<(u64, Answer)>) {
         let (mut rows, mut batch) = (Rows::load(self.0.clone()).unwrap(), WriteBatch::default());
         let answer = rows.execute(&command, &mut batch).unwrap();
         rows.before_write(&mut batch);
         self.0.write(batch).unwrap();
-        answer
+        (answer, rows.take_deferred_answers())
+    }
+
+    fn in_line(&self, since_ms: u64, command: Command) -> Answer {
+        let (until_ms, command) = (since_ms, command.to_bytes());
+        self.run(Command::InLine(Waiting { since_ms, until_ms, command }))
     }
 
     fn commit(&self, last: LastPart) -> Answer {
@@ -172,5 +182,66 @@ fn commits_in_a_batch_take_effect_once_and_leave_other_transactions_open() {
     assert_eq!(Rows::load(orders.0.clone()).unwrap().header.rows, 3);
     for partition in [stock, orders] {
         assert_eq!(partition.run(Command::Close { time_ms: 0 }), Answer::Open(vec![ids[2]]));
+    }
+}
+
+fn take_one(id: TxnId) -> Command {
+    Command::PreparePart { id, part: Box::new(add(-1).part) }
+}
+
+#[test]
+fn a_freed_row_goes_to_its_readers_and_then_to_the_oldest_request() {
+    let stock = Partition::with_stock("5");
+    let [holder, young, old] = stock.reserve(1);
+    let read = Command::Read(Box::new(Query::Txn(Txn::default().get(ITEM))));
+    assert_eq!(stock.in_line(1, take_one(holder)), Answer::Evaluated(left(4)));
+    assert_eq!(stock.in_line(3, take_one(young)), Answer::Deferred(0));
+    assert_eq!(stock.in_line(2, take_one(old)), Answer::Deferred(1));
+    assert_eq!(stock.in_line(4, read), Answer::Deferred(2));
+    let commit = |id| stock.run_with_line(Command::CommitAll(vec![id])).1;
+    let found = Answer::Txn(TxnResult { succeeded: true, values: vec![Some("4".into())] });
+    assert_eq!(commit(holder), [(2, found), (1, Answer::Evaluated(left(3)))]);
+    assert_eq!(commit(old), [(0, Answer::Evaluated(left(2)))]);
+    assert!(commit(young).is_empty());
+}
+
+#[test]
+fn a_part_keeps_later_ones_from_all_its_rows_until_it_is_dismissed_or_aborted() {
+    let stock = Partition::with_stock("5");
+    let [holder, wide, narrow] = stock.reserve(1);
+    let part =
+        |id, txn| Command::PreparePart { id, part: Box::new(Part { txn, ..Part::default() }) };
+    let both = || part(wide, Txn::default().delete(ITEM).delete(1));
+    stock.run(take_one(holder));
+    assert_eq!(stock.in_line(1, both()), Answer::Deferred(0));
+    assert_eq!(stock.in_line(2, part(narrow, Txn::default().delete(1))), Answer::Deferred(1));
+    assert!(stock.run_with_line(Command::Dismiss { until_ms: 0 }).1.is_empty());
+    let ended = stock.run_with_line(Command::Dismiss { until_ms: 1 }).1;
+    assert_eq!(ended, [(0, Answer::Locked(holder)), (1, Answer::Evaluated(PartResult::default()))]);
+    assert_eq!(stock.in_line(1, both()), Answer::Deferred(2));
+    let ended = stock.run_with_line(Command::Decide { id: wide, commit: false }).1;
+    assert_eq!(ended, [(2, Answer::Retry)]);
+}
+
+#[test]
+fn a_primary_that_was_prepared_applies_its_part_once_and_frees_its_rows() {
+    let stock = Partition::with_stock("5");
+    let [first, second, _] = stock.reserve(1);
+    stock.run(take_one(first));
+    stock.in_line(1, take_one(second));
+    let answers = stock.run_with_line(Command::CommitPart(Box::new(order(first))));
+    assert_eq!(answers, (Answer::Evaluated(left(4)), vec![(0, Answer::Evaluated(left(3)))]));
+    assert_eq!(stock.run(Command::Abort(first)), Answer::Committed(vec![GroupId(3)]));
+}
+
+#[test]
+fn the_first_value_for_a_request_id_is_remembered_for_over_an_hour_after_its_last_use() {
+    let partition = Partition::with_stock("0");
+    for (hours, offered, kept) in [(0, "a", "a"), (1, "b", "a"), (2, "c", "a"), (4, "d", "d")] {
+        let (request, value) = (add_once("id", 0).request.unwrap(), Bytes::from(offered));
+        let time_ms = hours * (REQUEST_ID_TTL_MS + 30_000);
+        let first = PartResult { values: vec![(0, Some(kept.into()))], ..PartResult::default() };
+        let answer = partition.run(Command::Remember { request, value, time_ms });
+        assert_eq!(answer, Answer::Repeated(first));
     }
 }

@@ -1,26 +1,31 @@
 //! One attempt to commit: prepares all parts but the primary's, and then lets the primary evaluate and decide
 //! in one command.
 //!
-//! Parts are prepared in group order. Only the primary may be out of that order, so every deadlock includes a
-//! transaction that waits there. It releases its locks after a short time.
+//! Parts are prepared in group order, after those of the shared table. Only the primary may be out of that
+//! order, so every deadlock includes a transaction that waits there. It soon releases its locks.
+//! Its next attempt also prepares the primary's part in its turn, and so cannot meet a lock at the end.
 
 use std::time::Duration;
 
 use synod_base::{GroupId, lock};
 use synod_request::rows::{
-    Answer, Command, Expect, LastPart, MAX_TXN_BYTES, PartResult, Query, RequestId, Txn, TxnId,
+    Answer, Command, Expect, LastPart, MAX_TXN_BYTES, Part, PartResult, Query, RequestId, Txn,
+    TxnId,
 };
 use tokio::time::Instant;
 
-use super::run::Parts;
+use super::parts::Parts;
 use crate::catalog::MAX_PARTITIONS;
 use crate::error::TableError;
 use crate::router::RetryContext;
+use crate::table::TRANSACTIONS_TABLE;
 
 pub(super) struct Attempt<'a> {
     /// Of the primary's table.
     context: RetryContext<'a>,
     primary: GroupId,
+    /// Released partitions cannot both prepare and decide a part.
+    can_lock_primary: bool,
     id: Option<TxnId>,
     /// The partitions that may hold locks, with their tables.
     prepared: Vec<(String, GroupId)>,
@@ -28,9 +33,22 @@ pub(super) struct Attempt<'a> {
     pub last_asked: (RetryContext<'a>, GroupId),
 }
 
+/// What the last command does about locks on the primary's rows.
+#[derive(Clone, Copy, PartialEq)]
+enum AtPrimary {
+    /// It comes last in the order of locks, so waiting is safe.
+    Wait,
+    /// Waiting may be a deadlock, but locking a hot row would delay all its users.
+    WaitBriefly,
+    DoNotWait,
+    /// The transaction has locked them itself.
+    Locked,
+}
+
 impl<'a> Attempt<'a> {
-    pub fn new(context: RetryContext<'a>, primary: GroupId) -> Self {
-        Attempt { context, primary, id: None, prepared: Vec::new(), last_asked: (context, primary) }
+    pub fn new(context: RetryContext<'a>, primary: GroupId, can_lock_primary: bool) -> Self {
+        let (prepared, last_asked) = (Vec::new(), (context, primary));
+        Attempt { context, primary, can_lock_primary, id: None, prepared, last_asked }
     }
 
     /// Answers as a single partition would.
@@ -38,8 +56,15 @@ impl<'a> Attempt<'a> {
         &mut self,
         mut parts: Parts<'a>,
         request: Option<&RequestId>,
+        has_met_lock: bool,
     ) -> Result<Answer, TableError> {
-        let (_, part) = parts.remove(&self.primary).expect("it has the deciding row");
+        let (_, part) = parts.remove(&self.primary).unwrap_or_default();
+        let at_primary = self.at_primary(&part, &parts, has_met_lock);
+        let others = Vec::from_iter(parts.keys().copied());
+        if at_primary == AtPrimary::Locked {
+            let rows = Part { txn: part.txn.clone(), ..Part::default() };
+            parts.insert(self.primary, (self.context.name, rows));
+        }
         let limit = if request.is_some() { MAX_RECEIPT_READ_BYTES } else { MAX_TXN_BYTES as u64 };
         let mut earlier = PartResult::default();
         if !parts.is_empty() {
@@ -53,21 +78,22 @@ impl<'a> Attempt<'a> {
         }
         let max_read_bytes = limit - earlier.read_bytes();
         let kept = if request.is_some() { Vec::new() } else { std::mem::take(&mut earlier.values) };
-        let others = self.id.map(|id| (id, self.prepared.iter().map(|own| own.1).collect()));
+        let others = self.id.map(|id| (id, others));
         let (request, time_ms) = (request.cloned(), self.context.router.clock().now_ms());
         let last = LastPart { part, others, earlier, max_read_bytes, request, time_ms };
         let command = Command::CommitPart(Box::new(last));
-        let mut answer = self.decide(&command).await;
+        let mut answer = self.decide(&command, at_primary).await;
         match &mut answer {
             Ok(Answer::Evaluated(result)) => {
                 result.values.extend(kept);
+                self.prepared.retain(|(_, group)| *group != self.primary);
                 self.release(!result.has_failed);
             }
             Err(TableError::Unknown(_)) => self.resolve(),
             _ => self.release(false),
         }
         match (answer?, command) {
-            (Answer::Locked(_), Command::CommitPart(last)) => {
+            (Answer::Locked(_), Command::CommitPart(last)) if !self.can_lock_primary => {
                 Box::pin(self.wait_until_unlocked(&last.part.txn)).await
             }
             (Answer::Aborted, _) => {
@@ -78,16 +104,38 @@ impl<'a> Attempt<'a> {
         }
     }
 
+    fn at_primary(&self, part: &Part, others: &Parts<'_>, has_met_lock: bool) -> AtPrimary {
+        let (table, own) = (self.context.name, lock_order(self.context.name, self.primary));
+        let later = others.iter().filter(|(group, (name, _))| lock_order(name, **group) > own);
+        let later = Vec::from_iter(later.map(|(_, other)| other));
+        // Transfers within a table would often deadlock, and they lock such rows anyway.
+        let is_transfer =
+            later.iter().any(|(name, other)| *name == table && !other.additions.is_empty());
+        if later.is_empty() {
+            AtPrimary::Wait
+        } else if self.can_lock_primary && (has_met_lock || is_transfer) {
+            AtPrimary::Locked
+        } else if self.can_lock_primary && part.additions.is_empty() {
+            AtPrimary::DoNotWait
+        } else {
+            AtPrimary::WaitBriefly
+        }
+    }
+
     async fn prepare(&mut self, parts: Parts<'a>, limit: u64) -> Result<Answer, TableError> {
         let Some(number) = self.next_number().await? else { return Ok(Answer::Moved) };
         let id = *self.id.insert(TxnId { primary: self.primary, number });
         let mut all = PartResult::default();
+        let mut parts = Vec::from_iter(parts);
+        synod_base::sort::by_key(&mut parts, |(group, (name, _))| lock_order(name, *group));
         for (group, (name, part)) in parts {
             let context = RetryContext { name, ..self.context };
             self.last_asked = (context, group);
             self.prepared.push((name.into(), group));
             let command = Command::PreparePart { id, part: Box::new(part) };
-            match context.retry_on_lock(group, || context.write(group, &command)).await? {
+            match context.write_in_line(group, &command).await? {
+                // It is evaluated again with the decision.
+                Answer::Evaluated(_) if group == self.primary => {}
                 Answer::Evaluated(result) => all.merge(result),
                 refusal => return Ok(refusal),
             }
@@ -120,16 +168,31 @@ impl<'a> Attempt<'a> {
     }
 
     /// Answers `Locked` if waiting any longer might be a deadlock.
-    async fn decide(&mut self, command: &Command) -> Result<Answer, TableError> {
+    async fn decide(
+        &mut self,
+        command: &Command,
+        at_primary: AtPrimary,
+    ) -> Result<Answer, TableError> {
         let (context, primary) = (self.context, self.primary);
         self.last_asked = (context, primary);
-        if self.prepared.iter().all(|(_, group)| *group < primary) {
-            return context.retry_on_lock(primary, || context.write(primary, command)).await;
+        let sent_at = Instant::now();
+        match at_primary {
+            AtPrimary::Wait => return context.write_in_line(primary, command).await,
+            AtPrimary::DoNotWait | AtPrimary::Locked => {
+                return context.write(primary, command).await;
+            }
+            // Usually the rows are free, and a slow disk alone must not cause a dismissal.
+            AtPrimary::WaitBriefly => match context.write(primary, command).await? {
+                Answer::Locked(_) => {}
+                answer => return Ok(answer),
+            },
         }
-        let started_at = Instant::now();
+        // A holder that is not in a deadlock needs a few writes.
+        let (patience, started_at) =
+            (DEADLOCK_TIMEOUT.max(sent_at.elapsed() * 3).min(MAX_DEADLOCK_TIMEOUT), Instant::now());
         loop {
-            match context.write(primary, command).await? {
-                Answer::Locked(_) if started_at.elapsed() < DEADLOCK_TIMEOUT => {
+            match Box::pin(context.write_within(primary, command, patience)).await? {
+                Answer::Locked(_) if started_at.elapsed() < patience => {
                     context.backoff("the keys are locked by other transactions").await?;
                 }
                 answer => return Ok(answer),
@@ -140,7 +203,7 @@ impl<'a> Attempt<'a> {
     async fn wait_until_unlocked(&self, txn: &Txn) -> Result<Answer, TableError> {
         let conditions = txn.keys().map(|key| (key.clone(), Expect::Present)).collect();
         let (context, query) = (self.context, Query::Txn(Txn { conditions, ..Txn::default() }));
-        context.retry_on_lock(self.primary, || context.read(self.primary, &query)).await?;
+        context.read_in_line(self.primary, &query).await?;
         Ok(Answer::Retry)
     }
 
@@ -164,7 +227,13 @@ impl<'a> Attempt<'a> {
     }
 }
 
+/// The shared table comes first, so that it never puts a primary out of order.
+fn lock_order(table: &str, group: GroupId) -> (bool, GroupId) {
+    (table != TRANSACTIONS_TABLE, group)
+}
+
 /// A receipt keeps the values for an hour.
 pub(super) const MAX_RECEIPT_READ_BYTES: u64 = 16 * 1024;
 
 const DEADLOCK_TIMEOUT: Duration = Duration::from_millis(20);
+const MAX_DEADLOCK_TIMEOUT: Duration = Duration::from_millis(200);

@@ -6,14 +6,16 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use synod_base::{GroupId, Revision, lock};
-use synod_request::rows::{Body, Destination, Key, Message, TOPIC_CACHE_MS};
+use synod_request::rows::{Body, Destination, Key, Message, TOPIC_CACHE_MS, TaskOptions};
 use synod_topics::partition_of_key;
 use tokio::time::Instant;
 
+use super::parts::Row;
+use super::shared::shared_row;
 use crate::error::{TableError, ensure};
 use crate::router::{Router, TopicConfig};
 use crate::table::Table;
-use crate::transaction::{RowStep, Transaction, TxnRecord, TxnTask};
+use crate::transaction::{Transaction, TxnFinish, TxnRecord, TxnTask};
 
 #[derive(Debug, Default)]
 pub(super) struct TopicCache {
@@ -49,9 +51,11 @@ impl Router {
     pub(super) async fn checked_messages<'a>(
         &self,
         txn: &'a Transaction,
-    ) -> Result<Vec<(&'a RowStep, Message)>, TableError> {
+        instance: Option<u64>,
+        has_format_5: bool,
+    ) -> Result<Vec<(Row<'a>, Message)>, TableError> {
         let mut messages = Vec::new();
-        let Some(first_row) = txn.writes().next() else { return Ok(messages) };
+        let Some(first_row) = home_of_messages(txn) else { return Ok(messages) };
         for (name, record) in &txn.records {
             let mut topics = self.topics_within(Duration::from_millis(TOPIC_CACHE_MS)).await?;
             if topics.accept(name, record).is_err() {
@@ -61,20 +65,35 @@ impl Router {
             let topic = topics.accept(name, record)?;
             self.check_quota(&topic.table, record.size_bytes() as u64).await?;
             let TxnRecord { key, value, headers } = record.clone();
-            let as_row = key.as_ref().and_then(|key| str::from_utf8(key).ok()).map(Key::from);
-            let row = txn.writes().find(|row| Some(&row.key) == as_row.as_ref());
-            let row = row.unwrap_or(first_row);
+            let row = match &key {
+                Some(key) if has_format_5 => Some(shared_row(name, key)),
+                Some(key) => {
+                    let as_row = str::from_utf8(key).ok().map(Key::from);
+                    txn.writes().find(|row| Some(&row.key) == as_row.as_ref()).map(Row::of)
+                }
+                None => None,
+            };
+            let row = row.unwrap_or_else(|| first_row.clone());
             let hashed = key.as_ref().unwrap_or(row.key.stored());
             let partition = partition_of_key(hashed, topic.started_count) as u32;
             let destination = Destination::Topic { id: topic.id, name: name.clone() };
             let body = Body::Record { partition, key, value, headers };
             messages.push((row, Message { destination, body }));
         }
-        for (queue, task) in txn.tasks.iter().cloned() {
-            let TxnTask { payload, delay_ms, priority, attempts, backoff_ms, traceparent } = task;
-            let body =
-                Body::Task { payload, delay_ms, priority, attempts, backoff_ms, traceparent };
-            messages.push((first_row, Message { destination: Destination::Queue(queue), body }));
+        let mut to_queue = |queue: String, body: Body| {
+            let destination = Destination::Queue(queue);
+            messages.push((first_row.clone(), Message { destination, body }));
+        };
+        // It comes first, because a task may enqueue its own ID again.
+        if let Some((task, instance)) = txn.finished_task().zip(instance) {
+            let TxnFinish { queue, id, result, .. } = task.clone();
+            to_queue(queue, Body::Finish { id, instance, result });
+        }
+        for (queue, TxnTask { body, options }) in txn.tasks.iter().cloned() {
+            match options == TaskOptions::default() {
+                true => to_queue(queue, Body::Task(body)),
+                false => to_queue(queue, Body::TaskWith(body, options)),
+            }
         }
         Ok(messages)
     }
@@ -115,6 +134,14 @@ impl Router {
         let topics = changed.or(known).expect("only a known revision can be unchanged");
         *lock(&cache.known) = Some((started_at, topics.clone()));
         Ok(topics)
+    }
+}
+
+/// The row whose partition stores the messages that need no particular order.
+pub(super) fn home_of_messages(txn: &Transaction) -> Option<Row<'_>> {
+    match txn.writes().next() {
+        Some(step) => Some(Row::of(step)),
+        None => txn.finished_task().map(|task| shared_row(&task.queue, task.id.as_bytes())),
     }
 }
 

@@ -1,11 +1,14 @@
 //! Runs a [`Transaction`](crate::Transaction): `run.rs` checks and routes it, `messages.rs` checks its
 //! records, `attempt.rs` commits it, and `resolution.rs` ends one that its router has left open.
+//! `parts.rs` divides it among partitions, and `shared.rs` uses the table that all transactions share.
 
 mod attempt;
 mod commits;
 mod messages;
+mod parts;
 mod resolution;
 mod run;
+mod shared;
 
 pub(super) use resolution::ClosedTable;
 
@@ -22,4 +25,6 @@ pub(super) struct TransactionCache {
     numbers: Mutex<BTreeMap<GroupId, Range<u64>>>,
     commits: Mutex<commits::UnsentCommits>,
     topics: messages::TopicCache,
+    /// Held while the shared table is created.
+    creating: tokio::sync::Mutex<()>,
 }

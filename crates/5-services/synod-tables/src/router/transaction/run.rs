@@ -1,21 +1,31 @@
-//! Checks a transaction, divides it among partitions, and repeats it while it is known not to be applied.
+//! Checks a transaction, finds the row that decides it, and repeats it while it is known not to be applied.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use synod_base::{FormatVersion, GroupId, Wire};
-use synod_request::rows::{Addition, Answer, Message, Part, PartResult, Query, RequestId};
-use xxhash_rust::xxh3::xxh3_64;
+use futures_util::FutureExt;
+use synod_base::{FormatVersion, GroupId};
+use synod_request::rows::{Answer, PartResult, RequestId};
 
 use super::attempt::{Attempt, MAX_RECEIPT_READ_BYTES};
+use super::messages::home_of_messages;
+use super::parts::{MARKER_POSITION, Plan, Row};
+use super::shared::task_marker;
 use crate::error::{TableError, ensure};
-use crate::router::rows::MAX_PARTS;
 use crate::router::{RetryContext, Router};
-use crate::table::Table;
-use crate::transaction::{Action, RowStep, Transaction, TransactionResult};
+use crate::transaction::{Action, Identity, Transaction, TransactionResult};
 
-/// Each with the name of its table.
-pub(super) type Parts<'a> = BTreeMap<GroupId, (&'a str, Part)>;
+/// One call to commit a transaction.
+struct Run<'a> {
+    router: &'a Router,
+    txn: &'a Transaction,
+    /// It decides, unless another row is registered for the request ID.
+    own_row: Row<'a>,
+    /// `None` if it only reads.
+    request_id: Option<&'a str>,
+    /// Of the task that it finishes, if the attempt still holds it.
+    instance: Option<u64>,
+    has_format_5: bool,
+}
 
 impl Router {
     pub(in crate::router) async fn run_transaction(
@@ -23,77 +33,172 @@ impl Router {
         txn: &Transaction,
     ) -> Result<TransactionResult, TableError> {
         txn.check()?;
-        let Some(row) = txn.deciding_row() else {
-            return Ok(TransactionResult::new(PartResult::default(), false));
+        ensure(txn.finish.is_none(), || {
+            "a router cannot finish a task by itself; use `synod::tasks::commit_step`".into()
+        })?;
+        self.run_checked(txn, None).await
+    }
+
+    /// Runs a transaction that has passed its `check`. If it finishes a task, `instance` is the submission
+    /// that the attempt was just found to hold.
+    #[doc(hidden)]
+    pub async fn run_checked(
+        &self,
+        txn: &Transaction,
+        instance: Option<u64>,
+    ) -> Result<TransactionResult, TableError> {
+        let Some(own_row) = txn.deciding_row().map(Row::of).or_else(|| home_of_messages(txn))
+        else {
+            return Ok(TransactionResult { succeeded: true, ..TransactionResult::default() });
         };
-        let context = self.retry_context(&row.table);
-        self.require_format(FormatVersion::V4, FEATURE).await?;
+        if txn.finish.is_some() || txn.has_task_options() {
+            self.require_format(FormatVersion::V5, TASK_FEATURE).await?;
+        }
         if txn.has_expiry() {
             self.require_format(FormatVersion::V5, "rows that expire").await?;
         }
+        if !self.has_format(FormatVersion::V5).await
+            && let Some((table, plain)) = txn.as_plain()
+        {
+            let result = self.retry_context(table).transact(plain).boxed().await;
+            return result.map(TransactionResult::of_plain);
+        }
+        self.require_format(FormatVersion::V4, FEATURE).await?;
         self.clock().wait().await?;
-        let request = txn.request_id.as_ref().filter(|_| !txn.only_reads()).map(|id| RequestId {
-            name: id.clone().into(),
-            fingerprint: xxh3_64(&txn.without_traces().to_bytes()),
-            row: row.key.clone(),
-        });
-        match (context.run(txn, row, request.as_ref()).await, request) {
+        let request_id = txn.request_id.as_deref().filter(|_| !txn.only_reads());
+        let has_format_5 = self.has_format(FormatVersion::V5).await;
+        let run = Run { router: self, txn, own_row, request_id, instance, has_format_5 };
+        match (run.commit().boxed().await, request_id) {
             (Err(error @ (TableError::Unavailable(_) | TableError::Unknown(_))), _) => Err(error),
             // A retry must get its first result even if, say, a quota has been reached since.
-            (Err(error), Some(request)) => Box::pin(context.receipt(request)).await?.ok_or(error),
+            (Err(error), Some(id)) => run.first_result(id).boxed().await?.ok_or(error),
             (result, _) => result,
         }
     }
 }
 
-impl RetryContext<'_> {
-    async fn run(
-        self,
-        txn: &Transaction,
-        deciding_row: &RowStep,
-        request: Option<&RequestId>,
-    ) -> Result<TransactionResult, TableError> {
-        let messages = self.router.checked_messages(txn).await?;
+impl Run<'_> {
+    async fn commit(&self) -> Result<TransactionResult, TableError> {
+        let registered_id = self.request_id.filter(|_| self.needs_registration());
+        let identity = self.txn.identity(registered_id.is_some());
+        let plan = self.plan(&identity.positions).await?;
+        if registered_id.is_some() || plan.has_shared_part() {
+            self.router.ensure_shared_table().await?;
+        }
+        let context = self.router.retry_context(self.own_row.table);
+        let (table, key) = match registered_id {
+            Some(id) => {
+                // A row that cannot exist must not be registered.
+                context.check_key(&self.own_row).await?;
+                context.register(id, &self.own_row).await.map_err(TableError::into_retryable)?
+            }
+            None => (self.own_row.table.to_owned(), self.own_row.key.clone()),
+        };
+        let deciding = Row { table: &table, key };
+        let context = RetryContext { name: &table, ..context };
+        match self.repeat(context, &plan, &deciding, &identity).await {
+            Err(TableError::NoSuchTable(name))
+                if self.txn.steps.iter().all(|step| step.table != name) =>
+            {
+                Err(TableError::Invalid(REUSED.into()))
+            }
+            result => result,
+        }
+    }
+
+    /// Identical transactions have the same deciding row anyway.
+    fn needs_registration(&self) -> bool {
+        self.has_format_5 && !self.txn.is_retry_id
+    }
+
+    async fn plan<'a>(&'a self, positions: &'a [u32]) -> Result<Plan<'a>, TableError> {
+        let Run { router, txn, instance, has_format_5, .. } = *self;
+        let marker = match (txn.finished_task(), instance) {
+            (Some(task), Some(instance)) => Some(task_marker(&task.queue, &task.id, instance)),
+            (Some(_), None) => return Err(TableError::TaskLost),
+            (None, _) => None,
+        };
+        let messages = router.checked_messages(txn, instance, has_format_5).await?;
         let mut added: BTreeMap<&str, u64> = BTreeMap::new();
         for step in txn.writes().filter(|step| step.action != Action::Write(None)) {
             *added.entry(&step.table).or_default() += step.size_bytes() as u64;
         }
         for (table, bytes) in added {
-            self.router.check_quota(table, bytes).await?;
+            router.check_quota(table, bytes).await?;
         }
         for (row, _) in &messages {
-            self.router.record_outbox(&row.table).await?;
-        }
-        let mut is_fresh = false;
-        loop {
-            let mut tables = BTreeMap::new();
-            for RowStep { table: name, .. } in &txn.steps {
-                if !tables.contains_key(name.as_str()) {
-                    tables.insert(name.as_str(), RetryContext { name, ..self }.table().await?);
-                }
+            if !row.is_shared() {
+                router.record_outbox(row.table).await?;
             }
-            let parts = match split(txn, &tables, &messages, self.router.clock().now_ms()) {
-                Ok(parts) => parts,
-                Err(error) if is_fresh => return Err(error),
-                // Do not reject a request because of a stale cache.
-                Err(_) => {
-                    for name in tables.into_keys() {
-                        Box::pin(self.router.refresh(name)).await?;
-                    }
-                    is_fresh = true;
-                    continue;
-                }
-            };
-            let mut attempt = Attempt::new(self, group_of(&tables, deciding_row)?);
-            match attempt.run(parts, request).await? {
-                Answer::Evaluated(result) => return Ok(TransactionResult::new(result, false)),
-                Answer::Repeated(result) => return Ok(TransactionResult::new(result, true)),
+        }
+        Ok(Plan { txn, positions, messages, marker, has_format_5, now_ms: router.clock().now_ms() })
+    }
+
+    async fn repeat<'a>(
+        &self,
+        context: RetryContext<'a>,
+        plan: &Plan<'a>,
+        deciding: &Row<'a>,
+        identity: &Identity,
+    ) -> Result<TransactionResult, TableError> {
+        let request = self.request_id.map(|id| request_of(id, identity, deciding));
+        let mut has_met_lock = false;
+        loop {
+            let (parts, primary) = plan.divide(context, deciding).await?;
+            let mut attempt = Attempt::new(context, primary, self.has_format_5);
+            match attempt.run(parts, request.as_ref(), has_met_lock).await? {
+                Answer::Evaluated(all) => return self.result(identity, all, false),
+                Answer::Repeated(all) => return self.result(identity, all, true),
+                Answer::Locked(_) if !has_met_lock => has_met_lock = true,
                 refusal => {
                     let (context, group) = attempt.last_asked;
                     Box::pin(context.on_refusal(group, refusal, request.is_some())).await?;
                 }
             }
         }
+    }
+
+    async fn first_result(&self, id: &str) -> Result<Option<TransactionResult>, TableError> {
+        let context = self.router.retry_context(self.own_row.table);
+        let registered = match self.needs_registration() {
+            true => context.registered(id).await?,
+            false => None,
+        };
+        let deciding = match &registered {
+            Some((table, key)) => Row { table, key: key.clone() },
+            None => self.own_row.clone(),
+        };
+        let context = RetryContext { name: deciding.table, ..context };
+        // The upgrade to format 5 may have been finished between two attempts.
+        for ignores_order in [true, false] {
+            let identity = self.txn.identity(ignores_order);
+            if let Some(all) = context.receipt(request_of(id, &identity, &deciding)).await? {
+                return self.result(&identity, all, true).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    fn result(
+        &self,
+        identity: &Identity,
+        all: PartResult,
+        repeated: bool,
+    ) -> Result<TransactionResult, TableError> {
+        if all.false_conditions.contains(&MARKER_POSITION) {
+            return Err(TableError::TaskLost);
+        }
+        let result = TransactionResult::new(self.txn, &identity.positions, all);
+        Ok(TransactionResult { repeated, ..result })
+    }
+}
+
+impl RetryContext<'_> {
+    async fn check_key(self, row: &Row<'_>) -> Result<(), TableError> {
+        if self.table().await?.locate(&row.key).is_err() {
+            Box::pin(self.router.refresh(self.name)).await?.locate(&row.key)?;
+        }
+        Ok(())
     }
 
     /// Returns when another attempt may succeed.
@@ -109,73 +214,22 @@ impl RetryContext<'_> {
                 key.to_string(),
                 self.name
             ),
-            Answer::RequestIdReused => {
-                "this request ID was used for a different transaction within the last hour".into()
-            }
+            Answer::RequestIdReused => REUSED.into(),
             Answer::TooLarge if has_request_id => format!(
                 "a transaction with a request ID may read at most {MAX_RECEIPT_READ_BYTES} bytes"
             ),
             Answer::Closed { at_ms } => return self.on_closed(group, at_ms).await,
-            Answer::Aborted => return self.prepare_retry(Answer::Retry).await,
+            Answer::Aborted | Answer::Locked(_) => return self.prepare_retry(Answer::Retry).await,
             other => return self.prepare_retry(other).await,
         }))
     }
-
-    async fn receipt(self, request: RequestId) -> Result<Option<TransactionResult>, TableError> {
-        let row = request.row.clone();
-        let query = Query::Receipt { request, time_ms: self.router.clock().now_ms() };
-        loop {
-            let table = self.table().await?;
-            match self.read(table.partitions[table.locate(&row)?].group, &query).await? {
-                Answer::Repeated(result) => return Ok(Some(TransactionResult::new(result, true))),
-                Answer::Nothing | Answer::RequestIdReused => return Ok(None),
-                refusal => self.prepare_retry(refusal).await?,
-            }
-        }
-    }
 }
 
-fn split<'a>(
-    txn: &'a Transaction,
-    tables: &BTreeMap<&str, Arc<Table>>,
-    messages: &[(&RowStep, Message)],
-    now_ms: u64,
-) -> Result<Parts<'a>, TableError> {
-    let mut parts = Parts::new();
-    for (position, step) in (0..).zip(&txn.steps) {
-        let entry = parts.entry(group_of(tables, step)?);
-        let (_, part) = entry.or_insert_with(|| (&step.table, Part::default()));
-        match step.action {
-            Action::Get => part.read_positions.push(position),
-            Action::Add { delta, at_least, at_most } => {
-                let write = part.txn.writes.len() as u32;
-                part.additions.push(Addition { write, position, delta, at_least, at_most });
-            }
-            Action::Expire { ttl_ms } => {
-                part.txn.writes.push(step.key.deadline_write(now_ms + ttl_ms))
-            }
-            Action::Expect(_) | Action::Write(_) => {}
-        }
-        step.add_to(&mut part.txn);
-    }
-    for (row, message) in messages {
-        let (_, part) = parts.get_mut(&group_of(tables, row)?).expect("its row is written");
-        part.messages.push(message.clone());
-    }
-    if parts.len() > 1
-        && let Some(strict) = tables.values().find(|table| !table.settings.cross_partition)
-    {
-        return Err(TableError::CrossPartition(strict.name.clone()));
-    }
-    ensure(parts.len() <= MAX_PARTS, || {
-        format!("the transaction exceeds the limit of {MAX_PARTS} partitions")
-    })?;
-    Ok(parts)
+fn request_of(id: &str, identity: &Identity, deciding: &Row<'_>) -> RequestId {
+    let (name, row) = (id.to_owned().into(), deciding.key.clone());
+    RequestId { name, fingerprint: identity.fingerprint, row }
 }
 
-fn group_of(tables: &BTreeMap<&str, Arc<Table>>, step: &RowStep) -> Result<GroupId, TableError> {
-    let table = &tables[step.table.as_str()];
-    Ok(table.partitions[table.locate(&step.key)?].group)
-}
-
+const REUSED: &str = "this request ID was used for a different transaction within the last hour";
 const FEATURE: &str = "transactions with several tables, additions, records, tasks or a request ID";
+const TASK_FEATURE: &str = "transactions that finish a task, or give one an ID or a timeout";

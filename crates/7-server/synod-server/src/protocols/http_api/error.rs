@@ -79,6 +79,7 @@ impl From<TableError> for ApiError {
     fn from(error: TableError) -> Self {
         let (status, code) = match error {
             TableError::Invalid(_) => return ApiError::invalid(error),
+            TableError::TaskLost => return ApiError::lease_lost(error),
             TableError::NoSuchTable(_) => (StatusCode::NOT_FOUND, "no_such_table"),
             TableError::Exists(_) => (StatusCode::CONFLICT, "table_exists"),
             TableError::CrossPartition(_) => (StatusCode::CONFLICT, "cross_partition"),

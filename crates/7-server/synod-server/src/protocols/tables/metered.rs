@@ -10,11 +10,13 @@ use prometheus_client::registry::Registry;
 use synod_base::request_stats::RequestCounters;
 use synod_request::rows::PAGE_BYTES;
 use synod_tables::{Ask, Reply, Router, TableError, Tables, TransactionResult, TxnResult};
+use synod_tasks::TablesWithTasks;
 
 /// Tables' names are no labels: there may be thousands.
 #[derive(Clone)]
 pub(super) struct MeteredRouter {
     pub router: Router,
+    with_tasks: TablesWithTasks,
     api: Arc<RequestCounters>,
     kinds: Arc<[(Histogram, Counter); 4]>,
 }
@@ -35,7 +37,12 @@ impl MeteredRouter {
             let labels = [("kind", kind)];
             (seconds.get_or_create(&labels).clone(), failed.get_or_create(&labels).clone())
         });
-        MeteredRouter { router, api, kinds: Arc::new(kinds) }
+        MeteredRouter {
+            with_tasks: TablesWithTasks(router.clone()),
+            router,
+            api,
+            kinds: Arc::new(kinds),
+        }
     }
 
     /// A scan waits for the memory of its page. The size of a read is unknown before, so it may be refused.
@@ -47,7 +54,7 @@ impl MeteredRouter {
             }
             _ => None,
         };
-        let reply = self.router.ask(ask).await?;
+        let reply = self.with_tasks.ask(ask).await?;
         if only_reads
             && let Reply::Txn(TxnResult { values, .. })
             | Reply::Commit(TransactionResult { values, .. }) = &reply

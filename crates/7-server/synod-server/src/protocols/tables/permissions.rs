@@ -73,9 +73,10 @@ impl TableApi {
             user.authorize(on_rows(table, Access::Write)).await?;
         }
         for queue in BTreeSet::from_iter(txn.queues()) {
-            let (access, range) =
-                (Access::Write, KeyRange::prefix(format!("synod/tasks/{queue}/")));
-            user.authorize(AuthQuestion::IsPermitted(Permission { access, range })).await?;
+            user.authorize(on_tasks(queue, Access::Write)).await?;
+        }
+        if let Some(task) = txn.finished_task() {
+            user.authorize(on_tasks(&task.queue, Access::ReadWrite)).await?;
         }
         let known = self.users.borrow();
         match txn.topics().all(|topic| synod_kafka_server::may_produce(&known, who, topic)) {
@@ -83,6 +84,11 @@ impl TableApi {
             false => Err(AuthRefusal::PermissionDenied.into()),
         }
     }
+}
+
+fn on_tasks(queue: &str, access: Access) -> AuthQuestion {
+    let range = KeyRange::prefix(format!("synod/tasks/{queue}/"));
+    AuthQuestion::IsPermitted(Permission { access, range })
 }
 
 fn on_rows(table: &str, access: Access) -> AuthQuestion {

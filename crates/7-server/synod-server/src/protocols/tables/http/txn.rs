@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use synod_tables::{Ask, Expect, Tables, Transaction, Txn, TxnRecord, TxnTask};
+use synod_tables::{
+    Ask, Expect, FailedStep, Tables, Transaction, Txn, TxnFinish, TxnRecord, TxnTask,
+};
 
 use super::encoding::JsonKey;
 use super::{Answer, ApiError, ParsedRequest};
@@ -16,12 +18,14 @@ use crate::protocols::http_api::{JsonValue, Payload, Seconds, Traceparent, encod
 pub(super) struct Body {
     table: Option<String>,
     request_id: Option<String>,
+    retry_id: Option<String>,
     when: Vec<Condition>,
     /// Each is a key or a `Read`.
     get: Vec<Value>,
     write: Vec<Write>,
     publish: Vec<Publish>,
     enqueue: Vec<Enqueue>,
+    finish: Option<Finish>,
 }
 
 #[derive(Deserialize)]
@@ -77,14 +81,28 @@ struct Enqueue {
     attempts: Option<u32>,
     backoff_seconds: Option<Seconds>,
     traceparent: Option<Traceparent>,
+    id: Option<String>,
+    timeout_seconds: Option<Seconds>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Finish {
+    queue: String,
+    id: String,
+    attempt: u32,
+    due_ms: u64,
+    result: Option<Payload>,
 }
 
 pub(super) async fn transact(ParsedRequest(call, mut body): ParsedRequest<Body>) -> Answer {
     if !call.table.is_empty() && body.table.replace(call.table.clone()).is_some() {
         return Err(ApiError::invalid("`table` cannot be given in both the path and the body"));
     }
-    let has_additions = body.write.iter().any(|write| write.add.is_some());
-    let (has_request_id, table) = (body.request_id.is_some(), body.table.clone());
+    let additions =
+        Vec::from_iter((0..body.write.len()).filter(|at| body.write[*at].add.is_some()));
+    let has_request_id = body.request_id.is_some() || body.retry_id.is_some();
+    let table = body.table.clone();
     let txn = body.into_transaction(call.trace.as_ref())?;
     let has_rows = txn.read_tables().chain(txn.written_tables()).next().is_some();
     if let Some(table) = table.filter(|_| !has_rows) {
@@ -95,7 +113,14 @@ pub(super) async fn transact(ParsedRequest(call, mut body): ParsedRequest<Body>)
     let result = call.api.router.commit_transaction(txn).await?;
     let values = result.values.iter().map(|value| value.as_deref().map(encode_value));
     let mut answer = json!({ "succeeded": result.succeeded, "values": Vec::from_iter(values) });
-    if has_additions {
+    match result.failed {
+        Some(FailedStep::Condition(index)) => answer["failed"] = json!({ "when": index }),
+        Some(FailedStep::Addition(index)) => {
+            answer["failed"] = json!({ "write": additions[index as usize] });
+        }
+        _ => {}
+    }
+    if !additions.is_empty() {
         answer["sums"] = result.sums.into();
     }
     if has_request_id {
@@ -110,8 +135,16 @@ impl Body {
             let why = "each row needs a `table`, unless the transaction has one";
             own.or_else(|| self.table.clone()).ok_or_else(|| ApiError::invalid(why))
         };
-        let mut txn =
-            self.request_id.into_iter().fold(Transaction::default(), Transaction::request_id);
+        let mut txn = match (self.request_id, self.retry_id) {
+            (None, None) => Transaction::default(),
+            (Some(id), None) => Transaction::default().request_id(id),
+            (None, Some(id)) => Transaction::default().retry_id(id),
+            _ => return Err(ApiError::invalid("give either `request_id` or `retry_id`")),
+        };
+        if let Some(Finish { queue, id, attempt, due_ms, result }) = self.finish {
+            let result = result.map(|own| own.0).unwrap_or_default();
+            txn = txn.finish(TxnFinish::new(&queue, &id, attempt, due_ms).result(result));
+        }
         for Condition { table, key, exists, value } in self.when {
             let expect = match (exists, value) {
                 (Some(true), None) => Expect::Present,
@@ -168,6 +201,8 @@ impl Body {
             attempts,
             backoff_seconds,
             traceparent,
+            id,
+            timeout_seconds,
         } in self.enqueue
         {
             let delay =
@@ -175,6 +210,8 @@ impl Body {
             let task = priority.into_iter().fold(TxnTask::new(payload.0), TxnTask::priority);
             let task = attempts.into_iter().fold(task, TxnTask::attempts);
             let task = backoff_seconds.into_iter().fold(task, |task, own| task.backoff(own.0));
+            let task = id.into_iter().fold(task, TxnTask::id);
+            let task = timeout_seconds.into_iter().fold(task, |task, own| task.timeout(own.0));
             let task = traceparent
                 .as_ref()
                 .or(trace)

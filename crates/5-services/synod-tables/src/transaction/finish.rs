@@ -1,0 +1,46 @@
+//! [`TxnFinish`]: the attempt of a task that a transaction ends.
+
+use synod_base::wire;
+
+use super::check_task_name;
+use crate::error::{TableError, ensure};
+
+/// An attempt of a task, as its worker got it. `Task::completion` makes one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct TxnFinish {
+    pub queue: String,
+    pub id: String,
+    /// The first is 1.
+    pub attempt: u32,
+    /// It tells apart the attempts of tasks that had the same ID.
+    pub due_ms: u64,
+    /// Empty if the task has none.
+    pub result: String,
+}
+
+impl TxnFinish {
+    /// The task gets no result.
+    #[must_use]
+    pub fn new(queue: &str, id: &str, attempt: u32, due_ms: u64) -> Self {
+        TxnFinish { queue: queue.into(), id: id.into(), attempt, due_ms, result: String::new() }
+    }
+
+    /// Sets the task's result.
+    #[must_use]
+    pub fn result(self, result: impl Into<String>) -> Self {
+        TxnFinish { result: result.into(), ..self }
+    }
+
+    pub(super) fn check(&self) -> Result<(), TableError> {
+        check_task_name("a queue name", &self.queue)?;
+        check_task_name("a task ID", &self.id)?;
+        ensure(self.result.len() <= MAX_RESULT_BYTES, || {
+            format!("a task's result exceeds the limit of {MAX_RESULT_BYTES} bytes")
+        })
+    }
+}
+
+wire!(struct TxnFinish { queue, id, attempt, due_ms, result });
+
+const MAX_RESULT_BYTES: usize = 64 * 1024;
