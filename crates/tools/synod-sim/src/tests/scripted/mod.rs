@@ -9,6 +9,7 @@ mod link;
 mod merges;
 mod producers;
 mod tasks;
+mod transactions;
 
 use synod_base::{ConsensusProtocol, NodeId};
 use synod_client::ClusterClock;

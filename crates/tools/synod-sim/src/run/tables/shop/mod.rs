@@ -1,9 +1,11 @@
 //! The shop workload: each transaction stores an order, takes stock, publishes an event and enqueues a task.
 //!
-//! Any host may repeat any order that has a request ID, also while it runs elsewhere. Meanwhile both tables
-//! split, merge and move, and are read from backups. `history.rs` is the checker.
+//! Any host may repeat any order that has a request ID, also while it runs elsewhere, and with other keys,
+//! tables or order of steps. Meanwhile the tables split, merge and move, and are read from backups.
+//! `history.rs` is the checker, and `shipping.rs` has the workers.
 
 mod history;
+mod shipping;
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -11,8 +13,8 @@ use synod_client::{Embedded, NodeHandle};
 use synod_request::groups::StateChunk;
 use synod_state::rows::TableExport;
 use synod_tables::{
-    Capture, Key, Router, Scheme, Section, Settings, Splitting, TableError, Tables, Transaction,
-    TxnRecord, TxnTask,
+    Capture, Key, Router, Scheme, Section, Settings, Splitting, TRANSACTIONS_TABLE, TableError,
+    Tables, Transaction, TxnRecord, TxnTask,
 };
 use synod_tasks::{Queue, TaskState};
 use synod_topics::{TopicClient, TopicError, TopicSettings};
@@ -24,8 +26,8 @@ use history::Contents;
 pub(super) use history::Order;
 
 /// Coverage counters: each event must occur in some seed.
-pub(super) const COUNTED: &str =
-    "orders sold_out repeats unknown_orders splits merges moves audits removals";
+pub(super) const COUNTED: &str = "orders sold_out repeats unknown_orders splits merges moves \
+    audits removals reused_ids shipments lost_attempts";
 
 #[derive(Clone)]
 pub(super) struct Shop {
@@ -37,6 +39,7 @@ pub(super) struct Shop {
 impl Shop {
     pub fn start(&self, tasks: &mut JoinSet<()>, rng: &mut Rng, nodes: u64) {
         tasks.spawn(self.clone().operate(rng.fork(), nodes));
+        tasks.spawn(self.clone().ship(rng.fork()));
         for _ in 0..2 {
             tasks.spawn(self.clone().buy(rng.fork()));
         }
@@ -53,24 +56,34 @@ impl Shop {
         }
         let id = self.checker.open().number() << 16;
         let found = self.audit(id).await.map_err(|error| error.to_string())?;
-        Ok(self.checker.open().check_shop_messages(&found, &events, &tasks))
+        let unshipped = self.inspect_shipments(&found).await?;
+        Ok(self.checker.open().check_shop_messages(&found, &events, &tasks).or(unshipped))
     }
 
     async fn buy(self, mut rng: Rng) {
         while !self.checker.open().is_closed {
             let (index, order) = self.choose_order(&mut rng);
-            let result = self.router.commit_transaction(transaction(index, &order)).await;
+            let may_vary = order.has_request_id && !has_retry_id(index);
+            let variant = if may_vary { [0, 0, 0, 1, 2][rng.usize(..5)] } else { 0 };
+            let is_reversed = may_vary && rng.bool();
+            let txn = transaction(index, &order, variant, is_reversed);
+            let result = self.router.commit_transaction(txn).await;
             {
                 let mut checker = self.checker.open();
                 match result {
-                    Ok(result) => {
+                    Ok(mut result) => {
                         checker.count(match (result.repeated, result.succeeded) {
                             (true, _) => "repeats",
                             (false, true) => "orders",
                             (false, false) => "sold_out",
                         });
+                        result.sums.truncate(order.items.len());
+                        if is_reversed {
+                            result.sums.reverse();
+                        }
                         checker.on_order_result(index, result.sums);
                     }
+                    Err(TableError::Invalid(_)) if may_vary => checker.count("reused_ids"),
                     Err(TableError::Unknown(_)) => checker.count("unknown_orders"),
                     Err(_) if order.has_request_id => {}
                     Err(_) => checker.on_order_result(index, Vec::new()),
@@ -96,7 +109,7 @@ impl Shop {
     }
 
     async fn operate(self, mut rng: Rng, nodes: u64) {
-        let mut tables = [ORDERS, STOCK];
+        let mut tables = [ORDERS, STOCK, TOTALS];
         rng.shuffle(&mut tables);
         for table in tables {
             let replicas = self.checker.open().allowed_replicas([3, 3, 3, 2, 1][rng.usize(..5)]);
@@ -119,7 +132,10 @@ impl Shop {
 
     async fn reconfigure(&self, rng: &mut Rng, nodes: u64) -> Result<(), TableError> {
         let Shop { router, checker, .. } = self;
-        let (table, at) = ([ORDERS, STOCK][rng.usize(..2)], ITEMS[rng.usize(..ITEMS.len())]);
+        let (table, at) = match rng.usize(..5) {
+            0 => (TRANSACTIONS_TABLE, rng.u64(1..4) << 62),
+            other => ([ORDERS, STOCK][other % 2], ITEMS[rng.usize(..ITEMS.len())]),
+        };
         let counted = match rng.u32(..12) {
             0..3 => router.split(table, at).await.and(Ok("splits"))?,
             3..6 => router.merge(table, at).await.and(Ok("merges"))?,
@@ -187,22 +203,36 @@ impl Shop {
     }
 }
 
-fn transaction(index: usize, order: &Order) -> Transaction {
+/// Variants above 0 have another key, and are decided by a row of another table.
+fn transaction(index: usize, order: &Order, variant: u64, is_reversed: bool) -> Transaction {
     let name = index.to_string();
     // There is no condition on the order's row, so that a second commit shows.
     let mut txn = Transaction::default()
-        .put(ORDERS, order.key, name.clone())
-        .publish(EVENTS, TxnRecord::new(name.clone()).key(order.items[0].to_string()))
+        .put(ORDERS, order.key + variant * 300_000, name.clone())
+        .publish(EVENTS, TxnRecord::new(name.clone()).key(format!("item-{}", order.items[0])))
         .enqueue(PAYMENTS, TxnTask::new(&name));
-    for item in &order.items {
+    let mut items = order.items.clone();
+    if is_reversed {
+        items.reverse();
+    }
+    for item in &items {
         let limit = STOCK_LIMITS[ITEMS.partition_point(|other| other < item)];
         txn = txn.add(STOCK, *item, -1, -limit..);
     }
+    if variant > 0 {
+        txn = txn.add(TOTALS, format!("tips-{variant}"), 1, ..);
+    }
+    let txn = shipping::with_shipment(txn, index);
     match order.has_request_id {
+        true if has_retry_id(index) => txn.retry_id(name),
         true => txn.request_id(name),
         false if index.is_multiple_of(2) => txn.add(VOUCHERS, 0, 1, ..),
         false => txn,
     }
+}
+
+fn has_retry_id(index: usize) -> bool {
+    index.is_multiple_of(3)
 }
 
 fn number(text: &[u8]) -> i64 {
@@ -211,6 +241,8 @@ fn number(text: &[u8]) -> i64 {
 
 const ORDERS: &str = "orders";
 const STOCK: &str = "stock";
+/// Tips under texts, and under an order's index how often it was shipped.
+const TOTALS: &str = "totals";
 /// It decides the orders that use it, because its name is the greatest, and is removed at any time.
 const VOUCHERS: &str = "vouchers";
 const EVENTS: &str = "order-events";
