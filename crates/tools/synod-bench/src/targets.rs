@@ -100,6 +100,12 @@ pub const PUT_WITHOUT_FEED: Target = Target::AtLeast(0.97);
 /// From sending a transaction until a consumer has its event, under full load.
 pub const EVENT_P99_MS: Target = Target::AtMost(50.0);
 
+/// Transfers between eight accounts per second by 32 clients, over those by one.
+pub const CONTENDED_TRANSFERS: Target = Target::AtLeast(1.0);
+
+/// The latency of those transfers.
+pub const TRANSFER_P99_MS: Target = Target::AtMost(200.0);
+
 /// Orders per second, over those of MariaDB with an outbox table and a relay to Kafka.
 pub const OVER_OUTBOX: Target = Target::AtLeast(2.0);
 

@@ -23,7 +23,7 @@ use synod::Load;
 #[derive(clap::Parser)]
 pub struct OrderOptions {
     /// The parts to run.
-    #[arg(long, value_delimiter = ',', default_value = "events,orders,mariadb")]
+    #[arg(long, value_delimiter = ',', default_value = "events,orders,cost,transfers,mariadb")]
     parts: Vec<Part>,
     /// The length of a run.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=600))]
@@ -52,6 +52,10 @@ enum Part {
     Events,
     /// Orders with stock, an event, a task and a request ID.
     Orders,
+    /// With `orders`: the last of its loads again, with a retry ID and an event without a key.
+    Cost,
+    /// Transfers between eight accounts, by one client and by 32. A refusal ends the benchmark.
+    Transfers,
     /// The same orders in MariaDB, with a relay to Kafka. Needs `.ci/install bench`.
     Mariadb,
 }
@@ -82,7 +86,7 @@ impl Figures {
 /// Measures, prints the medians, and returns the figures.
 pub fn run(options: &OrderOptions, program: &Path, work: &WorkDir) -> Result<Value> {
     let wants = |part| options.parts.contains(&part);
-    let measure = |figures: &mut Figures, name: &str, program: &Path, load| {
+    let measure = |figures: &mut Figures, name: &str, program: &Path, load: Load| {
         let run = synod::measure(options, program, work, load).with_context(|| name.to_owned())?;
         figures.add(&format!("{name}: per second"), run.per_second, None);
         figures.add(&format!("{name}: CPU µs each"), run.cpu_us, None);
@@ -92,6 +96,9 @@ pub fn run(options: &OrderOptions, program: &Path, work: &WorkDir) -> Result<Val
                 p99,
                 Some(targets::EVENT_P99_MS),
             );
+        }
+        if let (Load::Transfer { .. }, Some(p99)) = (load, run.commit_p99_ms) {
+            figures.add(&format!("{name}: p99 ms"), p99, Some(targets::TRANSFER_P99_MS));
         }
         anyhow::Ok(run.per_second)
     };
@@ -105,11 +112,24 @@ pub fn run(options: &OrderOptions, program: &Path, work: &WorkDir) -> Result<Val
             figures.add("put: over baseline", plain / before, Some(targets::PUT_WITHOUT_FEED));
         }
     }
+    for _ in (0..options.rounds).filter(|_| wants(Part::Transfers)) {
+        let [alone, together] = [1, 32].map(|clients| Load::Transfer { clients });
+        let alone = measure(&mut figures, "transfers, 1 client", program, alone)?;
+        let together = measure(&mut figures, "transfers, 32 clients", program, together)?;
+        let target = Some(targets::CONTENDED_TRANSFERS);
+        figures.add("transfers, 32 clients: over 1 client", together / alone, target);
+    }
     let peer = wants(Part::Mariadb).then(|| OutboxShop::start(options, work)).transpose()?;
     for items in (0..options.rounds).flat_map(|_| options.items.iter().copied()) {
         let (name, load) = (format!("orders, {items} in stock table"), Load::Order { items });
         let own = wants(Part::Orders).then(|| measure(&mut figures, &name, program, load));
         let own = own.transpose()?;
+        if let Some(own) = own.filter(|_| wants(Part::Cost) && options.items.last() == Some(&items))
+        {
+            let load = Load::UnorderedOrder { items };
+            let cheap = measure(&mut figures, &format!("{name}, retry ID, no key"), program, load)?;
+            figures.add(&format!("{name}: over retry ID, no key"), own / cheap, None);
+        }
         let Some(peer) = &peer else { continue };
         let theirs = peer.measure(options, items)?;
         figures.add(&format!("{name}: MariaDB per second"), theirs, None);

@@ -65,7 +65,7 @@ pub const PLAN: &[Section] = &[
         &[MariaDb, Haproxy],
         "sql --seconds 1 --rounds 3 --layouts one-shard,modulo",
     ),
-    section("orders", 85, &[MariaDb, Kafka], "orders --seconds 2"),
+    section("orders", 115, &[MariaDb, Kafka], "orders --seconds 2"),
     section(
         "mesh",
         90,
