@@ -1,8 +1,9 @@
 //! A durable task [`Queue`] with delays, dependencies and retries. A task runs at least once.
 
 pub use synod_tasks::{
-    CronEntry, LeasedTask, Limits, NewTask, Queue, Task, TaskCounts, TaskError, TaskState,
-    WorkerOptions, commit_step,
+    CronEntry, LeasedTask, Limits, NewTask, Queue, Schedule, ScheduleOptions, Submission, Task,
+    TaskCounts, TaskDetails, TaskError, TaskOptions, TaskState, TaskStatus, WorkerOptions,
+    commit_step,
 };
 
 #[doc(hidden)]

@@ -14,6 +14,16 @@ pub const MAX_TASKS: usize = 128;
 pub const LAST_PRIORITY: u32 = 9;
 /// Version 00 of W3C Trace Context needs 55, and later versions may append fields.
 pub const MAX_TRACEPARENT_BYTES: usize = 128;
+/// The error of an attempt whose lease has ended. Replicas compare it, so it must never change.
+pub const WORKER_LOST: &str = "its worker was lost";
+
+/// Whether a task may be what crashes its workers, given its last error and its ended attempts. A worker
+/// runs one such task at a time. Most losses have other causes, so that of the first attempt counts only
+/// if the second is the last.
+#[must_use]
+pub fn is_suspect(error: &str, ended: u32, attempts: u32) -> bool {
+    error == WORKER_LOST && (ended >= 2 || ended == 1 && attempts == 2)
+}
 
 /// A request about the partitions of one queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,7 +42,7 @@ pub enum QueueCall {
     },
 }
 
-/// A change of a partition. Any may come late, and all but `Submit` and `Claim` may be repeated.
+/// A change of a partition. Any may come late, and all but submissions and claims may be repeated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     Noop,
@@ -48,6 +58,7 @@ pub enum Command {
     },
     /// The answer to this claim was lost. Undoes it, or refuses it when it arrives.
     Unclaim(ClaimId),
+    /// Answers `Nothing` if none of the attempts was running.
     End(Vec<Ending>),
     /// This worker's lease has ended, so its late claims need not be refused.
     Forget(LeaseId),
@@ -63,6 +74,27 @@ pub enum Command {
     },
     /// Refuses all further submissions.
     Close,
+    /// Since format 5. Like `Submit`, and from now on the partition indexes its tasks by ID.
+    SubmitIndexed {
+        tasks: Vec<QueuedTask>,
+        now_ms: u64,
+    },
+    /// Since format 5. Like `Claim`, with at most one task that [`is_suspect`].
+    ClaimIsolated {
+        id: ClaimId,
+        limit: u32,
+        now_ms: u64,
+        suspects: Suspects,
+    },
+}
+
+/// What a claim does when it reaches a task that [`is_suspect`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Suspects {
+    /// It takes nothing and answers `Suspect`. For a caller that does not know what its worker runs.
+    Report,
+    Skip,
+    TakeOne,
 }
 
 /// A read-only request to a partition.
@@ -79,6 +111,8 @@ pub enum Query {
         worker: LeaseId,
         after: Bytes,
     },
+    /// Since format 5. The task with this ID.
+    Find(String),
 }
 
 /// The response to a [`QueueCall`].
@@ -90,6 +124,22 @@ pub enum Answer {
     /// Each with its key, which changes with its state.
     Tasks(Vec<(Bytes, QueuedTask)>),
     Status(Status),
+    Found {
+        key: Bytes,
+        task: Box<QueuedTask>,
+        place: Place,
+    },
+    /// The task was not found, but may be among those that were stored before format 5.
+    NotIndexed,
+    /// See [`Suspects::Report`].
+    Suspect,
+}
+
+/// Where a partition has a task.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Place {
+    Listed(State),
+    HeldBy(LeaseId),
 }
 
 /// A task without a name or dependencies.
@@ -174,6 +224,19 @@ impl QueueCall {
 }
 
 impl Command {
+    /// The form in which it is logged, with or without format 5.
+    #[must_use]
+    pub fn for_format(self, has_format_5: bool) -> Self {
+        match (self, has_format_5) {
+            (Command::Submit { tasks, now_ms }, true) => Command::SubmitIndexed { tasks, now_ms },
+            (Command::SubmitIndexed { tasks, now_ms }, false) => Command::Submit { tasks, now_ms },
+            (Command::ClaimIsolated { id, limit, now_ms, .. }, false) => {
+                Command::Claim { id, limit, now_ms }
+            }
+            (other, _) => other,
+        }
+    }
+
     /// Whether a partition can store it, and return its tasks.
     #[must_use]
     pub fn is_within_limits(&self) -> bool {
@@ -188,7 +251,7 @@ impl Command {
             ending.failure.as_ref().is_none_or(|own| own.error.len() <= MAX_ERROR_BYTES)
         };
         match self {
-            Command::Submit { tasks, .. } => {
+            Command::Submit { tasks, .. } | Command::SubmitIndexed { tasks, .. } => {
                 tasks.len() <= MAX_TASKS && tasks.iter().all(task_fits)
             }
             Command::End(endings) => endings.len() <= MAX_TASKS && endings.iter().all(ending_fits),
@@ -203,7 +266,11 @@ impl Query {
     /// Whether its key could be a task's.
     #[must_use]
     pub fn is_within_limits(&self) -> bool {
-        !matches!(self, Query::List { after, .. } if after.len() > MAX_KEY_BYTES)
+        match self {
+            Query::List { after, .. } => after.len() <= MAX_KEY_BYTES,
+            Query::Find(id) => id.len() < MAX_KEY_BYTES,
+            _ => true,
+        }
     }
 }
 
@@ -222,10 +289,18 @@ wire!(enum QueueCall {
 wire!(enum Command {
     0 => Noop, 1 => Submit { tasks, now_ms }, 2 => Claim { id, limit, now_ms }, 3 => Unclaim(id),
     4 => End(endings), 5 => Forget(worker), 6 => Retry { id, now_ms }, 7 => Cancel { key, id },
-    8 => Close,
+    8 => Close, 9 => SubmitIndexed { tasks, now_ms },
+    10 => ClaimIsolated { id, limit, now_ms, suspects },
 });
-wire!(enum Query { 0 => Status, 1 => List { state, after }, 2 => HeldBy { worker, after } });
-wire!(enum Answer { 0 => Done, 1 => Nothing, 2 => Tasks(tasks), 3 => Status(status) });
+wire!(enum Suspects { 0 => Report, 1 => Skip, 2 => TakeOne });
+wire!(enum Query {
+    0 => Status, 1 => List { state, after }, 2 => HeldBy { worker, after }, 3 => Find(id),
+});
+wire!(enum Answer {
+    0 => Done, 1 => Nothing, 2 => Tasks(tasks), 3 => Status(status),
+    4 => Found { key, task, place }, 5 => NotIndexed, 6 => Suspect,
+});
+wire!(enum Place { 0 => Listed(state), 1 => HeldBy(worker) });
 wire!(struct QueuedTask {
     id, payload, priority, due_ms, begun, attempts, backoff_ms, error, traceparent,
 });

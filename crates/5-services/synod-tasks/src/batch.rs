@@ -11,11 +11,11 @@ use synod_base::checksum::crc32c;
 use synod_base::{LeaseId, Revision, lock};
 use synod_client::Kv;
 use synod_request::kv::{KeyValue, PutRequest};
-use synod_request::tasks::{ClaimId, MAX_TASKS};
+use synod_request::tasks::{ClaimId, MAX_TASKS, Suspects};
 use synod_request::{Happened, RequestError};
 use tokio::time::Instant;
 
-use crate::claim::{Claim, ClaimOutcome, Running, claim, claims_of};
+use crate::claim::{Claim, ClaimOutcome, Running, claim, claims_of, runs_suspect};
 use crate::damaged::{has_valid_id, record_in};
 use crate::maintenance;
 use crate::polling::LongPoll;
@@ -34,6 +34,10 @@ pub struct Attempt {
     pub id: String,
     /// The first is 1.
     pub attempt: u32,
+    /// Distinguishes attempts with one number: those of a task that was submitted again, or retried when it
+    /// was dead. Clients before 0.4.0 leave it out.
+    #[serde(default)]
+    pub due_ms: Option<u64>,
 }
 
 impl<K: Kv> Queue<K> {
@@ -70,13 +74,14 @@ impl<K: Kv> Queue<K> {
     pub async fn finish_batch(
         &self,
         lease: LeaseId,
-        mut outcomes: BTreeMap<Attempt, Result<(), String>>,
+        mut outcomes: BTreeMap<Attempt, Result<String, String>>,
     ) -> Result<Vec<Attempt>, TaskError> {
         self.kv.cluster_clock().wait().await?;
         let ids = Vec::from_iter(outcomes.keys().map(|attempt| attempt.id.as_str()));
         let mut writes = Vec::new();
         for held in self.held_among(lease, &ids).await? {
-            if let Some(outcome) = outcomes.remove(&held.attempt()) {
+            let outcome = held.attempt_forms().iter().find_map(|own| outcomes.remove(own));
+            if let Some(outcome) = outcome {
                 writes.push(async move { self.record(&held, lease, &outcome).await });
             }
         }
@@ -91,7 +96,7 @@ impl<K: Kv> Queue<K> {
         }
     }
 
-    /// The claims of a lease on tasks with these IDs.
+    /// The claims of a lease on tasks with these IDs, unless they are past their time limit.
     pub(crate) async fn held_among(
         &self,
         lease: LeaseId,
@@ -121,7 +126,7 @@ impl<K: Kv> Queue<K> {
                 result?;
             }
         }
-        held.retain(|one| ids.contains(&one.task.id.as_str()));
+        held.retain(|one| ids.contains(&one.task.id.as_str()) && !one.task.is_overdue(self.now()));
         Ok(held)
     }
 
@@ -139,12 +144,20 @@ impl<K: Kv> Queue<K> {
         lease: LeaseId,
         known: &BTreeSet<Attempt>,
     ) -> Result<Vec<Claim>, TaskError> {
+        let mut held = self.held_by(lease).await?;
+        held.retain(|one| {
+            !one.task.is_overdue(self.now())
+                && !one.attempt_forms().iter().any(|own| known.contains(own))
+        });
+        held.truncate(MAX_BATCH_TASKS);
+        Ok(held)
+    }
+
+    /// The tasks in a partition that does not respond are left for a later call.
+    pub(crate) async fn held_by(&self, lease: LeaseId) -> Result<Vec<Claim>, TaskError> {
         let mut held = claims_of(&self.kv, &self.keys, lease).await?;
-        // The tasks in a partition that does not respond are left for a later call.
         let in_partitions = self.partitions.held_by(self.partition_count().await?, lease).await;
         held.extend(in_partitions.into_iter().flatten().flatten());
-        held.retain(|one| !known.contains(&one.attempt()));
-        held.truncate(MAX_BATCH_TASKS);
         Ok(held)
     }
 
@@ -169,13 +182,29 @@ impl<K: Kv> Queue<K> {
                 (_, 0) => break,
                 (None, _) => self.claim_from_keys(worker, count, claimed).await?,
                 (Some(partition), wanted) => {
-                    // These claims are never undone, so their numbers need not differ.
-                    let id = ClaimId { worker, number: u64::MAX };
-                    claimed.extend(self.partitions.claim(partition, id, wanted, self.now()).await?);
+                    claimed.extend(self.claim_from_partition(partition, worker, wanted).await?);
                 }
             }
         }
         Ok(())
+    }
+
+    async fn claim_from_partition(
+        &self,
+        partition: u32,
+        worker: LeaseId,
+        wanted: usize,
+    ) -> Result<Vec<Claim>, TaskError> {
+        // These claims are never undone, so their numbers need not differ.
+        let (id, now) = (ClaimId { worker, number: u64::MAX }, self.now());
+        if let Some(claimed) =
+            self.partitions.claim(partition, id, wanted, Suspects::Report, now).await?
+        {
+            return Ok(claimed);
+        }
+        let has_one = Box::pin(runs_suspect(self, worker)).await?;
+        let suspects = if has_one { Suspects::Skip } else { Suspects::TakeOne };
+        Ok(self.partitions.claim(partition, id, wanted, suspects, now).await?.unwrap_or_default())
     }
 
     async fn claim_from_keys(
@@ -186,7 +215,7 @@ impl<K: Kv> Queue<K> {
     ) -> Result<(), TaskError> {
         let (mut skip, mut conflicts) = (0, 0);
         while let wanted @ 1.. = room(claimed, count) {
-            match claim(&self.kv, &self.keys, worker, wanted, skip, self.now()).await? {
+            match claim(self, worker, wanted, skip, self.now()).await? {
                 ClaimOutcome::Tasks(tasks) => {
                     claimed.extend(tasks);
                     (skip, conflicts) = (0, 0);
@@ -216,8 +245,10 @@ impl<K: Kv> Queue<K> {
 }
 
 impl Claim {
-    fn attempt(&self) -> Attempt {
-        Attempt { id: self.task.id.clone(), attempt: self.task.begun }
+    /// With and without the due time.
+    fn attempt_forms(&self) -> [Attempt; 2] {
+        let TaskRecord { id, begun, due_ms, .. } = &self.task;
+        [Some(*due_ms), None].map(|due_ms| Attempt { id: id.clone(), attempt: *begun, due_ms })
     }
 }
 

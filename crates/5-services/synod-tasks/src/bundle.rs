@@ -10,7 +10,8 @@ use synod_client::Kv;
 use synod_request::kv::KeyValue;
 
 use crate::damaged::{quarantine, task_in, tasks_in};
-use crate::keys::Keys;
+use crate::id_filter;
+use crate::keys::{Keys, task_count};
 use crate::queue::TaskError;
 use crate::record::TaskRecord;
 use crate::txn::Change;
@@ -19,8 +20,20 @@ use crate::txn::Change;
 pub(crate) const MAX_BUNDLE_TASKS: usize = 100;
 
 /// The key of a bundle whose first task would have the key `first`.
-fn key(first: &Bytes, count: usize) -> Bytes {
-    [&first[..], format!("+{count}").as_bytes()].concat().into()
+fn key(first: &Bytes, tasks: &[TaskRecord]) -> Bytes {
+    let (filter, count) = (id_filter::encode(tasks), tasks.len().to_string());
+    [&first[..], &filter[..], count.as_bytes()].join(&b'+').into()
+}
+
+/// Whether a `ready` or `later` key may hold this task. The bundles of clients before 0.4.0 have no filter.
+pub(crate) fn may_hold(key: &[u8], id: &str) -> bool {
+    if task_count(key) <= 1 {
+        return key.strip_suffix(id.as_bytes()).is_some_and(|rest| rest.ends_with(b"/"));
+    }
+    match Vec::from_iter(key.split(|byte| *byte == b'+'))[..] {
+        [_, filter, _] => id_filter::admits(filter, id),
+        _ => true,
+    }
 }
 
 /// Writes tasks to a single key. They must be sorted, and all ready or all delayed.
@@ -28,7 +41,7 @@ pub(crate) fn put(change: Change, keys: &Keys, tasks: &[TaskRecord], now: u64) -
     match tasks {
         [] => change,
         [task] => change.put(keys.waiting(task, now), task),
-        [first, ..] => change.put(key(&keys.waiting(first, now), tasks.len()), &tasks),
+        [first, ..] => change.put(key(&keys.waiting(first, now), tasks), &tasks),
     }
 }
 
@@ -65,6 +78,6 @@ pub(crate) async fn pack<K: Kv>(
         tasks.push(task);
     }
     let Some(first) = neighbours.first() else { return Ok(()) };
-    change.put(key(&first.key, tasks.len()), &tasks).commit(kv).await?;
+    change.put(key(&first.key, &tasks), &tasks).commit(kv).await?;
     Ok(())
 }

@@ -1,16 +1,21 @@
 //! Claiming: moves ready tasks to the running state, under a worker's lease.
+//!
+//! A task that crashes its worker also ends the attempts beside it. So that they do not fail together until
+//! all are dead, a worker gets one suspect at a time (`synod_request::tasks::is_suspect`).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_base::{LeaseId, Revision};
 use synod_client::Kv;
+use synod_request::kv::KeyValue;
+use synod_request::tasks::{WORKER_LOST, is_suspect};
 
 use crate::bundle::unpack;
 use crate::damaged::{has_valid_id, quarantine, record_in, task_in};
 use crate::keys::{KeyKind, Keys, task_count};
 use crate::limits::Permit;
 use crate::maintenance;
-use crate::queue::TaskError;
+use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
 use crate::txn::{Change, CommitOutcome, fitting_prefix, read};
 
@@ -32,6 +37,13 @@ pub(crate) struct Claim {
     pub(crate) partition: Option<u32>,
 }
 
+impl Claim {
+    /// Whether the task was a suspect when it was claimed.
+    pub(crate) fn is_suspect(&self) -> bool {
+        is_suspect(&self.task.error, self.task.begun.saturating_sub(1), self.task.attempts)
+    }
+}
+
 /// The result of one attempt to claim tasks.
 #[derive(Debug)]
 pub(crate) enum ClaimOutcome {
@@ -46,19 +58,19 @@ pub(crate) enum ClaimOutcome {
 
 /// Claims up to `wanted` due tasks. Leaves the first `skip` to concurrent workers, to reduce conflicts.
 pub(crate) async fn claim<K: Kv>(
-    kv: &K,
-    keys: &Keys,
+    queue: &Queue<K>,
     worker: LeaseId,
     wanted: usize,
     skip: usize,
     now: u64,
 ) -> Result<ClaimOutcome, TaskError> {
+    let Queue { kv, keys, .. } = queue;
     maintenance::move_due(kv, keys, now).await?;
     let permit = Permit::request(kv, keys, wanted.min(MAX_CLAIMED), now).await?;
     if permit.limit == 0 {
         return Ok(ClaimOutcome::Nothing);
     }
-    let found = read(kv, keys.range(KeyKind::Ready), (permit.limit + skip) as i64).await?;
+    let found = first_ready(queue, worker, permit.limit + skip).await?;
     let singles = found.iter().take_while(|found| task_count(&found.key) == 1).count();
     if singles == 0 {
         let Some(bundle) = found.first() else { return Ok(ClaimOutcome::Nothing) };
@@ -75,7 +87,11 @@ pub(crate) async fn claim<K: Kv>(
             quarantine(kv, keys, found).await?;
             continue;
         };
-        let task = TaskRecord { begun: task.begun.saturating_add(1), ..task };
+        let mut task =
+            TaskRecord { begun: task.begun.saturating_add(1), started_ms: queue.now(), ..task };
+        if task.is_named && task.instance == 0 {
+            task.instance = found.mod_revision.0 as u64;
+        }
         let key = keys.running(&task);
         if held.iter().any(|other| other.key == key) {
             // A copy of a task waits for the next claim: a transaction writes a key only once.
@@ -100,6 +116,44 @@ pub(crate) async fn claim<K: Kv>(
         CommitOutcome::Conflict => Ok(ClaimOutcome::Conflict),
         CommitOutcome::Unknown => Ok(ClaimOutcome::Unknown),
     }
+}
+
+/// At least `count` of the first `ready` keys, if there are so many that this worker may claim.
+async fn first_ready<K: Kv>(
+    queue: &Queue<K>,
+    worker: LeaseId,
+    count: usize,
+) -> Result<Vec<KeyValue>, TaskError> {
+    let (mut range, mut page_keys) = (queue.keys.range(KeyKind::Ready), count);
+    let (mut first, mut has_met_suspect) = (Vec::new(), false);
+    loop {
+        let page = read(&queue.kv, range.clone(), page_keys as i64).await?;
+        let last = page.get(page_keys - 1).map(|last| last.key.clone());
+        for found in page {
+            let is_skipped = has_suspect(&found)
+                && (std::mem::replace(&mut has_met_suspect, true)
+                    || Box::pin(runs_suspect(queue, worker)).await?);
+            if !is_skipped {
+                first.push(found);
+            }
+        }
+        let Some(last) = last.filter(|_| first.len() < count) else { return Ok(first) };
+        (range, page_keys) = (maintenance::range_after(range, &last), MAX_CLAIMED);
+    }
+}
+
+fn has_suspect(found: &KeyValue) -> bool {
+    // The search avoids decoding every task twice.
+    str::from_utf8(&found.value).is_ok_and(|text| text.contains(WORKER_LOST))
+        && task_in(found).is_some_and(|task| is_suspect(&task.error, task.begun, task.attempts))
+}
+
+/// Whether a worker runs a suspect, from the queue's keys or from a partition.
+pub(crate) async fn runs_suspect<K: Kv>(
+    queue: &Queue<K>,
+    worker: LeaseId,
+) -> Result<bool, TaskError> {
+    Ok(queue.held_by(worker).await?.iter().any(Claim::is_suspect))
 }
 
 /// The tasks that a worker currently holds.

@@ -7,13 +7,18 @@ use synod_base::LeaseId;
 use synod_client::{ClientError, Kv};
 use synod_request::RequestError;
 use synod_request::kv::Refusal;
+pub(crate) use synod_request::tasks::WORKER_LOST;
 use tokio::time::sleep;
 
 use crate::claim::Claim;
 use crate::keys::{KeyKind, Keys};
-use crate::queue::{NAME_TTL_SECONDS, Queue, TaskError};
+use crate::names;
+use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
 use crate::txn::{Change, CommitOutcome};
+
+/// The size limit of a task's result.
+pub const MAX_RESULT_BYTES: usize = 64 * 1024;
 
 impl<K: Kv> Queue<K> {
     /// Records the outcome where the task is stored. It may be repeated.
@@ -21,34 +26,51 @@ impl<K: Kv> Queue<K> {
         &self,
         held: &Claim,
         worker: LeaseId,
-        outcome: &Result<(), String>,
+        outcome: &Result<String, String>,
     ) -> Result<(), TaskError> {
         match (held.partition, outcome) {
             (Some(partition), _) => {
                 Ok(self.partitions.end(partition, held.ending(worker, outcome, self.now())).await?)
             }
-            (None, Ok(())) => succeed(&self.kv, &self.keys, held).await,
+            (None, Ok(result)) if held.task.is_named && result.len() > MAX_RESULT_BYTES => {
+                fail(&self.kv, &self.keys, held, RESULT_TOO_LARGE, self.now()).await
+            }
+            (None, Ok(result)) => {
+                succeed(&self.kv, &self.keys, ended(held), &held.task, result).await.map(drop)
+            }
             (None, Err(reason)) => fail(&self.kv, &self.keys, held, reason, self.now()).await,
         }
     }
 }
 
-/// Removes the task. A named task's success is recorded, because others may depend on it.
-async fn succeed<K: Kv>(kv: &K, keys: &Keys, held: &Claim) -> Result<(), TaskError> {
-    if !held.task.is_named {
-        return commit(kv, ended(held)).await;
+/// Commits the change that removes a task, with the success and the result of a named one. Returns false
+/// after a conflict.
+pub(crate) async fn succeed<K: Kv>(
+    kv: &K,
+    keys: &Keys,
+    removal: Change,
+    task: &TaskRecord,
+    result: &str,
+) -> Result<bool, TaskError> {
+    let mut change = removal.delete(keys.one(KeyKind::Due, &task.id));
+    if !task.is_named {
+        return commit(kv, change).await;
     }
-    let name = keys.one(KeyKind::Name, &held.task.id);
-    match commit(kv, ended(held).replace(name.clone(), &true)).await {
-        // The name's record expired before the task finished.
-        Err(TaskError::Client(ClientError::Request(RequestError::Refused(
-            Refusal::KeyNotFound,
-        )))) => {
-            let (_, lease) = kv.lease_grant(LeaseId::NONE, NAME_TTL_SECONDS).await?;
-            commit(kv, ended(held).put_leased(name, &true, lease.id)).await
+    let name = keys.one(KeyKind::Name, &task.id);
+    if result.is_empty() {
+        match commit(kv, change.clone().replace(name.clone(), &true)).await {
+            // The name's record expired before the task finished.
+            Err(TaskError::Client(ClientError::Request(RequestError::Refused(
+                Refusal::KeyNotFound,
+            )))) => {}
+            outcome => return outcome,
         }
-        outcome => outcome,
     }
+    let lease = names::grant(kv, 0).await?;
+    if !result.is_empty() {
+        change = change.put_leased(keys.one(KeyKind::Result, &task.id), &result, lease);
+    }
+    commit(kv, change.put_leased(name, &true, lease)).await
 }
 
 /// Schedules a retry, or moves the task to the dead-letter list after its last attempt.
@@ -59,19 +81,19 @@ pub(crate) async fn fail<K: Kv>(
     reason: &str,
     now: u64,
 ) -> Result<(), TaskError> {
-    let task = &held.task;
-    let error = shortened(reason);
+    let task = TaskRecord { error: shortened(reason), started_ms: 0, ..held.task.clone() };
     let change = match task.next_attempt_ms(now) {
-        Some(due_ms) => {
-            let task = TaskRecord { due_ms, error, ..task.clone() };
-            ended(held).put(keys.waiting(&task, now), &task)
-        }
-        None => {
-            let task = TaskRecord { error, ..task.clone() };
-            ended(held).put(keys.one(KeyKind::Dead, &task.id), &task)
-        }
+        Some(due_ms) => requeue(ended(held), keys, &TaskRecord { due_ms, ..task }, now),
+        None => ended(held)
+            .put(keys.one(KeyKind::Dead, &task.id), &task)
+            .delete(keys.one(KeyKind::Due, &task.id)),
     };
-    commit(kv, change).await
+    commit(kv, change).await.map(drop)
+}
+
+/// Stores a task with a new due time, which lookups need to know.
+pub(crate) fn requeue(change: Change, keys: &Keys, task: &TaskRecord, now: u64) -> Change {
+    change.put(keys.waiting(task, now), task).put(keys.one(KeyKind::Due, &task.id), &task.due_ms)
 }
 
 /// Keeps both ends of a long error, because languages differ in where a stack trace names the cause.
@@ -93,20 +115,21 @@ fn ended(held: &Claim) -> Change {
     Change::default().if_unchanged(&held.key, held.mod_revision).delete(held.key.clone())
 }
 
-/// Retries a bounded number of times while the outcome is unknown.
-async fn commit<K: Kv>(kv: &K, change: Change) -> Result<(), TaskError> {
+/// Retries a bounded number of times while the outcome is unknown. Returns false after a conflict.
+async fn commit<K: Kv>(kv: &K, change: Change) -> Result<bool, TaskError> {
     for _ in 0..MAX_ATTEMPTS {
-        if change.clone().commit(kv).await? != CommitOutcome::Unknown {
-            return Ok(());
+        let outcome = change.clone().commit(kv).await?;
+        if outcome != CommitOutcome::Unknown {
+            return Ok(outcome == CommitOutcome::Committed);
         }
         sleep(RETRY_DELAY).await;
     }
     Err(ClientError::from(RequestError::TimedOut).into())
 }
 
-/// The error of an attempt whose lease has ended.
-pub(crate) const WORKER_LOST: &str = "its worker was lost";
+pub(crate) const TIMED_OUT: &str = "it exceeded its time limit";
+const RESULT_TOO_LARGE: &str = "its result exceeds the limit of 64 KiB";
 const OMISSION: &str = " [..] ";
 const MAX_REASON_CHARS: usize = 1_000;
-const MAX_ATTEMPTS: u32 = 20;
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+pub(crate) const MAX_ATTEMPTS: u32 = 20;
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(200);

@@ -54,16 +54,9 @@ pub(crate) fn listed(found: &KeyValue) -> Vec<TaskRecord> {
         let key = String::from_utf8_lossy(&found.key);
         vec![TaskRecord {
             id: key.rsplit('/').next().unwrap_or_default().to_owned(),
-            is_named: false,
             payload: String::from_utf8_lossy(&found.value).into_owned(),
-            priority: 0,
-            due_ms: 0,
-            begun: 0,
-            attempts: 0,
-            backoff_ms: 0,
-            after: Vec::new(),
             error: "invalid record; the payload shows its value".to_owned(),
-            traceparent: String::new(),
+            ..TaskRecord::default()
         }]
     })
 }
@@ -79,7 +72,7 @@ pub(crate) async fn quarantine<K: Kv>(
     let fits = |letter: char| is_name(letter.encode_utf8(&mut [0; 4]));
     let origin = origin.chars().map(|letter| if fits(letter) { letter } else { ':' });
     let origin: String = origin.take(MAX_ORIGIN_BYTES).collect();
-    let id = format!("invalid:{origin}@{}", found.mod_revision.0);
+    let id = format!("{INVALID_PREFIX}{origin}@{}", found.mod_revision.0);
     let value = found.value.slice(..found.value.len().min(MAX_RECORD_BYTES));
     let dead = Change::default().put_bytes(keys.one(KeyKind::Dead, &id), value);
     if found.key.len() <= MAX_KEY_BYTES {
@@ -92,6 +85,8 @@ pub(crate) async fn quarantine<K: Kv>(
     Ok(())
 }
 
+/// Starts the ID of a quarantined record.
+pub(crate) const INVALID_PREFIX: &str = "invalid:";
 /// The largest task or bundle, with room for an error message and a worker's name.
 const MAX_RECORD_BYTES: usize = MAX_BATCH_BYTES + 64 * 1024;
 /// Longer than any key that a queue writes.

@@ -1,7 +1,7 @@
 //! Enqueues the tasks from the outboxes of table partitions, each once.
 //!
 //! One transaction writes the tasks and advances a cursor for each of their partitions. A cursor holds the
-//! last sequence number, and never expires.
+//! last sequence number, and never expires. A task whose explicit ID is taken is skipped.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,7 @@ use synod_request::RequestError;
 
 use crate::bundle::{self, MAX_BUNDLE_TASKS};
 use crate::keys::Keys;
+use crate::names::{self, WRITES_PER_NAME};
 use crate::queue::{TaskError, size_of};
 use crate::record::TaskRecord;
 use crate::txn::{Change, CommitOutcome, MAX_BATCH_BYTES, decode, read_each};
@@ -52,12 +53,19 @@ impl TaskDelivery {
                 return Ok(());
             }
             let count = tasks.len().min(self.max_tasks);
-            let (mut change, lasts) = self.first_change(&tasks[..count], now_ms);
+            let (change, named, lasts) = self.first_change(&tasks[..count], now_ms);
+            let queue_keys = Keys::of(&self.queue);
+            let (mut change, leases) =
+                Box::pin(names::put_new(kv, &queue_keys, change, &named, now_ms)).await?;
             let keys = Vec::from_iter(lasts.keys().map(|group| self.cursor_key(*group)));
             for (key, (group, last)) in keys.iter().zip(&lasts) {
                 change = change.if_unchanged(key, self.cursors[group].0).put(key.clone(), last);
             }
-            match change.commit_and_read(kv, keys[..1].iter()).await {
+            let outcome = change.commit_and_read(kv, keys[..1].iter()).await;
+            if matches!(outcome, Ok((CommitOutcome::Conflict, _)) | Err(_)) {
+                names::revoke(kv, &leases).await;
+            }
+            match outcome {
                 Ok((CommitOutcome::Committed, written)) => {
                     let advanced = |(group, last)| (group, (written[0], Some(last)));
                     self.cursors.extend(lasts.into_iter().map(advanced));
@@ -91,22 +99,29 @@ impl TaskDelivery {
         Ok(())
     }
 
-    /// Writes as many tasks as fit in a transaction. Returns the last sequence number of each partition.
+    /// Writes as many tasks as fit in a transaction. Returns the named ones, for which it leaves room, and the
+    /// last sequence number of each partition.
     fn first_change(
         &self,
         tasks: &[SequencedTask],
         now_ms: u64,
-    ) -> (Change, BTreeMap<GroupId, u64>) {
+    ) -> (Change, Vec<TaskRecord>, BTreeMap<GroupId, u64>) {
         // The tasks of a bundle must sort together.
         let mut alike: BTreeMap<(u8, u64), Vec<TaskRecord>> = BTreeMap::new();
-        let (mut lasts, mut bytes) = (BTreeMap::new(), 0);
+        let (mut named, mut lasts, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
         for (count, (group, sequence, task)) in tasks.iter().enumerate() {
             bytes += size_of(task);
-            let writes = lasts.len() + alike.len() + count / MAX_BUNDLE_TASKS;
+            let writes = lasts.len()
+                + alike.len()
+                + named.len() * WRITES_PER_NAME
+                + count / MAX_BUNDLE_TASKS;
             if count > 0 && (bytes >= MAX_BATCH_BYTES || writes >= MAX_BUNDLE_TASKS) {
                 break;
             }
-            alike.entry((task.priority, task.due_ms)).or_default().push(task.clone());
+            match task.is_named {
+                true => named.push(task.clone()),
+                false => alike.entry((task.priority, task.due_ms)).or_default().push(task.clone()),
+            }
             lasts.insert(*group, *sequence);
         }
         let keys = Keys::of(&self.queue);
@@ -114,7 +129,9 @@ impl TaskDelivery {
             synod_base::sort::by(tasks, |one, other| one.id.cmp(&other.id));
             tasks.chunks(MAX_BUNDLE_TASKS)
         });
-        (bundles.fold(Change::default(), |all, some| bundle::put(all, &keys, some, now_ms)), lasts)
+        let change =
+            bundles.fold(Change::default(), |all, some| bundle::put(all, &keys, some, now_ms));
+        (change, named, lasts)
     }
 
     fn cursor_key(&self, group: GroupId) -> Bytes {

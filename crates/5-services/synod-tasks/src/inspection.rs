@@ -1,22 +1,25 @@
-//! Counts, lists and finds tasks, without writing.
+//! Counts and lists tasks, without writing.
 //!
 //! Only workers move tasks, and a queue may have none. So a task's status is derived from where it is stored,
 //! the time, its dependencies and its worker's lease.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use synod_client::Kv;
+use synod_request::kv::RangeRequest;
 
-use crate::completion::WORKER_LOST;
-use crate::damaged::record_in;
 use crate::keys::{KeyKind, task_count};
 use crate::queue::{Queue, TaskCounts, TaskError, TaskState};
 use crate::record::TaskRecord;
 use crate::snapshot::Snapshot;
 use crate::task::Task;
+use crate::txn::{count, read_ranges_like};
 
 /// A [`TaskState`], or that the task is running.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum TaskStatus {
     Ready,
     Later,
@@ -25,13 +28,26 @@ pub enum TaskStatus {
     Dead,
 }
 
+/// A task that has not succeeded, with its status.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct TaskDetails {
+    pub status: TaskStatus,
+    pub task: Task,
+    /// The time limit of each attempt.
+    pub timeout: Option<Duration>,
+    /// When the running attempt began, in milliseconds since 1970. Partitions do not record it.
+    pub started_ms: Option<u64>,
+}
+
 impl<K: Kv> Queue<K> {
     /// Counts the tasks in each state, and the workers. The task of a dead worker counts as ready, or as dead
     /// if that was its last attempt.
     pub async fn counts(&self) -> Result<TaskCounts, TaskError> {
         let snapshot = Snapshot::open(self).await?;
         let workers = snapshot.workers.len() as u64;
-        let mut counts = TaskCounts { dead: snapshot.dead, workers, ..TaskCounts::default() };
+        let (_, dead) = count(&self.kv, self.keys.range(KeyKind::Dead), snapshot.revision).await?;
+        let mut counts = TaskCounts { dead, workers, ..TaskCounts::default() };
         counts.ready = snapshot.keys(KeyKind::Ready).await?.iter().map(|key| task_count(key)).sum();
         // Only a bundle that is due in part has to be read.
         let mut bundles = Vec::new();
@@ -57,28 +73,45 @@ impl<K: Kv> Queue<K> {
     /// The first tasks in this state, at most so many. An invalid record is listed as a task with
     /// no attempts, whose payload is the record's value.
     pub async fn list(&self, state: TaskState, limit: usize) -> Result<Vec<Task>, TaskError> {
-        Ok(self.list_records(state, limit).await?.into_iter().map(Task::from).collect())
+        let status = match state {
+            TaskState::Ready => TaskStatus::Ready,
+            TaskState::Later => TaskStatus::Later,
+            TaskState::Waiting => TaskStatus::Waiting,
+            TaskState::Dead => TaskStatus::Dead,
+        };
+        Ok(self.list_records(status, limit).await?.into_iter().map(Task::from).collect())
+    }
+
+    /// Like [`Queue::list`], and it can list the running tasks.
+    pub async fn list_details(
+        &self,
+        status: TaskStatus,
+        limit: usize,
+    ) -> Result<Vec<TaskDetails>, TaskError> {
+        let tasks = self.list_records(status, limit).await?;
+        Ok(tasks.into_iter().map(|task| TaskDetails::new(status, task)).collect())
     }
 
     /// Like [`Queue::list`], with all stored fields.
     #[doc(hidden)]
     pub async fn list_records(
         &self,
-        state: TaskState,
+        wanted: TaskStatus,
         limit: usize,
     ) -> Result<Vec<TaskRecord>, TaskError> {
         use KeyKind::{Dead, Later, Ready, Run, Wait};
-        let (wanted, kinds): (_, &[KeyKind]) = match state {
-            TaskState::Ready => (TaskStatus::Ready, &[Ready, Later, Wait, Run]),
-            TaskState::Later => (TaskStatus::Later, &[Later, Wait]),
-            TaskState::Waiting => (TaskStatus::Waiting, &[Wait]),
-            TaskState::Dead => (TaskStatus::Dead, &[Dead, Run]),
+        let kinds: &[KeyKind] = match wanted {
+            TaskStatus::Ready => &[Ready, Later, Wait, Run],
+            TaskStatus::Later => &[Later, Wait],
+            TaskStatus::Waiting => &[Wait],
+            TaskStatus::Running => &[Run],
+            TaskStatus::Dead => &[Dead, Run],
         };
         let (snapshot, mut tasks) = (Snapshot::open(self).await?, Vec::new());
         for &kind in kinds {
             let (mut keys, before) = (snapshot.keys(kind).await?, tasks.len());
-            match (kind, state) {
-                (Later, TaskState::Ready) => keys.retain(|key| snapshot.is_due(key)),
+            match (kind, wanted) {
+                (Later, TaskStatus::Ready) => keys.retain(|key| snapshot.is_due(key)),
                 (Later, _) => keys.retain(|key| !snapshot.is_due(key) || task_count(key) > 1),
                 (Ready | Dead, _) => keys.truncate(limit),
                 _ => {}
@@ -96,40 +129,30 @@ impl<K: Kv> Queue<K> {
         Ok(tasks)
     }
 
-    /// Finds a task that has not succeeded. There is no index by ID, so it may read the whole queue.
+    /// For how long the oldest task that waits for a worker has been due.
     #[doc(hidden)]
-    pub async fn find(&self, id: &str) -> Result<Option<(TaskStatus, TaskRecord)>, TaskError> {
-        let (snapshot, mut found) = (Snapshot::open(self).await?, None);
-        let running = self.keys.running_with_id(id).key;
-        for kind in [KeyKind::Run, KeyKind::Wait, KeyKind::Dead, KeyKind::Ready, KeyKind::Later] {
-            let mut keys = snapshot.keys(kind).await?;
-            keys.retain(|key| {
-                key.ends_with(id.as_bytes()) || key.starts_with(&running) || task_count(key) > 1
+    pub async fn oldest_ready_age(&self) -> Result<Duration, TaskError> {
+        let (Queue { kv, keys, .. }, now_ms) = (self, self.now());
+        let first = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
+        let mut times = Vec::new();
+        for found in read_ranges_like(kv, &keys.due_between(0, now_ms), first).await? {
+            times.extend(match keys.task_kind(&found.key) {
+                Some(KeyKind::Ready) => keys.ready_since_ms(&found.key),
+                _ => keys.due_ms(&found.key),
             });
-            let mut compare = |status, task: TaskRecord| {
-                found = (task.id == id).then_some((status, task));
-                found.is_none()
-            };
-            snapshot.scan(kind, &keys, &mut compare).await?;
-            if found.is_some() {
-                return Ok(found);
-            }
         }
-        let mut result = Ok(None);
         for partition in 0..self.partition_count().await? {
-            match self.find_in_partition(partition, id).await {
-                Ok(Some(found)) => return Ok(Some(found)),
-                other => result = result.and(other),
-            }
+            times.extend(self.partitions.first_due_ms(partition).await?);
         }
-        Ok(result?)
+        Ok(Duration::from_millis(now_ms - times.into_iter().fold(now_ms, u64::min)))
     }
+}
 
-    /// Only the success of a task with an explicit ID is recorded, and only while that ID is reserved.
-    #[doc(hidden)]
-    pub async fn has_succeeded(&self, id: &str) -> Result<bool, TaskError> {
-        let found = self.kv.get(self.keys.one(KeyKind::Name, id)).await?.1;
-        Ok(found.as_ref().and_then(record_in) == Some(true))
+impl TaskDetails {
+    pub(crate) fn new(status: TaskStatus, task: TaskRecord) -> Self {
+        let timeout = (task.timeout_ms > 0).then(|| Duration::from_millis(task.timeout_ms));
+        let started_ms = (task.started_ms > 0).then_some(task.started_ms);
+        TaskDetails { status, task: task.into(), timeout, started_ms }
     }
 }
 
@@ -159,10 +182,10 @@ impl TaskCounts {
     }
 }
 
-/// A claimed task whose lease has ended.
-pub(crate) fn without_worker(task: TaskRecord) -> (TaskStatus, TaskRecord) {
+/// A claimed task whose attempt is over, although nobody has recorded that yet.
+pub(crate) fn after_failure(task: TaskRecord, error: &str) -> (TaskStatus, TaskRecord) {
     let status = if task.begun < task.attempts { TaskStatus::Ready } else { TaskStatus::Dead };
-    (status, TaskRecord { error: WORKER_LOST.into(), ..task })
+    (status, TaskRecord { error: error.into(), started_ms: 0, ..task })
 }
 
 /// Sorts tasks as the keys of their status are sorted.

@@ -8,8 +8,11 @@
 //! | `run/ID@TIME` | a running task and its worker |
 //! | `dead/ID` | a permanently failed task, or an invalid record (`damaged.rs`) |
 //! | `name/ID` | whether the named task has succeeded; reserves the name until its lease expires |
+//! | `result/ID` | the result of a named task, with the lease of its name |
+//! | `due/ID` | the TIME of a named or retried task (`lookup.rs`) |
+//! | `canceled/ID@TIME` | tells the worker of a canceled attempt to stop; expires |
 //! | `worker/LEASE` | empty; exists while the worker is alive |
-//! | `cron/NAME`, `limits`, `gate` | see `cron.rs` and `limits.rs` |
+//! | `cron/NAME`, `cron2/NAME`, `limits`, `gate` | see `cron.rs` and `limits.rs` |
 //! | `partitions` | their number, if the queue has any (`partitions/`) |
 //!
 //! The suffix `+N` on a `ready` or `later` key marks a bundle of N tasks (`bundle.rs`).
@@ -17,7 +20,9 @@
 use bytes::Bytes;
 use synod_base::LeaseId;
 use synod_request::kv::KeyRange;
+use synod_request::tasks::LAST_PRIORITY;
 
+use crate::listing::TASKS_PREFIX;
 use crate::record::TaskRecord;
 
 /// The keys of one queue.
@@ -35,6 +40,10 @@ pub(crate) enum KeyKind {
     Name,
     Worker,
     Cron,
+    CronWithOptions,
+    Result,
+    Due,
+    Canceled,
 }
 
 impl KeyKind {
@@ -48,13 +57,17 @@ impl KeyKind {
             KeyKind::Name => "name",
             KeyKind::Worker => "worker",
             KeyKind::Cron => "cron",
+            KeyKind::CronWithOptions => "cron2",
+            KeyKind::Result => "result",
+            KeyKind::Due => "due",
+            KeyKind::Canceled => "canceled",
         }
     }
 }
 
 impl Keys {
     pub(crate) fn of(queue: &str) -> Self {
-        Keys(format!("synod/tasks/{queue}/"))
+        Keys(format!("{TASKS_PREFIX}{queue}/"))
     }
 
     /// All keys of one kind.
@@ -75,6 +88,33 @@ impl Keys {
     /// Contains the keys of the running tasks with this ID.
     pub(crate) fn running_with_id(&self, id: &str) -> KeyRange {
         KeyRange::prefix(self.one(KeyKind::Run, &format!("{id}@")))
+    }
+
+    pub(crate) fn canceled(&self, id: &str, due_ms: u64) -> Bytes {
+        self.one(KeyKind::Canceled, &format!("{id}@{due_ms}"))
+    }
+
+    /// The `later` and `ready` keys whose time is in `from_ms..to_ms`.
+    pub(crate) fn due_between(&self, from_ms: u64, to_ms: u64) -> Vec<KeyRange> {
+        let range = |kind, priority: String| KeyRange {
+            key: self.one(kind, &format!("{priority}{from_ms:015}")),
+            range_end: self.one(kind, &format!("{priority}{to_ms:015}")),
+        };
+        let ready =
+            (0..=LAST_PRIORITY).map(|priority| range(KeyKind::Ready, format!("{priority}/")));
+        ready.chain([range(KeyKind::Later, String::new())]).collect()
+    }
+
+    /// The kind of a key that holds tasks.
+    pub(crate) fn task_kind(&self, key: &[u8]) -> Option<KeyKind> {
+        [KeyKind::Ready, KeyKind::Later, KeyKind::Wait, KeyKind::Run, KeyKind::Dead]
+            .into_iter()
+            .find(|kind| self.relative(key).starts_with(kind.segment().as_bytes()))
+    }
+
+    /// The time in a `ready` key.
+    pub(crate) fn ready_since_ms(&self, key: &[u8]) -> Option<u64> {
+        std::str::from_utf8(self.relative(key)).ok()?.split('/').nth(2)?.parse().ok()
     }
 
     /// The time in a `later` key.

@@ -5,7 +5,7 @@ use synod_base::checksum::crc32c;
 use synod_base::{LeaseId, Revision};
 use synod_client::{Happened, Kv};
 use synod_request::kv::PutRequest;
-use synod_request::tasks::{ClaimId, Command};
+use synod_request::tasks::{ClaimId, Command, Suspects};
 use tokio::time::Instant;
 
 use crate::claim::{Claim, ClaimOutcome, claim, claims_of};
@@ -88,7 +88,7 @@ impl<K: Kv> Queue<K> {
     async fn take_from_keys(&self, lease: LeaseId) -> Result<Option<Claim>, TaskError> {
         let Queue { kv, keys, .. } = self;
         loop {
-            let held = match claim(kv, keys, lease, 1, 0, self.now()).await? {
+            let held = match claim(self, lease, 1, 0, self.now()).await? {
                 ClaimOutcome::Tasks(mut held) => held.pop(),
                 ClaimOutcome::Unknown => claims_of(kv, keys, lease).await?.pop(),
                 ClaimOutcome::Conflict => None,
@@ -106,12 +106,12 @@ impl<K: Kv> Queue<K> {
         worker: LeaseId,
     ) -> Result<Option<Claim>, TaskError> {
         let id = ClaimId { worker, number: 1 };
-        let claimed = self.partitions.claim(partition, id, 1, self.now()).await;
+        let claimed = self.partitions.claim(partition, id, 1, Suspects::TakeOne, self.now()).await;
         if claimed.as_ref().is_err_and(|error| error.happened() == Happened::Unknown) {
             // If this fails, the lease expires.
             drop(self.partitions.write(partition, Command::Unclaim(id)).await);
         }
-        Ok(claimed?.pop())
+        Ok(claimed?.unwrap_or_default().pop())
     }
 
     /// Renews the lease of a task, and returns its TTL in seconds; `None` if it no longer holds the task.
@@ -128,6 +128,16 @@ impl<K: Kv> Queue<K> {
         id: &str,
         lease: LeaseId,
         outcome: Result<(), String>,
+    ) -> Result<bool, TaskError> {
+        self.end_with_result(id, lease, outcome.map(|()| String::new())).await
+    }
+
+    /// Like [`Queue::end`], with the text that [`Queue::result`] returns.
+    pub async fn end_with_result(
+        &self,
+        id: &str,
+        lease: LeaseId,
+        outcome: Result<String, String>,
     ) -> Result<bool, TaskError> {
         self.kv.cluster_clock().wait().await?;
         let Some(held) = self.held_among(lease, &[id]).await?.pop() else {

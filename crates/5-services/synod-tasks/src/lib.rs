@@ -8,7 +8,8 @@
 //! reports on them. `worker.rs` runs them, and `lease.rs` and `batch.rs` hand them to external consumers; all
 //! three use `claim.rs`, `completion.rs` and `maintenance.rs`. `bundle.rs` packs waiting tasks into few keys,
 //! and `damaged.rs` quarantines invalid records. `partitions/` keeps the tasks of a busy queue outside the
-//! key-value store.
+//! key-value store. `names.rs` reserves explicit IDs, `lookup.rs` finds a task by its ID, and `removal.rs`
+//! cancels or finishes it.
 
 mod batch;
 mod bundle;
@@ -18,15 +19,21 @@ mod cron;
 mod damaged;
 mod delivery;
 mod deprecated;
+mod id_filter;
+mod ids;
 mod inspection;
 mod keys;
 mod lease;
 mod limits;
+mod listing;
+mod lookup;
 mod maintenance;
+mod names;
 mod partitions;
 mod polling;
 mod queue;
 mod record;
+mod removal;
 mod snapshot;
 mod step;
 mod task;
@@ -34,15 +41,17 @@ mod txn;
 mod worker;
 
 pub use batch::{Attempt, MAX_BATCH_TASKS};
-pub use cron::CronEntry;
+pub use completion::MAX_RESULT_BYTES;
+pub use cron::{CronEntry, Schedule, ScheduleOptions};
 pub use delivery::{SequencedTask, TASK_CURSOR_PREFIX, TaskDelivery};
-pub use inspection::TaskStatus;
+pub use inspection::{TaskDetails, TaskStatus};
 pub use lease::LeasedTask;
 pub use limits::Limits;
+pub use listing::{QueueNames, TASKS_PREFIX};
 pub use queue::{Queue, TaskCounts, TaskError, TaskState};
 pub use record::TaskRecord;
 pub use step::{TablesWithTasks, commit_step, deliver_completions};
-pub use task::{NewTask, Task};
+pub use task::{NewTask, Submission, Task, TaskOptions};
 pub use worker::WorkerOptions;
 
 #[allow(deprecated, reason = "re-exports released names")]

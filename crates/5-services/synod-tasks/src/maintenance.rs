@@ -10,7 +10,7 @@ use synod_request::kv::{KeyRange, KeyValue};
 
 use crate::bundle::{MAX_BUNDLE_TASKS, pack, put_each, unpack};
 use crate::claim;
-use crate::completion::{self, WORKER_LOST};
+use crate::completion::{self, TIMED_OUT, WORKER_LOST};
 use crate::cron;
 use crate::damaged::{quarantine, record_in, task_in};
 use crate::keys::{KeyKind, Keys, task_count};
@@ -38,7 +38,7 @@ pub(crate) async fn run<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), Task
     pack_queue(kv, keys).await
 }
 
-/// Ends the attempts of dead workers.
+/// Ends the attempts of dead workers, and those that are past their time limit.
 pub(crate) async fn fail_abandoned<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), TaskError> {
     let running = claim::running(kv, keys).await?;
     // Read after the tasks: a worker registers before it claims, so no live one is missed.
@@ -46,6 +46,8 @@ pub(crate) async fn fail_abandoned<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Resu
     for (held, worker) in &running {
         if workers.binary_search(&keys.one(KeyKind::Worker, worker)).is_err() {
             completion::fail(kv, keys, held, WORKER_LOST, now).await?;
+        } else if held.task.is_overdue(now) {
+            completion::fail(kv, keys, held, TIMED_OUT, now).await?;
         }
     }
     Ok(())

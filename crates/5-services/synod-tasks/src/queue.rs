@@ -1,26 +1,26 @@
-//! Submits, retries and cancels tasks.
+//! Submits and retries tasks.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_base::{LeaseId, Revision};
+use synod_base::Revision;
 use synod_client::ids::Uuids;
 use synod_client::{ClientError, Happened, Kv};
-use synod_request::RequestError;
 use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::bundle::{self, MAX_BUNDLE_TASKS};
-use crate::cron::CronEntry;
-use crate::damaged::{decode_task, listed, record_in};
+use crate::completion::requeue;
+use crate::damaged::decode_task;
+use crate::ids;
 use crate::keys::{KeyKind, Keys, is_name};
 use crate::limits::Limits;
-use crate::maintenance::{fail_abandoned, range_after};
+use crate::maintenance::fail_abandoned;
 use crate::partitions::{COUNT_KEY, Partitions, limits_conflict};
 use crate::record::TaskRecord;
-use crate::task::NewTask;
-use crate::txn::{Change, CommitOutcome, MAX_BATCH_BYTES, decode, read};
+use crate::task::{NewTask, Submission, TaskOptions};
+use crate::txn::{Change, MAX_BATCH_BYTES, decode};
 
 /// A queue operation failed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -41,7 +41,7 @@ pub enum TaskError {
     /// A dependency does not exist, so the task would wait forever.
     #[error(
         "task `{name}` not found; you can only wait for a task that was given this name within \
-         the last 24 hours"
+         the last 24 hours, and was not canceled"
     )]
     Unknown { name: String },
     #[error("invalid cron expression `{pattern}`: {reason}")]
@@ -154,52 +154,51 @@ impl<K: Kv> Queue<K> {
     }
 
     /// Enqueues a task and returns its ID. A task with an explicit ID is deduplicated, so it is safe to
-    /// submit again after an unknown outcome.
+    /// submit again after an unknown outcome. [`Queue::submit_with`] tells whether it was.
     pub async fn submit(&self, task: NewTask) -> Result<String, TaskError> {
-        self.submit_traced(task, String::new()).await
+        Ok(self.submit_with(task, TaskOptions::default()).await?.id)
     }
 
-    /// Like [`Queue::submit`], with a W3C trace context.
-    #[doc(hidden)]
-    pub async fn submit_traced(
+    /// Like [`Queue::submit`], with further settings. It also returns whether the task was a duplicate.
+    pub async fn submit_with(
         &self,
         task: NewTask,
-        traceparent: String,
-    ) -> Result<String, TaskError> {
+        options: TaskOptions,
+    ) -> Result<Submission, TaskError> {
         self.kv.cluster_clock().wait().await?;
-        let task = self.build_task(task, traceparent)?;
+        let task = self.build_task(task, options)?;
+        let id = task.id.clone();
+        Ok(Submission { id, is_duplicate: !Box::pin(self.store(task)).await? })
+    }
+
+    /// Returns false if another task has its name.
+    async fn store(&self, task: TaskRecord) -> Result<bool, TaskError> {
+        // A duplicate writes nothing, and does not need its dependencies to exist.
+        if task.is_named && self.kv.get(self.keys.one(KeyKind::Name, &task.id)).await?.1.is_some() {
+            return Ok(false);
+        }
         let after = self.unfinished(&task.after).await?;
         let task = TaskRecord { after, ..task };
-        let is_plain = !task.is_named && task.after.is_empty();
-        if is_plain && self.submit_to_partition(std::slice::from_ref(&task)).await? {
-            return Ok(task.id);
+        if self.submit_to_partition(std::slice::from_ref(&task)).await? {
+            return Ok(true);
         }
         let key = match task.after.is_empty() {
             true => self.keys.waiting(&task, self.now()),
             false => self.keys.one(KeyKind::Wait, &task.id),
         };
         let change = Change::default().put(key, &task);
-        if !task.is_named {
-            // Not retried: the error tells the caller whether the outcome is unknown.
-            change.commit_known(&self.kv).await?;
-            return Ok(task.id);
+        if task.is_named {
+            return Ok(self.commit_named(change, &task).await?);
         }
-        let name = self.keys.one(KeyKind::Name, &task.id);
-        let seconds = NAME_TTL_SECONDS + (task.due_ms.saturating_sub(self.now()) / 1_000) as i64;
-        let (_, granted) = self.kv.lease_grant(LeaseId::NONE, seconds).await?;
-        let change = change.if_unchanged(&name, Revision(0)).put_leased(name, &false, granted.id);
-        // The name deduplicates retries, both ours and the caller's.
-        for _ in 0..MAX_ATTEMPTS {
-            if change.clone().commit(&self.kv).await? != CommitOutcome::Unknown {
-                return Ok(task.id);
-            }
-            tokio::time::sleep(RETRY_DELAY).await;
-        }
-        Err(ClientError::from(RequestError::TimedOut).into())
+        // Not retried: the error tells the caller whether the outcome is unknown.
+        Ok(change.commit_known(&self.kv).await?)
     }
 
     /// False if the tasks must go to the queue's keys.
     async fn submit_to_partition(&self, tasks: &[TaskRecord]) -> Result<bool, ClientError> {
+        if tasks.iter().any(|task| task.is_named || !task.after.is_empty() || task.timeout_ms > 0) {
+            return Ok(false);
+        }
         self.partitions.submit(self.count_for_submissions().await?, tasks, self.now()).await
     }
 
@@ -225,27 +224,29 @@ impl<K: Kv> Queue<K> {
         self.kv.cluster_clock().wait().await?;
         let mut built = Vec::new();
         for task in tasks {
-            built.push(
-                self.build_task(NewTask { id: None, after: Vec::new(), ..task }, String::new())?,
-            );
+            built.push(self.build_task(
+                NewTask { id: None, after: Vec::new(), ..task },
+                TaskOptions::default(),
+            )?);
         }
         let mut written = 0;
         self.write_all(built, &mut written).await.map(|()| written)
     }
 
-    /// Like [`Queue::submit_all`], with a trace context for each. Returns their IDs. If only some were
+    /// Like [`Queue::submit_all`], with options for each. Returns their IDs. If only some were
     /// written, the error has an unknown outcome.
     #[doc(hidden)]
     pub async fn submit_batch(
         &self,
-        tasks: Vec<(NewTask, String)>,
+        tasks: Vec<(NewTask, TaskOptions)>,
     ) -> Result<Vec<String>, TaskError> {
         self.kv.cluster_clock().wait().await?;
         let mut built = Vec::new();
-        for (task, traceparent) in tasks {
-            built.push(
-                self.build_task(NewTask { id: None, after: Vec::new(), ..task }, traceparent)?,
-            );
+        for (task, options) in tasks {
+            built.push(self.build_task(
+                NewTask { id: None, after: Vec::new(), ..task },
+                options.keep_result(false),
+            )?);
         }
         let (ids, mut written) = (built.iter().map(|task| task.id.clone()).collect(), 0);
         let result = self.write_all(built, &mut written).await;
@@ -278,27 +279,31 @@ impl<K: Kv> Queue<K> {
         Ok(())
     }
 
-    fn build_task(&self, new: NewTask, traceparent: String) -> Result<TaskRecord, TaskError> {
-        let is_named = new.id.is_some();
+    pub(crate) fn build_task(
+        &self,
+        new: NewTask,
+        options: TaskOptions,
+    ) -> Result<TaskRecord, TaskError> {
+        let is_named = new.id.is_some() || options.keeps_result;
+        let (now, delay) = (self.now(), new.delay.min(MAX_DELAY).as_millis() as u64);
         let id = match new.id {
             Some(id) => id,
             // The UUIDs increase, so tasks with the same due time keep their order.
-            None => (self.new_id)(self.kv.cluster_clock().now_ms()),
+            None => ids::with_delay((self.new_id)(now), delay),
         };
         new.after.iter().chain([&id]).try_for_each(|name| check_name(name))?;
-        let delay = new.delay.min(MAX_DELAY).as_millis() as u64;
         let task = TaskRecord {
             id,
             is_named,
             payload: new.payload,
             priority: new.priority.min(9),
-            due_ms: self.now() + delay,
-            begun: 0,
+            due_ms: now + delay,
             attempts: new.attempts.max(1),
             backoff_ms: new.backoff.as_millis() as u64,
             after: new.after,
-            error: String::new(),
-            traceparent,
+            traceparent: options.traceparent,
+            timeout_ms: options.timeout.min(MAX_DELAY).as_nanos().div_ceil(1_000_000) as u64,
+            ..TaskRecord::default()
         };
         let bytes = size_of(&task);
         if bytes < MAX_BATCH_BYTES { Ok(task) } else { Err(TaskError::TooLarge { bytes }) }
@@ -330,74 +335,8 @@ impl<K: Kv> Queue<K> {
         };
         let now = self.now();
         let task = TaskRecord { begun: 0, due_ms: now, ..decode_task(&found)? };
-        let change = Change::default().take(&found).put(self.keys.waiting(&task, now), &task);
+        let change = requeue(Change::default().take(&found), &self.keys, &task, now);
         Ok(change.commit_known(&self.kv).await?)
-    }
-
-    /// Removes a task that is not running. Returns false if there is none with this ID.
-    pub async fn cancel(&self, id: &str) -> Result<bool, TaskError> {
-        self.kv.cluster_clock().wait().await?;
-        if self.cancel_stored(id).await? {
-            return Ok(true);
-        }
-        self.end_abandoned().await?;
-        self.cancel_stored(id).await
-    }
-
-    async fn cancel_stored(&self, id: &str) -> Result<bool, TaskError> {
-        for kind in [KeyKind::Wait, KeyKind::Dead, KeyKind::Later, KeyKind::Ready] {
-            let mut range = self.keys.range(kind);
-            loop {
-                let page = read(&self.kv, range.clone(), PAGE_KEYS).await?;
-                for found in &page {
-                    let tasks = listed(found);
-                    if !tasks.iter().any(|task| task.id == id) {
-                        continue;
-                    }
-                    let rest: Vec<TaskRecord> =
-                        tasks.into_iter().filter(|task| task.id != id).collect();
-                    let change = Change::default().take(found);
-                    let change = bundle::put(change, &self.keys, &rest, self.now());
-                    return Ok(change.commit_known(&self.kv).await?);
-                }
-                let Some(last) = page.last() else { break };
-                range = range_after(range, &last.key);
-            }
-        }
-        Ok(self.partitions.cancel(self.partition_count().await?, id).await?)
-    }
-
-    /// Creates or replaces a cron entry. `pattern` is evaluated in UTC.
-    pub async fn set_cron(
-        &self,
-        name: &str,
-        pattern: &str,
-        task: NewTask,
-    ) -> Result<CronEntry, TaskError> {
-        self.kv.cluster_clock().wait().await?;
-        check_name(name)?;
-        let task = self.build_task(
-            NewTask { id: Some(name.to_owned()), after: Vec::new(), ..task },
-            String::new(),
-        )?;
-        let entry = CronEntry::new(pattern, task.into(), self.now())?;
-        let change = Change::default().put(self.keys.one(KeyKind::Cron, name), &entry);
-        change.commit_known(&self.kv).await?;
-        Ok(entry)
-    }
-
-    /// Removes a cron entry, and returns whether it existed.
-    pub async fn remove_cron(&self, name: &str) -> Result<bool, TaskError> {
-        let key = self.keys.one(KeyKind::Cron, name);
-        let Some(found) = self.kv.get(key).await?.1 else { return Ok(false) };
-        Ok(Change::default().take(&found).commit_known(&self.kv).await?)
-    }
-
-    /// All entries that have a time to come. Invalid ones are left out: workers move them to the
-    /// dead-letter list.
-    pub async fn cron(&self) -> Result<Vec<CronEntry>, TaskError> {
-        let entries = read(&self.kv, self.keys.range(KeyKind::Cron), 0).await?;
-        Ok(entries.iter().filter_map(record_in).collect())
     }
 
     /// Sets the limits for all workers of this queue. A queue with partitions cannot have any.
@@ -421,8 +360,3 @@ pub(crate) fn size_of(task: &TaskRecord) -> usize {
 
 /// A hundred years.
 const MAX_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
-const MAX_ATTEMPTS: u32 = 20;
-const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// How long an explicit ID deduplicates submissions.
-pub(crate) const NAME_TTL_SECONDS: i64 = 24 * 3_600;
-const PAGE_KEYS: i64 = 500;

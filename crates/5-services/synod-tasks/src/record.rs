@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::task::Task;
 
 /// The fields of a [`Task`], and those that older clients ignore.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct TaskRecord {
     pub id: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -26,9 +26,29 @@ pub struct TaskRecord {
     /// The submitter's W3C trace context, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub traceparent: String,
+    /// The time limit of each attempt, or 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub timeout_ms: u64,
+    /// When the running attempt was claimed; 0 if there is none, or if the time is unknown.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub started_ms: u64,
+    /// Distinguishes the submissions of one explicit ID: the revision that the first claim has read.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub instance: u64,
 }
 
 impl TaskRecord {
+    /// When the running attempt reaches its time limit.
+    pub(crate) fn deadline_ms(&self) -> Option<u64> {
+        (self.timeout_ms > 0 && self.started_ms > 0)
+            .then(|| self.started_ms.saturating_add(self.timeout_ms))
+    }
+
+    /// Whether others may end the running attempt, because its worker has not kept to the time limit.
+    pub(crate) fn is_overdue(&self, now: u64) -> bool {
+        self.deadline_ms().is_some_and(|deadline| now.saturating_sub(deadline) >= REPORT_GRACE_MS)
+    }
+
     /// When to retry after a failure at `now`; `None` if no attempt is left.
     pub(crate) fn next_attempt_ms(&self, now: u64) -> Option<u64> {
         let [initial, max] = [self.backoff_ms, MAX_BACKOFF_MS].map(Duration::from_millis);
@@ -81,11 +101,17 @@ impl From<Task> for TaskRecord {
             backoff_ms,
             after,
             error,
-            traceparent: String::new(),
+            ..TaskRecord::default()
         }
     }
 }
 
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
+/// The time that a worker has to stop an attempt and report it. It also covers clock skew.
+const REPORT_GRACE_MS: u64 = 2_000;
 const MAX_BACKOFF_MS: u64 = 3_600_000;
 
 #[cfg(test)]

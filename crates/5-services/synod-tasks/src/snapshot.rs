@@ -2,35 +2,36 @@
 
 use bytes::Bytes;
 use synod_base::Revision;
-use synod_client::Kv;
-use synod_request::kv::{KeyRange, KeyValue};
+use synod_client::{Consistency, Kv};
+use synod_request::kv::{KeyRange, KeyValue, RangeRequest};
 
 use crate::bundle::MAX_BUNDLE_TASKS;
 use crate::claim::Running;
+use crate::completion::{TIMED_OUT, WORKER_LOST};
 use crate::damaged::{MAX_KEY_BYTES, listed, record_in};
-use crate::inspection::{TaskStatus, without_worker};
+use crate::inspection::{TaskStatus, after_failure};
 use crate::keys::KeyKind;
 use crate::maintenance::succeeded;
 use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
-use crate::txn::{count, read_keys, read_ranges};
+use crate::txn::{read_keys, read_ranges};
 
 pub(crate) struct Snapshot<'a, K: Kv> {
     queue: &'a Queue<K>,
-    revision: Revision,
+    pub revision: Revision,
     now_ms: u64,
     /// Their keys, sorted.
     pub workers: Vec<Bytes>,
-    /// The number of keys in the dead-letter list.
-    pub dead: u64,
 }
 
 impl<'a, K: Kv> Snapshot<'a, K> {
     pub async fn open(queue: &'a Queue<K>) -> Result<Self, TaskError> {
         let Queue { kv, keys, .. } = queue;
-        let (revision, dead) = count(kv, keys.range(KeyKind::Dead), Revision(0)).await?;
-        let workers = read_keys(kv, keys.range(KeyKind::Worker), revision, 0).await?;
-        Ok(Snapshot { queue, revision, now_ms: queue.now(), workers, dead })
+        let range = keys.range(KeyKind::Worker);
+        let request = RangeRequest { range, keys_only: true, ..RangeRequest::default() };
+        let (header, found) = kv.range(request, Consistency::Linearizable).await?;
+        let workers = found.kvs.into_iter().map(|found| found.key).collect();
+        Ok(Snapshot { queue, revision: header.revision, now_ms: queue.now(), workers })
     }
 
     pub async fn keys(&self, kind: KeyKind) -> Result<Vec<Bytes>, TaskError> {
@@ -66,13 +67,17 @@ impl<'a, K: Kv> Snapshot<'a, K> {
         Ok(())
     }
 
-    fn decode(&self, kind: KeyKind, found: &KeyValue) -> Vec<(TaskStatus, TaskRecord)> {
+    pub fn decode(&self, kind: KeyKind, found: &KeyValue) -> Vec<(TaskStatus, TaskRecord)> {
         if kind == KeyKind::Run
             && let Some(Running { task, worker }) = record_in(found)
         {
             let worker = self.queue.keys.one(KeyKind::Worker, &worker);
             let is_alive = self.workers.binary_search(&worker).is_ok();
-            return vec![if is_alive { (TaskStatus::Running, task) } else { without_worker(task) }];
+            return vec![match (is_alive, task.is_overdue(self.now_ms)) {
+                (false, _) => after_failure(task, WORKER_LOST),
+                (true, true) => after_failure(task, TIMED_OUT),
+                (true, false) => (TaskStatus::Running, task),
+            }];
         }
         let status = |task: &TaskRecord| match kind {
             KeyKind::Ready => TaskStatus::Ready,
@@ -85,7 +90,7 @@ impl<'a, K: Kv> Snapshot<'a, K> {
         listed(found).into_iter().map(|task| (status(&task), task)).collect()
     }
 
-    async fn resolve_dependencies(
+    pub async fn resolve_dependencies(
         &self,
         tasks: &mut [(TaskStatus, TaskRecord)],
     ) -> Result<(), TaskError> {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct NewTask {
     /// The handler's input; opaque to the queue.
     pub payload: String,
-    /// An explicit ID deduplicates submissions for a day, and lets other tasks depend on this one.
-    /// Generated if `None`.
+    /// An explicit ID deduplicates submissions until a day after the task is due, or until it is canceled.
+    /// It lets other tasks depend on this one, and keeps its result. Generated if `None`.
     pub id: Option<String>,
     /// The minimum time from submission to the first attempt.
     pub delay: Duration,
@@ -38,6 +38,45 @@ impl NewTask {
             after: Vec::new(),
         }
     }
+}
+
+/// Further settings of a [`NewTask`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TaskOptions {
+    pub(crate) timeout: Duration,
+    pub(crate) keeps_result: bool,
+    pub(crate) traceparent: String,
+}
+
+impl TaskOptions {
+    /// An attempt fails when it has run for this long. Zero, the default, sets no limit.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        TaskOptions { timeout, ..self }
+    }
+
+    /// Treats a generated ID like an explicit one, so that the task's success and result are kept.
+    #[must_use]
+    pub fn keep_result(self, keeps_result: bool) -> Self {
+        TaskOptions { keeps_result, ..self }
+    }
+
+    /// A valid W3C trace context.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn traceparent(self, traceparent: String) -> Self {
+        TaskOptions { traceparent, ..self }
+    }
+}
+
+/// The outcome of a submission.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Submission {
+    pub id: String,
+    /// An earlier task has this ID, so nothing was changed.
+    pub is_duplicate: bool,
 }
 
 /// A stored task.

@@ -139,11 +139,19 @@ pub(crate) async fn read_ranges<K: Kv>(
     ranges: &[KeyRange],
     revision: Revision,
 ) -> Result<Vec<KeyValue>, ClientError> {
+    read_ranges_like(kv, ranges, RangeRequest { revision, ..RangeRequest::default() }).await
+}
+
+/// Reads many ranges, each with the options of `like`.
+pub(crate) async fn read_ranges_like<K: Kv>(
+    kv: &K,
+    ranges: &[KeyRange],
+    like: RangeRequest,
+) -> Result<Vec<KeyValue>, ClientError> {
     let mut all = Vec::new();
     for ranges in ranges.chunks(MAX_BUNDLE_TASKS) {
-        let read = |range: &KeyRange| {
-            TxnOp::Range(RangeRequest { range: range.clone(), revision, ..RangeRequest::default() })
-        };
+        let read =
+            |range: &KeyRange| TxnOp::Range(RangeRequest { range: range.clone(), ..like.clone() });
         let success = ranges.iter().map(read).collect();
         let (_, result) = kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
         for result in result.responses {

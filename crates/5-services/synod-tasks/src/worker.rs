@@ -9,14 +9,17 @@ use std::time::Duration;
 use synod_base::LeaseId;
 use synod_client::{Advice, ClientError, Kv, Session, WatchSpec, Watcher};
 use synod_request::kv::PutRequest;
+use synod_request::tasks::Suspects;
 use tokio::task::{Id, JoinError, JoinSet};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::claim::{Claim, ClaimOutcome, claim, claims_of};
+use crate::completion::TIMED_OUT;
 use crate::keys::KeyKind;
 use crate::maintenance;
 use crate::partitions::Rotation;
 use crate::queue::{Queue, TaskError};
+use crate::record::TaskRecord;
 use crate::task::Task;
 
 /// The settings of a worker.
@@ -36,7 +39,8 @@ impl Default for WorkerOptions {
 
 impl<K: Kv> Queue<K> {
     /// Runs tasks until `stop` completes, then finishes the running ones. An error or panic in `handle` is
-    /// a failed attempt. A task's future is dropped if the worker's lease is lost.
+    /// a failed attempt. A task's future is dropped if the worker's lease is lost, if the task reaches its
+    /// time limit, or if it is canceled.
     pub async fn work<F, R>(
         &self,
         options: WorkerOptions,
@@ -46,6 +50,21 @@ impl<K: Kv> Queue<K> {
     where
         F: Fn(Task) -> R,
         R: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        let without_result = move |task: Task| with_empty_result(handle(task));
+        Box::pin(self.work_with_results(options, without_result, stop)).await
+    }
+
+    /// Like [`Queue::work`], with a handler that returns the text for [`Queue::result`].
+    pub async fn work_with_results<F, R>(
+        &self,
+        options: WorkerOptions,
+        handle: F,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), TaskError>
+    where
+        F: Fn(Task) -> R,
+        R: Future<Output = Result<String, String>> + Send + 'static,
     {
         let mut stop = pin!(stop);
         let mut is_stopped = false;
@@ -129,7 +148,7 @@ impl<K: Kv> Worker<'_, K> {
     ) -> Result<(), TaskError>
     where
         F: Fn(Task) -> R,
-        R: Future<Output = Result<(), String>> + Send + 'static,
+        R: Future<Output = Result<String, String>> + Send + 'static,
     {
         let mut ready: Option<Watcher> = None;
         let mut next_poll = Instant::now();
@@ -204,6 +223,10 @@ impl<K: Kv> Worker<'_, K> {
     fn on_ended(&mut self, ended: Result<(Id, Option<bool>), JoinError>) {
         let id = ended.as_ref().map_or_else(|error| error.id(), |(id, _)| *id);
         let Some(held) = self.known.remove(&id) else { return };
+        if held.is_suspect() {
+            // The next one may be waiting there.
+            self.rotation.add_keys();
+        }
         match ended {
             // Still claimed: remember it, so that it is not mistaken for a delayed claim.
             Ok((_, None)) => drop(self.known.insert(id, held)),
@@ -263,7 +286,9 @@ impl<K: Kv> Worker<'_, K> {
         if free == 0 || free <= self.slots / 4 && !is_due {
             return Ok((Vec::new(), false));
         }
-        let (claimed, polls_again) = match self.rotation.claim(free).await? {
+        let has_suspect = self.known.values().any(Claim::is_suspect);
+        let suspects = if has_suspect { Suspects::Skip } else { Suspects::TakeOne };
+        let (claimed, polls_again) = match self.rotation.claim(free, suspects).await? {
             Some(claimed) => (claimed, false),
             None => self.claim_from_keys(free, now).await?,
         };
@@ -286,8 +311,7 @@ impl<K: Kv> Worker<'_, K> {
         free: usize,
         now: u64,
     ) -> Result<(Vec<Claim>, bool), TaskError> {
-        let Queue { kv, keys, .. } = self.queue;
-        let outcome = claim(kv, keys, self.lease, free, self.skip, now).await?;
+        let outcome = claim(self.queue, self.lease, free, self.skip, now).await?;
         if !matches!(outcome, ClaimOutcome::Nothing) {
             self.rotation.add_keys();
         }
@@ -315,12 +339,16 @@ impl<K: Kv> Worker<'_, K> {
     fn begin<F, R>(&mut self, handle: &F, held: Claim)
     where
         F: Fn(Task) -> R,
-        R: Future<Output = Result<(), String>> + Send + 'static,
+        R: Future<Output = Result<String, String>> + Send + 'static,
     {
         let execution = handle(held.task.clone().into());
         let (queue, task, lease) = (self.queue.clone(), held.clone(), self.lease);
         let execution = self.tasks.spawn(async move {
-            let outcome = execution.await;
+            let outcome = tokio::select! {
+                biased;
+                outcome = execution => outcome,
+                reason = interruption(&queue, &task.task) => Err(reason.to_owned()),
+            };
             loop {
                 match queue.record(&task, lease, &outcome).await {
                     // While the lease is alive, only this worker can record the outcome.
@@ -333,6 +361,29 @@ impl<K: Kv> Worker<'_, K> {
         });
         self.known.insert(execution.id(), held);
     }
+}
+
+async fn with_empty_result(
+    execution: impl Future<Output = Result<(), String>>,
+) -> Result<String, String> {
+    execution.await.map(|()| String::new())
+}
+
+/// Completes with the reason when an attempt must stop.
+async fn interruption<K: Kv>(queue: &Queue<K>, task: &TaskRecord) -> &'static str {
+    let cancellation = async {
+        loop {
+            sleep(MAINTENANCE_INTERVAL).await;
+            // The session decides how long an outage may last.
+            let marker = Box::pin(queue.kv.get(queue.keys.canceled(&task.id, task.due_ms))).await;
+            if matches!(marker, Ok((_, Some(_)))) {
+                return "it was canceled";
+            }
+        }
+    };
+    let Some(deadline_ms) = task.deadline_ms() else { return cancellation.await };
+    let left = Duration::from_millis(deadline_ms.saturating_sub(queue.now()));
+    timeout(left, cancellation).await.unwrap_or(TIMED_OUT)
 }
 
 /// False for permanent errors such as a missing permission. An expired lease only ends the session.

@@ -12,7 +12,7 @@ use synod_protocol::objects::IdKind;
 use synod_protocol::objects::locks::{self, Wish};
 use synod_resp::Reply;
 use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
-use synod_tasks::{NewTask, Queue};
+use synod_tasks::{NewTask, Queue, TaskOptions};
 
 use super::RedisServer;
 use super::args::{Answer, Args, failed, not_applied, outcome_unknown, syntax};
@@ -142,17 +142,22 @@ async fn add(counter: &Counter<Embedded>, mut args: Args<'_>) -> Answer {
 
 async fn submit(queue: &Queue<Embedded>, mut args: Args<'_>) -> Answer {
     let mut task = NewTask::new(args.text()?.to_owned());
+    let (mut timeout, mut reports_duplicate) = (Duration::ZERO, false);
     while let Some(option) = args.option() {
         match option.as_str() {
             "id" => task.id = Some(args.text()?.to_owned()),
             "delay" => task.delay = Duration::from_secs(args.number::<u32>()?.into()),
+            "timeout" => timeout = Duration::from_secs(args.number::<u32>()?.into()),
+            "nx" => reports_duplicate = true,
             "priority" => task.priority = args.number()?,
             "attempts" => task.attempts = args.number()?,
             "after" => task.after.push(args.text()?.to_owned()),
             _ => return Err(syntax()),
         }
     }
-    Ok(queue.submit(task).await.map_err(outcome_unknown)?.into())
+    let options = TaskOptions::default().timeout(timeout);
+    let submission = queue.submit_with(task, options).await.map_err(outcome_unknown)?;
+    Ok(if reports_duplicate && submission.is_duplicate { Reply::Nil } else { submission.id.into() })
 }
 
 async fn take(queue: &Queue<Embedded>, seconds: i64) -> Answer {

@@ -2,8 +2,9 @@
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, kill_process_group, waitpid};
 
 /// As shells say it: 128 and the signal's number for a program that a signal ended.
 pub fn code_of(status: ExitStatus) -> u8 {
@@ -16,5 +17,21 @@ pub fn terminate(child: &Child) {
     if let Some(pid) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
         // It may have ended just now.
         let _ = kill_process(pid, Signal::TERM);
+    }
+}
+
+/// Ends the process group that our child leads, by force after `grace`. This waits for the child in the
+/// background, and the caller must not: until then, the group's id cannot be another's.
+pub fn stop_group(child: &Child, grace: Duration) {
+    let Some(pid) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) else { return };
+    // Its processes may end at any time.
+    let _ = kill_process_group(pid, Signal::TERM);
+    let stopping = std::thread::Builder::new().spawn(move || {
+        std::thread::sleep(grace);
+        let _ = kill_process_group(pid, Signal::KILL);
+        let _ = waitpid(Some(pid), WaitOptions::empty());
+    });
+    if let Err(error) = stopping {
+        eprintln!("synod: cannot wait for process {} to end: {error}", child.id());
     }
 }

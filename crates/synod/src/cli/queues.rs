@@ -1,45 +1,15 @@
-//! Finds the task queues of a cluster, and prints their counts for `synod tasks status`.
+//! Prints the counts of task queues for `synod tasks status`.
 
 use std::io::{Write, stdout};
 
 use serde_json::Value;
-use synod::client::{ClientError, Consistency, Kv, Remote};
-use synod::kv::{KeyRange, RangeRequest};
+use synod::client::{Consistency, Remote};
 use synod::tasks::{Queue, TaskCounts};
+use synod_tasks::QueueNames;
 
 use super::Outcome;
 use super::output::{plain, print_objects, print_table};
 use super::partitions::heading;
-
-/// Reads one key per queue, by going from the first key of one to that of the next.
-pub struct QueueNames {
-    rest: KeyRange,
-    consistency: Consistency,
-}
-
-impl QueueNames {
-    pub fn new(consistency: Consistency) -> QueueNames {
-        QueueNames { rest: KeyRange::prefix(PREFIX), consistency }
-    }
-
-    pub async fn next(&mut self, kv: &Remote) -> Result<Option<String>, ClientError> {
-        loop {
-            let range = self.rest.clone();
-            let request =
-                RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
-            let Some(first) = kv.range(request, self.consistency).await?.1.kvs.pop() else {
-                return Ok(None);
-            };
-            let name = &first.key[PREFIX.len()..];
-            if let Some(length) = name.iter().position(|byte| *byte == b'/') {
-                self.rest.key =
-                    KeyRange::prefix(first.key.slice(..=PREFIX.len() + length)).range_end;
-                return Ok(Some(String::from_utf8_lossy(&name[..length]).into_owned()));
-            }
-            self.rest.key = [&first.key[..], b"\0"].concat().into();
-        }
-    }
-}
 
 pub async fn print_status(kv: &Remote, queue: Option<String>, json: bool) -> Outcome {
     let Some(name) = queue else { return print_all(kv, json).await };
@@ -84,5 +54,3 @@ fn object(queue: String, counts: [(&str, u64); 6]) -> Value {
     object["queue"] = queue.into();
     object
 }
-
-pub const PREFIX: &str = "synod/tasks/";

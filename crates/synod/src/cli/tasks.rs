@@ -1,4 +1,4 @@
-//! `synod tasks submit|status|list|retry|cancel|cron|limit|partitions`.
+//! `synod tasks submit|status|list|describe|retry|cancel|cron|limit|partitions`.
 
 use std::io::Write;
 use std::time::Duration;
@@ -6,7 +6,10 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use synod::client::Remote;
-use synod::tasks::{Limits, NewTask, Queue, Task, TaskError, TaskState};
+use synod::tasks::{
+    Limits, NewTask, Queue, Schedule, ScheduleOptions, TaskDetails, TaskError, TaskOptions,
+    TaskState, TaskStatus,
+};
 
 use super::connect::{Cluster, block_on};
 use super::dates::Date;
@@ -43,12 +46,15 @@ enum Action {
         /// Delay before the task can run
         #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse::duration)]
         delay: Duration,
-        /// Custom task ID; task IDs are deduplicated for 24 hours
+        /// Custom task ID; deduplicates submissions until a day after the task is due
         #[arg(long, value_name = "NAME")]
         id: Option<String>,
         /// Run only after these tasks have succeeded
         #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
         after: Vec<String>,
+        /// Keep the task's success and result for a day, as with --id
+        #[arg(long)]
+        keep_result: bool,
         #[command(flatten)]
         how: TaskFlags,
     },
@@ -76,6 +82,17 @@ enum Action {
         #[arg(long)]
         json: bool,
     },
+    /// Show a task's state, and its error or result
+    #[command(after_help = "Example:\n  synod tasks describe reports report-q3")]
+    Describe {
+        /// Queue name
+        queue: String,
+        /// Task ID
+        id: String,
+        /// Print a JSON object
+        #[arg(long)]
+        json: bool,
+    },
     /// Retry dead tasks
     #[command(after_help = "Examples:
   synod tasks retry mails report-q3
@@ -86,17 +103,20 @@ enum Action {
         /// Task ID [default: all dead tasks]
         id: Option<String>,
     },
-    /// Cancel a task that is not running
+    /// Cancel a task and free its ID
     #[command(after_help = "Example:\n  synod tasks cancel mails report-q3")]
     Cancel {
         /// Queue name
         queue: String,
         /// Task ID
         id: String,
+        /// Stop the task if it is running
+        #[arg(long)]
+        force: bool,
     },
-    /// Submit a task repeatedly on a cron schedule (in UTC)
+    /// Submit a task repeatedly on a cron schedule
     #[command(after_help = "Examples:
-  synod tasks cron reports nightly '0 3 * * *' all
+  synod tasks cron reports nightly '0 3 * * *' all --time-zone Europe/Berlin
   synod tasks cron reports nightly --remove
   synod tasks cron reports                   list the schedules")]
     Cron {
@@ -109,6 +129,9 @@ enum Action {
         times: Option<String>,
         /// Payload of the scheduled tasks
         payload: Option<String>,
+        /// IANA time zone of the cron expression
+        #[arg(long, value_name = "NAME", default_value = "UTC")]
+        time_zone: String,
         /// Remove the schedule
         #[arg(long, conflicts_with = "times", requires = "name")]
         remove: bool,
@@ -157,11 +180,14 @@ struct TaskFlags {
     /// Delay before the first retry; doubles with each further retry, up to an hour
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::duration)]
     backoff: Duration,
+    /// Fail an attempt that runs for this long; 0s sets no limit
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse::duration)]
+    time_limit: Duration,
 }
 
 impl TaskFlags {
     fn task(&self, payload: String) -> NewTask {
-        let TaskFlags { priority, attempts, backoff } = *self;
+        let TaskFlags { priority, attempts, backoff, .. } = *self;
         NewTask { priority, attempts, backoff, ..NewTask::new(payload) }
     }
 }
@@ -174,6 +200,8 @@ enum State {
     Later,
     /// Waiting for other tasks
     Waiting,
+    /// Claimed by a worker
+    Running,
     /// Failed permanently
     Dead,
 }
@@ -184,27 +212,38 @@ impl Tasks {
             let kv = self.cluster.connect()?;
             let mut out = std::io::stdout().lock();
             match self.command {
-                Action::Submit { queue, payload, delay, id, after, how } => {
+                Action::Submit { queue, payload, delay, id, after, keep_result, how } => {
                     let queue = Queue::new(&kv, &queue)?;
                     let task = NewTask { delay, id, after, ..how.task(payload) };
+                    let options = TaskOptions::default().timeout(how.time_limit);
                     if task.payload == "-" {
-                        return submit_lines(&queue, &task).await;
+                        if task.id.is_some() || !task.after.is_empty() || keep_result {
+                            return Err(Failure::WrongUse(NOT_FOR_LINES.into()));
+                        }
+                        return submit_lines(&queue, &task, &options).await;
                     }
-                    writeln!(out, "{}", queue.submit(task).await?)?;
+                    let submission =
+                        queue.submit_with(task, options.keep_result(keep_result)).await?;
+                    if submission.is_duplicate {
+                        eprintln!("synod: duplicate ID; the earlier task was left unchanged");
+                    }
+                    writeln!(out, "{}", submission.id)?;
                 }
                 Action::Status { queue, json } => queues::print_status(&kv, queue, json).await?,
                 Action::List { queue, state, limit, json } => {
                     let state = match state {
-                        State::Ready => TaskState::Ready,
-                        State::Later => TaskState::Later,
-                        State::Waiting => TaskState::Waiting,
-                        State::Dead => TaskState::Dead,
+                        State::Ready => TaskStatus::Ready,
+                        State::Later => TaskStatus::Later,
+                        State::Waiting => TaskStatus::Waiting,
+                        State::Running => TaskStatus::Running,
+                        State::Dead => TaskStatus::Dead,
                     };
-                    let tasks = Queue::new(&kv, &queue)?.list(state, limit).await?;
+                    let tasks = Queue::new(&kv, &queue)?.list_details(state, limit).await?;
                     if json {
                         return print_objects(tasks.iter().map(object));
                     }
-                    let head = ["TASK", "DUE", "BEGUN", "PAYLOAD", "ERROR"].map(str::to_owned);
+                    let time = if state == TaskStatus::Running { "STARTED" } else { "DUE" };
+                    let head = ["TASK", time, "BEGUN", "PAYLOAD", "ERROR"].map(str::to_owned);
                     let rows = tasks.iter().map(row);
                     let rows: Vec<Vec<String>> = [head.to_vec()].into_iter().chain(rows).collect();
                     print_table(&mut out, &rows)?;
@@ -227,31 +266,50 @@ impl Tasks {
                     }
                     writeln!(out, "{retried}")?;
                 }
-                Action::Cancel { queue, id } => {
-                    found(Queue::new(&kv, &queue)?.cancel(&id).await?, &id)?;
+                Action::Describe { queue, id, json } => {
+                    describe(&Queue::new(&kv, &queue)?, &id, json).await?
+                }
+                Action::Cancel { queue, id, force } => {
+                    cancel(&Queue::new(&kv, &queue)?, &id, force).await?
                 }
                 Action::Cron { queue, name: Some(name), remove: true, .. } => {
                     found(Queue::new(&kv, &queue)?.remove_cron(&name).await?, &name)?;
                 }
                 Action::Cron {
-                    queue, name: Some(name), times: Some(times), payload, how, ..
+                    queue,
+                    name: Some(name),
+                    times: Some(times),
+                    payload,
+                    time_zone,
+                    how,
+                    ..
                 } => {
                     let task = how.task(payload.unwrap_or_default());
-                    let entry = Queue::new(&kv, &queue)?.set_cron(&name, &times, task).await?;
+                    let options =
+                        ScheduleOptions::default().time_zone(&time_zone).timeout(how.time_limit);
+                    let queue = Queue::new(&kv, &queue)?;
+                    let entry = queue.set_schedule(&name, &times, task, options).await?.entry;
                     writeln!(out, "{name} next at {}", date(entry.next_ms))?;
                 }
                 Action::Cron { queue, json: true, .. } => {
-                    print_objects(Queue::new(&kv, &queue)?.cron().await?.iter().map(|entry| {
-                        json!({
-                            "name": entry.task.id, "pattern": entry.pattern,
-                            "payload": entry.task.payload, "next_ms": entry.next_ms,
-                        })
-                    }))?;
+                    let all = Queue::new(&kv, &queue)?.schedules().await?;
+                    print_objects(all.iter().map(
+                        |Schedule { entry, time_zone, timeout_ms, .. }| {
+                            json!({
+                                "name": entry.task.id, "pattern": entry.pattern,
+                                "payload": entry.task.payload, "next_ms": entry.next_ms,
+                                "time_zone": time_zone.as_deref().unwrap_or("UTC"),
+                                "timeout_ms": timeout_ms,
+                            })
+                        },
+                    ))?;
                 }
                 Action::Cron { queue, .. } => {
-                    for entry in Queue::new(&kv, &queue)?.cron().await? {
+                    let all = Queue::new(&kv, &queue)?.schedules().await?;
+                    for Schedule { entry, time_zone, .. } in all {
+                        let zone = time_zone.map(|name| format!(" in {name}")).unwrap_or_default();
                         let (name, pattern) = (&entry.task.id, &entry.pattern);
-                        writeln!(out, "{name}  {pattern}  next at {}", date(entry.next_ms))?;
+                        writeln!(out, "{name}  {pattern}{zone}  next at {}", date(entry.next_ms))?;
                     }
                 }
                 Action::Partitions { queue, count: Some(count), .. } => {
@@ -274,12 +332,43 @@ impl Tasks {
     }
 }
 
-async fn submit_lines(queue: &Queue<Remote>, like: &NewTask) -> Outcome {
-    if like.id.is_some() || !like.after.is_empty() {
-        return Err(Failure::WrongUse(
-            "--id and --after cannot be used when tasks are read from standard input".into(),
-        ));
+async fn describe(queue: &Queue<Remote>, id: &str, json: bool) -> Outcome {
+    let fields = match queue.get(id).await? {
+        Some(details) => object(&details),
+        None => {
+            let result = queue.result(id).await?;
+            found(result.is_some(), id)?;
+            json!({ "id": id, "state": "succeeded", "result": result })
+        }
+    };
+    if json {
+        return print_objects([fields]);
     }
+    for name in SHOWN_FIELDS.split(' ') {
+        let (mut label, text) = match (name, &fields[name]) {
+            (_, Value::Null) => continue,
+            ("due_ms" | "started_ms", time) => {
+                (name.trim_end_matches("_ms"), time.as_u64().map(date).unwrap_or_default())
+            }
+            (_, Value::String(text)) => (name, text.clone()),
+            (_, other) => (name, other.to_string()),
+        };
+        for line in text.lines() {
+            writeln!(std::io::stdout(), "{:<11}{}", std::mem::take(&mut label), plain(line))?;
+        }
+    }
+    Ok(())
+}
+
+async fn cancel(queue: &Queue<Remote>, id: &str, force: bool) -> Outcome {
+    let is_canceled = if force { queue.force_cancel(id).await? } else { queue.cancel(id).await? };
+    if !is_canceled && !force && queue.get(id).await?.is_some() {
+        return Err(Failure::Failed(format!("`{id}` is running; add --force to stop it")));
+    }
+    found(is_canceled, id)
+}
+
+async fn submit_lines(queue: &Queue<Remote>, like: &NewTask, options: &TaskOptions) -> Outcome {
     let mut lines = stdin::Lines::read("the list of tasks", MAX_LIST_BYTES, MAX_PAYLOAD_BYTES)?;
     let mut submitted = 0;
     loop {
@@ -288,29 +377,41 @@ async fn submit_lines(queue: &Queue<Remote>, like: &NewTask) -> Outcome {
             return Ok(writeln!(std::io::stdout(), "{submitted}")?);
         }
         let tasks = batch.into_iter().map(|payload| NewTask { payload, ..like.clone() });
-        submitted += queue.submit_all(tasks).await.inspect_err(|_| {
+        let tasks = tasks.map(|task| (task, options.clone())).collect();
+        let ids = queue.submit_batch(tasks).await.inspect_err(|_| {
             if submitted > 0 {
                 eprintln!("synod: the first {submitted} tasks were submitted");
             }
         })?;
+        submitted += ids.len();
     }
 }
 
+const SHOWN_FIELDS: &str =
+    "id state priority due_ms started_ms begun attempts timeout_ms after payload error result";
+const NOT_FOR_LINES: &str =
+    "--keep-result, --id and --after cannot be used when tasks are read from standard input";
 /// A list of tasks is sent in many requests, so it can be larger than one.
 const MAX_LIST_BYTES: usize = 256 * 1024 * 1024;
 /// The limit of a whole task.
 const MAX_PAYLOAD_BYTES: usize = 1024 * 1024;
 
-fn row(task: &Task) -> Vec<String> {
+fn row(TaskDetails { status, task, started_ms, .. }: &TaskDetails) -> Vec<String> {
+    let time = match status {
+        TaskStatus::Running => started_ms.map_or_else(|| "-".to_owned(), date),
+        _ => date(task.due_ms),
+    };
     let text = |text: &str, most| cut(&plain(text), most);
     let begun = format!("{} of {}", task.begun, task.attempts);
-    vec![task.id.clone(), date(task.due_ms), begun, text(&task.payload, 40), text(&task.error, 60)]
+    vec![task.id.clone(), time, begun, text(&task.payload, 40), text(&task.error, 60)]
 }
 
-fn object(task: &Task) -> Value {
+fn object(TaskDetails { status, task, timeout, started_ms, .. }: &TaskDetails) -> Value {
     json!({
         "id": task.id, "payload": task.payload, "priority": task.priority, "due_ms": task.due_ms,
-        "begun": task.begun, "attempts": task.attempts, "error": task.error,
+        "begun": task.begun, "attempts": task.attempts, "error": task.error, "state": status,
+        "started_ms": started_ms, "timeout_ms": timeout.map(|own| own.as_millis() as u64),
+        "after": (!task.after.is_empty()).then_some(&task.after),
     })
 }
 

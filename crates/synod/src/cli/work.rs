@@ -2,15 +2,16 @@
 
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use clap::Args;
 use synod::tasks::{Queue, Task, WorkerOptions};
+use synod_tasks::MAX_RESULT_BYTES;
 use tokio::sync::watch;
 
 use super::Outcome;
-use super::child::{code_of, terminate};
+use super::child::{code_of, stop_group};
 use super::connect::{Cluster, block_on};
 use super::signals::{self, StopSignals};
 
@@ -21,6 +22,9 @@ use super::signals::{self, StopSignals};
 the attempt number in SYNOD_TASK_ATTEMPT. Exit code 0 completes the task. With any other exit code,
 the task is retried later, up to its maximum number of attempts. It keeps the exit code and the
 end of the command's standard error as its error.
+
+SYNOD_TASK_QUEUE and SYNOD_TASK_DUE_MS are set too. If the task reaches its time limit or is
+canceled, the command and its children get SIGTERM, and SIGKILL five seconds later.
 
 After Ctrl-C, no new tasks are started and running tasks are allowed to finish. If this process
 dies, its tasks are restarted on other workers.
@@ -42,45 +46,64 @@ pub struct Work {
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     #[arg(value_parser = super::parse::seconds::<i64>)]
     ttl: i64,
+    /// Report the command's standard output, up to 64 KiB, as the task's result
+    #[arg(long)]
+    result: bool,
     #[command(flatten)]
     cluster: Cluster,
 }
 
 impl Work {
     pub fn run(self) -> Outcome {
-        let Work { queue, command, slots, ttl, cluster } = self;
+        let Work { queue: name, command, slots, ttl, result, cluster } = self;
         block_on(async move {
             let mut stop = StopSignals::listen()?;
-            let queue = Queue::new(&cluster.connect()?, &queue)?;
+            let queue = Queue::new(&cluster.connect()?, &name)?;
             // Later on a store that is away for a while is waited for; a wrong address is told at once.
             queue.partition_count().await?;
             let options = WorkerOptions { slots: slots.into(), lease_seconds: ttl };
-            let handle = |task| run(command.clone(), task);
-            Ok(queue.work(options, handle, stop.next()).await?)
+            let handle = |task| run(command.clone(), name.clone(), task, result);
+            Ok(Box::pin(queue.work_with_results(options, handle, stop.next())).await?)
         })
     }
 }
 
-async fn run(words: Vec<std::ffi::OsString>, task: Task) -> Result<(), String> {
+async fn run(
+    words: Vec<std::ffi::OsString>,
+    queue: String,
+    task: Task,
+    has_result: bool,
+) -> Result<String, String> {
     let mut ended = signals::children().map_err(|error| error.to_string())?;
     let (program, arguments) = words.split_first().expect("clap demands a command");
     let mut command = Command::new(program);
     // Ctrl-C in a terminal is for us: what has begun may end.
     command.args(arguments).stdin(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
     command.env("SYNOD_TASK_ID", &task.id).env("SYNOD_TASK_ATTEMPT", task.begun.to_string());
+    command.env("SYNOD_TASK_QUEUE", queue).env("SYNOD_TASK_DUE_MS", task.due_ms.to_string());
+    if has_result {
+        command.stdout(Stdio::piped());
+    }
     let cannot = |error| format!("cannot run `{}`: {error}", program.to_string_lossy());
     let mut child = Running(command.spawn().map_err(cannot)?);
-    let errors =
-        ErrorOutput::forward(child.0.stderr.take().expect("it was piped")).map_err(cannot)?;
+    let errors = child.0.stderr.take().expect("it was piped");
+    let errors = Output::forward(errors, io::stderr(), MAX_TAIL_BYTES).map_err(cannot)?;
+    // With one more byte, the queue sees that a result is too large.
+    let result =
+        child.0.stdout.take().map(|pipe| Output::forward(pipe, io::sink(), MAX_RESULT_BYTES + 1));
+    let result = result.transpose().map_err(cannot)?;
     if let Some(mut input) = child.0.stdin.take() {
         // A command need not read it.
         tokio::task::spawn_blocking(move || drop(input.write_all(task.payload.as_bytes())));
     }
     loop {
         if let Some(status) = child.0.try_wait().map_err(|error| error.to_string())? {
-            let max_wait = if status.success() { FLUSH_TIMEOUT } else { ERROR_TIMEOUT };
+            let max_wait = if status.success() { FLUSH_TIMEOUT } else { OUTPUT_TIMEOUT };
             return match (code_of(status), errors.tail(max_wait).await.trim()) {
-                (0, _) => Ok(()),
+                (0, _) => match result {
+                    Some(output) => Ok(output.tail(OUTPUT_TIMEOUT).await),
+                    None => Ok(String::new()),
+                },
                 (code, "") => Err(format!("exit code {code}")),
                 (code, tail) => Err(format!("exit code {code}: {tail}")),
             };
@@ -89,23 +112,27 @@ async fn run(words: Vec<std::ffi::OsString>, task: Task) -> Result<(), String> {
     }
 }
 
-/// Copies a command's standard error to ours, and keeps its end.
-struct ErrorOutput(watch::Receiver<Vec<u8>>);
+/// Copies an output of a command, and keeps its end.
+struct Output(watch::Receiver<Vec<u8>>);
 
-impl ErrorOutput {
-    fn forward(mut pipe: ChildStderr) -> io::Result<Self> {
+impl Output {
+    fn forward(
+        mut pipe: impl Read + Send + 'static,
+        mut copy: impl Write + Send + 'static,
+        kept_bytes: usize,
+    ) -> io::Result<Self> {
         let (sender, receiver) = watch::channel(Vec::new());
         std::thread::Builder::new().spawn(move || {
             let mut buffer = [0; 8192];
             while let Ok(length @ 1..) = pipe.read(&mut buffer) {
                 sender.send_modify(|tail| {
                     tail.extend(&buffer[..length]);
-                    tail.drain(..tail.len().saturating_sub(MAX_TAIL_BYTES));
+                    tail.drain(..tail.len().saturating_sub(kept_bytes));
                 });
-                drop(io::stderr().write_all(&buffer[..length]));
+                drop(copy.write_all(&buffer[..length]));
             }
         })?;
-        Ok(ErrorOutput(receiver))
+        Ok(Output(receiver))
     }
 
     /// The wait is limited, because a background process may keep the pipe open.
@@ -122,7 +149,7 @@ struct Running(Child);
 impl Drop for Running {
     fn drop(&mut self) {
         if matches!(self.0.try_wait(), Ok(None)) {
-            terminate(&self.0);
+            stop_group(&self.0, STOP_GRACE);
         }
     }
 }
@@ -130,4 +157,5 @@ impl Drop for Running {
 /// With the exit code, it fits the 1,000 characters of a task's error.
 const MAX_TAIL_BYTES: usize = 980;
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
-const ERROR_TIMEOUT: Duration = Duration::from_secs(2);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
+const STOP_GRACE: Duration = Duration::from_secs(5);

@@ -108,6 +108,20 @@ impl Lists {
         Ok(page)
     }
 
+    /// The keys in `from..to`, which must be few.
+    pub fn keys_between(&self, from: Bytes, to: Bytes) -> Result<Vec<Bytes>, EngineError> {
+        let mut keys = Vec::new();
+        self.engine.scan(Space::Data, &from, Some(&to[..]), &mut |key, _| {
+            if !self.unwritten.contains_key(key) {
+                keys.push(Bytes::copy_from_slice(key));
+            }
+            ControlFlow::Continue(())
+        })?;
+        let fresh = self.unwritten.range(from..to).filter(|(_, value)| value.is_some());
+        keys.extend(fresh.map(|(key, _)| key.clone()));
+        Ok(keys)
+    }
+
     pub fn flush(&self, batch: &mut WriteBatch) {
         for (key, value) in &self.unwritten {
             match value {

@@ -11,11 +11,12 @@ use bytes::Bytes;
 use synod_base::{LeaseId, Wire, wire};
 use synod_request::rows::Summary;
 use synod_request::tasks::{
-    Answer, ClaimId, Command, Ending, Failure, LAST_PRIORITY, MAX_TASKS, Query, QueuedTask, State,
-    Status,
+    Answer, ClaimId, Command, Ending, Failure, LAST_PRIORITY, MAX_TASKS, Place, Query, QueuedTask,
+    State, Status, Suspects, is_suspect,
 };
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
+use super::index::{self, Index};
 use super::lists::{Budget, Lists, decode};
 use crate::Machine;
 
@@ -24,6 +25,7 @@ type Result<T, E = EngineError> = std::result::Result<T, E>;
 /// The state machine of a queue's partition. Its commands and queries must be within their limits.
 pub struct QueuePartition {
     lists: Lists,
+    index: Index,
     header: Header,
     /// By key, for each record in `RUNNING`.
     running: BTreeMap<Bytes, Running>,
@@ -55,7 +57,7 @@ impl Machine for QueuePartition {
     fn load(engine: Arc<dyn Engine>) -> Result<Self> {
         let header = engine.get(Space::Meta, HEADER)?.map(decode).transpose()?.unwrap_or_default();
         let mut running = Vec::new();
-        engine.scan(Space::Data, &[RUNNING], None, &mut |key, value| {
+        engine.scan(Space::Data, &[RUNNING], Some(&[RUNNING + 1]), &mut |key, value| {
             let (key, value_bytes) = (Bytes::copy_from_slice(key), value.len());
             let record = decode::<(ClaimId, QueuedTask)>(Bytes::copy_from_slice(value));
             running
@@ -63,23 +65,34 @@ impl Machine for QueuePartition {
             ControlFlow::Continue(())
         })?;
         let running = running.into_iter().collect::<Result<_>>()?;
-        Ok(QueuePartition { lists: Lists::load(engine)?, header, running })
+        let lists = Lists::load(engine)?;
+        Ok(QueuePartition { index: Index::load(&lists)?, lists, header, running })
     }
 
     fn needs_room(command: &Command) -> bool {
-        matches!(command, Command::Submit { .. })
+        matches!(command, Command::Submit { .. } | Command::SubmitIndexed { .. })
     }
 
     fn execute(&mut self, command: &Command, _: &mut WriteBatch) -> Result<Answer> {
         match command {
             Command::Noop => {}
-            Command::Submit { .. } if self.header.is_closed => return Ok(Answer::Nothing),
-            Command::Submit { tasks, now_ms } => {
-                tasks.iter().for_each(|task| self.enqueue(task, task.due_ms <= *now_ms));
+            Command::Submit { tasks, now_ms } => return Ok(self.submit(tasks, *now_ms)),
+            Command::SubmitIndexed { tasks, now_ms } => {
+                self.index.start(&mut self.lists, self.header.last_number);
+                return Ok(self.submit(tasks, *now_ms));
             }
-            Command::Claim { id, limit, now_ms } => return self.claim(*id, *limit, *now_ms),
+            Command::Claim { id, limit, now_ms } => return self.claim(*id, *limit, *now_ms, None),
+            Command::ClaimIsolated { id, limit, now_ms, suspects } => {
+                return self.claim(*id, *limit, *now_ms, Some(*suspects));
+            }
             Command::Unclaim(id) => self.unclaim(*id)?,
-            Command::End(endings) => endings.iter().try_for_each(|ending| self.end(ending))?,
+            Command::End(endings) => {
+                let count_before = self.running.len();
+                endings.iter().try_for_each(|ending| self.end(ending))?;
+                if self.running.len() == count_before {
+                    return Ok(Answer::Nothing);
+                }
+            }
             Command::Forget(worker) => _ = self.header.undone.remove(worker),
             Command::Retry { id, now_ms } => {
                 let Some(dead) = self.lists.take(&dead_key(id))? else {
@@ -88,11 +101,14 @@ impl Machine for QueuePartition {
                 self.enqueue(&QueuedTask { begun: 0, due_ms: *now_ms, ..decode(dead)? }, true);
             }
             Command::Cancel { key, id } => {
-                let found = self.lists.get(key)?.filter(|_| key[0] != RUNNING);
+                let found = self.lists.get(key)?.filter(|_| key[0] < RUNNING);
                 if found.map(decode::<QueuedTask>).transpose()?.is_none_or(|task| task.id != *id) {
                     return Ok(Answer::Nothing);
                 }
                 self.lists.take(key)?;
+                if key[0] != DEAD {
+                    self.index.remove(&mut self.lists, id, key);
+                }
             }
             Command::Close => {
                 self.header.is_closed = true;
@@ -115,6 +131,7 @@ impl Machine for QueuePartition {
         let (mut budget, mut tasks) = (PAGE, Vec::new());
         match query {
             Query::Status => return self.status().map(Answer::Status),
+            Query::Find(id) => return self.find(id),
             Query::List { state, after } => {
                 let lists = match state {
                     State::Ready => READY,
@@ -146,32 +163,74 @@ impl Machine for QueuePartition {
 }
 
 impl QueuePartition {
+    fn submit(&mut self, tasks: &[QueuedTask], now_ms: u64) -> Answer {
+        if self.header.is_closed {
+            return Answer::Nothing;
+        }
+        tasks.iter().for_each(|task| self.enqueue(task, task.due_ms <= now_ms));
+        Answer::Done
+    }
+
     fn enqueue(&mut self, task: &QueuedTask, is_due: bool) {
         let key = match is_due {
             true => self.new_key(task.priority as u8, &[]),
             false => self.new_key(LATER, &task.due_ms.to_be_bytes()),
         };
+        self.index.insert(&mut self.lists, &task.id, &key);
         self.lists.insert(key, task.to_bytes());
     }
 
-    fn claim(&mut self, claim: ClaimId, limit: u32, now_ms: u64) -> Result<Answer> {
+    fn dequeue(&mut self, key: Bytes, id: &str, value_bytes: usize) {
+        self.index.remove(&mut self.lists, id, &key);
+        self.lists.remove(key, value_bytes);
+    }
+
+    /// Without `suspects`, they are claimed like other tasks.
+    fn claim(
+        &mut self,
+        claim: ClaimId,
+        limit: u32,
+        now_ms: u64,
+        mut suspects: Option<Suspects>,
+    ) -> Result<Answer> {
         if self.header.undone.get(&claim.worker).is_some_and(|last| claim.number <= *last) {
             return Ok(Answer::Nothing);
         }
         self.move_due(now_ms)?;
         let mut budget = Budget { records: MAX_TASKS.min(limit as usize), ..PAGE };
-        let mut claimed = Vec::new();
+        let mut chosen = Vec::new();
         for list in READY {
-            for (key, value) in self.lists.page(list, &[], &mut budget)? {
-                self.lists.remove(key, value.len());
-                let task: QueuedTask = decode(value)?;
-                let record = (claim, QueuedTask { begun: task.begun.saturating_add(1), ..task });
-                let (key, value, task) = (self.new_key(RUNNING, &[]), record.to_bytes(), record.1);
-                let running = Running { claim, id: task.id.clone(), value_bytes: value.len() };
-                self.running.insert(key.clone(), running);
-                self.lists.insert(key.clone(), value);
-                claimed.push((key, task));
+            // A further page replaces the tasks that were skipped.
+            let mut next = Some(Bytes::new());
+            while let Some(after) = next.take() {
+                let (mut page_budget, mut has_skipped) = (budget, false);
+                let page = self.lists.page(list, &after, &mut page_budget)?;
+                for (key, value) in &page {
+                    let task: QueuedTask = decode(value.clone())?;
+                    match suspects.filter(|_| is_suspect(&task.error, task.begun, task.attempts)) {
+                        Some(Suspects::Report) => return Ok(Answer::Suspect),
+                        Some(Suspects::Skip) => {
+                            has_skipped = true;
+                            continue;
+                        }
+                        Some(Suspects::TakeOne) => suspects = Some(Suspects::Skip),
+                        None => {}
+                    }
+                    budget.spend(value.len());
+                    chosen.push((key.clone(), value.len(), task));
+                }
+                next = page.last().filter(|_| has_skipped).map(|(key, _)| key.clone());
             }
+        }
+        let mut claimed = Vec::new();
+        for (key, value_bytes, task) in chosen {
+            self.dequeue(key, &task.id, value_bytes);
+            let record = (claim, QueuedTask { begun: task.begun.saturating_add(1), ..task });
+            let (key, value, task) = (self.new_key(RUNNING, &[]), record.to_bytes(), record.1);
+            let running = Running { claim, id: task.id.clone(), value_bytes: value.len() };
+            self.running.insert(key.clone(), running);
+            self.lists.insert(key.clone(), value);
+            claimed.push((key, task));
         }
         Ok(Answer::Tasks(claimed))
     }
@@ -184,7 +243,7 @@ impl QueuePartition {
         for (key, value) in self.lists.page(LATER, &[], &mut budget)? {
             let task: QueuedTask = decode(value.clone())?;
             if task.due_ms <= now_ms {
-                self.lists.remove(key, value.len());
+                self.dequeue(key, &task.id, value.len());
                 self.enqueue(&task, true);
             }
         }
@@ -229,6 +288,26 @@ impl QueuePartition {
     fn new_key(&mut self, list: u8, order: &[u8]) -> Bytes {
         self.header.last_number += 1;
         [&[list], order, &self.header.last_number.to_be_bytes()].concat().into()
+    }
+
+    fn find(&self, id: &str) -> Result<Answer> {
+        if let Some((key, running)) = self.running.iter().find(|(_, running)| running.id == id) {
+            let (task, place) =
+                (Box::new(self.running_task(key)?), Place::HeldBy(running.claim.worker));
+            return Ok(Answer::Found { key: key.clone(), task, place });
+        }
+        let key = index::key_of(&self.lists, id)?.unwrap_or_else(|| dead_key(id));
+        let Some(value) = self.lists.get(&key)? else {
+            let queued: u64 = (0..=LATER).map(|list| self.lists.count(list)).sum();
+            let is_complete = queued == self.lists.count(index::ENTRIES);
+            return Ok(if is_complete { Answer::Nothing } else { Answer::NotIndexed });
+        };
+        let state = match key[0] {
+            DEAD => State::Dead,
+            LATER => State::Later,
+            _ => State::Ready,
+        };
+        Ok(Answer::Found { key, task: decode(value)?, place: Place::Listed(state) })
     }
 
     fn running_task(&self, key: &Bytes) -> Result<QueuedTask> {

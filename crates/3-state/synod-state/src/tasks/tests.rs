@@ -56,6 +56,17 @@ impl Replicas {
         }
     }
 
+    fn find(&mut self, id: &str) -> Result<Place, Answer> {
+        let query = Query::Find(id.into());
+        let answer = self.buffering.query(&query).unwrap();
+        let mut restarted = QueuePartition::load(self.engines[0].clone()).unwrap();
+        assert_eq!(restarted.query(&query).unwrap(), answer);
+        match answer {
+            Answer::Found { task, place, .. } if task.id == id => Ok(place),
+            other => Err(other),
+        }
+    }
+
     fn fail(&mut self, (key, task): &(Bytes, QueuedTask), retry_at_ms: Option<u64>) {
         let failure = Some(Failure { error: "no".into(), retry_at_ms });
         let ending = Ending { key: key.clone(), id: task.id.clone(), worker: WORKER, failure };
@@ -122,4 +133,49 @@ fn a_claim_of_large_tasks_is_limited_by_their_size() {
     let task = QueuedTask { payload: "x".repeat(600_000), ..Default::default() };
     queue.run(&Command::Submit { tasks: vec![task; 3], now_ms: 0 });
     assert_eq!([1, 2].map(|number| queue.claim(number, u32::MAX, 0).len()), [2, 1]);
+}
+
+#[test]
+fn the_index_follows_each_move_and_knows_whether_it_is_complete() {
+    let mut queue = Replicas::new();
+    queue.submit("old", 0, 0);
+    let task = |id: &str, due_ms| QueuedTask { id: id.into(), due_ms, ..Default::default() };
+    queue.run(&Command::SubmitIndexed { tasks: vec![task("a", 0), task("ab", 9)], now_ms: 0 });
+    assert_eq!(queue.find("old"), Err(Answer::NotIndexed));
+    assert_eq!(queue.find("a"), Ok(Place::Listed(State::Ready)));
+    assert_eq!(queue.find("ab"), Ok(Place::Listed(State::Later)));
+    let claimed = queue.claim(1, 2, 9);
+    assert_eq!(queue.find("a"), Ok(Place::HeldBy(WORKER)));
+    assert_eq!(queue.find("ab"), Ok(Place::Listed(State::Ready)));
+    queue.fail(&claimed[0], Some(20));
+    queue.fail(&claimed[1], None);
+    assert_eq!(queue.find("old"), Ok(Place::Listed(State::Later)));
+    assert_eq!(queue.find("a"), Ok(Place::Listed(State::Dead)));
+    for id in ["a", "ab", "old"] {
+        let Ok(Answer::Found { key, .. }) = queue.buffering.query(&Query::Find(id.into())) else {
+            panic!("{id} is missing")
+        };
+        assert_eq!(queue.run(&Command::Cancel { key, id: id.into() }), Answer::Done);
+        assert_eq!(queue.find(id), Err(Answer::Nothing));
+    }
+}
+
+#[test]
+fn a_claim_takes_one_suspect_at_most_and_the_tasks_behind_the_others() {
+    let mut queue = Replicas::new();
+    let tasks = ["a", "b", "c", "d", "e"].map(|id| {
+        let error = if id < "d" { WORKER_LOST } else { "no" };
+        QueuedTask { id: id.into(), begun: 2, error: error.into(), ..Default::default() }
+    });
+    queue.run(&Command::Submit { tasks: tasks.into(), now_ms: 0 });
+    let id = ClaimId { worker: WORKER, number: 1 };
+    let claim = |suspects| Command::ClaimIsolated { id, limit: 2, now_ms: 0, suspects };
+    assert_eq!(queue.run(&claim(Suspects::Report)), Answer::Suspect);
+    for (command, expected) in [
+        (claim(Suspects::TakeOne), "a3d3"),
+        (claim(Suspects::Skip), "e3"),
+        (claim(Suspects::Skip).for_format(false), "b3c3"),
+    ] {
+        assert!(matches!(queue.run(&command), Answer::Tasks(own) if names(&own) == expected));
+    }
 }

@@ -1,7 +1,7 @@
 //! Creates, calls and removes the partitions of task queues.
 
 use futures_util::future::try_join_all;
-use synod_base::{GroupId, Wire};
+use synod_base::{FormatVersion, GroupId, Wire};
 use synod_request::groups::{LeaderCall, PartitionKind};
 use synod_request::tasks::{Answer, Command, Query, QueueCall, Status};
 
@@ -14,11 +14,16 @@ type Result<T> = std::result::Result<T, TableError>;
 impl Router {
     pub(super) async fn call_queue(&self, queue: &str, call: QueueCall) -> Result<Answer> {
         let table = format!("{QUEUE_PREFIX}{queue}");
+        let has_format_5 = self.has_format(FormatVersion::V5).await;
         let result = match call {
             QueueCall::Create(count) => return Box::pin(self.create_queue(table, count)).await,
             QueueCall::Remove => Box::pin(self.remove_queue(&table)).await,
             QueueCall::Write { partition, command } => {
+                let command = command.for_format(has_format_5);
                 self.call_by_index(&table, partition, LeaderCall::Write(command.to_bytes())).await
+            }
+            QueueCall::Read { query: Query::Find(_), .. } if !has_format_5 => {
+                Ok(Answer::NotIndexed)
             }
             QueueCall::Read { partition, query } => {
                 self.call_by_index(&table, partition, LeaderCall::Read(query.to_bytes())).await

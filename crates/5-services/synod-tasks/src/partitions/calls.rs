@@ -9,7 +9,9 @@ use synod_base::checksum::crc32c;
 use synod_client::kv::Backend;
 use synod_client::{ClientError, Happened, NodeHandle, Remote, RequestError};
 use synod_request::auth::Identity;
-use synod_request::tasks::{Answer, ClaimId, Command, MAX_TASKS, Query, QueueCall, QueuedTask};
+use synod_request::tasks::{
+    Answer, ClaimId, Command, MAX_TASKS, Query, QueueCall, QueuedTask, Suspects,
+};
 use synod_tables::{Ask, Reply, Router, TableError, Tables};
 use tokio::time::Instant;
 
@@ -72,15 +74,24 @@ impl Partitions {
     }
 
     /// After an unknown outcome, the tasks stay claimed until the claim is undone or its lease ends.
+    /// `None` is the answer to [`Suspects::Report`].
     pub async fn claim(
         &self,
         partition: u32,
         id: ClaimId,
         wanted: usize,
+        suspects: Suspects,
         now_ms: u64,
-    ) -> Result<Vec<Claim>> {
-        let command = Command::Claim { id, limit: wanted.min(MAX_TASKS) as u32, now_ms };
-        Ok(claims_in(partition, self.write(partition, command).await?))
+    ) -> Result<Option<Vec<Claim>>> {
+        let limit = wanted.min(MAX_TASKS) as u32;
+        let command = Command::ClaimIsolated { id, limit, now_ms, suspects };
+        let answer = match self.write(partition, command.clone()).await {
+            Err(error) if is_refusal(&error) => {
+                self.write(partition, command.for_format(false)).await?
+            }
+            answer => answer?,
+        };
+        Ok((answer != Answer::Suspect).then(|| claims_in(partition, answer)))
     }
 
     pub fn write(&self, partition: u32, command: Command) -> BoxFuture<'_, Result<Answer>> {
@@ -121,13 +132,18 @@ pub(super) fn refusal(why: &str) -> ClientError {
     to_client_error(TableError::Invalid(why.into()))
 }
 
+/// A node before 0.4.0 responds in this way to a call that it does not know.
+pub(super) fn is_refusal(error: &ClientError) -> bool {
+    matches!(error, ClientError::Status { code, happened: Happened::No, .. } if code == REFUSED)
+}
+
 fn to_client_error(error: TableError) -> ClientError {
     let happened = error.happened();
     let (code, message) = match error {
         TableError::NoRoom => return RequestError::DiskFull.into(),
         TableError::Unavailable(why) | TableError::Unknown(why) => (TRANSIENT, why),
         TableError::Forbidden(why) => ("PermissionDenied", why),
-        other => ("FailedPrecondition", other.to_string()),
+        other => (REFUSED, other.to_string()),
     };
     ClientError::Status { code: code.into(), message, happened }
 }
@@ -150,7 +166,7 @@ fn to_queued(task: TaskRecord) -> QueuedTask {
     QueuedTask { id, payload, priority, due_ms, begun, attempts, backoff_ms, error, traceparent }
 }
 
-fn from_queued(task: QueuedTask) -> TaskRecord {
+pub(super) fn from_queued(task: QueuedTask) -> TaskRecord {
     let QueuedTask {
         id,
         payload,
@@ -162,21 +178,20 @@ fn from_queued(task: QueuedTask) -> TaskRecord {
         error,
         traceparent,
     } = task;
-    let (priority, is_named, after) = (priority as u8, false, Vec::new());
     TaskRecord {
         id,
-        is_named,
         payload,
-        priority,
+        priority: priority as u8,
         due_ms,
         begun,
         attempts,
         backoff_ms,
-        after,
         error,
         traceparent,
+        ..TaskRecord::default()
     }
 }
 
 /// gRPC's code for a failure that is worth a retry.
 const TRANSIENT: &str = "Unavailable";
+const REFUSED: &str = "FailedPrecondition";

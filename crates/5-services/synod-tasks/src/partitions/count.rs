@@ -100,7 +100,7 @@ pub(crate) fn limits_conflict() -> TaskError {
     refusal("a queue cannot have both limits and partitions: remove one of them").into()
 }
 
-fn count_in(found: &KeyValue) -> Option<u32> {
+pub(crate) fn count_in(found: &KeyValue) -> Option<u32> {
     record_in(found).filter(|count| (1..=MAX_QUEUE_PARTITIONS).contains(count))
 }
 

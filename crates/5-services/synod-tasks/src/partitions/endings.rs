@@ -92,7 +92,7 @@ impl Claim {
     pub(crate) fn ending(
         &self,
         worker: LeaseId,
-        outcome: &std::result::Result<(), String>,
+        outcome: &std::result::Result<String, String>,
         now_ms: u64,
     ) -> Ending {
         let failure = outcome.as_ref().err().map(|reason| Failure {

@@ -1,4 +1,4 @@
-//! Counts, lists, finds, retries and cancels the tasks in all partitions. A partition that does not respond
+//! Counts, lists, finds and retries the tasks in all partitions. A partition that does not respond
 //! is an error, unless another one has the task.
 
 use std::collections::BTreeSet;
@@ -7,15 +7,20 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::{LeaseId, Revision};
 use synod_client::Kv;
-use synod_request::tasks::{Answer, Command, Query, State};
+use synod_request::tasks::{Answer, Command, Place, Query, State};
 
-use super::calls::{Partitions, Result, claims_in, tasks_in};
+use super::calls::{Partitions, Result, claims_in, from_queued, is_refusal, tasks_in};
 use crate::claim::Claim;
-use crate::inspection::{TaskStatus, keep_first, without_worker};
+use crate::completion::WORKER_LOST;
+use crate::inspection::{TaskStatus, after_failure, keep_first};
 use crate::keys::KeyKind;
+use crate::lookup::{Located, Location};
 use crate::queue::{Queue, TaskCounts};
 use crate::record::TaskRecord;
 use crate::txn::read_keys;
+
+/// A task with its key.
+type Found = (Bytes, TaskRecord, Place);
 
 impl<K: Kv> Queue<K> {
     pub(crate) async fn add_partition_counts(
@@ -56,7 +61,8 @@ impl<K: Kv> Queue<K> {
             TaskStatus::Ready => &[State::Ready, State::Later],
             TaskStatus::Later => &[State::Later],
             TaskStatus::Dead => &[State::Dead],
-            TaskStatus::Waiting | TaskStatus::Running => return Ok(()),
+            TaskStatus::Running => &[],
+            TaskStatus::Waiting => return Ok(()),
         };
         let now_ms = self.now();
         for &state in states {
@@ -71,34 +77,55 @@ impl<K: Kv> Queue<K> {
             };
             self.partitions.scan(partition, state, &mut visit).await?;
         }
-        let abandoned =
-            self.claimed_in(partition, self.partitions.workers(partition).await?, false).await?;
-        tasks.extend(abandoned.into_iter().filter(|(own, _)| *own == wanted).map(|(_, task)| task));
+        let workers = self.partitions.workers(partition).await?;
+        let claimed = self.claimed_in(partition, workers, wanted == TaskStatus::Running).await?;
+        tasks.extend(claimed.into_iter().filter(|(own, _)| *own == wanted).map(|(_, task)| task));
         keep_first(tasks, wanted, limit);
         Ok(())
     }
 
-    pub(crate) async fn find_in_partition(
+    pub(crate) async fn locate_in_partitions(
         &self,
-        partition: u32,
+        count: u32,
         id: &str,
-    ) -> Result<Option<(TaskStatus, TaskRecord)>> {
-        // The lists are read in the order in which tasks move. The second pass finds one that has failed
-        // during the first.
-        for state in [State::Later, State::Ready, State::Dead].repeat(2) {
-            if state == State::Dead {
-                let claimed = self
-                    .claimed_in(partition, self.partitions.workers(partition).await?, true)
-                    .await?;
-                if let Some(found) = claimed.into_iter().find(|(_, task)| task.id == id) {
-                    return Ok(Some(found));
+    ) -> Result<Option<Located>> {
+        let (query, mut result) = (Query::Find(id.into()), Ok(None));
+        if !query.is_within_limits() {
+            return result;
+        }
+        let mut answers = Vec::from_iter((0..).zip(self.partitions.read_all(count, query).await));
+        if let Some(at) =
+            answers.iter().position(|(_, own)| matches!(own, Ok(Answer::Found { .. })))
+        {
+            answers.swap(0, at);
+        }
+        for (partition, answer) in answers {
+            let found = match answer {
+                Ok(Answer::Found { key, task, place }) => {
+                    Ok(Some((key, from_queued(*task), place)))
                 }
-            }
-            if let Some((_, task)) = self.partitions.find(partition, state, id).await? {
-                return Ok(Some((status_in(state, &task, self.now()), task)));
+                Ok(Answer::Nothing) => Ok(None),
+                Err(error) if !is_refusal(&error) => Err(error),
+                _ => self.partitions.search(partition, id).await,
+            };
+            match found {
+                Ok(Some(found)) => return self.located(partition, found).await.map(Some),
+                Ok(None) => {}
+                Err(error) => result = Err(error),
             }
         }
-        Ok(None)
+        result
+    }
+
+    async fn located(&self, partition: u32, (key, task, place): Found) -> Result<Located> {
+        let (status, task) = match place {
+            Place::Listed(state) => (status_in(state, &task, self.now()), task),
+            Place::HeldBy(worker) => match self.kv.get(self.keys.worker(worker)).await?.1 {
+                Some(_) => (TaskStatus::Running, task),
+                None => after_failure(task, WORKER_LOST),
+            },
+        };
+        Ok(Located { status, task, location: Location::Partition { partition, key, place } })
     }
 
     /// The tasks of the dead ones among these workers, or with `includes_running` of all.
@@ -120,7 +147,7 @@ impl<K: Kv> Queue<K> {
                     all.push(if is_alive {
                         (TaskStatus::Running, task)
                     } else {
-                        without_worker(task)
+                        after_failure(task, WORKER_LOST)
                     });
                 }
             }
@@ -139,21 +166,38 @@ impl Partitions {
         answers.into_iter().try_fold(false, |_, answer| answer.map(|_| false))
     }
 
-    pub async fn cancel(&self, count: u32, id: &str) -> Result<bool> {
-        let mut result = Ok(false);
-        for state in [State::Dead, State::Later, State::Ready] {
-            for partition in 0..count {
-                match self.find(partition, state, id).await {
-                    Ok(Some((key, _))) => {
-                        let command = Command::Cancel { key, id: id.into() };
-                        return Ok(self.write(partition, command).await? == Answer::Done);
+    /// The earliest due time among the first delayed task and the first ready task of each priority.
+    pub async fn first_due_ms(&self, partition: u32) -> Result<Option<u64>> {
+        let Answer::Status(status) = self.read(partition, Query::Status).await? else {
+            return Ok(None);
+        };
+        let (mut first, mut after) = (status.next_due_ms, Bytes::new());
+        while let Some(page) = self.next_page(partition, State::Ready, &mut after).await? {
+            first = page.iter().map(|(_, task)| task.due_ms).chain(first).min();
+            // A key starts with the priority.
+            after = vec![after[0] + 1].into();
+        }
+        Ok(first)
+    }
+
+    /// Reads the whole partition, for a task that was stored before format 5.
+    async fn search(&self, partition: u32, id: &str) -> Result<Option<Found>> {
+        // The lists are read in the order in which tasks move. The second pass finds one that has failed
+        // during the first.
+        for state in [State::Later, State::Ready, State::Dead].repeat(2) {
+            if state == State::Dead {
+                for worker in self.workers(partition).await? {
+                    let held = self.held_in(partition, worker).await?;
+                    if let Some(held) = held.into_iter().find(|held| held.task.id == id) {
+                        return Ok(Some((held.key, held.task, Place::HeldBy(worker))));
                     }
-                    Ok(None) => {}
-                    Err(error) => result = Err(error),
                 }
             }
+            if let Some((key, task)) = self.find(partition, state, id).await? {
+                return Ok(Some((key, task, Place::Listed(state))));
+            }
         }
-        result
+        Ok(None)
     }
 
     /// What a worker holds in each partition.

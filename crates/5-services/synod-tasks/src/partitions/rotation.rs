@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_base::{Backoff, LeaseId};
 use synod_client::Happened;
-use synod_request::tasks::{Answer, ClaimId, Command, Query};
+use synod_request::tasks::{Answer, ClaimId, Command, Query, Suspects};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::sleep;
 
@@ -41,7 +41,7 @@ impl Rotation {
     pub fn add_partitions(&mut self, count: u32) {
         for partition in 0..count {
             if self.known.insert(partition) {
-                self.poll(partition, None);
+                self.poll(partition, None, MIN_POLL_INTERVAL);
             }
         }
     }
@@ -59,7 +59,7 @@ impl Rotation {
     }
 
     /// Takes the next turn, if there is one. `None` if it is that of the keys.
-    pub async fn claim(&mut self, wanted: usize) -> Result<Option<Vec<Claim>>> {
+    pub async fn claim(&mut self, wanted: usize, suspects: Suspects) -> Result<Option<Vec<Claim>>> {
         while let Some(polled) = self.polls.try_join_next() {
             self.on_polled(polled)?;
         }
@@ -69,15 +69,22 @@ impl Rotation {
             _ => return Ok(None),
         };
         self.last_claim.number += 1;
-        let result =
-            self.partitions.claim(partition, self.last_claim, wanted, (self.clock)()).await;
+        let result = self
+            .partitions
+            .claim(partition, self.last_claim, wanted, suspects, (self.clock)())
+            .await;
+        let result = result.map(Option::unwrap_or_default);
         match &result {
             Ok(claimed) if claimed.len() == wanted => self.turns.push_back(Some(partition)),
-            Ok(_) => self.poll(partition, None),
+            // Its due tasks may all be suspects, which this worker cannot take yet.
+            Ok(claimed) if claimed.is_empty() && suspects == Suspects::Skip => {
+                self.poll(partition, None, MAX_POLL_INTERVAL);
+            }
+            Ok(_) => self.poll(partition, None, MIN_POLL_INTERVAL),
             Err(error) if !is_retryable(error) => return Err(error.clone()),
             Err(error) => {
                 let is_unknown = error.happened() == Happened::Unknown;
-                self.poll(partition, is_unknown.then_some(self.last_claim));
+                self.poll(partition, is_unknown.then_some(self.last_claim), MIN_POLL_INTERVAL);
             }
         }
         Ok(Some(result.unwrap_or_default()))
@@ -101,9 +108,9 @@ impl Rotation {
     }
 
     /// Undoes a claim whose answer was lost, and then waits for a due task.
-    fn poll(&mut self, partition: u32, mut lost: Option<ClaimId>) {
+    fn poll(&mut self, partition: u32, mut lost: Option<ClaimId>, first_delay: Duration) {
         let (partitions, clock) = (self.partitions.clone(), self.clock.clone());
-        let mut backoff = Backoff::new(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL);
+        let mut backoff = Backoff::new(first_delay, MAX_POLL_INTERVAL);
         self.polls.spawn(async move {
             loop {
                 sleep(backoff.next_delay()).await;

@@ -1,11 +1,11 @@
-//! Task queues: counts by state and dead letters; retrying and cancelling.
+//! Task queues: their tasks by state; retrying and cancelling.
 
 use bytes::Bytes;
 use synod_base::readable::{count, counted};
 use synod_net::html;
 use synod_net::html::Html;
 use synod_state::kv::KeyRange;
-use synod_tasks::{Queue, Task, TaskCounts, TaskState};
+use synod_tasks::{Queue, TaskCounts, TaskDetails, TaskStatus};
 
 use crate::key_text::escape;
 use crate::store::Child;
@@ -91,10 +91,11 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     let queue = Queue::new(&request.store, name)?;
     let counts = queue.counts().await?;
     let states = [
-        ("dead", TaskState::Dead, counts.dead),
-        ("ready", TaskState::Ready, counts.ready),
-        ("later", TaskState::Later, counts.later),
-        ("waiting", TaskState::Waiting, counts.waiting),
+        ("dead", TaskStatus::Dead, counts.dead),
+        ("ready", TaskStatus::Ready, counts.ready),
+        ("running", TaskStatus::Running, counts.running),
+        ("later", TaskStatus::Later, counts.later),
+        ("waiting", TaskStatus::Waiting, counts.waiting),
     ];
     let asked = states.iter().find(|(word, ..)| *word == request.fields.text("state"));
     let (chosen, state, total) =
@@ -106,17 +107,17 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     });
     let may_change = request.may_change(KeyRange::prefix(format!("{PREFIX}{name}/"))).await;
     let most = request.fields.position()?.saturating_add(ROWS + 1).min(MAX_LISTED);
-    let tasks = queue.list(state, most).await?;
+    let tasks = queue.list_details(state, most).await?;
     let (shown, next) = request.fields.page_of(&tasks)?;
-    let rows = shown.iter().map(|task| row(name, task, state, may_change));
-    let mut list = table(["Task", "Payload", "Attempts", "Due", "Last error", ""], rows, "None.");
+    let rows = shown.iter().map(|task| row(name, task, may_change));
+    let time = if state == TaskStatus::Running { "Started" } else { "Due" };
+    let mut list = table(["Task", "Payload", "Attempts", time, "Last error", ""], rows, "None.");
     list += next_page(page_of(name).with("state", chosen), next);
     if next.is_none() && total > tasks.len() as u64 {
         list += aside(format!("Only the first {} are listed.", count(tasks.len() as u64)));
     }
     let body = html!(
-        "<p class='quiet'>{} running, {}</p><nav class='tabs' aria-label='State'>{}</nav>{}",
-        count(counts.running),
+        "<p class='quiet'>{}</p><nav class='tabs' aria-label='State'>{}</nav>{}",
         counted(counts.workers as usize, "worker"),
         Html::from_iter(tabs),
         card("", list),
@@ -124,11 +125,13 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
     Ok(Page::new(format!("Queue {name}"), body))
 }
 
-fn row(queue: &str, task: &Task, state: TaskState, may_change: bool) -> [Html; 6] {
+fn row(queue: &str, details: &TaskDetails, may_change: bool) -> [Html; 6] {
+    let (task, state) = (&details.task, details.status);
     let id = cut(&task.id, MAX_CHARS);
-    let retry = button(about(RETRY, queue, &id), "Retry").only_if(state == TaskState::Dead);
+    let retry = button(about(RETRY, queue, &id), "Retry").only_if(state == TaskStatus::Dead);
     let due = match state {
-        TaskState::Waiting => cut(&format!("after {}", task.after.join(", ")), MAX_CHARS),
+        TaskStatus::Waiting => cut(&format!("after {}", task.after.join(", ")), MAX_CHARS),
+        TaskStatus::Running => details.started_ms.map(when).unwrap_or_default(),
         _ => when(task.due_ms),
     };
     [
@@ -136,7 +139,7 @@ fn row(queue: &str, task: &Task, state: TaskState, may_change: bool) -> [Html; 6
         code(cut(&task.payload, MAX_CHARS)),
         html!("{} of {}", task.begun, task.attempts),
         text(due),
-        text(cut(&task.error, MAX_CHARS)),
+        code(cut(&task.error, MAX_ERROR_CHARS)).only_if(!task.error.is_empty()),
         actions([retry, offer(about(CANCEL, queue, &id), "Cancel")]).only_if(may_change),
     ]
 }
@@ -153,21 +156,21 @@ pub(crate) async fn retry(request: &PageRequest) -> Result<Link, PageError> {
 
 pub(crate) async fn confirm_cancel(request: &PageRequest) -> Result<Page, PageError> {
     let (queue, id) = named(request)?;
-    let what = html!("<p><b>{}</b> and its payload will be removed from queue {}.</p>", id, queue);
+    let what = html!(
+        "<p><b>{}</b> and its payload will be removed from queue {}. If it is running, it is stopped.</p>",
+        id,
+        queue
+    );
     Ok(confirmation("Cancel task", what, about(CANCEL, queue, id), page_of(queue)))
 }
 
 pub(crate) async fn cancel(request: &PageRequest) -> Result<Link, PageError> {
     let (queue, id) = named(request)?;
-    // It searches the queue, so within the bounds of a page.
-    match Queue::new(&request.store, queue)?.cancel(id).await? {
+    match Queue::new(&request.kv, queue)?.force_cancel(id).await? {
         true => Ok(page_of(queue)),
-        false if request.store.was_truncated() => Err(PageError::conflict(
-            "The queue is too long to search in the console. Use `synod tasks` instead.",
-        )),
-        false => Err(PageError::conflict(
-            "The task has started, finished or changed state in the meantime.",
-        )),
+        false => {
+            Err(PageError::conflict("The task has succeeded or was canceled in the meantime."))
+        }
     }
 }
 
@@ -189,3 +192,5 @@ const MAX_SUMMED: usize = 200;
 /// Tasks of one state, on all pages together.
 const MAX_LISTED: usize = 1_000;
 const MAX_CHARS: usize = 300;
+/// All that a queue keeps.
+const MAX_ERROR_CHARS: usize = 1_000;

@@ -9,7 +9,6 @@ use synod::server::protocol::sql;
 use synod_topics::{group_permission_key, topic_permission_key};
 
 use crate::cli::output::plain;
-use crate::cli::queues;
 
 #[derive(Args, Debug, Serialize)]
 pub struct Resource {
@@ -137,7 +136,7 @@ impl Kind {
             Kind::Group => group_permission_key(""),
             Kind::TransactionalId => "synod/topic-transactions/".into(),
             Kind::Directory | Kind::File => synod_files::PERMISSION_PREFIX.into(),
-            Kind::Queue => queues::PREFIX.into(),
+            Kind::Queue => synod_tasks::TASKS_PREFIX.into(),
             Kind::RedisKey => "synod/redis/".into(),
             Kind::Sql => sql::ACCESS_KEY.into(),
             Kind::Key => String::new(),

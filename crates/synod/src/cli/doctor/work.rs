@@ -8,10 +8,10 @@ use synod::client::{ClientError, Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
 use synod::registry::{Registry, RegistryError, View, keys};
 use synod::tasks::Queue;
+use synod_tasks::{QueueNames, TASKS_PREFIX};
 
 use super::within;
 use crate::cli::connect::Cluster;
-use crate::cli::queues::{PREFIX, QueueNames};
 use crate::cli::{Outcome, alerts};
 
 pub(super) async fn examine(cluster: &Cluster, all: &mut Diagnostics) -> Outcome {
@@ -81,8 +81,8 @@ async fn dead_tasks(kv: &Remote, timeout: Duration) -> Result<Vec<(String, u64)>
     let (mut names, mut found) = (QueueNames::new(Consistency::Serializable), Vec::new());
     for _ in 0..=MAX_QUEUES {
         let Some(name) = within(timeout, names.next(kv)).await? else { return Ok(found) };
-        let dead = first(KeyRange::prefix(format!("{PREFIX}{name}/dead/"))).await?.1.count;
-        let partitions = first(KeyRange::one(format!("{PREFIX}{name}/partitions"))).await?.1;
+        let dead = first(KeyRange::prefix(format!("{TASKS_PREFIX}{name}/dead/"))).await?.1.count;
+        let partitions = first(KeyRange::one(format!("{TASKS_PREFIX}{name}/partitions"))).await?.1;
         let dead = match Queue::new(kv, &name) {
             Ok(own) if partitions.count > 0 => within(timeout, own.counts()).await?.dead,
             _ => dead.unsigned_abs(),

@@ -9,6 +9,8 @@ mod handles;
 mod ids;
 mod leases;
 mod locks;
+mod queue_metrics;
+mod schedules;
 mod tasks;
 mod workers;
 
@@ -53,11 +55,15 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .route("/synod/v1/tasks/{queue}/take", task().post(workers::take))
         .route("/synod/v1/tasks/{queue}/claim", task().post(workers::claim))
         .route("/synod/v1/tasks/{queue}/finish", task().post(workers::finish))
+        .route("/synod/v1/tasks/{queue}/check", task().post(workers::check))
         .route("/synod/v1/tasks/{queue}/{id}", task())
         .route("/synod/v1/tasks/{queue}/{id}/heartbeat", post(workers::heartbeat))
         .route("/synod/v1/tasks/{queue}/{id}/retry", post(tasks::retry))
+        .route("/synod/v1/schedules/{queue}", get(schedules::list))
+        .route("/synod/v1/schedules/{queue}/{id}", put(schedules::set).delete(schedules::remove))
         .with_state(api);
-    Ok(Service::new(context.apis.count_http("coordination", routes, may_wait)))
+    let service = Service::new(context.apis.count_http("coordination", routes, may_wait));
+    Ok(queue_metrics::add_to(service, context))
 }
 
 /// Whether it acquires a lock or tasks, or uses a channel. A lock's renewal decides by its body.

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_client::Embedded;
-use synod_tasks::{NewTask, Queue, TaskError, TaskRecord, TaskState, TaskStatus};
+use synod_tasks::{NewTask, Queue, TaskError, TaskOptions, TaskRecord, TaskStatus};
 
 use super::CoordinationApi;
 use crate::protocols::http_api::{
@@ -29,6 +29,10 @@ pub(super) struct New {
     backoff_seconds: Option<Seconds>,
     #[serde(default)]
     traceparent: Option<Traceparent>,
+    #[serde(default)]
+    timeout_seconds: Option<Seconds>,
+    #[serde(default)]
+    keep_result: bool,
 }
 
 #[derive(Deserialize)]
@@ -41,9 +45,9 @@ pub(super) async fn submit(
     State(api): State<CoordinationApi>,
     ApiRequest(call, new): ApiRequest<New>,
 ) -> Answer {
-    let (task, trace) = new.into_task(&call);
-    let id = api.queue(&call)?.submit_traced(task, trace).await?;
-    Ok(call.respond(&json!({ "id": id })))
+    let (task, options) = new.into_task(&call);
+    let submission = api.queue(&call)?.submit_with(task, options).await?;
+    Ok(call.respond(&json!({ "id": submission.id, "duplicate": submission.is_duplicate })))
 }
 
 pub(super) async fn submit_batch(
@@ -51,8 +55,10 @@ pub(super) async fn submit_batch(
     ApiRequest(call, Batch { tasks }): ApiRequest<Batch>,
 ) -> Answer {
     check_count("tasks", tasks.len(), MAX_TASKS)?;
-    if tasks.iter().any(|task| task.id.is_some() || !task.after.is_empty()) {
-        return Err(ApiError::invalid("a task with `id` or `after` must be submitted alone"));
+    if tasks.iter().any(|task| task.id.is_some() || task.keep_result || !task.after.is_empty()) {
+        return Err(ApiError::invalid(
+            "a task with `id`, `after` or `keep_result` must be submitted alone",
+        ));
     }
     let tasks = tasks.into_iter().map(|new| new.into_task(&call)).collect();
     let ids = api.queue(&call)?.submit_batch(tasks).await?;
@@ -68,11 +74,14 @@ pub(super) async fn status(
     check_count("limit", limit, MAX_TASKS)?;
     let state = match call.parameter("state").as_deref() {
         None => None,
-        Some("ready") => Some(TaskState::Ready),
-        Some("later") => Some(TaskState::Later),
-        Some("waiting") => Some(TaskState::Waiting),
-        Some("dead") => Some(TaskState::Dead),
-        Some(_) => return Err(ApiError::invalid("`state` must be ready, later, waiting or dead")),
+        Some("ready") => Some(TaskStatus::Ready),
+        Some("later") => Some(TaskStatus::Later),
+        Some("waiting") => Some(TaskStatus::Waiting),
+        Some("running") => Some(TaskStatus::Running),
+        Some("dead") => Some(TaskStatus::Dead),
+        Some(_) => {
+            return Err(ApiError::invalid("`state` must be ready, later, waiting, running or dead"));
+        }
     };
     let queue = api.queue(&call)?;
     let mut answer = json!(queue.counts().await?);
@@ -90,8 +99,14 @@ pub(super) async fn find(
     let (queue, id) = (api.queue(&call)?, call.id());
     let (state, mut answer) = match queue.find(id).await? {
         Some((status, task)) => (json!(status), describe(task)),
-        None if queue.has_succeeded(id).await? => (json!("succeeded"), json!({ "id": id })),
-        None => return Err(ApiError::not_found(NOT_FOUND)),
+        None => {
+            let result = queue.result(id).await?.ok_or_else(|| ApiError::not_found(NOT_FOUND))?;
+            let mut answer = json!({ "id": id });
+            if !result.is_empty() {
+                answer["result"] = result.into();
+            }
+            (json!("succeeded"), answer)
+        }
     };
     answer["state"] = state;
     Ok(call.respond(&answer))
@@ -102,16 +117,24 @@ pub(super) async fn cancel(
     ApiRequest(call, _): ApiRequest,
 ) -> Answer {
     let (queue, id) = (api.queue(&call)?, call.id());
-    if queue.cancel(id).await? {
+    let is_forced = call.parameter("force").map_or(Ok(false), |text| text.parse::<bool>());
+    let is_canceled = match is_forced {
+        Ok(false) => queue.cancel(id).await?,
+        Ok(true) => queue.force_cancel(id).await?,
+        Err(_) => return Err(ApiError::invalid("`force` must be true or false")),
+    };
+    if is_canceled {
         return Ok(done());
     }
     Err(match queue.find(id).await? {
-        Some((TaskStatus::Running, _)) => ApiError::conflict("conflict", "the task is running"),
+        Some((TaskStatus::Running, _)) => {
+            ApiError::conflict("conflict", "the task is running; add force=true to stop it")
+        }
         Some(_) => ApiError::with_status(
             StatusCode::SERVICE_UNAVAILABLE,
             "the task has just changed; try again",
         ),
-        None if queue.has_succeeded(id).await? => {
+        None if queue.result(id).await?.is_some() => {
             ApiError::conflict("conflict", "the task has succeeded")
         }
         None => ApiError::not_found(NOT_FOUND),
@@ -127,8 +150,7 @@ pub(super) async fn retry(
 }
 
 impl New {
-    /// With its trace context.
-    fn into_task(self, call: &Call) -> (NewTask, String) {
+    fn into_task(self, call: &Call) -> (NewTask, TaskOptions) {
         let usual = NewTask::new(self.payload.0);
         let task = NewTask {
             id: self.id,
@@ -140,7 +162,12 @@ impl New {
             after: self.after,
             ..usual
         };
-        (task, self.traceparent.or_else(|| call.trace.clone()).map(|own| own.0).unwrap_or_default())
+        let trace = self.traceparent.or_else(|| call.trace.clone());
+        let options = TaskOptions::default()
+            .timeout(self.timeout_seconds.unwrap_or_default().0)
+            .keep_result(self.keep_result)
+            .traceparent(trace.map(|own| own.0).unwrap_or_default());
+        (task, options)
     }
 }
 
@@ -167,6 +194,12 @@ pub(super) fn describe(task: TaskRecord) -> Value {
         if !text.is_empty() {
             description[name] = text.into();
         }
+    }
+    if task.timeout_ms > 0 {
+        description["timeout_seconds"] = (task.timeout_ms as f64 / 1000.0).into();
+    }
+    if task.started_ms > 0 {
+        description["started_ms"] = task.started_ms.into();
     }
     if !task.after.is_empty() {
         description["after"] = task.after.into();

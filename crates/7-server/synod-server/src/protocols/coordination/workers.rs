@@ -10,7 +10,9 @@ use synod_tasks::{Attempt, MAX_BATCH_TASKS, TaskError};
 use super::CoordinationApi;
 use super::leases::{default_ttl_seconds, parse_or_none};
 use super::tasks::describe;
-use crate::protocols::http_api::{Answer, ApiError, ApiRequest, Lease, Seconds, check_count, done};
+use crate::protocols::http_api::{
+    Answer, ApiError, ApiRequest, Lease, Payload, Seconds, check_count, done,
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +35,8 @@ pub(super) struct End {
     lease: String,
     /// Why it has failed; left out if it has not.
     error: Option<String>,
+    #[serde(default)]
+    result: Option<Payload>,
 }
 
 #[derive(Deserialize)]
@@ -58,6 +62,23 @@ struct Outcome {
     id: String,
     attempt: u32,
     error: Option<String>,
+    #[serde(default)]
+    result: Option<Payload>,
+    #[serde(default)]
+    due_ms: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Check {
+    tasks: Vec<RunningTask>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RunningTask {
+    id: String,
+    due_ms: u64,
 }
 
 pub(super) async fn take(
@@ -83,8 +104,9 @@ pub(super) async fn end(
     State(api): State<CoordinationApi>,
     ApiRequest(call, body): ApiRequest<End>,
 ) -> Answer {
-    let (lease, outcome) = (parse_or_none(&body.lease), body.error.map_or(Ok(()), Err));
-    api.queue(&call)?.end(call.id(), lease, outcome).await?.then(done).ok_or_else(not_held)
+    let (lease, outcome) = (parse_or_none(&body.lease), outcome_of(body.error, body.result));
+    let was_held = api.queue(&call)?.end_with_result(call.id(), lease, outcome).await?;
+    was_held.then(done).ok_or_else(not_held)
 }
 
 pub(super) async fn claim(
@@ -108,12 +130,31 @@ pub(super) async fn finish(
     ApiRequest(call, body): ApiRequest<Finish>,
 ) -> Answer {
     check_count("tasks", body.tasks.len(), MAX_BATCH_TASKS)?;
-    let entry =
-        |Outcome { id, attempt, error }| (Attempt { id, attempt }, error.map_or(Ok(()), Err));
+    let entry = |Outcome { id, attempt, error, result, due_ms }| {
+        (Attempt { id, attempt, due_ms }, outcome_of(error, result))
+    };
     let outcomes = body.tasks.into_iter().map(entry).collect();
     let others = api.queue(&call)?.finish_batch(body.lease.0, outcomes).await?;
     let ids = Vec::from_iter(others.into_iter().map(|attempt| attempt.id));
     Ok(call.respond(&json!({ "not_held": ids })))
+}
+
+pub(super) async fn check(
+    State(api): State<CoordinationApi>,
+    ApiRequest(call, body): ApiRequest<Check>,
+) -> Answer {
+    check_count("tasks", body.tasks.len(), MAX_BATCH_TASKS)?;
+    let attempts = body.tasks.into_iter().map(|task| (task.id, task.due_ms)).collect();
+    let canceled = api.queue(&call)?.canceled_among(attempts).await?;
+    let canceled = canceled.iter().map(|(id, due_ms)| json!({ "id": id, "due_ms": due_ms }));
+    Ok(call.respond(&json!({ "canceled": Vec::from_iter(canceled) })))
+}
+
+fn outcome_of(error: Option<String>, result: Option<Payload>) -> Result<String, String> {
+    match error {
+        Some(error) => Err(error),
+        None => Ok(result.map(|own| own.0).unwrap_or_default()),
+    }
 }
 
 fn not_held() -> ApiError {

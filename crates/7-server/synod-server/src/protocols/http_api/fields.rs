@@ -40,7 +40,7 @@ pub(crate) fn encode_value(bytes: &[u8]) -> Value {
     }
 }
 
-/// A task's payload, which is a value in UTF-8.
+/// A task's payload or result, which is a value in UTF-8.
 #[derive(Deserialize)]
 #[serde(try_from = "JsonValue")]
 pub(crate) struct Payload(pub String);
@@ -49,7 +49,7 @@ impl TryFrom<JsonValue> for Payload {
     type Error = &'static str;
 
     fn try_from(value: JsonValue) -> Result<Self, Self::Error> {
-        String::from_utf8(value.0.into()).map(Payload).or(Err("a payload must be UTF-8"))
+        String::from_utf8(value.0.into()).map(Payload).or(Err("a payload or result must be UTF-8"))
     }
 }
 

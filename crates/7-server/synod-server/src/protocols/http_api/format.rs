@@ -132,7 +132,7 @@ fn write_unquoted(out: &mut String, answer: &Value, is_value: bool) -> std::fmt:
     }
 }
 
-const VALUE_FIELDS: [&str; 3] = ["value", "values", "payload"];
+const VALUE_FIELDS: [&str; 4] = ["value", "values", "payload", "result"];
 /// Users choose the names in these, so one may be called `value`.
 const USER_MAPS: [&str; 3] = ["headers", "metadata", "configs"];
 

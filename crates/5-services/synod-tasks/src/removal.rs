@@ -1,0 +1,175 @@
+//! Removes a task in any state, because it is canceled or because a transaction has finished it.
+//!
+//! The write requires the task to be where it was found. If it has moved, it is looked up again.
+
+use bytes::Bytes;
+use synod_base::LeaseId;
+use synod_client::{ClientError, Happened, Kv};
+use synod_request::kv::KeyValue;
+use synod_request::tasks::{Answer, Command, Ending, Place};
+
+use crate::bundle;
+use crate::completion::{MAX_ATTEMPTS, succeed};
+use crate::damaged::{listed, record_in};
+use crate::inspection::TaskStatus;
+use crate::keys::KeyKind;
+use crate::lookup::{Located, Location, Wanted};
+use crate::names;
+use crate::queue::{Queue, TaskError};
+use crate::record::TaskRecord;
+use crate::txn::{Change, read_each};
+
+impl<K: Kv> Queue<K> {
+    /// Removes a task that is not running, and frees its ID. Returns false if there is none with this ID.
+    /// Tasks that depend on it wait for the next one with that ID.
+    pub async fn cancel(&self, id: &str) -> Result<bool, TaskError> {
+        Box::pin(self.find_and_cancel(id, false)).await
+    }
+
+    /// Like [`Queue::cancel`], even if the task is running. Its worker stops it within about a second, and
+    /// can no longer report an outcome.
+    pub async fn force_cancel(&self, id: &str) -> Result<bool, TaskError> {
+        Box::pin(self.find_and_cancel(id, true)).await
+    }
+
+    /// Those of these attempts, given by ID and due time, that were canceled in the last ten minutes.
+    #[doc(hidden)]
+    pub async fn canceled_among(
+        &self,
+        mut attempts: Vec<(String, u64)>,
+    ) -> Result<Vec<(String, u64)>, TaskError> {
+        let keys =
+            Vec::from_iter(attempts.iter().map(|(id, due_ms)| self.keys.canceled(id, *due_ms)));
+        let found = read_each(&self.kv, &keys).await?;
+        attempts.retain(|(id, due_ms)| {
+            let key = self.keys.canceled(id, *due_ms);
+            found.iter().any(|marker| marker.key == key)
+        });
+        Ok(attempts)
+    }
+
+    /// If this attempt is running, the number that distinguishes its task from others with the same ID.
+    pub(crate) async fn running_instance(
+        &self,
+        id: &str,
+        attempt: u32,
+        due_ms: u64,
+    ) -> Result<Option<u64>, TaskError> {
+        self.kv.cluster_clock().wait().await?;
+        let found = self.locate(id, Wanted::Running { attempt, due_ms }).await?;
+        // A named task has no number if a client before 0.4.0 has claimed it.
+        let task = found.map(|found| found.task).filter(|task| !task.is_named || task.instance > 0);
+        Ok(task.map(|task| task.instance))
+    }
+
+    /// Makes a task succeed, whatever its state. It may be repeated.
+    pub(crate) async fn finish_instance(
+        &self,
+        id: &str,
+        instance: u64,
+        result: &str,
+    ) -> Result<(), TaskError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(Located { task, location, .. }) =
+                self.locate(id, Wanted::Instance(instance)).await?
+            else {
+                return Ok(());
+            };
+            let is_removed = match location {
+                Location::Key(kind, found) => {
+                    let removal = self.removal(kind, &found, &task);
+                    Box::pin(succeed(&self.kv, &self.keys, removal, &task, result)).await?
+                }
+                Location::Partition { partition, key, place } => {
+                    self.partitions.write(partition, removal_command(key, task.id, place)).await?
+                        == Answer::Done
+                }
+            };
+            if is_removed {
+                return Ok(());
+            }
+        }
+        Err(keeps_moving())
+    }
+
+    async fn find_and_cancel(&self, id: &str, is_forced: bool) -> Result<bool, TaskError> {
+        self.kv.cluster_clock().wait().await?;
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(Located { status, task, location }) = self.locate(id, Wanted::Any).await?
+            else {
+                return Ok(false);
+            };
+            if status == TaskStatus::Running {
+                if !is_forced {
+                    return Ok(false);
+                }
+                // This comes first, so that a call that is repeated after an error still finds the task.
+                let lease = self.kv.lease_grant(LeaseId::NONE, MARKER_TTL_SECONDS).await?.1.id;
+                let marker = self.keys.canceled(id, task.due_ms);
+                Change::default().put_leased(marker, &true, lease).commit_known(&self.kv).await?;
+            }
+            let is_removed = match location {
+                Location::Key(kind, found) => {
+                    self.cancel_in_keys(self.removal(kind, &found, &task), &task).await?
+                }
+                Location::Partition { partition, key, place } => {
+                    self.partitions.write(partition, removal_command(key, task.id, place)).await?
+                        == Answer::Done
+                }
+            };
+            if is_removed {
+                return Ok(true);
+            }
+        }
+        Err(keeps_moving())
+    }
+
+    async fn cancel_in_keys(
+        &self,
+        removal: Change,
+        task: &TaskRecord,
+    ) -> Result<bool, ClientError> {
+        let Queue { kv, keys, .. } = self;
+        let change = removal.delete(keys.one(KeyKind::Due, &task.id));
+        let name = match task.is_named {
+            true => kv.get(keys.one(KeyKind::Name, &task.id)).await?.1,
+            false => None,
+        };
+        // A recorded success is that of another task with this ID.
+        let Some(name) = name.filter(|name| record_in(name) != Some(true)) else {
+            return change.commit_known(kv).await;
+        };
+        let is_committed = change.take(&name).commit_known(kv).await?;
+        if is_committed {
+            names::revoke_if_unused(kv, name.lease).await;
+        }
+        Ok(is_committed)
+    }
+
+    /// Takes a task out of its key. The rest of a bundle stays ready or delayed, as it was.
+    fn removal(&self, kind: KeyKind, found: &KeyValue, task: &TaskRecord) -> Change {
+        let change = Change::default().take(found);
+        let as_of_ms = match kind {
+            KeyKind::Ready => u64::MAX,
+            KeyKind::Later => 0,
+            _ => return change,
+        };
+        let mut rest = listed(found);
+        rest.retain(|other| other != task);
+        bundle::put(change, &self.keys, &rest, as_of_ms)
+    }
+}
+
+fn removal_command(key: Bytes, id: String, place: Place) -> Command {
+    match place {
+        Place::Listed(_) => Command::Cancel { key, id },
+        Place::HeldBy(worker) => Command::End(vec![Ending { key, id, worker, failure: None }]),
+    }
+}
+
+fn keeps_moving() -> TaskError {
+    let message = "the task keeps changing its state; try again".into();
+    ClientError::Status { code: "Unavailable".into(), message, happened: Happened::No }.into()
+}
+
+const MARKER_TTL_SECONDS: i64 = 600;
