@@ -72,6 +72,7 @@ async fn a_queue_keeps_all_its_tasks_while_it_gains_and_loses_partitions() {
     expected.sort();
     assert_eq!(done, expected);
     web.get("/console/tasks/view?queue=q").assert_contains("no good");
+    web.wait_for("/metrics", r#"synod_tasks_dead{queue="q"} 1"#);
     assert_eq!(run("tasks retry q"), "1");
     let taken = queue.take(60).await.unwrap().unwrap();
     let ending = json!({ "lease": taken.lease.to_string() }).to_string();

@@ -19,7 +19,12 @@ fn the_reference_of_metrics_is_current() {
             node.arguments.extend([format!("--listen-{protocol}"), ports.address(index)]);
         }
     }));
-    for line in ["put k v", "topics produce t < x", "topics reset-offsets g --topic t --to end"] {
+    for line in [
+        "put k v",
+        "tasks submit q x",
+        "topics produce t < x",
+        "topics reset-offsets g --topic t --to end",
+    ] {
         wait_for(line, TIMEOUT, || shell.output(line).status.success().then_some(()));
     }
     let (mut metrics, mut next_scrape) = (BTreeMap::new(), Instant::now());
@@ -68,7 +73,8 @@ fn collect(page: &str, metrics: &mut BTreeMap<String, String>) {
 /// Those whose metrics exist only with their port. The test sends a request to the first.
 const PROTOCOLS: &[&str] = &["gateway", "redis", "kafka", "mysql"];
 /// Their first series comes some time after the requests.
-const LATE: [&str; 3] = [
+const LATE: [&str; 4] = [
+    "synod_tasks_ready",
     "synod_topic_group_lag",
     "synod_topic_size_bytes",
     "etcd_network_peer_round_trip_time_seconds",

@@ -12,9 +12,9 @@ use synod_testkit::TIMEOUT;
 use tempfile::TempDir;
 
 /// 2026-12-24 19:52:00 UTC.
-const NOW_MS: u64 = 1_798_141_920_000;
+pub const NOW_MS: u64 = 1_798_141_920_000;
 
-fn start() -> (Embedded, Server, TempDir) {
+pub fn start() -> (Embedded, Server, TempDir) {
     let data = TempDir::new().unwrap();
     let server = Server::start(ServerOptions::new(data.path(), "n1")).unwrap();
     assert!(server.wait_ready(TIMEOUT));
@@ -119,5 +119,18 @@ async fn copies_of_a_task_and_invalid_bookkeeping_do_not_stop_a_queue() {
     }
     assert_eq!(drain(&queue).await.len(), 2);
     assert_eq!(queue.counts().await.unwrap(), TaskCounts { waiting: 1, ..TaskCounts::default() });
+    server.stop().unwrap();
+}
+
+#[tokio::test]
+async fn the_tasks_of_clients_that_keep_no_index_are_found() {
+    let (kv, server, _data) = start();
+    let queue = Queue::new(&kv, "q").unwrap();
+    let bundle = json!([task("a"), task("b"), task("c")]).to_string();
+    put(&kv, "synod/tasks/q/ready/5/000000000000001/a+3".into(), bundle).await;
+    for id in ["b", "c", "a"] {
+        assert_eq!(queue.cancel(id).await, Ok(true), "{id}");
+    }
+    assert_eq!(queue.counts().await.unwrap(), TaskCounts::default());
     server.stop().unwrap();
 }

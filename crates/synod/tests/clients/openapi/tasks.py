@@ -1,7 +1,9 @@
 """Task queues over HTTP. Most tests run on a queue without partitions and on one with them."""
 
+import json
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -130,3 +132,81 @@ def test_a_dead_task_keeps_the_error_output_of_its_command(api: Api) -> None:
         assert b"1\n2\n3\n" in worker.communicate()[1]
     error = api("GET /tasks/shell/a")["error"]
     assert error.startswith("exit code 3: ") and error.endswith("2000\nno paper")
+
+
+def test_a_duplicate_is_reported_and_a_canceled_id_is_free(api: Api) -> None:
+    def leases() -> set[str]:
+        command = [sys.argv[2], "leases", "list", "--json", f"--endpoints={api.address}"]
+        return {json.loads(line)["id"] for line in subprocess.check_output(command).splitlines()}
+
+    queue, before = "/tasks/reminders", leases()
+    for duplicate in False, True, True:
+        assert api(f"POST {queue}", {"id": "a", "payload": "old", "delay_seconds": 9000})["duplicate"] == duplicate
+    api(f"DELETE {queue}/a")
+    assert leases() <= before
+    api.refused("409 conflict", f"POST {queue}", {"payload": "", "after": ["a"]})
+    assert api(f"POST {queue}", {"id": "a", "payload": "new"}) == {"id": "a", "duplicate": False}
+    api(f"PUT {queue}/a", {"lease": api(f"POST {queue}/take")["lease"], "result": {"sent": 1}})
+    assert api(f"GET {queue}/a?format=json") == {"id": "a", "state": "succeeded", "result": {"sent": 1}}
+
+
+@on_both_kinds
+def test_a_running_task_is_listed_and_canceled(api: Api, queue: str) -> None:
+    api(f"POST {queue}/batch", {"tasks": [{"payload": ""}] * 2})
+    lease = grant(api)
+    tasks = api(f"POST {queue}/claim", lease | {"count": 2})["tasks"]
+    assert api(f"GET {queue}?state=running")["tasks"] == tasks
+    api(f"DELETE {queue}/{tasks[0]['id']}?force=true")
+    running = [{"id": task["id"], "due_ms": task["due_ms"]} for task in tasks]
+    assert api(f"POST {queue}/check", {"tasks": running}) == {"canceled": running[:1]}
+    assert api(f"POST {queue}/finish", lease | {"tasks": attempts(tasks)}) == {"not_held": [tasks[0]["id"]]}
+
+
+@on_both_kinds
+def test_only_the_task_that_crashes_its_worker_dies(api: Api, queue: str) -> None:
+    new = [{"payload": name, "backoff_seconds": 0, "attempts": 3} for name in ["crash"] + ["fine"] * 5]
+    api(f"POST {queue}/batch", {"tasks": new})
+    while "ready" in counts(api, queue):
+        lease = grant(api)
+        tasks = api(f"POST {queue}/claim", lease | {"count": 9, "wait": 60})["tasks"]
+        tasks += api(f"POST {queue}/claim", lease | {"count": 9})["tasks"]
+        if all(task["payload"] == "fine" for task in tasks):
+            api(f"POST {queue}/finish", lease | {"tasks": attempts(tasks)})
+        api(f"DELETE /leases/{lease['lease']}")
+    assert [task["payload"] for task in api(f"GET {queue}?state=dead")["tasks"]] == ["crash"]
+
+
+def test_a_schedule_has_a_time_zone_and_keeps_a_run_that_is_due(api: Api) -> None:
+    daily = api("PUT /schedules/cron/a", {"cron": "0 9 * * *", "time_zone": "Asia/Tokyo", "payload": "x"})
+    assert daily["next_ms"] % 86_400_000 == 0
+    often = {"cron": "* * * * * *", "payload": "x"}
+    first = api("PUT /schedules/cron/a", often)
+    wait_for(lambda: time.time() * 1000 > first["next_ms"] + 100)
+    assert [api("PUT /schedules/cron/a", often)] == api("GET /schedules/cron")["schedules"] == [first]
+    assert api("POST /tasks/cron/take", {"wait": 60})["id"] == f"a@{first['next_ms']}"
+    api.refused("400 invalid", "PUT /schedules/cron/a", often | {"time_zone": "Tokyo"})
+    api("DELETE /schedules/cron/a")
+    api.refused("404 not_found", "DELETE /schedules/cron/a")
+
+
+def test_a_command_is_stopped_or_gives_a_result(api: Api) -> None:
+    endpoints = f"--endpoints={api.address}"
+
+    def run(line: str) -> str:
+        words = [sys.argv[2], "tasks", *line.split(), endpoints]
+        done = subprocess.run(words, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    for flags in "600 --id slow --time-limit 1s --attempts 1", "600 --id unwanted", "0 --id quick":
+        run(f"submit commands {flags}")
+    assert "duplicate" in run("submit commands 0 --id quick")
+    command = [sys.argv[2], "work", "commands", "--result", endpoints, "--", "sh", "-c", "sleep $(cat); echo rested"]
+    with subprocess.Popen(command) as worker:
+        try:
+            wait_for(lambda: "unwanted" in run("list commands --state running"))
+            assert "--force" in run("cancel commands unwanted")
+            assert run("cancel commands unwanted --force") == ""
+            wait_for(lambda: "rested" in run("describe commands quick"))
+        finally:
+            worker.terminate()
+    assert "time limit" in run("describe commands slow")

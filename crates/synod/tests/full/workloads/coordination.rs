@@ -22,7 +22,9 @@ impl Workload for Tasks {
     fn write(&mut self, to: &Target, number: usize) -> Result<()> {
         let queues = queues(to);
         let route = format!("tasks/{}", queues[number % queues.len()]);
-        to.address.post(&route, &json!({ "payload": to.value(number) })).map(drop)
+        // An explicit ID also stores a name and a due time, with a lease.
+        let id = number.is_multiple_of(7).then(|| format!("{}-{number}", to.name));
+        to.address.post(&route, &json!({ "payload": to.value(number), "id": id })).map(drop)
     }
 
     fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {

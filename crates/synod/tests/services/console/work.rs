@@ -46,6 +46,19 @@ fn readers_hold_together_until_a_writer_stands_between() {
 }
 
 #[test]
+fn a_running_task_is_shown_with_its_whole_error_and_canceled() {
+    let bench = Bench::new();
+    bench.dead_letter("mails", "one", &format!("{}KeyError", "a frame\n".repeat(60)));
+    let queue = Queue::new(&bench.kv, "mails").unwrap();
+    assert!(bench.run(queue.retry("one")));
+    assert!(bench.run(queue.take(600)).is_some());
+    let page = bench.web_client.get("/console/tasks/view?queue=mails").follow("1 running");
+    let row = page.row("KeyError").assert_contains("a frame\nKeyError</code>");
+    row.follow("Cancel").press("Cancel task", &[]).assert_contains("Task canceled");
+    assert_eq!(bench.run(queue.counts()).running, 0);
+}
+
+#[test]
 fn dead_letters_are_retried_and_tasks_are_cancelled() {
     let bench = Bench::new();
     bench.dead_letter("mails", "one", "no such mailbox");

@@ -53,6 +53,9 @@ POST /synod/v1/tasks/q {"payload": "p", "id": "<t:first>"}
 POST /synod/v1/tasks/q {"payload": "p", "after": ["<t:first>"]}
 POST /synod/v1/tasks/<p:q>/take {"seconds": <n:30>}
 PUT /synod/v1/tasks/<p:q>/<p:first> {"lease": "<t:1>", "error": "<t:failed>"}
+POST /synod/v1/tasks/q {"payload": "p", "timeout_seconds": <n:1>, "keep_result": true}
+POST /synod/v1/tasks/q/check {"tasks": [{"id": "<t:first>", "due_ms": <n:1>}]}
+PUT /synod/v1/schedules/q/<p:s> {"cron": "<t:@daily>", "time_zone": "<t:UTC>", "payload": "p"}
 GET /synod/v1/tasks/<p:q>
 GET /console/keys?prefix=<p:k>&from=<p:k>
 GET /console/tasks?queue=<p:q>

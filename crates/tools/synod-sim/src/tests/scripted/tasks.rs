@@ -1,11 +1,14 @@
-//! When a worker starts a task after a late claim, a failure, or the success of a dependency.
+//! When a worker starts a task after a late claim, a failure, or the success of a dependency, and when it
+//! stops one. Also what submissions and lookups send.
 
 use std::future::{pending, ready};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use synod_node::Request;
 use synod_request::kv::{Command, TxnOp};
-use synod_tasks::{NewTask, Queue, Task, WorkerOptions};
+use synod_tasks::{NewTask, Queue, Task, TaskOptions, WorkerOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
@@ -43,6 +46,66 @@ fn a_dependent_task_does_not_wait_for_maintenance() {
         let mut started = start_worker(&link, vec![named("a"), dependent], Ok(())).await;
         assert_eq!(started.recv().await.unwrap(), "a");
         assert_eq!(timeout(BEFORE_MAINTENANCE, started.recv()).await, Ok(Some("b".into())));
+    });
+}
+
+#[test]
+fn a_time_limit_and_a_cancellation_free_the_slot_of_a_handler_that_hangs() {
+    run_script(|[link]| async move {
+        let queue = Queue::new(link.router.store(), "work").unwrap();
+        let limit = TaskOptions::default().timeout(Duration::from_millis(100));
+        queue.submit_with(NewTask { attempts: 1, ..named("a") }, limit).await.unwrap();
+        queue.submit(named("b")).await.unwrap();
+        let ((sender, mut started), own) = (unbounded_channel::<String>(), queue.clone());
+        let handle = move |task: Task| {
+            drop(sender.send(task.id));
+            pending::<Result<(), String>>()
+        };
+        tokio::spawn(async move { own.work(WorkerOptions::default(), handle, pending()).await });
+        assert_eq!(started.recv().await.unwrap(), "a");
+        assert_eq!(timeout(BEFORE_MAINTENANCE, started.recv()).await, Ok(Some("b".into())));
+        assert_eq!(queue.get("a").await.unwrap().unwrap().task.error, "it exceeded its time limit");
+        assert_eq!(queue.force_cancel("b").await, Ok(true));
+        queue.submit(named("b")).await.unwrap();
+        assert_eq!(timeout(Duration::from_secs(2), started.recv()).await, Ok(Some("b".into())));
+    });
+}
+
+#[test]
+fn a_submission_is_no_duplicate_of_its_own_lost_attempt() {
+    run_script(|[link]| async move {
+        let queue = Queue::new(link.router.store(), "work").unwrap();
+        let mut writes = link.hold(|request| matches!(request, Request::Write(Command::Txn(_))));
+        let submission =
+            tokio::spawn(
+                async move { queue.submit_with(named("a"), TaskOptions::default()).await },
+            );
+        writes.recv().await.unwrap().time_out().deliver().await;
+        writes.recv().await.unwrap().deliver().await;
+        assert!(!submission.await.unwrap().unwrap().is_duplicate);
+    });
+}
+
+#[test]
+fn a_lookup_does_not_list_the_queue() {
+    run_script(|[link]| async move {
+        let now = AtomicU64::new(1 << 40);
+        let clock = Arc::new(move || now.fetch_add(1, Ordering::Relaxed));
+        let queue = Queue::with_clock(link.router.store(), "work", clock).unwrap();
+        let mut ids = vec![queue.submit(NewTask::new("")).await.unwrap()];
+        let lease = queue.take(60).await.unwrap().unwrap().lease;
+        queue.end(&ids[0], lease, Err("failed".into())).await.unwrap();
+        ids.push(queue.submit(named("a")).await.unwrap());
+        for delay in [Duration::ZERO, Duration::from_secs(90_000)] {
+            let task = (NewTask { delay, ..NewTask::new("") }, TaskOptions::default());
+            ids.push(queue.submit_batch(vec![task; 300]).await.unwrap().remove(170));
+        }
+        // A listing would get no response.
+        let _listings = link.hold(|request| format!("{request:?}").contains("/ready0"));
+        for id in ids {
+            assert_eq!(queue.get(&id).await.unwrap().unwrap().task.id, id);
+        }
+        assert!(timeout(BEFORE_MAINTENANCE, queue.counts()).await.is_err());
     });
 }
 

@@ -2,7 +2,8 @@
 //! and removed.
 //!
 //! - `task`: an acknowledged task never succeeds, a refused or canceled one runs, two workers run one at the
-//!   same time, or one attempt runs twice.
+//!   same time, or one attempt runs twice. A lookup misses a task, a duplicate is reported wrongly, or a
+//!   result is not that of its task.
 //! - `tables-settle`: a task stays in the queue.
 
 mod link;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use synod_client::{Embedded, Happened, NodeHandle, Session};
 use synod_tables::Router;
-use synod_tasks::{NewTask, Task, TaskCounts, TaskError, WorkerOptions};
+use synod_tasks::{NewTask, Task, TaskCounts, TaskError, TaskOptions, WorkerOptions};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -25,13 +26,16 @@ pub(super) type Queue = synod_tasks::Queue<Embedded>;
 
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "submissions cancellations attempts lost_workers taken_tasks \
-    batches partitionings refused_removals removals lost_answers alterations backups replacements";
+    batches partitionings refused_removals removals lost_answers alterations backups replacements \
+    lookups duplicates reschedulings forced_cancellations results time_limits";
 
 /// Tasks by their payloads.
 #[derive(Debug, Default)]
 pub(super) struct TaskHistory {
     must_succeed: BTreeSet<String>,
     must_not_run: BTreeSet<String>,
+    /// Their first attempt on a worker hangs until its time limit.
+    hanging: BTreeSet<String>,
     running: BTreeSet<String>,
     attempts: BTreeSet<(String, u32)>,
     succeeded: BTreeSet<String>,
@@ -52,6 +56,7 @@ pub(super) fn start(
     let queue = Queue::new(&kv, "q").expect("the name is valid");
     let queue = queue.with_ids(Arc::new(move |_| ids.open().number().to_string()));
     tasks.spawn(submit(queue.clone(), checker.clone(), rng.fork()));
+    tasks.spawn(reschedule(queue.clone(), checker.clone(), rng.fork()));
     tasks.spawn(work(queue.clone(), checker.clone(), rng.fork()));
     tasks.spawn(take(queue.clone(), checker.clone(), rng.fork()));
     tasks.spawn(work_in_batches(kv, queue.clone(), checker.clone(), rng.fork()));
@@ -77,9 +82,23 @@ async fn submit(queue: Queue, checker: Shared, mut rng: Rng) {
                     checker.open().tasks.must_not_run.insert(payload);
                 }
             }
-            Ok(_) => {
+            Ok(id) if rng.u8(..20) == 0 => {
+                // An attempt that was claimed before may still start.
+                pause(&mut rng, 300).await;
+                if queue.force_cancel(&id).await == Ok(true) {
+                    checker.open().count("forced_cancellations");
+                    let is_back = matches!(queue.get(&id).await, Ok(Some(_)));
+                    checker
+                        .open()
+                        .require(!is_back, "task", || format!("{id} was canceled, but exists"));
+                }
+            }
+            Ok(id) => {
                 checker.open().count("submissions");
-                checker.open().tasks.must_succeed.insert(payload);
+                checker.open().tasks.must_succeed.insert(payload.clone());
+                if rng.u8(..8) == 0 {
+                    look_up(&queue, &checker, &id, &payload).await;
+                }
             }
             Err(TaskError::Client(error)) if error.happened() == Happened::Unknown => {}
             Err(_) => _ = checker.open().tasks.must_not_run.insert(payload),
@@ -88,12 +107,69 @@ async fn submit(queue: Queue, checker: Shared, mut rng: Rng) {
     }
 }
 
+/// Replaces delayed tasks under their IDs, by ones with a time limit.
+async fn reschedule(queue: Queue, checker: Shared, mut rng: Rng) {
+    while !checker.open().is_healed {
+        let id = format!("named-{}", checker.open().number());
+        let task = |payload: &str, delay_seconds| NewTask {
+            id: Some(id.clone()),
+            delay: Duration::from_secs(delay_seconds),
+            attempts: u32::MAX,
+            backoff: Duration::ZERO,
+            ..NewTask::new(format!("{id}{payload}"))
+        };
+        let (first, second, repeated) = (task("-first", 2), task("", 0), task("-repeated", 0));
+        let options = TaskOptions::default().timeout(Duration::from_millis(500));
+        checker.open().tasks.hanging.insert(id.clone());
+        // The first submission's lost attempts fail once the cancellation has revoked their lease. If that
+        // has failed too, one of them may take the ID again.
+        if queue.submit(first).await.is_ok()
+            && queue.cancel(&id).await == Ok(true)
+            && queue.submit_with(second, options.clone()).await.is_ok_and(|own| !own.is_duplicate)
+        {
+            checker.open().count("reschedulings");
+            checker.open().tasks.must_succeed.insert(id.clone());
+            checker.open().tasks.must_not_run.insert(repeated.payload.clone());
+            pause(&mut rng, 3_000).await;
+            if let Ok(own) = queue.submit_with(repeated, options).await {
+                checker.open().count("duplicates");
+                checker
+                    .open()
+                    .require(own.is_duplicate, "task", || format!("{id} was stored twice"));
+            }
+            look_up(&queue, &checker, &id, &id).await;
+        }
+        pause(&mut rng, 5_000).await;
+    }
+}
+
+/// A task that was not canceled is found until it succeeds. Its result is its payload.
+async fn look_up(queue: &Queue, checker: &Shared, id: &str, payload: &str) {
+    let Ok(found) = queue.get(id).await else { return };
+    let result = queue.result(id).await;
+    let mut checker = checker.open();
+    checker.count("lookups");
+    let is_right = match &found {
+        Some(details) => details.task.payload == payload,
+        None => checker.tasks.succeeded.contains(payload),
+    };
+    checker.require(is_right, "task", || format!("the lookup of {id} gave {found:?}"));
+    if let Ok(Some(result)) = result {
+        checker.count("results");
+        checker.require(result == payload, "task", || format!("{id} has the result {result}"));
+    }
+}
+
 async fn work(queue: Queue, checker: Shared, mut rng: Rng) {
     let (options, seed) = (WorkerOptions { slots: rng.usize(1..8), lease_seconds: 4 }, rng.u64(..));
     let handle = |task: Task| {
         let mut rng = Rng::with_seed(seed ^ checker.open().number());
+        let hangs = task.begun == 1 && checker.open().tasks.hanging.contains(&task.payload);
         let attempt = Attempt::begin(&checker, task);
         async move {
+            if hangs {
+                std::future::pending::<()>().await;
+            }
             pause(&mut rng, 200).await;
             attempt.end(rng.u8(..5) > 0)
         }
@@ -103,7 +179,7 @@ async fn work(queue: Queue, checker: Shared, mut rng: Rng) {
             sleep(Duration::from_millis(500)).await;
         }
     };
-    let result = queue.work(options, handle, stop).await;
+    let result = Box::pin(queue.work_with_results(options, handle, stop)).await;
     checker.open().require(result.is_ok(), "task", || format!("a worker ended with {result:?}"));
 }
 
@@ -136,7 +212,11 @@ async fn run_batch(queue: &Queue, session: &Session<Embedded>, checker: &Shared,
     checker.open().count("batches");
     let mut outcomes = BTreeMap::new();
     for task in tasks {
-        let name = synod_tasks::Attempt { id: task.id.clone(), attempt: task.begun };
+        let name = synod_tasks::Attempt {
+            id: task.id.clone(),
+            attempt: task.begun,
+            due_ms: Some(task.due_ms),
+        };
         outcomes.insert(name, Attempt::begin(checker, task.into()).end(rng.u8(..5) > 0));
     }
     while queue.finish_batch(lease, outcomes.clone()).await.is_err() {
@@ -151,8 +231,9 @@ async fn take(queue: Queue, checker: Shared, mut rng: Rng) {
             && rng.bool()
         {
             checker.open().count("taken_tasks");
-            checker.open().tasks.succeeded.insert(taken.task.payload);
-            let _ended_or_not = queue.end(&taken.task.id, taken.lease, Ok(())).await;
+            checker.open().tasks.succeeded.insert(taken.task.payload.clone());
+            let _ended_or_not =
+                queue.end_with_result(&taken.task.id, taken.lease, Ok(taken.task.payload)).await;
         }
         pause(&mut rng, 3_000).await;
     }
@@ -203,21 +284,25 @@ struct Attempt(Shared, String);
 impl Attempt {
     fn begin(shared: &Shared, task: Task) -> Self {
         let (mut checker, payload) = (shared.open(), &task.payload);
-        let TaskHistory { running, attempts, must_not_run, .. } = &mut checker.tasks;
+        let TaskHistory { running, attempts, must_not_run, hanging, .. } = &mut checker.tasks;
         for (holds, otherwise) in [
-            (running.insert(payload.clone()), "runs on two workers"),
+            // A claim's answer may arrive after the time limit, when the next attempt has begun.
+            (running.insert(payload.clone()) || hanging.contains(payload), "runs on two workers"),
             (attempts.insert((payload.clone(), task.begun)), "has had this attempt"),
             (!must_not_run.contains(payload), "was refused or canceled"),
         ] {
             checker.require(holds, "task", || format!("{task:?} {otherwise}"));
         }
         checker.count(if task.error.contains("lost") { "lost_workers" } else { "attempts" });
+        if task.error.contains("time limit") {
+            checker.count("time_limits");
+        }
         Attempt(shared.clone(), task.payload)
     }
 
-    fn end(self, succeeds: bool) -> Result<(), String> {
+    fn end(self, succeeds: bool) -> Result<String, String> {
         self.0.open().tasks.succeeded.extend(succeeds.then(|| self.1.clone()));
-        succeeds.then_some(()).ok_or_else(|| "it has failed".into())
+        succeeds.then(|| self.1.clone()).ok_or_else(|| "it has failed".into())
     }
 }
 
