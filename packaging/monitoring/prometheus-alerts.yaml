@@ -152,6 +152,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is behind with a feed, or with the events or tasks of transactions"
           description: A table partition refuses writes at a backlog of 64 MiB. Run synod doctor.
+      - alert: SynodDeadTasks
+        expr: max by (job, queue) (synod_tasks_dead) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has dead tasks"
+          description: See their errors with synod tasks list --state dead, and retry or cancel them.
+      - alert: SynodTaskBacklog
+        expr: max by (job, queue) (synod_tasks_age_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A task in queue {{ $labels.queue }} has been due for over 15 minutes"
+          description: Run synod tasks status, which shows whether the queue has workers.
       - alert: SynodBackgroundTaskFailing
         expr: synod_background_failing > 0 unless on (job, instance) etcd_server_has_leader == 0
         for: 5m

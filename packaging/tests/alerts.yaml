@@ -57,9 +57,13 @@ tests:
       - {series: 'synod_outbox_max_lag_seconds{job="synod-broken"}', values: '60x70'}
       - {series: 'synod_background_failing{job="synod-healthy",instance="n9"}', values: '0x70'}
       - {series: 'synod_background_failing{job="synod-broken",instance="n9"}', values: '1x70'}
+      - {series: 'synod_tasks_dead{job="synod-healthy",queue="q"}', values: '0x70'}
+      - {series: 'synod_tasks_dead{job="synod-broken",queue="q"}', values: '1x70'}
+      - {series: 'synod_tasks_age_seconds{job="synod-healthy",queue="q"}', values: '5x70'}
+      - {series: 'synod_tasks_age_seconds{job="synod-broken",queue="q"}', values: '1000x70'}
     promql_expr_test:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 20}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 22}
           - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

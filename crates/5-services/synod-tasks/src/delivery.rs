@@ -99,8 +99,8 @@ impl TaskDelivery {
         Ok(())
     }
 
-    /// Writes as many tasks as fit in a transaction. Returns the named ones, for which it leaves room, and the
-    /// last sequence number of each partition.
+    /// Writes as many tasks as fit in a transaction. Returns the named ones, for which it leaves room, and
+    /// the last sequence number of each partition.
     fn first_change(
         &self,
         tasks: &[SequencedTask],

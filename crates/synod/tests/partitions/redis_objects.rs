@@ -111,7 +111,7 @@ async fn each_does_the_tasks_of_the_other() {
         assert_eq!(redis.ask(&format!("SYNOD.{command} mails {id} {lease}{reason}")), Int(1));
     }
     assert_eq!(redis.ask("SYNOD.SUBMIT mails cid ID c DELAY 600"), "c".into());
-    assert_eq!(redis.ask("SYNOD.SUBMIT mails cid ID c TIMEOUT 5 NX"), Reply::Nil);
+    assert_eq!(redis.ask("SYNOD.SUBMIT mails cid ID c TIMEOUT 5 NX"), Nil);
     let id = text(&redis.ask("SYNOD.SUBMIT mails bob"));
     let task = queue.take(600).await.unwrap().unwrap().task;
     assert_eq!((task.id, task.payload.as_str()), (id, "bob"));

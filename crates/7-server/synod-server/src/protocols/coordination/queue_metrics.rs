@@ -86,12 +86,16 @@ async fn sample_of(queue: Queue<Embedded>) -> Result<Sample, TaskError> {
 impl Collector for QueueMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let samples = lock(&self.0).clone();
-        // Alert rules add up the series of a metric, so they need the maximum as its own metric.
-        let max = samples.values().map(|own| own.age_seconds).max().unwrap_or(0);
-        let help = "The maximum of synod_tasks_age_seconds over all queues.";
-        encoder
-            .encode_descriptor("synod_tasks_max_age_seconds", help, None, Gauge)?
-            .encode_gauge(&(max as i64))?;
+        // Alert rules add up the series of a metric, and expect it on every node.
+        for (name, max) in [
+            ("age_seconds", samples.values().map(|own| own.age_seconds).max()),
+            ("dead", samples.values().map(|own| own.counts.dead).max()),
+        ] {
+            let help = format!("The maximum of synod_tasks_{name} over all queues.");
+            let name = format!("synod_tasks_max_{name}");
+            let mut metric = encoder.encode_descriptor(&name, &help, None, Gauge)?;
+            metric.encode_gauge(&(max.unwrap_or(0) as i64))?;
+        }
         if samples.is_empty() {
             return Ok(());
         }

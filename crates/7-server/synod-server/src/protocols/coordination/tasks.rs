@@ -80,7 +80,9 @@ pub(super) async fn status(
         Some("running") => Some(TaskStatus::Running),
         Some("dead") => Some(TaskStatus::Dead),
         Some(_) => {
-            return Err(ApiError::invalid("`state` must be ready, later, waiting, running or dead"));
+            return Err(ApiError::invalid(
+                "`state` must be ready, later, waiting, running or dead",
+            ));
         }
     };
     let queue = api.queue(&call)?;
