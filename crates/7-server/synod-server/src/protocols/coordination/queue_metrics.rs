@@ -86,7 +86,7 @@ async fn sample_of(queue: Queue<Embedded>) -> Result<Sample, TaskError> {
 impl Collector for QueueMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let samples = lock(&self.0).clone();
-        // Alert rules add up the series of a metric, and expect it on every node.
+        // Alert rules add up the series of a metric, and warn about a metric that has none.
         for (name, max) in [
             ("age_seconds", samples.values().map(|own| own.age_seconds).max()),
             ("dead", samples.values().map(|own| own.counts.dead).max()),
