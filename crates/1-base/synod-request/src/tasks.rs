@@ -40,6 +40,8 @@ pub enum QueueCall {
         partition: u32,
         query: Query,
     },
+    /// Since 0.4.0. It is refused unless the cluster has format 5, and needs no partitions.
+    RequireFormat5,
 }
 
 /// A change of a partition. Any may come late, and all but submissions and claims may be repeated.
@@ -214,7 +216,8 @@ impl QueueCall {
             QueueCall::Create(_)
             | QueueCall::Remove
             | QueueCall::Write { command: Command::Close, .. } => return AuthQuestion::IsRoot,
-            QueueCall::Write { command: Command::Submit { .. }, .. } => Access::Write,
+            QueueCall::Write { command: Command::Submit { .. }, .. }
+            | QueueCall::RequireFormat5 => Access::Write,
             QueueCall::Write { .. } => Access::ReadWrite,
             QueueCall::Read { .. } => Access::Read,
         };
@@ -284,7 +287,7 @@ impl Status {
 
 wire!(enum QueueCall {
     0 => Create(count), 1 => Remove, 2 => Write { partition, command },
-    3 => Read { partition, query },
+    3 => Read { partition, query }, 4 => RequireFormat5,
 });
 wire!(enum Command {
     0 => Noop, 1 => Submit { tasks, now_ms }, 2 => Claim { id, limit, now_ms }, 3 => Unclaim(id),

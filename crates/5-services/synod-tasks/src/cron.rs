@@ -96,6 +96,10 @@ impl<K: Kv> Queue<K> {
         }
         let task = NewTask { id: Some(name.to_owned()), after: Vec::new(), ..task };
         let task = self.build_task(task, TaskOptions::default().timeout(options.timeout))?;
+        self.check_format(std::slice::from_ref(&task)).await?;
+        if options.time_zone.is_some() {
+            self.partitions.require_format_5("time zones").await?;
+        }
         let timeout_ms = (task.timeout_ms > 0).then_some(task.timeout_ms);
         let entry = CronEntry { pattern: pattern.to_owned(), task: task.into(), next_ms: 0 };
         let declared = Schedule { entry, time_zone: options.time_zone, timeout_ms };

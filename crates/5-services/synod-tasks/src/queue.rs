@@ -167,8 +167,16 @@ impl<K: Kv> Queue<K> {
     ) -> Result<Submission, TaskError> {
         self.kv.cluster_clock().wait().await?;
         let task = self.build_task(task, options)?;
+        self.check_format(std::slice::from_ref(&task)).await?;
         let id = task.id.clone();
         Ok(Submission { id, is_duplicate: !Box::pin(self.store(task)).await? })
+    }
+
+    pub(crate) async fn check_format(&self, tasks: &[TaskRecord]) -> Result<(), ClientError> {
+        if tasks.iter().any(|task| task.timeout_ms > 0) {
+            self.partitions.require_format_5("time limits").await?;
+        }
+        Ok(())
     }
 
     /// Returns false if another task has its name.
@@ -248,6 +256,7 @@ impl<K: Kv> Queue<K> {
                 options.keep_result(false),
             )?);
         }
+        self.check_format(&built).await?;
         let (ids, mut written) = (built.iter().map(|task| task.id.clone()).collect(), 0);
         let result = self.write_all(built, &mut written).await;
         result.map(|()| ids).map_err(|error| error.after_changes(written > 0))

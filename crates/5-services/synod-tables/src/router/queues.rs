@@ -18,6 +18,9 @@ impl Router {
         let result = match call {
             QueueCall::Create(count) => return Box::pin(self.create_queue(table, count)).await,
             QueueCall::Remove => Box::pin(self.remove_queue(&table)).await,
+            QueueCall::RequireFormat5 => {
+                self.require_format(FormatVersion::V5, "task options").await.map(|()| Answer::Done)
+            }
             QueueCall::Write { partition, command } => {
                 let command = command.for_format(has_format_5);
                 self.call_by_index(&table, partition, LeaderCall::Write(command.to_bytes())).await

@@ -1,5 +1,6 @@
 //! [`Partitions`]: sends calls to the partitions of one queue, with the rights of its `Kv`.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ pub(crate) struct Partitions {
     /// For submissions, with the time when it was read.
     pub(super) recent_count: Mutex<Option<(Instant, u32)>>,
     pub(super) endings: PendingEndings,
+    has_seen_format_5: AtomicBool,
 }
 
 enum Transport {
@@ -49,12 +51,30 @@ impl Partitions {
                 Transport::Node { user: user.clone(), router }
             }
         });
-        let (recent_count, endings) = Default::default();
-        Arc::new(Partitions { queue: queue.into(), transport, recent_count, endings })
+        let (recent_count, endings, has_seen_format_5) = Default::default();
+        Arc::new(Partitions { queue: queue.into(), transport, recent_count, endings, has_seen_format_5 })
     }
 
     pub fn queue(&self) -> &str {
         &self.queue
+    }
+
+    /// For settings that a node before 0.4.0 would drop or ignore when it hands out tasks.
+    pub async fn require_format_5(&self, feature: &str) -> Result<()> {
+        if self.transport.is_none() || self.has_seen_format_5.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        match self.call(QueueCall::RequireFormat5).await {
+            Err(error) if is_refusal(&error) => Err(ClientError::Status {
+                code: "InvalidArgument".into(),
+                message: format!(
+                    "cannot use {feature} before the cluster has format 5: upgrade all members, \
+                     and run `synod upgrade finish`"
+                ),
+                happened: Happened::No,
+            }),
+            result => result.map(|_| self.has_seen_format_5.store(true, Ordering::Relaxed)),
+        }
     }
 
     /// Stores tasks in one of `count` partitions. False if that has certainly not taken them.

@@ -96,6 +96,9 @@ impl From<IdError> for ObjectError {
 impl From<TaskError> for ObjectError {
     fn from(error: TaskError) -> Self {
         match error {
+            TaskError::Client(ClientError::Status { code, message, .. }) if code == "InvalidArgument" => {
+                ObjectError::new(StatusCode::BAD_REQUEST, message)
+            }
             TaskError::Client(error) => error.into(),
             TaskError::BadName { .. } | TaskError::BadPattern { .. } => {
                 ObjectError::new(StatusCode::BAD_REQUEST, error.to_string())

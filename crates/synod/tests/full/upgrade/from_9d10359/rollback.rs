@@ -5,6 +5,12 @@ use crate::sql_support::Server;
 use crate::upgrade::cluster::{Cluster, NODES, Stop, start_new};
 use crate::workloads::{self, Writers};
 
+const WITH_TASK_OPTIONS: [&str; 3] = [
+    "tasks submit options x --time-limit 1h --delay 1h",
+    "tasks cron options limited @yearly x --time-limit 1h",
+    "tasks cron options zoned @yearly x --time-zone Asia/Tokyo",
+];
+
 #[test]
 fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_finished() {
     let database = Server::start().expect("`.ci/install upgrade` installs the database server");
@@ -18,14 +24,19 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
 
     upgrade(&mut cluster, &writers, [0, 1, 2]);
     deletions::check_before_finish(&cluster);
+    check_that_task_options_are_refused(&cluster);
     let (backup, positions) = (tempfile::tempdir().unwrap(), writers.positions());
     cluster.address(1).cli(&format!("backups create {}", backup.path().display()));
 
     roll_back(&mut cluster, &writers);
     deletions::check_after_rollback(&cluster);
+    check_that_task_options_are_refused(&cluster);
 
     upgrade(&mut cluster, &writers, [2, 0, 1]);
     finish(&mut cluster, &writers);
+    for command in WITH_TASK_OPTIONS {
+        cluster.address(0).cli(command);
+    }
     let clients = cluster.stop_and_verify(writers);
 
     // The restored node uses the same MySQL shards.
@@ -87,3 +98,10 @@ fn finish(cluster: &mut Cluster, writers: &Writers) {
 }
 
 const WRITES_PER_STATE: usize = 4;
+
+fn check_that_task_options_are_refused(cluster: &Cluster) {
+    for command in WITH_TASK_OPTIONS {
+        let error = cluster.address(0).refusal(command);
+        assert!(error.contains("run `synod upgrade finish`"), "{error}");
+    }
+}
