@@ -110,7 +110,7 @@ impl<K: Kv> Queue<K> {
             }
             let is_removed = match location {
                 Location::Key(kind, found) => {
-                    self.cancel_in_keys(self.removal(kind, &found, &task), &task).await?
+                    self.cancel_in_keys(kind, &found, &task).await?
                 }
                 Location::Partition { partition, key, place } => {
                     self.partitions.write(partition, removal_command(key, task.id, place)).await?
@@ -126,15 +126,22 @@ impl<K: Kv> Queue<K> {
 
     async fn cancel_in_keys(
         &self,
-        removal: Change,
+        kind: KeyKind,
+        found: &KeyValue,
         task: &TaskRecord,
     ) -> Result<bool, ClientError> {
         let Queue { kv, keys, .. } = self;
-        let change = removal.delete(keys.one(KeyKind::Due, &task.id));
+        let removal = self.removal(kind, found, task);
         let name = match task.is_named {
             true => kv.get(keys.one(KeyKind::Name, &task.id)).await?.1,
             false => None,
         };
+        // A task can outlive its reservation. The name and the due time may then be a newer task's.
+        let stored_at = if task.instance > 0 { task.instance } else { found.mod_revision.0 as u64 };
+        if name.as_ref().is_some_and(|name| name.create_revision.0 as u64 > stored_at) {
+            return removal.commit_known(kv).await;
+        }
+        let change = removal.delete(keys.one(KeyKind::Due, &task.id));
         // A recorded success is that of another task with this ID.
         let Some(name) = name.filter(|name| record_in(name) != Some(true)) else {
             return change.commit_known(kv).await;

@@ -134,3 +134,22 @@ async fn the_tasks_of_clients_that_keep_no_index_are_found() {
     assert_eq!(queue.counts().await.unwrap(), TaskCounts::default());
     server.stop().unwrap();
 }
+
+#[tokio::test]
+async fn canceling_an_old_dead_task_does_not_free_the_id_of_a_newer_one() {
+    let (kv, server, _data) = start();
+    let queue = Queue::new(&kv, "q").unwrap();
+    let named =
+        |payload: &str| NewTask { id: Some("a".into()), attempts: 1, ..NewTask::new(payload) };
+    queue.submit(named("old")).await.unwrap();
+    let lease = queue.take(60).await.unwrap().unwrap().lease;
+    assert_eq!(queue.end("a", lease, Err("failed".into())).await, Ok(true));
+    // The reservation ends, as it does after a day.
+    let name = kv.get("synod/tasks/q/name/a").await.unwrap().1.unwrap();
+    kv.lease_revoke(name.lease).await.unwrap();
+    queue.submit(named("new")).await.unwrap();
+    assert_eq!(queue.cancel("a").await, Ok(true));
+    queue.submit(named("duplicate")).await.unwrap();
+    assert_eq!(drain(&queue).await, ["new"]);
+    server.stop().unwrap();
+}
