@@ -269,7 +269,15 @@ impl Transaction {
         self.steps.iter().try_for_each(RowStep::check)?;
         self.check_expiry()?;
         self.tasks.iter().try_for_each(|(queue, task)| task.check(queue))?;
-        self.finish.iter().try_for_each(|task| task.check())?;
+        if let Some(finished) = &self.finish {
+            finished.check()?;
+            let reuses_id = self.tasks.iter().any(|(queue, task)| {
+                *queue == finished.queue && task.options.id.as_ref() == Some(&finished.id)
+            });
+            ensure(!reuses_id, || {
+                "a task with the ID of the finished one would be a duplicate; use another ID".into()
+            })?;
+        }
         let rows = self.steps.iter().map(RowStep::size_bytes);
         let records = self.records.iter().map(|(topic, record)| topic.len() + record.size_bytes());
         let tasks = self.tasks.iter().map(|(queue, task)| queue.len() + task.body.payload.len());

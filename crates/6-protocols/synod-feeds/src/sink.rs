@@ -42,7 +42,6 @@ impl Sink {
                 }
             }
             Sink::Queue { delivery, name } => {
-                // They come first, because a task may enqueue its own ID again.
                 let finished = completions(&batches);
                 Box::pin(deliver_completions(&relay.router, name, &finished)).await?;
                 delivery.deliver(relay.router.store(), tasks(batches, now_ms), now_ms).await?;

@@ -136,6 +136,9 @@ fn a_step_finishes_its_task_and_names_the_next_one() {
             "finish": { "queue": "steps", "id": "pay", "attempt": 1, "due_ms": due_ms },
         })
     };
+    let mut with_own_id = step("refused");
+    with_own_id["enqueue"][0]["id"] = json!("pay");
+    assert_eq!(post(&op, &with_own_id).0, 400);
     for _ in 0..2 {
         assert_eq!(post(&op, &step("first")).1["sums"], json!([1]));
     }

@@ -84,7 +84,6 @@ impl Router {
             let destination = Destination::Queue(queue);
             messages.push((first_row.clone(), Message { destination, body }));
         };
-        // It comes first, because a task may enqueue its own ID again.
         if let Some((task, instance)) = txn.finished_task().zip(instance) {
             let TxnFinish { queue, id, result, .. } = task.clone();
             to_queue(queue, Body::Finish { id, instance, result });
