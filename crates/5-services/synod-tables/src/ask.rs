@@ -84,7 +84,9 @@ impl Ask {
             Ask::Txn { txn, .. } => txn.writes.is_empty(),
             Ask::Commit(txn) => txn.only_reads(),
             Ask::Scan { .. } | Ask::Describe { .. } | Ask::Overview | Ask::Consensus => true,
-            Ask::Queue { call, .. } => matches!(call, QueueCall::Read { .. } | QueueCall::RequireFormat5),
+            Ask::Queue { call, .. } => {
+                matches!(call, QueueCall::Read { .. } | QueueCall::RequireFormat5)
+            }
             Ask::Snapshot { call, .. } => !matches!(call, SnapshotCall::Take { .. }),
             Ask::ScanReverse { .. } | Ask::Quarantined | Ask::Deleted => true,
             Ask::GiveUp { dry_run, .. } => *dry_run,

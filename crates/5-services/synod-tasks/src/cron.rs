@@ -253,6 +253,20 @@ mod tests {
     }
 
     #[test]
+    fn a_repeated_hour_neither_pauses_an_interval_nor_repeats_a_daily_time() {
+        // Midnight UTC on October 31, 2027, when the first of the two hours begins.
+        let start: u64 = 1_824_940_800_000;
+        let after = |pattern: &str, minutes: u64| {
+            let now = start + minutes * 60_000 + 500;
+            (next(pattern, Some("Europe/Berlin"), now).unwrap().unwrap() - start) / 60_000
+        };
+        for minutes in [30, 60, 90, 120] {
+            assert_eq!(after("*/30 * * * *", minutes), minutes + 30);
+            assert_eq!(after("30 2 * * *", minutes), 1_530);
+        }
+    }
+
+    #[test]
     fn patterns_say_when() {
         // 2026-12-24 19:52:00 UTC, a Thursday.
         let now = 1_798_141_920_000;

@@ -109,9 +109,7 @@ impl<K: Kv> Queue<K> {
                 Change::default().put_leased(marker, &true, lease).commit_known(&self.kv).await?;
             }
             let is_removed = match location {
-                Location::Key(kind, found) => {
-                    self.cancel_in_keys(kind, &found, &task).await?
-                }
+                Location::Key(kind, found) => self.cancel_in_keys(kind, &found, &task).await?,
                 Location::Partition { partition, key, place } => {
                     self.partitions.write(partition, removal_command(key, task.id, place)).await?
                         == Answer::Done

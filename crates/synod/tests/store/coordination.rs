@@ -132,7 +132,7 @@ fn tasks_are_done_by_commands_and_over_http() {
     assert!(submit.wait().unwrap().success());
     let (status, answer) =
         fixture.ask("POST", "tasks/mails", json!({ "payload": "eve", "id": "last" }));
-    assert_eq!((status, &answer), (200, &json!({ "id": "last" })));
+    assert_eq!((status, &answer), (200, &json!({ "id": "last", "duplicate": false })));
     assert!(fixture.succeed("tasks status mails").contains("ready    4"));
 
     // Somebody without a worker takes one and has it fail.

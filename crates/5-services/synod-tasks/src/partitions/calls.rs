@@ -52,7 +52,13 @@ impl Partitions {
             }
         });
         let (recent_count, endings, has_seen_format_5) = Default::default();
-        Arc::new(Partitions { queue: queue.into(), transport, recent_count, endings, has_seen_format_5 })
+        Arc::new(Partitions {
+            queue: queue.into(),
+            transport,
+            recent_count,
+            endings,
+            has_seen_format_5,
+        })
     }
 
     pub fn queue(&self) -> &str {

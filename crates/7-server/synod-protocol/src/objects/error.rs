@@ -96,7 +96,9 @@ impl From<IdError> for ObjectError {
 impl From<TaskError> for ObjectError {
     fn from(error: TaskError) -> Self {
         match error {
-            TaskError::Client(ClientError::Status { code, message, .. }) if code == "InvalidArgument" => {
+            TaskError::Client(ClientError::Status { code, message, .. })
+                if code == "InvalidArgument" =>
+            {
                 ObjectError::new(StatusCode::BAD_REQUEST, message)
             }
             TaskError::Client(error) => error.into(),
