@@ -1,5 +1,5 @@
-// Package synod is a client for Synod's tables, transactions, tasks, locks, counters, IDs, channels
-// and service registry.
+// Package synod is a client for Synod's tables, transactions, tasks, topics, locks, counters, IDs,
+// channels and service registry.
 //
 // Values are stored as JSON, except a []byte, which is stored as it is. A call fails over between
 // nodes, but is repeated only if it cannot take effect twice. A write has had no effect unless it

@@ -10,7 +10,7 @@ import (
 var (
 	ErrInvalid      = errors.New("synod: the request is malformed or too large")
 	ErrAccessDenied = errors.New("synod: access denied")
-	// ErrNotFound is about a row, task or channel. A missing table does not match it.
+	// ErrNotFound is about a row, task, schedule, topic or channel. A missing table does not match it.
 	ErrNotFound = errors.New("synod: not found")
 	ErrNoTable  = errors.New("synod: no such table")
 	// ErrConflict means that a lock is held, a counter was not changed, or a task is running.
@@ -22,6 +22,12 @@ var (
 	ErrClientClosed   = errors.New("synod: the client is closed")
 	ErrUnavailable    = errors.New("synod: no node served the request, and it had no effect")
 	ErrOutcomeUnknown = errors.New("synod: the request may have taken effect")
+)
+
+// These and [ErrLeaseLost] are the causes with which a [Handler]'s context ends.
+var (
+	ErrTimeLimit    = errors.New("it exceeded its time limit")
+	ErrTaskCanceled = errors.New("it was canceled")
 )
 
 var errorsByCode = map[string]error{

@@ -9,8 +9,8 @@ import (
 
 // Queue has tasks that run at least once. A []byte payload must be UTF-8.
 type Queue struct {
-	client *Client
-	path   string
+	client     *Client
+	name, path string
 }
 
 // Task is a task as a [Handler] or [Queue.Get] sees it.
@@ -22,6 +22,17 @@ type Task struct {
 	Attempts    int
 	Error       string // That of the last failed attempt.
 	Traceparent string
+	Queue       string
+	Result      Value // Nil unless the task has succeeded with one.
+
+	DueUnixMilli     uint64  `json:"due_ms"`
+	StartedUnixMilli uint64  `json:"started_ms"`
+	TimeLimitSeconds float64 `json:"timeout_seconds"` // 0 is no limit.
+}
+
+// attempt names this attempt in a request. The due time tells apart submissions with one ID.
+func (t Task) attempt() fields {
+	return fields{"id": t.ID, "attempt": t.Attempt, "due_ms": t.DueUnixMilli}
 }
 
 // Counts has the number of tasks in each state, and of workers.
@@ -52,8 +63,16 @@ func Backoff(d time.Duration) TaskOption {
 	return func(f fields) { f["backoff_seconds"] = d.Seconds() }
 }
 
+// TimeLimit fails an attempt that takes longer, and ends its handler's context.
+func TimeLimit(d time.Duration) TaskOption {
+	return func(f fields) { f["timeout_seconds"] = d.Seconds() }
+}
+
+// KeepResult keeps a task without a [TaskID] for a day after its success.
+func KeepResult() TaskOption { return func(f fields) { f["keep_result"] = true } }
+
 // Queue returns a handle, without a request.
-func (c *Client) Queue(name string) Queue { return Queue{c, pathOf("tasks", name)} }
+func (c *Client) Queue(name string) Queue { return Queue{c, name, pathOf("tasks", name)} }
 
 // Submit returns the new task's ID.
 func (q Queue) Submit(ctx context.Context, payload any, options ...TaskOption) (string, error) {
@@ -66,7 +85,17 @@ func (q Queue) Submit(ctx context.Context, payload any, options ...TaskOption) (
 	return task.ID, err
 }
 
-// SubmitMany submits up to 1,000 tasks in one request, without [TaskID] or [After].
+// SubmitOnce submits a task with an ID, and reports whether it is new. A duplicate changes nothing.
+// After a lost response, the task that exists may be that of this call.
+func (q Queue) SubmitOnce(ctx context.Context, id string, payload any, options ...TaskOption) (bool, error) {
+	body := withOptions(fields{"payload": encode(payload)}, options)
+	body["id"] = id
+	var submission struct{ Duplicate bool }
+	err := q.client.call(ctx, request{idempotent, "POST", q.path, body}, &submission)
+	return err == nil && !submission.Duplicate, err
+}
+
+// SubmitMany submits up to 1,000 tasks in one request, without [TaskID], [After] or [KeepResult].
 // After [ErrOutcomeUnknown], some of them may exist.
 func (q Queue) SubmitMany(ctx context.Context, payloads []any, options ...TaskOption) ([]string, error) {
 	tasks := make([]fields, len(payloads))
@@ -78,26 +107,34 @@ func (q Queue) SubmitMany(ctx context.Context, payloads []any, options ...TaskOp
 	return batch.IDs, err
 }
 
-// Get looks up a task. One that has succeeded is found only if it was submitted with [TaskID].
+// Get looks up a task. One that has succeeded is found only with [TaskID] or [KeepResult].
 func (q Queue) Get(ctx context.Context, id string) (task Task, err error) {
 	err = q.client.call(ctx, request{noEffect, "GET", q.path + pathOf(id), nil}, &task)
+	if err == nil {
+		task.Queue = q.name
+	}
 	return task, err
 }
 
-// Tasks lists the tasks in the state "ready", "later", "waiting" or "dead".
+// Tasks lists the tasks in the state "ready", "later", "waiting", "running" or "dead".
 func (q Queue) Tasks(ctx context.Context, state string, limit int) ([]Task, error) {
 	var listed struct{ Tasks []Task }
 	path := fmt.Sprintf("%s?state=%s&limit=%d", q.path, url.QueryEscape(state), limit)
 	err := q.client.call(ctx, request{noEffect, "GET", path, nil}, &listed)
 	for i := range listed.Tasks {
-		listed.Tasks[i].State = state
+		listed.Tasks[i].State, listed.Tasks[i].Queue = state, q.name
 	}
 	return listed.Tasks, err
 }
 
-// Cancel removes a task. It returns [ErrConflict] if the task is running or has succeeded.
+// Cancel removes a task and frees its ID. It returns [ErrConflict] if the task is running or has succeeded.
 func (q Queue) Cancel(ctx context.Context, id string) error {
 	return q.client.call(ctx, request{notIdempotent, "DELETE", q.path + pathOf(id), nil}, nil)
+}
+
+// ForceCancel is Cancel for a task that may be running. Its handler's context ends.
+func (q Queue) ForceCancel(ctx context.Context, id string) error {
+	return q.client.call(ctx, request{notIdempotent, "DELETE", q.path + pathOf(id) + "?force=true", nil}, nil)
 }
 
 // Retry makes a dead task ready again.

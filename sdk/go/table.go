@@ -1,16 +1,22 @@
 package synod
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"math/rand/v2"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 )
 
-const maxUpdateAttempts = 100
+const (
+	maxUpdateAttempts = 100
+	pageRows          = 1000
+)
 
 // Table has rows by key. Every write is a transaction with a request ID, so its retries are safe.
 type Table struct {
@@ -23,6 +29,17 @@ type TableOptions struct {
 	Scheme     string // "hash", "modulo" or "range"
 	Partitions int
 	Replicas   int
+}
+
+// ScanOptions select the rows of [Table.ScanWith]. The zero value selects all.
+type ScanOptions struct {
+	Prefix     string
+	Start, End string // From Start to before End. Start is the lower bound in reverse too.
+	// Bounds is "text" to compare Start and End by bytes, or "id" to select only numeric keys.
+	// If it is empty, a bound of digits is an ID.
+	Bounds  string
+	Reverse bool
+	Limit   int // The most rows in total.
 }
 
 // Row is a result of [Table.Scan].
@@ -68,6 +85,12 @@ func (t Table) Put(ctx context.Context, key string, value any) error {
 	return err
 }
 
+// PutWithTTL writes a row that expires. A later Put removes the deadline.
+func (t Table) PutWithTTL(ctx context.Context, key string, value any, ttl time.Duration) error {
+	_, err := t.client.Commit(ctx, new(Txn).PutWithTTL(t.name, key, value, ttl))
+	return err
+}
+
 // Delete deletes a row if it exists.
 func (t Table) Delete(ctx context.Context, key string) error {
 	_, err := t.client.Commit(ctx, new(Txn).Delete(t.name, key))
@@ -77,15 +100,15 @@ func (t Table) Delete(ctx context.Context, key string) error {
 // Scan yields the rows from start to before end, in key order. An empty bound is open.
 // The rows are not a snapshot.
 func (t Table) Scan(ctx context.Context, start, end string) iter.Seq2[Row, error] {
+	return t.ScanWith(ctx, ScanOptions{Start: start, End: end})
+}
+
+// ScanWith is Scan with a prefix, typed bounds, a direction or a limit.
+func (t Table) ScanWith(ctx context.Context, options ScanOptions) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		query := url.Values{"limit": {"1000"}}
-		if end != "" {
-			query.Set("to", end)
-		}
-		for next := &start; next != nil; {
-			if *next != "" {
-				query.Set("from", *next)
-			}
+		query, cursorName := options.query()
+		for left := cmp.Or(options.Limit, math.MaxInt); left != 0; {
+			query.Set("limit", strconv.Itoa(min(left, pageRows)))
 			var page struct {
 				Rows []Row
 				Next *string
@@ -100,9 +123,28 @@ func (t Table) Scan(ctx context.Context, start, end string) iter.Seq2[Row, error
 					return
 				}
 			}
-			next = page.Next
+			if page.Next == nil {
+				return
+			}
+			query.Set(cursorName, *page.Next)
+			left -= len(page.Rows)
 		}
 	}
+}
+
+func (o ScanOptions) query() (query url.Values, cursorName string) {
+	query = url.Values{}
+	for name, value := range map[string]string{"prefix": o.Prefix, "from": o.Start, "to": o.End, "bounds": o.Bounds} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	if o.Reverse {
+		query.Set("reverse", "true")
+	} else if o.Prefix == "" && o.Bounds == "" {
+		return query, "from" // A node of 0.3.0 has no cursor.
+	}
+	return query, "cursor"
 }
 
 // Update reads a row, lets change modify it, and stores it. An absent row is the zero value.

@@ -66,6 +66,9 @@ func (c *Client) callWithin(ctx context.Context, timeout time.Duration, r reques
 		index := c.current.Load()
 		attemptCtx, cancel := context.WithTimeout(ctx, timeout/3+wait)
 		outcome, err := c.attempt(attemptCtx, r.method, c.urls[index]+r.path, content, result)
+		if older := r.forOlderNode(err); older != nil {
+			outcome, err = c.attempt(attemptCtx, r.method, c.urls[index]+r.path, older, result)
+		}
 		cancel()
 		if err == nil {
 			return nil

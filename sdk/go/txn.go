@@ -1,11 +1,12 @@
 package synod
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"maps"
 	"strconv"
+	"time"
 )
 
 // Txn holds rows, events and tasks that are committed together or not at all.
@@ -31,6 +32,15 @@ type Result struct {
 	Values   []Value // One for each Get.
 	Sums     []int64 // One for each Add.
 	Repeated bool    // An earlier attempt produced this result.
+	// Failed comes with [ErrConditionFailed]. It may be nil until the upgrade to 0.4.0 is finished.
+	Failed *FailedStep
+}
+
+// FailedStep is the condition that was false, or the Add whose sum was out of bounds.
+type FailedStep struct {
+	Kind       string // "when" or "write"
+	Index      int    // Among the transaction's conditions, or among its puts, deletes and additions.
+	Table, Key string
 }
 
 // WhenAbsent requires that the row does not exist.
@@ -58,6 +68,11 @@ func (t *Txn) Put(table, key string, value any) *Txn {
 	return t.step("write", fields{"table": table, "put": rowKey(key), "value": encode(value)})
 }
 
+// PutWithTTL writes a row that expires. A later Put removes the deadline, and an Add keeps it.
+func (t *Txn) PutWithTTL(table, key string, value any, ttl time.Duration) *Txn {
+	return t.Put(table, key, value).expireLastWrite(ttl)
+}
+
 // Delete deletes a row if it exists.
 func (t *Txn) Delete(table, key string) *Txn {
 	return t.step("write", fields{"table": table, "delete": rowKey(key)})
@@ -68,7 +83,12 @@ func (t *Txn) Add(table, key string, amount int64, bounds ...Bound) *Txn {
 	return t.step("write", withOptions(fields{"table": table, "add": rowKey(key), "amount": amount}, bounds))
 }
 
-// Publish publishes an event. The transaction must also write a row.
+// AddWithTTL is Add with a new deadline for the row.
+func (t *Txn) AddWithTTL(table, key string, amount int64, ttl time.Duration, bounds ...Bound) *Txn {
+	return t.Add(table, key, amount, bounds...).expireLastWrite(ttl)
+}
+
+// Publish publishes an event. The transaction must also write a row or finish a task.
 func (t *Txn) Publish(topic string, event Event) *Txn {
 	step := fields{"topic": topic, "value": nil}
 	if event.Key != "" {
@@ -83,9 +103,27 @@ func (t *Txn) Publish(topic string, event Event) *Txn {
 	return t.step("publish", step)
 }
 
-// Enqueue submits a task, without [TaskID] or [After]. The transaction must also write a row.
+// Enqueue submits a task, without [After] or [KeepResult]. The transaction must also write a row or
+// finish a task.
 func (t *Txn) Enqueue(queue string, payload any, options ...TaskOption) *Txn {
 	return t.step("enqueue", withOptions(fields{"queue": queue, "payload": encode(payload)}, options))
+}
+
+// Finish makes the running task succeed with this commit. The result may be nil. At most one attempt
+// of a task commits such a transaction; the others get [ErrLeaseLost].
+func (t *Txn) Finish(task Task, result any) *Txn {
+	step := task.attempt()
+	step["queue"] = task.Queue
+	if result != nil {
+		step["result"] = encode(result)
+	}
+	return t.step("finish", step)
+}
+
+func (t *Txn) expireLastWrite(ttl time.Duration) *Txn {
+	writes := t.steps["write"]
+	writes[len(writes)-1]["ttl_seconds"] = ttl.Seconds()
+	return t
 }
 
 func (t *Txn) step(kind string, steps ...fields) *Txn {
@@ -97,7 +135,7 @@ func (t *Txn) step(kind string, steps ...fields) *Txn {
 }
 
 // Commit applies all steps once. With [ErrConditionFailed] it has applied none, and the result
-// still has the values that were read.
+// still has the values that were read, and the step that failed.
 func (c *Client) Commit(ctx context.Context, txn *Txn) (Result, error) {
 	var whole Txn
 	if f := txn.Fence; f != nil {
@@ -110,12 +148,23 @@ func (c *Client) Commit(ctx context.Context, txn *Txn) (Result, error) {
 	for kind, steps := range whole.steps {
 		r.body[kind] = steps
 	}
-	if r.body["write"] != nil {
-		r.effect, r.body["request_id"] = idempotent, cmp.Or(txn.RequestID, rand.Text())
+	if finish := txn.steps["finish"]; len(finish) > 1 {
+		return Result{}, fmt.Errorf("%w: a transaction can finish only one task", ErrInvalid)
+	} else if len(finish) == 1 {
+		r.body["finish"] = finish[0]
+	}
+	if r.body["write"] != nil || r.body["finish"] != nil {
+		r.effect = idempotent
+		if txn.RequestID != "" {
+			r.body["request_id"] = txn.RequestID
+		} else {
+			r.body["retry_id"] = rand.Text()
+		}
 	}
 	var response struct {
 		Result
 		Succeeded bool
+		Failed    map[string]int
 	}
 	if err := c.call(ctx, r, &response); err != nil {
 		return Result{}, err
@@ -127,7 +176,24 @@ func (c *Client) Commit(ctx context.Context, txn *Txn) (Result, error) {
 		response.Values = response.Values[1:]
 	}
 	if !response.Succeeded {
+		response.Result.Failed = txn.failedStep(response.Failed)
 		return response.Result, ErrConditionFailed
 	}
 	return response.Result, nil
+}
+
+func (t *Txn) failedStep(failed map[string]int) *FailedStep {
+	for kind, index := range failed {
+		if kind == "when" && t.Fence != nil {
+			index--
+		}
+		if steps := t.steps[kind]; index >= 0 && index < len(steps) {
+			key, isCondition := steps[index]["key"]
+			if !isCondition {
+				key = steps[index]["add"]
+			}
+			return &FailedStep{kind, index, fmt.Sprint(steps[index]["table"]), fmt.Sprint(key)}
+		}
+	}
+	return nil
 }

@@ -66,6 +66,14 @@ func encode(value any) json.Marshaler {
 	return Value(data)
 }
 
+// storedBytes returns the bytes of a result of encode. They are never nil, which is an absent row.
+func storedBytes(encoded any) (Value, error) {
+	if failure, ok := encoded.(unencodable); ok {
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, failure.err)
+	}
+	return append(Value{}, encoded.(Value)...), nil
+}
+
 type unencodable struct{ err error }
 
 func (u unencodable) MarshalJSON() ([]byte, error) { return nil, u.err }

@@ -44,11 +44,15 @@ def revoke_leases(cluster: Cluster) -> None:
 
 @contextmanager
 def working(
-    queue: synod.Queue, handler: Callable[[synod.Task], object], slots: int = 4, ttl: int = 30
+    queue: synod.Queue,
+    handler: Callable[[synod.Task], object],
+    slots: int = 4,
+    ttl: int = 30,
+    results: bool = False,
 ) -> Iterator[threading.Event]:
     stop = threading.Event()
     with ThreadPoolExecutor() as threads:
-        worker = threads.submit(queue.work, handler, slots=slots, ttl=ttl, stop=stop)
+        worker = threads.submit(queue.work, handler, slots=slots, ttl=ttl, stop=stop, results=results)
         try:
             yield stop
         finally:
@@ -57,21 +61,25 @@ def working(
 
 
 @contextmanager
-def lossy_proxy(endpoint: str) -> Iterator[str]:
-    """Forwards every request, but drops the first response for each method and path."""
+def lossy_proxy(
+    endpoint: str, refuse: Callable[[str, bytes], tuple[int, bytes] | None] = lambda *_: None
+) -> Iterator[str]:
+    """Forwards what `refuse` does not answer, but drops the first response for each method and path."""
     seen = set()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             with suppress(OSError):
                 request = self.rfile.read(int(self.headers["content-length"]))
-                status, body = http(endpoint, self.command, self.path, request)
-                if self.requestline in seen:
+                refusal = refuse(self.path, request)
+                status, body = refusal or http(endpoint, self.command, self.path, request)
+                if refusal or self.requestline in seen:
                     self.send_response_only(status)
                     self.send_header("transfer-encoding", "chunked")
                     self.end_headers()
                     self.wfile.write(b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body))
-                seen.add(self.requestline)
+                else:
+                    seen.add(self.requestline)
 
         do_GET = do_PUT = do_DELETE = do_POST
 

@@ -1,7 +1,7 @@
 """A client for Synod. `synod.Client` blocks, and `synod.aio.Client` has the same methods for asyncio."""
 
 from . import aio
-from ._blocking import Channel, Client, Counter, Lock, Queue, Table
+from ._blocking import Channel, Client, Counter, Lock, Queue, Scope, Table, Topic
 from ._errors import (
     AccessDenied,
     ChannelClosed,
@@ -15,8 +15,10 @@ from ._errors import (
     Unavailable,
 )
 from ._trace import current_traceparent, trace
-from ._transaction import Committed, Fence, Transaction
+from ._transaction import Committed, FailedStep, Fence, Transaction
+from .aio._queues import Schedule
 from .aio._services import Instance
+from .aio._topics import Record, RecordPage
 from .aio._worker import Task
 
 __all__ = [
@@ -29,6 +31,7 @@ __all__ = [
     "Conflict",
     "Counter",
     "Error",
+    "FailedStep",
     "Fence",
     "Instance",
     "Invalid",
@@ -37,8 +40,13 @@ __all__ = [
     "NotFound",
     "OutcomeUnknown",
     "Queue",
+    "Record",
+    "RecordPage",
+    "Schedule",
+    "Scope",
     "Table",
     "Task",
+    "Topic",
     "Transaction",
     "Unavailable",
     "aio",

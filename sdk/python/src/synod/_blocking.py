@@ -13,8 +13,10 @@ from typing import Any, Self, Unpack
 from . import aio
 from ._encoding import Key, decode
 from ._errors import ChannelClosed, LeaseLost
-from ._loop import background_loop, blocking, run
-from ._transaction import TaskOptions
+from ._loop import T, background_loop, blocking, run
+from ._transaction import TaskOptions, _Effects
+from .aio._scan import Scan, ScanOptions
+from .aio._scope import Runs
 from .aio._services import Instance, Registration
 from .aio._transport import ClientOptions
 from .aio._worker import Task
@@ -43,14 +45,39 @@ class Table:
             attempt += 1
 
     def scan(
-        self, start: Key | None = None, end: Key | None = None, *, raw: bool = False
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        raw: bool = False,
+        **options: Unpack[ScanOptions],
     ) -> Iterator[tuple[str, Any]]:
         """The rows from `start` to before `end`, in key order. This is not a snapshot."""
-        while True:
-            rows, start = run(self._aio._page(start, end, raw))
-            yield from rows
-            if start is None:
-                return
+        scan = Scan(self._aio._transport, self._aio._path, start, end, options)
+        while scan.rows_left:
+            yield from run(scan.next_page(raw))
+
+
+class Scope(_Effects):
+    """One run of the function given to `Client.transact`."""
+
+    def __init__(self, scope: aio.Scope) -> None:
+        self._aio, self._steps = scope, scope._steps
+
+    get = blocking(aio.Scope.get)
+
+
+class Topic:
+    """The records of `Transaction.publish` and of Kafka's producers."""
+
+    def __init__(self, topic: aio.Topic) -> None:
+        self._aio = topic
+
+    create = blocking(aio.Topic.create)
+    drop = blocking(aio.Topic.drop)
+    read = blocking(aio.Topic.read)
+    commit_offsets = blocking(aio.Topic.commit_offsets)
+    offsets = blocking(aio.Topic.offsets)
 
 
 class Queue:
@@ -60,11 +87,15 @@ class Queue:
         self._aio = queue
 
     submit = blocking(aio.Queue.submit)
+    submit_once = blocking(aio.Queue.submit_once)
     get = blocking(aio.Queue.get)
     tasks = blocking(aio.Queue.tasks)
     cancel = blocking(aio.Queue.cancel)
     retry = blocking(aio.Queue.retry)
     counts = blocking(aio.Queue.counts)
+    set_schedule = blocking(aio.Queue.set_schedule)
+    schedules = blocking(aio.Queue.schedules)
+    remove_schedule = blocking(aio.Queue.remove_schedule)
 
     def submit_many(self, payloads: Iterable[object], **options: Unpack[TaskOptions]) -> list[str]:
         """Submits up to 1,000 tasks in one request. After `OutcomeUnknown`, some of them may exist."""
@@ -77,29 +108,39 @@ class Queue:
         slots: int = 16,
         ttl: int = 10,
         stop: threading.Event | None = None,
+        results: bool = False,
     ) -> None:
         """Runs tasks on `slots` threads, also across outages. An exception fails the attempt.
 
         Once `stop` is set, or on Ctrl-C, it finishes the running tasks. Long handlers should check
-        `task.lost`.
+        `task.lost`. With `results`, what the handler returns is the task's result.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError("an async handler needs synod.aio.Client")
         loop, stopping = background_loop(), asyncio.Event()
 
-        def call(task: Task) -> None:
+        def call(task: Task) -> object:
             try:
                 result = handler(task)
             except StopIteration as error:  # A future cannot carry it, and would never complete.
                 raise RuntimeError("the handler raised StopIteration") from error
             if inspect.iscoroutine(result):
                 raise TypeError("an async handler needs synod.aio.Client")
+            return result
 
-        async def handle(task: Task) -> None:
-            await loop.run_in_executor(threads, contextvars.copy_context().run, call, task)
+        async def handle(task: Task) -> object:
+            running = loop.run_in_executor(threads, contextvars.copy_context().run, call, task)
+            try:
+                return await asyncio.shield(running)
+            except asyncio.CancelledError:
+                # A thread cannot be stopped. It keeps its slot, or the next task's time would pass unused.
+                if task._stop_reason:
+                    await running
+                running.cancel()
+                raise
 
         with ThreadPoolExecutor(slots, "synod-worker") as threads:
-            work = self._aio.work(handle, slots=slots, ttl=ttl, stop=stopping)
+            work = self._aio.work(handle, slots=slots, ttl=ttl, stop=stopping, results=results)
             worker = asyncio.run_coroutine_threadsafe(work, loop)
             try:
                 # `stop.wait` could deadlock with a signal handler that calls `stop.set`.
@@ -176,11 +217,34 @@ class Client:
     def queue(self, name: str) -> Queue:
         return Queue(self._aio.queue(name))
 
+    def topic(self, name: str) -> Topic:
+        return Topic(self._aio.topic(name))
+
     def counter(self, name: str) -> Counter:
         return Counter(self._aio.counter(name))
 
     def channel(self, name: str) -> Channel:
         return Channel(self._aio.channel(name))
+
+    def transact(self, function: Callable[[Scope], T]) -> T:
+        """Runs a function as one transaction, and returns its result. An exception discards its writes.
+
+        It runs again if a row that it has read changes, so it should have no other effects. Conflicts
+        that last for the client's timeout raise `ConditionFailed`.
+        """
+        runs = Runs(self._aio._transport)
+        while True:
+            scope = aio.Scope(self._aio._transport)
+            try:
+                result = function(Scope(scope))
+            except Exception:
+                if run(runs.confirm_failure(scope)):
+                    raise
+            else:
+                if inspect.iscoroutine(result):
+                    raise TypeError("an async function needs synod.aio.Client")
+                if run(runs.commit(scope)):
+                    return result
 
     @contextmanager
     def lock(

@@ -2,6 +2,8 @@
 
 import json
 
+from ._transaction import FailedStep
+
 
 class Error(Exception):
     """A failed request. `code` and `status` are the HTTP API's; the status is 0 without a response."""
@@ -22,7 +24,7 @@ class AccessDenied(Error):
 
 
 class NotFound(Error):
-    """The table, task or channel does not exist."""
+    """The table, task, schedule, topic or channel does not exist."""
 
 
 class Conflict(Error):
@@ -33,10 +35,11 @@ class ConditionFailed(Conflict):
     """A transaction changed nothing because of a condition or a bound. `raw` has its reads."""
 
     raw: list[bytes | None]
+    failed: FailedStep | None = None  # It may be unknown until the upgrade to 0.4.0 is finished.
 
 
 class LeaseLost(Error):
-    """The lock may have another holder by now."""
+    """The lock or task may have another holder by now."""
 
 
 class ChannelClosed(Error):

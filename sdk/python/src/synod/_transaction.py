@@ -3,16 +3,33 @@
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Self, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, Unpack
 
 from ._encoding import Fields, Key, decode, encode, given
 
+if TYPE_CHECKING:
+    from .aio._worker import Task
 
-class TaskOptions(TypedDict, total=False):
-    delay_seconds: float
+
+class AttemptOptions(TypedDict, total=False):
     priority: int  # Lower runs first. The default is 5.
     attempts: int
     backoff_seconds: float  # The pause after the first failure. It doubles with each further one.
+    timeout_seconds: float  # An attempt that takes longer fails.
+
+
+class TaskOptions(AttemptOptions, total=False):
+    delay_seconds: float
+
+
+@dataclass(frozen=True)
+class FailedStep:
+    """The condition that was false, or the `add` whose sum was out of bounds."""
+
+    kind: Literal["when", "write"]
+    index: int  # Among the transaction's conditions, or among its puts, deletes and additions.
+    table: str
+    key: Key
 
 
 @dataclass(frozen=True)
@@ -37,7 +54,44 @@ class Committed:
         return [None if value is None else decode(value) for value in self.raw]
 
 
-class Transaction:
+class _Effects:
+    """The steps that a `Transaction` and a `Scope` have in common."""
+
+    def __init__(self) -> None:
+        self._steps: defaultdict[str, list[Fields]] = defaultdict(list)
+
+    def put(self, table: str, key: Key, value: object, *, ttl: float | None = None) -> Self:
+        """The row expires after `ttl` seconds. A put without one removes the deadline."""
+        return self._step("write", table=table, put=key, value=encode(value), **given(ttl_seconds=ttl))
+
+    def delete(self, table: str, key: Key) -> Self:
+        return self._step("write", table=table, delete=key)
+
+    def publish(
+        self, topic: str, value: object, *, key: Key | None = None, headers: Mapping[str, str] | None = None
+    ) -> Self:
+        """Publishes a record. The value `None` is a tombstone."""
+        optional = given(key=None if key is None else str(key), headers=dict(headers or {}))
+        return self._step("publish", topic=topic, value=None if value is None else encode(value), **optional)
+
+    def enqueue(
+        self, queue: str, payload: object, *, id: str | None = None, **options: Unpack[TaskOptions]
+    ) -> Self:
+        return self._step("enqueue", queue=queue, payload=encode(payload), **given(id=id), **options)
+
+    def finish(self, task: "Task", result: object = None) -> Self:
+        """Makes the running task succeed with this commit. Only one attempt can; others get `LeaseLost`."""
+        if "finish" in self._steps:
+            raise ValueError("a transaction can finish only one task")
+        optional = given(result=None if result is None else encode(result))
+        return self._step("finish", queue=task.queue, **task._attempt(), **optional)
+
+    def _step(self, kind: str, **fields: object) -> Self:
+        self._steps[kind].append(fields)
+        return self
+
+
+class Transaction(_Effects):
     """Rows, events and tasks that are committed together or not at all.
 
     For an hour, commits with the same `request_id` are applied once. Without one, each commit gets a
@@ -45,8 +99,8 @@ class Transaction:
     """
 
     def __init__(self, request_id: str | None = None, *, fence: Fence | None = None) -> None:
+        super().__init__()
         self._request_id, self._fence = request_id, fence
-        self._steps: defaultdict[str, list[Fields]] = defaultdict(list)
         if fence:
             self.when_equal(fence.table, fence.key, fence.token).get(fence.table, fence.key)
 
@@ -64,29 +118,25 @@ class Transaction:
         """Reads the row as it was before the writes."""
         return self._step("get", table=table, key=key)
 
-    def put(self, table: str, key: Key, value: object) -> Self:
-        return self._step("write", table=table, put=key, value=encode(value))
-
-    def delete(self, table: str, key: Key) -> Self:
-        return self._step("write", table=table, delete=key)
-
     def add(
-        self, table: str, key: Key, amount: int, *, at_least: int | None = None, at_most: int | None = None
+        self,
+        table: str,
+        key: Key,
+        amount: int,
+        *,
+        at_least: int | None = None,
+        at_most: int | None = None,
+        ttl: float | None = None,
     ) -> Self:
-        """Adds to an integer row. An absent row counts as 0."""
-        bounds = given(at_least=at_least, at_most=at_most)
-        return self._step("write", table=table, add=key, amount=amount, **bounds)
+        """Adds to an integer row. An absent row counts as 0. Without a `ttl`, it keeps its deadline."""
+        optional = given(at_least=at_least, at_most=at_most, ttl_seconds=ttl)
+        return self._step("write", table=table, add=key, amount=amount, **optional)
 
-    def publish(
-        self, topic: str, value: object, *, key: Key | None = None, headers: Mapping[str, str] | None = None
-    ) -> Self:
-        """Publishes a record. The value `None` is a tombstone."""
-        optional = given(key=None if key is None else str(key), headers=dict(headers or {}))
-        return self._step("publish", topic=topic, value=None if value is None else encode(value), **optional)
-
-    def enqueue(self, queue: str, payload: object, **options: Unpack[TaskOptions]) -> Self:
-        return self._step("enqueue", queue=queue, payload=encode(payload), **options)
-
-    def _step(self, kind: str, **fields: object) -> Self:
-        self._steps[kind].append(fields)
-        return self
+    def _failed_step(self, failed: Fields) -> FailedStep | None:
+        if "when" in failed:
+            step = self._steps["when"][failed["when"]]
+            return FailedStep("when", failed["when"] - bool(self._fence), step["table"], step["key"])
+        if "write" in failed:
+            step = self._steps["write"][failed["write"]]
+            return FailedStep("write", failed["write"], step["table"], step["add"])
+        return None

@@ -5,6 +5,8 @@ from ._client import Client
 from ._counters import Counter
 from ._locks import Lock
 from ._queues import Queue
+from ._scope import Scope
 from ._tables import Table
+from ._topics import Topic
 
-__all__ = ["Channel", "Client", "Counter", "Lock", "Queue", "Table"]
+__all__ = ["Channel", "Client", "Counter", "Lock", "Queue", "Scope", "Table", "Topic"]

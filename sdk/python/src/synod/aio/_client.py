@@ -1,9 +1,9 @@
 """The entry point of the asyncio API."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import fields
-from typing import Literal, Self, Unpack
+from typing import Literal, Self, TypeVar, Unpack
 
 from .._encoding import path
 from .._errors import LeaseLost
@@ -12,9 +12,13 @@ from ._channels import Channel
 from ._counters import Counter
 from ._locks import Lock
 from ._queues import Queue
+from ._scope import Runs, Scope
 from ._services import Instance, Registration
 from ._tables import Table, commit
+from ._topics import Topic
 from ._transport import ClientOptions, Effect, Transport
+
+T = TypeVar("T")
 
 
 class Client:
@@ -34,6 +38,9 @@ class Client:
     def queue(self, name: str) -> Queue:
         return Queue(self._transport, name)
 
+    def topic(self, name: str) -> Topic:
+        return Topic(self._transport, name)
+
     def counter(self, name: str) -> Counter:
         return Counter(self._transport, name)
 
@@ -43,6 +50,24 @@ class Client:
     async def commit(self, transaction: Transaction) -> Committed:
         """Applies all steps once, or raises `ConditionFailed` and applies none."""
         return await commit(self._transport, transaction)
+
+    async def transact(self, function: Callable[[Scope], Awaitable[T]]) -> T:
+        """Runs a function as one transaction, and returns its result. An exception discards its writes.
+
+        It runs again if a row that it has read changes, so it should have no other effects. Conflicts
+        that last for the client's timeout raise `ConditionFailed`.
+        """
+        runs = Runs(self._transport)
+        while True:
+            scope = Scope(self._transport)
+            try:
+                result = await function(scope)
+            except Exception:
+                if await runs.confirm_failure(scope):
+                    raise
+            else:
+                if await runs.commit(scope):
+                    return result
 
     async def next_id(self) -> int:
         """A unique Sonyflake ID: 63 bits, sorted by time."""

@@ -4,30 +4,34 @@ import asyncio
 import random
 import uuid
 from collections.abc import AsyncIterator, Callable
-from typing import Any, Literal
-from urllib.parse import quote, urlencode
+from typing import Any, Literal, Unpack
 
 from .._encoding import Fields, Key, decode, given, path, to_bytes
 from .._errors import ConditionFailed, Conflict, LeaseLost, NotFound
 from .._transaction import Committed, Transaction
+from ._scan import Scan, ScanOptions
 from ._transport import MAX_PAUSE_SECONDS, Effect, Transport
 
-PAGE_ROWS = 1000
 MAX_UPDATE_ATTEMPTS = 100
 
 
 async def commit(transport: Transport, transaction: Transaction) -> Committed:
     body: Fields = dict(transaction._steps)
     effect = Effect.NONE
-    if "write" in body:
-        effect, body["request_id"] = Effect.IDEMPOTENT, transaction._request_id or uuid.uuid4().hex
+    if "finish" in body:
+        body["finish"] = body["finish"][0]
+    if "write" in body or "finish" in body:
+        effect, id = Effect.IDEMPOTENT, transaction._request_id
+        body |= {"request_id": id} if id else {"retry_id": uuid.uuid4().hex}
     result = await transport.call(effect, "POST", "/txn", body)
     values = [None if value is None else to_bytes(value) for value in result["values"]]
     if (fence := transaction._fence) and values.pop(0) != str(fence.token).encode():
         raise LeaseLost("the transaction changed nothing: the lock has a later holder", "lease_lost")
     if not result["succeeded"]:
-        error = ConditionFailed("the transaction changed nothing: a condition or a bound does not hold")
-        error.raw = values
+        failed = transaction._failed_step(result.get("failed", {}))
+        row = f" for row {failed.key!r} of table {failed.table}" if failed else ""
+        error = ConditionFailed(f"the transaction changed nothing: a condition or a bound does not hold{row}")
+        error.raw, error.failed = values, failed
         raise error
     return Committed(values, result.get("sums", []), result.get("repeated", False))
 
@@ -67,8 +71,9 @@ class Table:
             return default
         return decode(to_bytes(row["value"]), raw)
 
-    async def put(self, key: Key, value: object) -> None:
-        await commit(self._transport, Transaction().put(self.name, key, value))
+    async def put(self, key: Key, value: object, *, ttl: float | None = None) -> None:
+        """The row expires after `ttl` seconds. A put without one removes the deadline."""
+        await commit(self._transport, Transaction().put(self.name, key, value, ttl=ttl))
 
     async def delete(self, key: Key) -> None:
         await commit(self._transport, Transaction().delete(self.name, key))
@@ -84,15 +89,18 @@ class Table:
             attempt += 1
 
     async def scan(
-        self, start: Key | None = None, end: Key | None = None, *, raw: bool = False
+        self,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        raw: bool = False,
+        **options: Unpack[ScanOptions],
     ) -> AsyncIterator[tuple[str, Any]]:
         """The rows from `start` to before `end`, in key order. This is not a snapshot."""
-        while True:
-            rows, start = await self._page(start, end, raw)
-            for row in rows:
+        scan = Scan(self._transport, self._path, start, end, options)
+        while scan.rows_left:
+            for row in await scan.next_page(raw):
                 yield row
-            if start is None:
-                return
 
     async def _replace(self, key: Key, old: bytes | None, new: object, attempt: int) -> bool:
         write = Transaction().put(self.name, key, new)
@@ -105,8 +113,3 @@ class Table:
             await asyncio.sleep(random.uniform(0, min(2**attempt / 1000, MAX_PAUSE_SECONDS)))
             return False
         return True
-
-    async def _page(self, start: Key | None, end: Key | None, raw: bool) -> tuple[list[tuple[str, Any]], Any]:
-        query = urlencode(given(**{"from": start}, to=end, limit=PAGE_ROWS), quote_via=quote)
-        page = await self._transport.call(Effect.NONE, "GET", f"{self._path}/rows?{query}")
-        return [(row["key"], decode(to_bytes(row["value"]), raw)) for row in page["rows"]], page["next"]

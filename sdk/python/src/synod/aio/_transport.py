@@ -15,6 +15,7 @@ from typing import TypedDict
 from .._encoding import Fields, to_json
 from .._errors import Error, Invalid, OutcomeUnknown, Unavailable, from_response
 from .._trace import current_traceparent
+from ._compatibility import for_older_node
 from ._http import Endpoint
 
 CONNECT_SECONDS = 3
@@ -52,7 +53,7 @@ class Transport:
             raise ValueError("at least one endpoint is required")
         self._current = 0
         self._is_closed = False
-        self._timeout = options.get("timeout", 30)
+        self.timeout = options.get("timeout", 30)
         self._headers = "content-type: application/json\r\n"
         if "user" in options:
             login = base64.b64encode(f"{options['user']}:{options.get('password', '')}".encode())
@@ -65,13 +66,20 @@ class Transport:
         content = b"" if body is None else to_json(body).encode()
         if len(content) > MAX_BODY_BYTES:
             raise Invalid(f"the request exceeds {MAX_BODY_BYTES} bytes", "too_large")
-        timeout, wait = timeout or self._timeout, (body or {}).get("wait", 0)
+        timeout, wait = timeout or self.timeout, (body or {}).get("wait", 0)
         deadline, pause, may_have_happened = time.monotonic() + timeout + wait, 0.01, False
         while True:
             index = self._current
+            node = self._endpoints[index]
             seconds = min(timeout / 3 + wait, deadline - time.monotonic())
             try:
-                return await self._attempt(self._endpoints[index], method, path, content, seconds)
+                try:
+                    return await self._attempt(node, method, path, content, seconds)
+                except Invalid as refusal:
+                    if (older := for_older_node(body or {}, refusal)) is None:
+                        raise
+                seconds = min(seconds, deadline - time.monotonic())
+                return await self._attempt(node, method, path, to_json(older).encode(), seconds)
             except (Unavailable, OutcomeUnknown) as error:
                 if self._current == index:
                     self._current = (index + 1) % len(self._endpoints)

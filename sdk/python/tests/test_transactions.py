@@ -1,0 +1,93 @@
+"""Scans, expiry, functions and topics. `sdk/go/transactions_test.go` has the same scenarios."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support import PATIENCE, eventually
+
+import synod
+from synod import Client, FailedStep, Transaction
+
+
+def test_scans_select_by_prefix_type_and_direction(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("synod.aio._scan.PAGE_ROWS", 2)
+    table = client.table("scanned")
+    table.create()
+    for key in "7", "2026-03", "a b/1", "a b/2", "a b/3", "a b/4", "b":
+        table.put(key, 0)
+    assert list(dict(table.scan(prefix="a b/"))) == ["a b/1", "a b/2", "a b/3", "a b/4"]
+    assert list(dict(table.scan(prefix="a b/", reverse=True, limit=3))) == ["a b/4", "a b/3", "a b/2"]
+    assert list(table.scan("2026", "2027", bounds="text")) == [("2026-03", 0)]
+    assert list(table.scan(1, bounds="id")) == [("7", 0)]
+    assert list(table.scan(2026, 2027)) == []
+    with pytest.raises(synod.Invalid):
+        list(table.scan("2026", "2027"))
+
+
+def test_rows_expire(client: Client) -> None:
+    table = client.table("expiring")
+    table.create()
+    table.put("long", 1, ttl=600)
+    table.put("short", 1, ttl=0.1)
+    client.commit(Transaction().add("expiring", "sum", 1, ttl=0.1))
+    eventually(lambda: list(table.scan()) == [("long", 1)])
+
+
+def test_a_failed_step_is_named_and_a_request_id_applies_once(client: Client) -> None:
+    client.table("t").create()
+    client.commit(Transaction("once").put("t", "fence", 1))
+    with pytest.raises(synod.Invalid):
+        client.commit(Transaction("once").put("t", "other", 1))
+    fenced = Transaction(fence=synod.Fence("t", "fence", 1))
+    with pytest.raises(synod.ConditionFailed) as refusal:
+        client.commit(fenced.when_absent("t", "a").when_present("t", "b").put("t", "a", 1))
+    assert refusal.value.failed == FailedStep("when", 1, "t", "b")
+    with pytest.raises(synod.ConditionFailed) as refusal:
+        client.commit(Transaction().put("t", "a", 1).add("t", "n", -1, at_least=0))
+    assert refusal.value.failed == FailedStep("write", 1, "t", "n")
+
+
+def test_functions_run_again_after_a_conflict(client: Client, endpoints: list[str]) -> None:
+    accounts = client.table("accounts")
+    accounts.create()
+
+    def transfer(scope: synod.Scope) -> int:
+        scope.put("accounts", 1, scope.get("accounts", 1, 0) - 1)
+        scope.put("accounts", 2, scope.get("accounts", 2, 0) + 1)
+        return int(scope.get("accounts", "2"))
+
+    with ThreadPoolExecutor(4) as threads:
+        assert sorted(threads.map(client.transact, [transfer] * 12)) == list(range(1, 13))
+
+    async def fail(scope: synod.aio.Scope) -> None:
+        first = await scope.get("accounts", 1)
+        if first == -12:
+            client.transact(transfer)
+        assert await scope.delete("accounts", 1).get("accounts", 1) is None
+        raise ValueError(f"the sum is {first + await scope.get('accounts', 2)}")
+
+    async def main() -> None:
+        async with synod.aio.Client(endpoints) as other:
+            await other.transact(fail)
+
+    with pytest.raises(ValueError, match="the sum is 0"):
+        asyncio.run(main())
+    assert dict(accounts.scan()) == {"1": -13, "2": 13}
+
+
+def test_a_group_continues_at_its_offsets(client: Client) -> None:
+    topic = client.topic("events")
+    topic.create(partitions=1)
+    topic.create()
+    client.table("source").create()
+    steps = Transaction().put("source", 1, 1).publish("events", "placed", key=1, headers={"h": "v"})
+    client.commit(steps.publish("events", None, key=1))
+    page = topic.read(limit=1, wait=PATIENCE)
+    assert [(each.key, each.value, each.headers["h"]) for each in page.records] == [(b"1", "placed", b"v")]
+    topic.commit_offsets("g", page.offsets)
+    assert topic.offsets("g") == page.offsets
+    page = topic.read(group="g", wait=PATIENCE)
+    assert [each.raw for each in page.records] == [None]
+    assert topic.read(page.offsets).records == topic.read(from_latest=True).records == []
+    topic.drop()
