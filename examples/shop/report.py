@@ -1,4 +1,4 @@
-"""Exports the shop's orders, payments and events, and sums them with DuckDB."""
+"""Exports the shop's orders and events, and sums them with DuckDB."""
 
 import tempfile
 from typing import NamedTuple
@@ -8,14 +8,18 @@ import duckdb
 from synod.testing import Cluster
 
 EXPORTS = {
-    "orders": ("table://orders", "item,quantity,cents"),
-    "payments": ("table://payments", "cents"),
-    "events": ("topic://order-events", "cents"),
+    "orders": ("table://orders", "item,quantity,cents,state"),
+    "events": ("topic://order-events", "cents,state"),
 }
-# Outer joins make a missing, repeated or stray payment or event show in the sums.
+# The outer join makes a missing, repeated or stray payment or refund show in the sums.
 SALES = """
-    SELECT item, count(*), sum(quantity), sum(orders.cents), sum(payments.cents), sum(events.cents)
-    FROM orders FULL JOIN payments USING (key) FULL JOIN events USING (key)
+    WITH payments AS (
+        SELECT key, sum(if(state = 'paid', cents, 0)) AS paid, sum(if(state = 'refunded', cents, 0)) AS refunded
+        FROM events WHERE state IN ('paid', 'refunded') GROUP BY key
+    )
+    SELECT item, count(*), sum(if(state = 'paid', quantity, 0)), sum(if(state = 'paid', cents, 0)),
+        coalesce(sum(paid), 0), coalesce(sum(refunded), 0)
+    FROM orders FULL JOIN payments USING (key)
     GROUP BY item ORDER BY item
 """
 
@@ -26,7 +30,7 @@ class Sales(NamedTuple):
     sold: int
     cents: int
     paid_cents: int
-    event_cents: int
+    refund_cents: int
 
 
 def sales(cluster: Cluster) -> list[Sales]:

@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -16,6 +17,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
+import audit
 import report
 
 import synod
@@ -24,23 +26,24 @@ from synod.testing import Cluster
 HERE = Path(__file__).resolve().parent
 PRICES = {"chair": 4900, "desk": 19900, "lamp": 2500}
 STOCK = {"chair": 1000, "desk": 20, "lamp": 1000}
+CUSTOMERS = ["ann", "anna", "bob", "eve"]
 PATIENCE_SECONDS = 120
 
 
 class Shop:
     """The cluster, the gateway, two order services and a worker. They stop when the stack closes."""
 
-    def __init__(self, stack: ExitStack, binary: str | None, port: int) -> None:
-        self.stack = stack
+    def __init__(self, stack: ExitStack, binary: str | None, port: int, has_faults: bool) -> None:
+        self.stack, self.has_faults, self.fault_lock = stack, has_faults, threading.Lock()
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         subprocess.run(["go", "build", "-buildvcs=false", "-o", directory / "shop"], cwd=HERE, check=True)
         self.cluster = stack.enter_context(Cluster(3, binary=binary))
         self.db = stack.enter_context(synod.Client(self.cluster.endpoints))
-        for table in "prices", "stock", "orders", "payments":
+        for table in "prices", "stock", "holds", "orders", "spent":
             self.db.table(table).create()
         for item, cents in PRICES.items():
             self.db.commit(synod.Transaction().put("prices", item, cents).put("stock", item, STOCK[item]))
-        self.cluster.run("topics", "create", "order-events")
+        self.db.topic("order-events").create()
 
         gateway = self.start(self.cluster.binary, "gateway", f"--listen=127.0.0.1:{port}")
         ready = gateway.stdout and re.search(r"127\.0\.0\.1:\d+", gateway.stdout.readline())
@@ -48,10 +51,12 @@ class Shop:
             sys.exit("the gateway did not start; if its port is in use, choose another with --port")
         self.address = ready[0]
         self.services = [self.start(directory / "shop") for _ in range(2)]
-        self.start(sys.executable, HERE / "worker.py")
+        # With a bank that hangs, the first kill is sure to interrupt payments.
+        self.start_worker(*(["--bank-seconds=600"] if has_faults else []))
         wait_for("the order services", lambda: len(self.db.instances("shop")) == 2)
         self.cluster.run("gateway", "apply", str(HERE / "routes.toml"))
-        wait_for("the route", lambda: request(self.address, "POST", "/orders", {})[0] == 400)
+        wait_for("the route", lambda: request(self.address, "POST", "/holds", {})[0] == 400)
+        wait_for("the route", lambda: request(self.address, "GET", "/orders/ann")[0] == 200)
 
     def start(self, *command: str | Path) -> subprocess.Popen[str]:
         environment = os.environ | {"SYNOD_ENDPOINTS": ",".join(self.cluster.endpoints)}
@@ -63,48 +68,110 @@ class Shop:
         self.stack.callback(process.terminate)
         return process
 
-    def buy(self, count: int, with_faults: bool) -> int:
-        """Places orders through the gateway, and returns the cents of those that were confirmed."""
+    def start_worker(self, *options: str) -> None:
+        self.worker = self.start(sys.executable, HERE / "worker.py", *options)
+        if self.has_faults:
+            self.stack.callback(self.worker.kill)
 
-        def order(number: int) -> int:
-            if with_faults and number == count // 4:
-                print("draining one order service")
-                self.services[0].terminate()
-            if with_faults and number == count // 2:
-                print(f"killing the leader at {leader.endpoint}")
-                leader.kill()
-            wanted = {"item": list(PRICES)[number % len(PRICES)], "quantity": 1 + number % 2}
-            status, body = request(self.address, "POST", "/orders", wanted)
-            if status not in (201, 409):
-                raise RuntimeError(f"an order failed with status {status}: {body}")
-            return int(body.get("cents", 0))
+    def kill_worker(self) -> None:
+        print("killing the worker")
+        self.worker.kill()
+        self.start_worker()
 
+    def kill_busy_worker(self) -> None:
+        queue = self.db.queue("order-steps")
+        wait_for(
+            "a payment", lambda: any(task.payload["state"] == "placed" for task in queue.tasks("running"))
+        )
+        self.kill_worker()
+
+    def kill_leader(self) -> None:
+        for node in self.cluster.nodes:
+            if node.process.poll() is not None:
+                node.restart()
         leader = self.cluster.leader()
-        with ThreadPoolExecutor(8) as customers:
-            return sum(customers.map(order, range(count)))
+        print(f"killing the leader at {leader.endpoint}")
+        leader.kill()
 
-    def check_totals(self, confirmed_cents: int | None) -> None:
-        orders = self.count_rows("orders")
-        wait_for("the payments", lambda: self.count_rows("payments") >= orders)
-        wait_for("the events", lambda: self.count_events() >= orders)
-        sales = report.sales(self.cluster) if orders else []
+    def drain_service(self) -> None:
+        print("draining one order service")
+        self.services[0].terminate()
+
+    def concurrently(self, count: int, action: Callable[[int], None], *faults: Callable[[], None]) -> None:
+        """Calls `action` with each number, and causes the faults at even intervals."""
+        left = list(faults) if self.has_faults else []
+        due = [count * (index + 1) // (len(left) + 1) for index in range(len(left))]
+
+        def act(number: int) -> None:
+            action(number)
+            for _ in range(due.count(number)):
+                with self.fault_lock:
+                    left.pop(0)()
+
+        with ThreadPoolExecutor(8) as customers:
+            list(customers.map(act, range(count)))
+
+    def buy(self, count: int) -> dict[str, str]:
+        """Holds, orders and returns items through the gateway. Returns the state that each ID must reach."""
+        promised: dict[str, str] = {}
+
+        def order(number: int) -> None:
+            is_abandoned = number % 7 == 6
+            wanted = {
+                "customer": CUSTOMERS[number % len(CUSTOMERS)],
+                "item": list(PRICES)[number % len(PRICES)],
+                "quantity": 1 + number % 2,
+                "seconds": 1 if is_abandoned else 600,
+            }
+            if id := self.call("POST", "/holds", wanted, expected=(200, 409)).get("id"):
+                promised[id] = "expired" if is_abandoned else "paid"
+                if not is_abandoned:
+                    self.call("PUT", f"/orders/{id}")
+
+        def refund(number: int) -> None:
+            id = returned[number]
+            wait_for(f"the payment of {id}", lambda: self.call("GET", f"/orders/{id}")["state"] == "paid")
+            for _ in range(2):  # Asking again must change nothing.
+                self.call("POST", f"/orders/{id}/refund")
+            promised[id] = "refunded"
+
+        self.concurrently(
+            count, order, self.kill_busy_worker, self.drain_service, self.kill_leader, self.kill_worker
+        )
+        returned = [id for id, state in promised.items() if state == "paid"][::4]
+        self.concurrently(len(returned), refund, self.kill_worker, self.kill_leader)
+        return promised
+
+    def call(self, method: str, path: str, body: object = None, expected: tuple[int, ...] = (200,)) -> Any:
+        status, answer = request(self.address, method, path, body)
+        if status not in expected:
+            raise RuntimeError(f"{method} {path} got status {status}: {answer}")
+        return answer
+
+    def check_customers(self, promised: dict[str, str]) -> None:
+        expired = {id for id, state in promised.items() if state == "expired"}
+        for id in expired:
+            self.call("PUT", f"/orders/{id}", expected=(404,))
+        newest = sorted(promised.keys() - expired, reverse=True)
+        for customer in CUSTOMERS:
+            listed = [order["id"] for order in self.call("GET", f"/orders/{customer}")]
+            if listed != [id for id in newest if id.startswith(f"{customer}/")][:100]:
+                sys.exit(f"the orders of {customer} are listed as {listed}")
+
+    def check_totals(self, promised: dict[str, str] | None) -> None:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while differences := audit.differences(self.db, STOCK, promised):
+            if time.monotonic() > deadline:
+                sys.exit("\n".join(differences))
+            time.sleep(0.5)
+        if promised is not None:
+            self.check_customers(promised)
+        sales = report.sales(self.cluster) if any(self.db.table("orders").scan(limit=1)) else []
         for row in [report.Sales._fields, *sales]:
             print("".join(f"{cell!s:>13}" for cell in row))
-        sold = {row.item: row.sold for row in sales}
-        if any(not row.cents == row.paid_cents == row.event_cents for row in sales):
-            sys.exit("the payments or events disagree with the orders")
-        if any(left + sold.get(item, 0) != STOCK[item] for item, left in self.db.table("stock").scan()):
-            sys.exit("the stock disagrees with the orders")
-        if confirmed_cents not in (None, sum(row.cents for row in sales)):
-            sys.exit(f"customers got confirmations for {confirmed_cents} cents")
-        print(f"the totals of {orders} orders agree")
-
-    def count_rows(self, table: str) -> int:
-        return sum(1 for _ in self.db.table(table).scan())
-
-    def count_events(self) -> int:
-        status, topic = request(self.cluster.leader().endpoint, "GET", "/synod/v1/topics/order-events")
-        return sum(partition["end_offset"] or 0 for partition in topic["partitions"]) if status == 200 else 0
+        if any(row.cents != row.paid_cents - row.refund_cents for row in sales):
+            sys.exit("the exported payments and refunds disagree with the orders")
+        print(f"each step of {sum(row.orders for row in sales)} orders took effect once")
 
 
 def request(address: str, method: str, path: str, body: object = None) -> tuple[int, Any]:
@@ -129,7 +196,7 @@ def main() -> None:
     parser.add_argument("--port", type=int, default=8080, help="the gateway's port; 0 picks a free one")
     parser.add_argument("--orders", type=int, help="place this many orders, instead of serving until Ctrl-C")
     parser.add_argument(
-        "--faults", action="store_true", help="meanwhile, drain a service and kill the leader"
+        "--faults", action="store_true", help="meanwhile, drain a service, and kill workers and leaders"
     )
     arguments = parser.parse_args()
     if arguments.faults and not arguments.orders:
@@ -138,13 +205,16 @@ def main() -> None:
         signal.signal(stop, signal.default_int_handler)
     with ExitStack() as stack:
         try:
-            shop = Shop(stack, arguments.synod, arguments.port)
+            shop = Shop(stack, arguments.synod, arguments.port, arguments.faults)
         except FileNotFoundError as error:
             sys.exit(f"the shop needs Go and Synod: {error}")
         if arguments.orders is not None:
-            shop.check_totals(shop.buy(arguments.orders, arguments.faults))
+            shop.check_totals(shop.buy(arguments.orders))
             return
-        print(f"""order:   curl {shop.address}/orders -d '{{"item": "lamp", "quantity": 2}}'""")
+        print(
+            f"""hold:    curl {shop.address}/holds -d '{{"customer": "ann", "item": "lamp", "quantity": 2}}'"""
+        )
+        print(f"order:   curl {shop.address}/orders/ID -X PUT")
         print(f"console: http://{shop.cluster.endpoints[0]}/\nCtrl-C prints the report.", flush=True)
         with suppress(KeyboardInterrupt):
             signal.pause()
