@@ -21,7 +21,7 @@ pub(super) struct Deadlines {
     /// No deadline is earlier. It differs between replicas, and only saves reads.
     earliest_ms: Option<u64>,
     /// Of the current request.
-    now_ms: u64,
+    pub now_ms: u64,
 }
 
 impl Deadlines {

@@ -95,6 +95,11 @@ impl Waiter {
         }
     }
 
+    /// Its router would have dismissed it long ago. The client may have made later writes since.
+    fn is_abandoned(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.until_ms) > ABANDONED_AFTER_MS
+    }
+
     fn is_dismissed_by(&self, cause: &Command) -> bool {
         matches!(cause, Command::Dismiss { until_ms } if self.until_ms <= *until_ms)
     }
@@ -166,8 +171,11 @@ impl Rows {
                 let earlier = wanted.get(key).copied().filter(|_| waiter.takes_locks);
                 self.prepared.holder_of(key).or(earlier)
             });
+            // The cause may have no time, or have been sent before the waiting command.
+            let now_ms = self.deadlines.now_ms.max(waiter.since_ms);
+            self.set_time(now_ms);
             let answer = match holder {
-                _ if waiter.is_aborted_by(cause) => Answer::Retry,
+                _ if waiter.is_aborted_by(cause) || waiter.is_abandoned(now_ms) => Answer::Retry,
                 Some(holder) => Answer::Locked(holder),
                 None => self.apply(&waiter.command, batch)?,
             };
@@ -192,6 +200,8 @@ fn stored_key(ticket: u64) -> Vec<u8> {
 
 /// In `Space::Meta`: alone for the next ticket, and followed by a ticket for a waiting command.
 const PREFIX: u8 = b'w';
+
+const ABANDONED_AFTER_MS: u64 = 2000;
 
 /// Further commands are told to try again.
 const MAX_WAITERS: usize = 1024;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use synod_base::GroupId;
+use synod_base::{GroupId, Wire};
 use synod_request::rows::*;
 use synod_storage::engine::{MemoryEngine, WriteBatch};
 
@@ -116,4 +116,28 @@ fn a_split_moves_the_deadlines_and_their_later_changes() {
     run(&mut source, 0, step(Step::Clear));
     run(&mut source, 999, Command::Expire(vec![1.into()]));
     assert_eq!((source.next_expiry_ms(), target.header.rows), (None, 3));
+}
+
+/// The answer to a command that waits for row 1 from time 250 on.
+fn after_waiting(command: &Command, freed_at_ms: u64) -> Answer {
+    let mut rows = three_rows();
+    run(&mut rows, 50, Command::Prepare { id: ID, part: Txn::default().get(1) });
+    let waiting = Waiting { since_ms: 250, until_ms: 650, command: command.to_bytes() };
+    assert_eq!(run(&mut rows, 250, Command::InLine(waiting)), Answer::Deferred(0));
+    rows.set_time(freed_at_ms);
+    rows.execute(&Command::Decide { id: ID, commit: true }, &mut WriteBatch::default()).unwrap();
+    rows.take_deferred_answers().remove(0).1
+}
+
+#[test]
+fn a_waiting_request_sees_no_row_that_had_expired_when_it_began() {
+    let scan = Command::Read(Box::new(Query::Scan { span: Span::default(), limit: 9 }));
+    assert_eq!(after_waiting(&scan, 0), expired(&[1, 2]));
+}
+
+#[test]
+fn a_waiting_write_is_not_applied_long_after_its_router_has_died() {
+    let write = Command::Txn(Txn::default().put(1, "late"));
+    assert!(matches!(after_waiting(&write, 700), Answer::Txn(_)));
+    assert_eq!(after_waiting(&write, 60_000), Answer::Retry);
 }
