@@ -4,6 +4,7 @@
 //! encoding must not change.
 
 use bytes::Bytes;
+use sha2::{Digest, Sha256};
 use synod_base::{DecodeError, Decoder, Encoder, Wire, sort, wire};
 use synod_request::rows::{TaskBody, TaskOptions};
 use xxhash_rust::xxh3::xxh3_64;
@@ -42,10 +43,14 @@ impl Transaction {
         for (_, record) in &mut txn.records {
             record.headers.retain(|(name, _)| name != "traceparent");
         }
-        if ignores_order {
-            txn.sort_steps(&mut positions);
+        if !ignores_order {
+            return Identity { fingerprint: xxh3_64(&txn.to_bytes()), positions };
         }
-        Identity { fingerprint: xxh3_64(&txn.to_bytes()), positions }
+        txn.sort_steps(&mut positions);
+        // Any user can name the ID. Only equal steps prove the permission to read its result.
+        let digest = Sha256::digest(txn.to_bytes());
+        let fingerprint = digest.iter().take(8).fold(0u64, |all, byte| (all << 8) | u64::from(*byte));
+        Identity { fingerprint, positions }
     }
 
     pub(crate) fn has_task_options(&self) -> bool {
@@ -142,6 +147,13 @@ mod tests {
         assert_eq!(one.fingerprint, same.fingerprint);
         assert_ne!(one.fingerprint, other.fingerprint);
         assert_eq!((one.positions, same.positions), (vec![0, 2, 1], vec![2, 0, 1]));
+    }
+
+    #[test]
+    fn the_fingerprint_of_a_registered_id_is_a_cryptographic_hash() {
+        let txn = Transaction::default().request_id("r").put("a", 1, "x");
+        let digest = Sha256::digest(txn.to_bytes()).to_vec();
+        assert!(digest.starts_with(&txn.identity(true).fingerprint.to_be_bytes()));
     }
 
     #[test]

@@ -168,11 +168,11 @@ impl Run<'_> {
             Some((table, key)) => Row { table, key: key.clone() },
             None => self.own_row.clone(),
         };
-        let context = RetryContext { name: deciding.table, ..context };
         // The upgrade to format 5 may have been finished between two attempts.
-        for ignores_order in [true, false] {
+        for (ignores_order, row) in [(true, deciding), (false, self.own_row.clone())] {
+            let context = RetryContext { name: row.table, ..context };
             let identity = self.txn.identity(ignores_order);
-            if let Some(all) = context.receipt(request_of(id, &identity, &deciding)).await? {
+            if let Some(all) = context.receipt(request_of(id, &identity, &row)).await? {
                 return self.result(&identity, all, true).map(Some);
             }
         }
