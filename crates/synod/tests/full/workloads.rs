@@ -142,6 +142,7 @@ const FURTHER: &[Kind] = &[
 const ADMINISTRATIVE: &[Kind] = &[
     kind::<redis::Counters>("merging", "Sites"),
     kind::<tables::Holds>("holds", "Tables"),
+    kind::<tables::Steps>("steps", "Tables"),
     kind::<gateway::Routes>("routes", "Gateway"),
     kind::<files::Jobs>("jobs", "MapReduce"),
     Kind { name: "mesh", feature: "Gateway", create: || Box::new(settings::MESH_RULES) },

@@ -5,9 +5,9 @@ use std::ops::Range;
 use serde_json::{Value, json};
 
 use super::coordination::{cancel_tasks, tasks};
-use super::target::array;
+use super::target::{array, text};
 use super::topics::{delete_records, records};
-use super::{Result, TABLE, Target, Workload, require_equal};
+use super::{Failure, Result, TABLE, Target, Workload, require_equal};
 
 /// A transaction inserts two rows, which are usually in different partitions.
 #[derive(Default)]
@@ -65,6 +65,56 @@ impl Workload for Holds {
 
     fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()> {
         Rows.delete(from, numbers)
+    }
+}
+
+/// Submits a task, and finishes it in a transaction that adds 1 to its row. It needs format 5.
+#[derive(Default)]
+pub struct Steps;
+
+impl Workload for Steps {
+    fn write(&mut self, to: &Target, number: usize) -> Result<()> {
+        let key = to.key(number);
+        let id = number.is_multiple_of(7).then_some(&key);
+        let task = json!({ "payload": key, "id": id, "attempts": 1000, "backoff_seconds": 0 });
+        to.address.post(&format!("tasks/{}", to.name), &task)?;
+        // The task outlives a failure, and a later write then runs it.
+        while run_step(to).map_err(|own| Failure { is_rejected: false, ..own })? != key {}
+        Ok(())
+    }
+
+    fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {
+        let all = rows(from, TABLE, &from.name)?;
+        assert!(all.iter().all(|row| row["value"] == "1"), "wrong answer: {all:?}");
+        Ok(from.numbers_in(&all, "key"))
+    }
+
+    fn delete(&mut self, from: &Target, mut numbers: Range<usize>) -> Result<()> {
+        numbers.try_for_each(|number| {
+            commit(from, TABLE, &json!({ "write": [{ "delete": from.key(number) }] }))
+        })
+    }
+}
+
+/// Takes a task and commits its step twice, without a request ID. Returns its payload.
+fn run_step(to: &Target) -> Result<String> {
+    let post = |path: &str, body: &Value| to.address.request("POST", path, &body.to_string());
+    let taken = post(&format!("tasks/{}/take", to.name), &json!({ "seconds": 10, "wait": 1 }))?;
+    let task = taken.map(|body| body.parse::<Value>().unwrap()).filter(|own| own["id"].is_string());
+    let task = task.ok_or_else(|| Failure::unknown("no task is ready"))?;
+    let step = json!({
+        "write": [{ "table": TABLE, "add": task["payload"], "amount": 1 }],
+        "finish": {
+            "queue": to.name,
+            "id": task["id"],
+            "attempt": task["attempt"],
+            "due_ms": task["due_ms"],
+        },
+    });
+    match (post("txn", &step), post("txn", &step)) {
+        (Ok(Some(_)), Ok(Some(_))) => panic!("wrong answer: {step} was committed twice"),
+        (Ok(Some(_)), _) | (_, Ok(Some(_))) => Ok(text(&task, "payload").to_owned()),
+        (first, _) => first.and(Err(Failure::unknown("the attempt has lost its task"))),
     }
 }
 

@@ -5,6 +5,7 @@
 //! - `shop-stock`: the stock does not match the order rows or exceeds its bound, or an item was sold twice.
 //! - `shop-events`, `shop-tasks`: they are not exactly one for each order row.
 //! - `shop-event-order`: the events of an item are not in the order of its sales.
+//! - `shop-step`: an order was shipped twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +35,10 @@ impl TableChecker {
     pub(super) fn on_order_result(&mut self, index: usize, sums: Vec<i64>) {
         let first = self.orders[index].sums.get_or_insert(sums.clone()).clone();
         self.require(first == sums, "shop-result", || format!("{index}: {first:?}, then {sums:?}"));
+    }
+
+    pub(super) fn check_shipment(&mut self, order: &str, count: i64) {
+        self.require(count == 1, "shop-step", || format!("order {order} was shipped {count} times"));
     }
 
     /// `known` has the orders as they were before the tables were read.
@@ -83,6 +88,16 @@ impl TableChecker {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_second_shipment_breaks_the_promise_of_steps() {
+        for (count, expected) in [(1, ""), (2, "shop-step")] {
+            let mut checker = TableChecker::default();
+            checker.check_shipment("5", count);
+            let broken = Vec::from_iter(checker.close().iter().map(|violation| violation.promise));
+            assert_eq!(broken.join(" "), expected);
+        }
+    }
 
     #[test]
     fn each_bad_history_breaks_its_promise() {

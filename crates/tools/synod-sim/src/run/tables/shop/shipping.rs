@@ -1,8 +1,6 @@
 //! Workers that ship some orders, each in a transaction that finishes its task. They often outlive their
 //! leases, and repeat commits without an ID.
 //!
-//! - `shop-step`: an order was shipped twice.
-//!
 //! In the end, each of these orders must either be shipped or still have its task.
 
 use fastrand::Rng;
@@ -36,8 +34,7 @@ impl Shop {
         while let Some(span) = next {
             let page = self.router.scan(TOTALS, span, 1000).await.map_err(|e| e.to_string())?;
             for (order, count) in &page.rows {
-                let describe = || format!("order {order} was shipped {} times", number(count));
-                self.checker.open().require(number(count) == 1, "shop-step", describe);
+                self.checker.open().check_shipment(&order.to_string(), number(count));
             }
             shipped += page.rows.len() as u64;
             next = page.next.map(|from| Span::new(from, u64::MAX));
