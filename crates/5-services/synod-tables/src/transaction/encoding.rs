@@ -49,7 +49,8 @@ impl Transaction {
         txn.sort_steps(&mut positions);
         // Any user can name the ID. Only equal steps prove the permission to read its result.
         let digest = Sha256::digest(txn.to_bytes());
-        let fingerprint = digest.iter().take(8).fold(0u64, |all, byte| (all << 8) | u64::from(*byte));
+        let fingerprint =
+            digest.iter().take(8).fold(0u64, |all, byte| (all << 8) | u64::from(*byte));
         Identity { fingerprint, positions }
     }
 

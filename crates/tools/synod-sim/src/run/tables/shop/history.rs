@@ -38,7 +38,9 @@ impl TableChecker {
     }
 
     pub(super) fn check_shipment(&mut self, order: &str, count: i64) {
-        self.require(count == 1, "shop-step", || format!("order {order} was shipped {count} times"));
+        self.require(count == 1, "shop-step", || {
+            format!("order {order} was shipped {count} times")
+        });
     }
 
     /// `known` has the orders as they were before the tables were read.
