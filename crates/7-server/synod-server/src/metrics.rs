@@ -17,7 +17,7 @@ use prometheus_client::registry::Registry;
 use synod_base::ConsensusProtocol;
 use synod_base::version::{BUILD_METRIC, Build, CLUSTER_FORMAT_METRIC};
 use synod_net::metrics::AddMetric;
-use synod_node::{Header, NodeStatus};
+use synod_node::{Header, Member, NodeStatus};
 use synod_protocol::{ApiMetrics, MetricRegistry};
 
 use crate::node_loop::RequestKind;
@@ -47,6 +47,7 @@ pub(crate) struct Metrics {
     pub(crate) peer_frames_dropped: Counter,
     /// The evidence on which fast failover acts.
     pub(crate) peer_refusals: Counter,
+    peer_failures: Family<[(&'static str, String); 1], Counter>,
     /// Times that this node saw another leader than before.
     pub(crate) leader_changes: Counter,
     /// Client connections now.
@@ -140,6 +141,10 @@ impl Metrics {
                 "synod_peer_refusals",
                 "Connections refused by a peer that was connected just before",
             ),
+            peer_failures: registry.add(
+                "synod_peer_connection_failures",
+                "Connections to each member that failed or broke",
+            ),
             leader_changes,
             connections: registry.add("synod_client_connections", "Open client connections"),
             connections_refused: registry.add(
@@ -162,6 +167,14 @@ impl Metrics {
                 .add("process_resident_memory_bytes", "Resident memory size, in bytes"),
             registry: MetricRegistry::new(registry),
         }
+    }
+
+    /// The first call creates the member's series.
+    pub(crate) fn peer_failures(&self, member: &Member) -> Counter {
+        // The encoder does not escape labels.
+        let is_plain = !member.name.is_empty() && !member.name.contains(['"', '\\', '\n']);
+        let name = if is_plain { member.name.clone() } else { member.id.to_string() };
+        self.peer_failures.get_or_create(&[("member", name)]).clone()
     }
 
     /// Registers further metrics.

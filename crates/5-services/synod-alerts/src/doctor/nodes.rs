@@ -136,7 +136,10 @@ fn no_leader(nodes: &[NodeDiagnostics]) -> Finding {
         backups create --stale` against a running member and create a new cluster with `synod \
         backups restore`.";
     match all {
-        0 => problem(what, start),
+        0 => {
+            let failures: String = nodes.iter().filter_map(connection_failures).collect();
+            problem(format!("{what}{failures}"), start)
+        }
         _ if up >= needed => problem(
             format!("{what} Enough voters are running to elect a leader."),
             PEER_PORTS_ADVICE,
@@ -146,6 +149,16 @@ fn no_leader(nodes: &[NodeDiagnostics]) -> Finding {
             start,
         ),
     }
+}
+
+/// A node that has restarted without a majority does not list its members, but its metrics name them.
+fn connection_failures(node: &NodeDiagnostics) -> Option<String> {
+    let [_, scrape] = node.pages.as_ref().ok()?;
+    let selector = Selector::all("synod_peer_connection_failures_total");
+    let failed = scrape.series(&selector, "").filter(|(_, failures)| *failures > 0.0);
+    let members = Vec::from_iter(failed.filter_map(|(mut labels, _)| labels.remove("member")));
+    (!members.is_empty())
+        .then(|| format!(" Connections from {} to {} have failed.", name(node), members.join(", ")))
 }
 
 fn down(node: &NodeDiagnostics, reason: &str) -> Finding {

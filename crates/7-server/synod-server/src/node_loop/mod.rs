@@ -160,7 +160,11 @@ impl NodeLoop {
     pub(crate) fn new(parts: LoopParts) -> Self {
         let (persist_done, persisted) = mpsc::unbounded_channel();
         let mut transport = parts.transport;
-        transport.add_members(&parts.node.members());
+        let members = parts.node.members();
+        transport.add_members(&members);
+        for member in &members {
+            parts.metrics.peer_failures(member);
+        }
         let now = parts.clock.now();
         NodeLoop {
             tuning: watch::Sender::new(parts.node.tuning_status()),
@@ -383,7 +387,12 @@ impl NodeLoop {
                 drop(permit);
             }
             PeerEvent::Connected { from, peer_url } => self.transport.learn(from, &peer_url),
-            PeerEvent::Unreachable(peer) => self.node.on_peer_unreachable(peer),
+            PeerEvent::Unreachable(peer) => {
+                if let Some(member) = self.node.members().iter().find(|own| own.id == peer) {
+                    self.metrics.peer_failures(member).inc();
+                }
+                self.node.on_peer_unreachable(peer);
+            }
             PeerEvent::Refused(peer) => {
                 self.metrics.peer_refusals.inc();
                 self.node.on_peer_refused(peer);
