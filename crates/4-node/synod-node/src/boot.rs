@@ -68,6 +68,9 @@ pub struct NodeConfig {
     pub client_urls: Vec<String>,
     /// Seeds election timeouts and lease ids.
     pub seed: u64,
+    /// It should rise with the wall clock. The log alone would repeat a start number after the return to an
+    /// older copy of the data directory, and new requests would then get the results of earlier ones.
+    pub min_start_number: u32,
     pub timing: Timing,
     pub rules: Rules,
     pub log_retention: LogRetention,
@@ -196,7 +199,7 @@ pub fn boot(
     let markers = RecoveryMarkers::load(&*engine)?;
     let applied = Applied::load(&*engine)?;
     let group = reconcile(&applied, &markers, recovered.groups.get(&COORDINATION), &mut records);
-    let start_number = recovered.start_number + 1;
+    let start_number = (recovered.start_number + 1).max(config.min_start_number);
     records.push(LogRecord::NodeStart { start_number });
     let log_start = group.start.index;
     let core = new_core(CoreStart {

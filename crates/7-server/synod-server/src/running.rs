@@ -252,6 +252,7 @@ impl Startup<'_> {
             name: options.name.clone(),
             client_urls: self.client_urls.clone(),
             seed: fastrand::u64(..),
+            min_start_number: min_start_number(),
             timing: options.timing,
             rules: options.rules,
             log_retention: log_retention(&self.memory),
@@ -531,6 +532,12 @@ async fn first_read(node: &NodeHandle) {
         }
         tokio::time::sleep(FIRST_READ_PAUSE).await;
     }
+}
+
+/// The seconds since 2026. The limit leaves room for further starts after a clock was far ahead.
+fn min_start_number() -> u32 {
+    const START_OF_2026: u64 = 1_767_225_600;
+    synod_client::system_time().as_secs().saturating_sub(START_OF_2026).min(1 << 30) as u32
 }
 
 /// A larger one would rarely fill, because each truncation of the log flushes it.

@@ -182,6 +182,7 @@ impl Host {
             name: format!("n{}", self.id.0),
             client_urls: vec![format!("http://10.0.0.{}:2379", self.id.0)],
             seed: self.seed,
+            min_start_number: 0,
             timing: Timing::default(),
             rules: Rules::default(),
             log_retention: self.retention,

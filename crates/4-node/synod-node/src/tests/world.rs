@@ -148,6 +148,7 @@ impl World {
             name: format!("n{id}"),
             client_urls: vec![format!("http://10.0.0.{}:2379", id.0 % 250)],
             seed: id.0,
+            min_start_number: 0,
             timing: Timing::default(),
             rules: self.rules,
             log_retention: LogRetention { compact_above_bytes: self.retention },

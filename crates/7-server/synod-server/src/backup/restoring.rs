@@ -184,6 +184,7 @@ pub(super) fn offline_config(identity: &Identity) -> NodeConfig {
         name: identity.name.clone(),
         client_urls: Vec::new(),
         seed: 0,
+        min_start_number: 0,
         timing: synod_node::Timing::default(),
         log_retention: LogRetention::default(),
         wal_limits: WalLimits::default(),

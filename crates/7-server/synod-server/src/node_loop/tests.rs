@@ -42,6 +42,7 @@ fn build() -> (NodeLoop, NodeHandle, VirtualDisk, watch::Sender<bool>) {
         name: "n1".into(),
         client_urls: Vec::new(),
         seed: 1,
+        min_start_number: 0,
         // The request that finds the disk full waits for this long.
         timing: Timing { request_timeout: Duration::from_millis(500), ..Timing::default() },
         rules: Rules::default(),

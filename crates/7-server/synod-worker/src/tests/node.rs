@@ -46,6 +46,7 @@ impl Executor {
             name: "store".into(),
             client_urls: Vec::new(),
             seed: 1,
+            min_start_number: 0,
             timing: Timing::default(),
             rules: Rules::default(),
             log_retention: LogRetention::default(),
