@@ -52,10 +52,12 @@ fn check_conditions(request: &Request) -> Result<(), String> {
             return Err(format!("the header {name} is supported only for files"));
         }
     }
-    let has_query = request
-        .uri()
-        .query()
-        .is_some_and(|query| !matches!(query, "" | "format=json" | "format=text"));
+    let cancels_task = api == "tasks" && request.method() == "DELETE";
+    let is_known = |parameter: &str| {
+        matches!(parameter, "" | "format=json" | "format=text")
+            || cancels_task && parameter.starts_with("force=")
+    };
+    let has_query = request.uri().query().is_some_and(|query| !query.split('&').all(is_known));
     if is_write && has_query && APIS_WITHOUT_PARAMETERS.contains(&api) {
         return Err("this request takes no query parameters".into());
     }
