@@ -77,7 +77,9 @@ fn columns(value: &[u8], format: ValueFormat) -> Columns {
     write_image(Some(value), format, &mut image);
     let members = json_members::split(&image);
     let fits = value.len() <= MAX_OBJECT_BYTES && members.len() <= MAX_COLUMNS;
-    if format == ValueFormat::Json && !fits {
+    // Kafka Connect rejects a record that has such a field.
+    let has_empty_name = members.iter().any(|(name, _)| *name == r#""""#);
+    if format == ValueFormat::Json && (!fits || has_empty_name) {
         return columns(value, ValueFormat::Text);
     }
     let unquoted =
@@ -121,3 +123,14 @@ const JSON: &str = r#""type":"string","name":"io.debezium.data.Json","version":1
 /// With these limits, two images and their schemas fit in a batch.
 const MAX_COLUMNS: usize = 1000;
 const MAX_OBJECT_BYTES: usize = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_with_an_empty_member_name_becomes_text() {
+        let columns = columns(br#"{"":1,"a":2}"#, ValueFormat::Json);
+        assert_eq!(Vec::from_iter(columns.into_keys()), ["_text"]);
+    }
+}
