@@ -247,6 +247,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-file-service/src/objects.rs", &["clock"], "a timeout, and pauses between retries"),
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
+    ("src/cli/child.rs", &["thread::sleep"], "no event marks the end of a process group"),
     ("synod-bench/src/files/", &["thread::sleep"], "times a kill, and waits for other processes"),
     ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep", "debug_assert"], "it names them"),
 ];
