@@ -365,6 +365,9 @@ async fn cancel(queue: &Queue<Remote>, id: &str, force: bool) -> Outcome {
     if !is_canceled && !force && queue.get(id).await?.is_some() {
         return Err(Failure::Failed(format!("`{id}` is running; add --force to stop it")));
     }
+    if !is_canceled && queue.result(id).await?.is_some() {
+        return Err(Failure::Failed(format!("`{id}` has already succeeded")));
+    }
     found(is_canceled, id)
 }
 
