@@ -47,7 +47,7 @@ pub(crate) const WRONG_TYPE: CommandError =
 pub(crate) const NO_PERMISSION: CommandError =
     error("NOPERM this user has no permissions to access one of the keys used as arguments");
 pub(crate) const DISK_FULL: CommandError =
-    error("OOM command not allowed when the disk is full. It has too few free bytes or inodes.");
+    error("OOM command not allowed when the disk is full. Bytes, inodes or the quota are used up.");
 
 pub(crate) fn ensure(holds: bool, failure: impl Into<CommandError>) -> Result<()> {
     if holds { Ok(()) } else { Err(failure.into()) }
