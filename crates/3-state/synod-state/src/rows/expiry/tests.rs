@@ -131,7 +131,8 @@ fn after_waiting(command: &Command, freed_at_ms: u64) -> Answer {
 
 #[test]
 fn a_waiting_request_sees_no_row_that_had_expired_when_it_began() {
-    let scan = Command::Read(Box::new(Query::Scan { span: Span::default(), limit: 9 }));
+    let span = Span { from: 1.into(), to: None };
+    let scan = Command::Read(Box::new(Query::Scan { span, limit: 9 }));
     assert_eq!(after_waiting(&scan, 0), expired(&[1, 2]));
 }
 
