@@ -120,6 +120,9 @@ pub enum GroupCall {
         request: JoinGroupRequest,
         client: Client,
         replaces: Option<String>,
+        /// The cluster time at which the broker got the request. `FindInstance` can be delayed too, so the
+        /// call is also refused if `replaces` comes from a later request.
+        received_ms: u64,
     },
 }
 
@@ -234,7 +237,8 @@ wire!(enum GroupCall {
     0 => Join { request, client, needs_member_id }, 1 => Sync(request), 2 => Heartbeat(request),
     3 => Leave(members), 4 => ConsumerHeartbeat(heartbeat), 5 => DescribeClassic,
     6 => DescribeConsumer, 7 => Commit { committer, offsets }, 8 => DeleteOffsets(partitions),
-    9 => Delete, 10 => FindInstance(id), 11 => JoinInstance { request, client, replaces },
+    9 => Delete, 10 => FindInstance(id),
+    11 => JoinInstance { request, client, replaces, received_ms },
 });
 wire!(struct Client { id, host });
 wire!(struct Committer { generation, member_id, instance_id });

@@ -1,7 +1,7 @@
 //! [`Group`]: the offsets of a consumer group, and its members in either protocol. An empty group takes the
 //! protocol of the next member that joins. Any other uses KIP-848 as long as one of its members does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use synod_base::{DecodeError, Decoder, Encoder, Wire};
@@ -29,6 +29,8 @@ pub(crate) struct Group {
     pub updated_ms: u64,
     /// Each is a record of its own.
     pub offsets: Volatile<Offsets>,
+    /// By member ID, the `received_ms` of each static member that has joined under this leader.
+    join_times_ms: Volatile<BTreeMap<String, u64>>,
 }
 
 impl Wire for Group {
@@ -49,6 +51,7 @@ impl Wire for Group {
             consumer: Wire::take(input)?,
             updated_ms: Wire::take(input)?,
             offsets: Volatile::default(),
+            join_times_ms: Volatile::default(),
         };
         if group.is_consumer_protocol {
             conversion::load_classic_members(
@@ -102,12 +105,16 @@ impl Group {
             GroupCall::FindInstance(instance) => {
                 reply(self.id_of_instance(Some(&instance)).cloned())
             }
-            GroupCall::JoinInstance { request, client, replaces } => {
-                let current = self.id_of_instance(request.instance_id.as_ref());
+            GroupCall::JoinInstance { request, client, replaces, received_ms } => {
+                let instance = request.instance_id.clone();
+                let current = self.id_of_instance(instance.as_ref());
+                let is_late = current.is_some_and(|id| self.joined_after(id, received_ms, context));
                 // Only a client that still waits for this join repeats it.
-                ErrorCode::NOT_COORDINATOR.unless(current == replaces.as_ref())?;
+                ErrorCode::NOT_COORDINATOR.unless(current == replaces.as_ref() && !is_late)?;
                 let join = GroupCall::Join { request, client, needs_member_id: false };
-                return self.dispatch(id, join, context);
+                let progress = self.dispatch(id, join, context)?;
+                self.record_join_time(instance.as_ref(), received_ms);
+                return Ok(progress);
             }
             GroupCall::Sync(request) if self.is_consumer_protocol => {
                 reply(self.consumer.sync(request, context)?)
@@ -168,6 +175,20 @@ impl Group {
 
     fn id_of_instance(&self, instance: Option<&String>) -> Option<&String> {
         self.classic.id_of_instance(instance).or_else(|| self.consumer.id_of_instance(instance))
+    }
+
+    /// Without the time of the member's join, the group's last change is an upper bound.
+    fn joined_after(&self, member_id: &str, time_ms: u64, context: &Context) -> bool {
+        let joined_ms = self.join_times_ms.0.get(member_id).copied().unwrap_or(self.updated_ms);
+        // A time far ahead is from a wrong clock, and must not keep the instance from restarting.
+        time_ms < joined_ms && joined_ms <= context.wall_clock_ms + MAX_CLOCK_SKEW_MS
+    }
+
+    fn record_join_time(&mut self, instance: Option<&String>, received_ms: u64) {
+        let member_id = self.id_of_instance(instance).cloned();
+        let (classic, consumer) = (&self.classic.members, &self.consumer.members);
+        self.join_times_ms.0.retain(|id, _| classic.contains_key(id) || consumer.contains_key(id));
+        self.join_times_ms.0.extend(member_id.map(|id| (id, received_ms)));
     }
 
     /// The first member that uses KIP-848 joins. The group stays classic unless it is admitted.
@@ -322,3 +343,6 @@ impl Group {
         ListedGroup { group_id, protocol_type, state, group_type }
     }
 }
+
+/// Each node is within a second of the cluster time.
+const MAX_CLOCK_SKEW_MS: u64 = 2000;

@@ -2,6 +2,7 @@ mod mixed_groups;
 mod pending_offsets;
 mod producers;
 mod random_calls;
+mod static_members;
 
 use std::collections::{BTreeMap, BTreeSet};
 

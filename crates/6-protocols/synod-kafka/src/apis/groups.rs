@@ -88,12 +88,13 @@ impl Session<'_> {
         header: &RequestHeader,
     ) -> Result<JoinGroupResponse, ErrorCode> {
         let (id, client) = (request.group_id.clone(), self.client(header));
+        let received_ms = self.broker.router.clock().now_ms();
         let call = if request.member_id.is_empty()
             && let Some(instance) = request.instance_id.clone()
             && self.broker.router.has_format(FormatVersion::V5).await
         {
             let replaces = self.call_group(&id, GroupCall::FindInstance(instance)).await?;
-            GroupCall::JoinInstance { request, client, replaces }
+            GroupCall::JoinInstance { request, client, replaces, received_ms }
         } else {
             GroupCall::Join { request, client, needs_member_id: header.version >= 4 }
         };

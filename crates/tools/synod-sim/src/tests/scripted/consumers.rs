@@ -13,16 +13,30 @@ use super::{Link, run_script};
 
 #[test]
 fn a_static_member_is_not_fenced_by_the_join_that_it_gave_up() {
-    give_up_a_join(false);
+    give_up_a_join(Delayed::Retry);
 }
 
 #[test]
 fn a_static_member_is_not_fenced_by_a_join_that_was_already_sent_to_the_leader() {
-    give_up_a_join(true);
+    give_up_a_join(Delayed::Join);
 }
 
-/// Delays the join itself if `is_sent`, and otherwise makes the broker repeat its first call.
-fn give_up_a_join(is_sent: bool) {
+#[test]
+fn a_static_member_is_not_fenced_by_an_earlier_join_whose_connection_stays_open() {
+    give_up_a_join(Delayed::Read);
+}
+
+/// The call of the old join that comes after the new join.
+#[derive(Clone, Copy, PartialEq)]
+enum Delayed {
+    /// The repetition of the broker's first call.
+    Retry,
+    /// The read of the member ID. The broker does not learn that its client is gone.
+    Read,
+    Join,
+}
+
+fn give_up_a_join(delayed: Delayed) {
     run_script(move |[link]| async move {
         let join = JoinGroupRequest {
             group_id: "group".into(),
@@ -38,15 +52,20 @@ fn give_up_a_join(is_sent: bool) {
         let mut calls = link.hold_calls(move |_, call| {
             let LeaderCall::Execute(bytes) = call else { return false };
             // Only the join has the protocol type.
-            !is_sent || bytes.windows(4).any(|part| part == b"test")
+            delayed != Delayed::Join || bytes.windows(4).any(|part| part == b"test")
         });
         let connection = send(&link, &join).await;
         let abandoned = calls.recv().await.unwrap();
-        drop((calls, connection));
+        drop(calls);
+        let open_connection = (delayed == Delayed::Read).then_some(connection);
+        if open_connection.is_some() {
+            // Only their times tell the two joins apart.
+            sleep(Duration::from_millis(10)).await;
+        }
         let joined = call(&link, &join).await;
-        match is_sent {
-            true => abandoned.deliver().await,
-            false => abandoned.refuse(CallError::Unreachable),
+        match delayed {
+            Delayed::Read | Delayed::Join => abandoned.deliver().await,
+            Delayed::Retry => abandoned.refuse(CallError::Unreachable),
         }
         sleep(Duration::from_secs(2)).await;
 
