@@ -24,6 +24,9 @@ pub trait CatalogEntries: Send + Sync {
     /// Its ID and its number of partitions.
     fn topic(&self, name: &str) -> Option<(TopicId, i32)>;
 
+    /// Whether some name has this ID.
+    fn has_topic(&self, topic: TopicId) -> bool;
+
     /// Whether the topic is deleted, and can still be undeleted.
     fn is_deleted(&self, topic: TopicId) -> bool;
 

@@ -188,7 +188,7 @@ impl ConsumerGroup {
                 other.assigned.iter().chain(&other.revoking).for_each(|one| _ = free.remove(one));
             }
             member.owned_since.0.retain(|one, _| member.assigned.contains(one));
-            free.retain(|one| !self.is_read_under_old_id(one.topic, &member, context));
+            free.retain(|one| !self.is_read_under_other_id(one.topic, &member, context));
             member.owned_since.0.extend(free.iter().map(|one| (*one, self.epoch)));
             member.assigned.append(&mut free);
             member.epoch = self.epoch;

@@ -24,6 +24,8 @@ struct Leader {
     catalog_age_ms: u64,
     /// How often the catalog's topic was deleted and created again.
     recreations: u32,
+    /// How many of the topic's two partitions the catalog lacks. Without any, it lacks the topic.
+    unseen_partitions: i32,
     last_call: u64,
     replies: BTreeMap<u64, Bytes>,
 }
@@ -32,11 +34,15 @@ const PARTITION: PartitionId = PartitionId { topic: TopicId(9), index: 0 };
 const TXN_EXPIRY_MS: u64 = 3_600_000;
 const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
-struct OneTopic(TopicId);
+struct OneTopic(TopicId, i32);
 
 impl CatalogEntries for OneTopic {
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        (name == "t").then_some((self.0, 2))
+        (name == "t" && self.1 > 0).then_some((self.0, self.1))
+    }
+
+    fn has_topic(&self, topic: TopicId) -> bool {
+        topic == self.0 && self.1 > 0
     }
 
     fn is_deleted(&self, _: TopicId) -> bool {
@@ -66,10 +72,10 @@ impl Leader {
             retention_check_interval_ms: 600_000,
         };
         let topic = TopicId(PARTITION.topic.0 + self.recreations);
-        let (read_ms, entries) =
-            (self.clock_ms - self.catalog_age_ms, std::sync::Arc::new(OneTopic(topic)));
+        let read_ms = self.clock_ms - self.catalog_age_ms;
+        let entries = std::sync::Arc::new(OneTopic(topic, 2 - self.unseen_partitions));
         self.coordinator.set_catalog(Some(Catalog {
-            revision: 9 + i64::from(self.recreations),
+            revision: 9 + i64::from(self.recreations) - i64::from(self.unseen_partitions),
             read_ms,
             settings,
             txn_expiry_ms: TXN_EXPIRY_MS,

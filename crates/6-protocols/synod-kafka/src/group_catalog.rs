@@ -58,6 +58,10 @@ impl CatalogEntries for Topics {
         self.by_name.get(name).map(|topic| (topic.id, topic.partitions.len() as i32))
     }
 
+    fn has_topic(&self, topic: TopicId) -> bool {
+        self.name_of(topic).is_some()
+    }
+
     fn is_deleted(&self, topic: TopicId) -> bool {
         self.layout.deleted.contains(&GroupId(topic.0))
     }

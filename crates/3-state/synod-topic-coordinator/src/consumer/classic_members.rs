@@ -170,12 +170,33 @@ impl ConsumerGroup {
             || !member.revoking.is_empty()
             || (!missing.is_empty()
                 && self.members.values().all(has_none)
-                && !missing.iter().any(|one| self.is_read_under_old_id(one.topic, member, context)))
+                && !missing.iter().any(|one| self.is_read_under_other_id(one.topic, member, context)))
+    }
+
+    /// Whether `taker` must wait for `topic`, because it may have been deleted and created again.
+    pub(super) fn is_read_under_other_id(
+        &self,
+        topic: TopicId,
+        taker: &Member,
+        context: &Context,
+    ) -> bool {
+        self.is_read_under_old_id(topic, taker, context)
+            || (taker.is_classic() && self.is_read_under_new_id(topic, context))
+    }
+
+    /// Whether a member may own a topic that has replaced `topic` since the catalog was read. A classic
+    /// member would fetch that one by its name. This ends when the catalog has the unknown topic, or when
+    /// its owner learns that it is deleted.
+    fn is_read_under_new_id(&self, topic: TopicId, context: &Context) -> bool {
+        let is_known = |id| context.catalog.as_ref().is_some_and(|own| own.entries.has_topic(id));
+        self.members.values().any(|other| {
+            !other.topics.contains_key(&topic) && other.owned().any(|one| !is_known(one.topic))
+        })
     }
 
     /// Whether a classic member may want or own a deleted topic with the name of `topic`, which `taker`
     /// wants. It fetches by name, so it reads the new topic until it gives up the old one.
-    pub(super) fn is_read_under_old_id(
+    fn is_read_under_old_id(
         &self,
         topic: TopicId,
         taker: &Member,

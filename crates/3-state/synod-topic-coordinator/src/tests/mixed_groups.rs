@@ -177,6 +177,27 @@ fn a_recreated_topic_gets_no_owner_until_a_classic_member_has_given_up_its_old_i
 }
 
 #[test]
+fn a_classic_member_that_subscribes_while_the_catalog_lags_gets_only_its_share() {
+    // The catalog misses an added partition, the topic's creation, or its recreation.
+    for (unseen_partitions, recreations) in [(1, 0), (2, 0), (0, 1)] {
+        let leader = &mut Leader { unseen_partitions, ..Leader::default() };
+        let topic = (TopicId(PARTITION.topic.0 + recreations), 2);
+        let revision = 9 + i64::from(recreations);
+        assert_eq!(join_seeing_topic(leader, revision, topic), Ok(vec![0, 1]));
+        let mut classic = Classic::default();
+        assert_eq!((classic.join(leader, &[]), classic.sync(leader)), (Ok(false), vec![]));
+        assert_eq!(classic.heartbeat(leader), Ok(true));
+
+        (leader.unseen_partitions, leader.recreations) = (0, recreations);
+        assert_eq!(classic.heartbeat(leader), REJOIN);
+        assert_eq!((classic.join(leader, &[]), classic.sync(leader)), (Ok(false), vec![]));
+        assert_eq!(join_seeing_topic(leader, revision, topic), Ok(vec![0]));
+        assert_eq!(classic.heartbeat(leader), REJOIN);
+        assert_eq!((classic.join(leader, &[]), classic.sync(leader)), (Ok(false), vec![1]));
+    }
+}
+
+#[test]
 fn a_classic_member_that_does_not_join_in_time_loses_its_partitions() {
     let leader = &mut Leader::default();
     let mut old = Classic::owning_both(leader);
