@@ -170,7 +170,9 @@ impl ConsumerGroup {
             || !member.revoking.is_empty()
             || (!missing.is_empty()
                 && self.members.values().all(has_none)
-                && !missing.iter().any(|one| self.is_read_under_other_id(one.topic, member, context)))
+                && !missing
+                    .iter()
+                    .any(|one| self.is_read_under_other_id(one.topic, member, context)))
     }
 
     /// Whether `taker` must wait for `topic`, because it may have been deleted and created again.
@@ -196,12 +198,7 @@ impl ConsumerGroup {
 
     /// Whether a classic member may want or own a deleted topic with the name of `topic`, which `taker`
     /// wants. It fetches by name, so it reads the new topic until it gives up the old one.
-    fn is_read_under_old_id(
-        &self,
-        topic: TopicId,
-        taker: &Member,
-        context: &Context,
-    ) -> bool {
+    fn is_read_under_old_id(&self, topic: TopicId, taker: &Member, context: &Context) -> bool {
         let catalog = context.catalog.as_ref().filter(|own| own.revision >= taker.revision.0);
         let Subscription { names, regex } = &taker.subscription;
         let may_be_named = |name: &String| match catalog {
