@@ -107,8 +107,8 @@ impl PairReader {
         })?;
         let problem = match self.planned_count {
             None if self.reader.has_gaps() => {
-                "compaction has removed records: to read the rest, add the parameter \
-                 compacted=true to the input"
+                "compaction or `synod give-up` has removed records: to read the rest, add the \
+                 parameter compacted=true to the input"
             }
             Some(count) if self.reader.remaining().is_empty() && count != self.count => {
                 "compaction has removed records since the job was planned: run the job again"
