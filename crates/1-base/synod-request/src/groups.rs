@@ -18,6 +18,10 @@ use crate::repair::RepairCall;
 /// table that filled the disk could not be dropped.
 pub const LEDGER_KEY: &str = "synod/tables/.ledger";
 
+/// Followed by the name of a table. The value is a format byte, the table's first group and its kind.
+#[doc(hidden)]
+pub const KIND_PREFIX: &str = "synod/tables/.kind/";
+
 /// The kind of data that a group holds. The numbers are stored, and a group's kind never changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionKind(pub u32);

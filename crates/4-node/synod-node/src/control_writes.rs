@@ -12,12 +12,15 @@
 
 use std::collections::BTreeMap;
 
-use synod_base::{LeaseId, Revision};
+use synod_base::secret_tables::TLS_KEYS;
+use synod_base::{GroupId, LeaseId, Revision, Wire};
 use synod_consensus::Role;
 use synod_request::CONTROL_LEASE;
+use synod_request::groups::{KIND_PREFIX, PartitionKind};
 use synod_state::Machine;
 use synod_state::kv::{
-    Command, Compare, CompareResult, CompareTarget, KeyRange, Kv, PutRequest, TxnOp, TxnRequest,
+    Command, Compare, CompareResult, CompareTarget, KeyRange, Kv, PutRequest, RangeRequest, TxnOp,
+    TxnRequest,
 };
 
 use crate::node::Node;
@@ -63,6 +66,19 @@ impl Node {
     /// Reports the result of a check of the disk.
     pub fn on_control_room(&mut self, room: ControlRoom) {
         self.io.control_writes.room = room;
+        if !self.is_installing() {
+            self.groups.certificate_group = self.read_certificate_group();
+        }
+    }
+
+    /// Clients cannot write the catalog. If it is unreadable, the reconciler reports that.
+    fn read_certificate_group(&self) -> Option<GroupId> {
+        let range = KeyRange::one(format!("{KIND_PREFIX}{TLS_KEYS}"));
+        let request = RangeRequest { range, ..RangeRequest::default() };
+        let Ok(Ok(found)) = self.state.kv.range(&request) else { return None };
+        let record = found.kvs.first().filter(|record| !record.value.is_empty())?;
+        let (group, kind) = <(GroupId, PartitionKind)>::from_bytes(record.value.slice(1..)).ok()?;
+        (kind == PartitionKind::ROWS).then_some(group)
     }
 
     /// Refuses a write of this node's client if there is no room for it.

@@ -369,7 +369,7 @@ impl PartitionHost {
             LeaderCall::Write(command) => {
                 let bytes = command.len();
                 let is_renewal = admission == Admission::Full
-                    && replica.holds_rows()
+                    && self.certificate_group == Some(group)
                     && self.space.admit_renewal(&command, self.renewal_allowance_bytes);
                 let written =
                     replica.write(id, command, admission != Admission::Open && !is_renewal);

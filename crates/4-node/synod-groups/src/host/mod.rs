@@ -80,6 +80,8 @@ pub struct PartitionHost {
     pub is_over_quota: bool,
     /// How much its leaders accept in renewed certificates until there is room again.
     pub renewal_allowance_bytes: u64,
+    /// The partition of the table of TLS keys. No other may use that allowance.
+    pub certificate_group: Option<GroupId>,
     /// The data of all replicas, as of the last tick.
     pub stored_bytes: u64,
     /// The last known cluster time, since 1970.
@@ -146,6 +148,7 @@ impl PartitionHost {
             round_trips: RoundTrips::default(),
             is_over_quota: false,
             renewal_allowance_bytes: 0,
+            certificate_group: None,
             stored_bytes: 0,
             wall_clock_ms: 0,
             awaits_time: false,

@@ -147,7 +147,7 @@ impl Space {
         Ok(())
     }
 
-    /// Whether this command for rows renews a certificate within the allowance. If so, it is charged.
+    /// Whether this command for TLS keys renews a certificate within the allowance. If so, it is charged.
     pub fn admit_renewal(&mut self, command: &Bytes, allowance_bytes: u64) -> bool {
         let total = self.renewed_bytes + command.len() as u64;
         let fits = command.len() <= MAX_RENEWAL_BYTES && total <= allowance_bytes;
@@ -349,7 +349,7 @@ impl PartitionHost {
     }
 }
 
-/// Whether it replaces one existing row under `acme/`. A partition does not know the name of its table.
+/// Whether it replaces one existing row under `acme/`.
 fn is_renewal(command: &Bytes) -> bool {
     let Ok(Command::Txn(txn)) = Command::from_bytes(command.clone()) else { return false };
     match (&txn.conditions[..], &txn.writes[..]) {

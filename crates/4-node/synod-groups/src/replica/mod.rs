@@ -222,10 +222,6 @@ impl Replica {
         self.core.status().role == Role::Leader
     }
 
-    pub fn holds_rows(&self) -> bool {
-        self.kind.id == PartitionKind::ROWS
-    }
-
     pub fn is_delivery(&self, command: &Bytes) -> bool {
         self.kind.id == PartitionKind::TOPIC && synod_topic_log::Command::is_delivery(command)
     }

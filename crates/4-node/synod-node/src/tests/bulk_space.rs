@@ -1,14 +1,16 @@
 //! Nodes without room for bulk data, and nodes that are behind.
 
 use synod_base::disk::Crash;
-use synod_base::{MemoryBudget, NodeId, Wire};
-use synod_request::groups::{Call, CallError, LeaderCall};
+use synod_base::secret_tables::TLS_KEYS;
+use synod_base::{GroupId, MemoryBudget, NodeId, Revision, Wire};
+use synod_request::groups::{Call, CallError, KIND_PREFIX, LEDGER_KEY, LeaderCall, PartitionKind};
 use synod_request::rows::{Command, Expect, Span, Summary, Txn};
+use synod_state::kv;
 
 use crate::tests::groups::{ALL, FIRST};
 use crate::tests::seconds;
 use crate::tests::world::World;
-use crate::{BulkRoom, Request, Response};
+use crate::{BulkRoom, ControlRoom, Request, Response};
 
 fn with_table() -> World {
     let mut world = World::new(3).with_groups(1);
@@ -33,6 +35,15 @@ fn set_room(world: &mut World, nodes: &[NodeId], room: BulkRoom) {
     world.advance(seconds(2));
 }
 
+fn set_certificate_group(world: &mut World, group: GroupId) {
+    let record = [&[1][..], &(group, PartitionKind::ROWS).to_bytes()].concat();
+    let change = kv::Change::new()
+        .if_unchanged(LEDGER_KEY, Revision(0))
+        .put(format!("{KIND_PREFIX}{TLS_KEYS}"), record);
+    world.ask(ALL[0], Request::Write(kv::Command::Txn(change.into_txn()))).unwrap();
+    world.node_mut(ALL[0]).on_control_room(ControlRoom::default());
+}
+
 #[test]
 fn without_room_certificates_are_renewed_within_an_allowance() {
     let mut world = with_table();
@@ -41,6 +52,11 @@ fn without_room_certificates_are_renewed_within_an_allowance() {
     let renew = |key: &str| swap(key, Expect::Value(chain.clone()));
     write(&mut world, swap("acme/a", Expect::Absent)).unwrap();
     set_room(&mut world, &ALL, BulkRoom::NONE);
+    // In a user's table, the name of the row gives no allowance.
+    assert_eq!(write(&mut world, renew("acme/a")), Err(CallError::DiskFull));
+    set_certificate_group(&mut world, GroupId(FIRST.0 + 1));
+    assert_eq!(write(&mut world, renew("acme/a")), Err(CallError::DiskFull));
+    set_certificate_group(&mut world, FIRST);
     assert_eq!(write(&mut world, swap("acme/b", Expect::Absent)), Err(CallError::DiskFull));
     assert_eq!(write(&mut world, renew("other")), Err(CallError::DiskFull));
     write(&mut world, renew("acme/a")).unwrap();

@@ -370,7 +370,7 @@ const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";
 
 /// Followed by the name of a table. Older versions skip these keys.
-pub(crate) const KIND_PREFIX: &str = "synod/tables/.kind/";
+pub(crate) const KIND_PREFIX: &str = synod_request::groups::KIND_PREFIX;
 
 /// Followed by the name of a topic's table.
 pub(crate) const CONFIG_PREFIX: &str = "synod/tables/.config/";

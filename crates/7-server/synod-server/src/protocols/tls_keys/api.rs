@@ -122,7 +122,7 @@ impl Api {
         if secret.name.len() > MAX_NAME_BYTES {
             return Err(invalid(format!("the name exceeds {MAX_NAME_BYTES} bytes")));
         }
-        // Partitions know this prefix: they replace such a row on a full disk too.
+        // The table's partition knows this prefix: it replaces such a row on a full disk too.
         let row = format!("acme/{}", secret.name);
         let found = self.table.get(&row).await?;
         match secret.value.take() {
