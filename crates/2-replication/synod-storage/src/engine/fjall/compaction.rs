@@ -145,7 +145,7 @@ pub(super) struct Rewrite {
     pub stale_bytes: u64,
 }
 
-/// Estimates the tree's choice: the older half of the files that are at least half stale.
+/// Estimates the tree's choice: the files that are at least half stale.
 pub(super) fn next_rewrite(version: &Version) -> Result<Rewrite, EngineError> {
     let mut live: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
     for table in version.tables() {
@@ -154,19 +154,17 @@ pub(super) fn next_rewrite(version: &Version) -> Result<Rewrite, EngineError> {
             (*count, *bytes) = (*count + link.len as u64, *bytes + link.on_disk_bytes);
         }
     }
-    let mut stale = Vec::new();
+    let mut rewrite = Rewrite::default();
     for (id, file) in &version.blobs.files {
         let Some(&(count, bytes)) = live.get(id).filter(|own| own.0 < file.len()) else { continue };
         let size = std::fs::metadata(file.path()).map_err(from_io)?.len();
         let live_bytes = bytes + count * RECORD_BYTES;
         if live_bytes <= size / 2 {
-            stale.push((live_bytes, size - live_bytes));
+            rewrite.live_bytes += live_bytes;
+            rewrite.stale_bytes += size - live_bytes;
         }
     }
-    Ok(stale[..stale.len() / 2].iter().fold(Rewrite::default(), |sum, (live, stale)| Rewrite {
-        live_bytes: sum.live_bytes + live,
-        stale_bytes: sum.stale_bytes + stale,
-    }))
+    Ok(rewrite)
 }
 
 /// A compaction filter that keeps everything. It ends a long compaction when the engine is closed.

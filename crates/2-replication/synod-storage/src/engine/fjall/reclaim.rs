@@ -57,8 +57,7 @@ impl ReclaimTimer {
         Ok(())
     }
 
-    /// A pass during a large deletion would flush values that are about to be deleted. One live value among
-    /// them would then keep their whole blob file, because the last stale one is never rewritten.
+    /// A pass during a large deletion would flush values that are about to be deleted.
     fn should_start(&mut self, tree: &Tree) -> bool {
         let due_since = self.due_since.take().unwrap_or_else(Instant::now);
         if !self.is_due(tree) {
@@ -250,7 +249,7 @@ const BYTES_PER_STEP: u64 = 4;
 
 const MIN_TREE_BYTES: u64 = 2 * MIB;
 
-/// The largest size of a blob file. The last stale one is never rewritten.
+/// The largest size of a blob file. Fewer stale bytes alone do not start a pass.
 const BLOB_FILE_BYTES: u64 = 64 * MIB;
 
 #[cfg(test)]

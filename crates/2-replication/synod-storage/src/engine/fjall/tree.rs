@@ -314,8 +314,8 @@ fn config(path: &Path) -> Config {
         .compression(Uncompressed)
         .separation_threshold(MIN_BLOB_BYTES as u32)
         .staleness_threshold(0.5)
-        // A compaction rewrites this part of the stale files, which limits the space that it needs.
-        .age_cutoff(0.5);
+        // The part of the stale files to rewrite. It is rounded down, so any less would leave the last one.
+        .age_cutoff(1.0);
     Config::new(path, Default::default(), Default::default())
         .with_kv_separation(Some(separation))
         .data_block_compression_policy(CompressionPolicy::new([Uncompressed, Uncompressed, Lz4]))

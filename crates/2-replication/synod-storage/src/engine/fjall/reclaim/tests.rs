@@ -207,3 +207,17 @@ fn a_pass_waits_for_a_running_deletion_before_it_flushes_large_values() {
     let deletes = tree.deletes.load(Relaxed);
     assert!(ReclaimTimer { deletes, last_delete: long_ago, ..timer() }.should_start(tree));
 }
+
+#[test]
+fn one_live_value_does_not_keep_the_only_blob_file() {
+    let folder = TempDir::new().unwrap();
+    let (engine, mut batch) = (open(&folder), WriteBatch::default());
+    (0..KEYS).for_each(|key| batch.put(Space::Data, name(key), value(key)));
+    engine.write(batch).and_then(|()| engine.persist()).unwrap();
+    assert_eq!(engine.partitions.version().blobs.files.len(), 1);
+    delete(&engine, Space::Data, |key| *key != 7);
+    reclaim(&engine);
+    assert!(file_bytes(&engine, Space::Data) < ALL_BYTES / 10);
+    drop(engine);
+    assert_keys(&open(&folder), Space::Data, |key| *key == 7);
+}
