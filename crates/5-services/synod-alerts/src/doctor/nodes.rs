@@ -235,7 +235,7 @@ const INODES_ADVICE: &str = "Each file or object above 16 KiB and each segment o
 fn disk(name: &str, scrape: &Scrape) -> Option<Finding> {
     let advice = format!(
         "Free up space on that disk, or delete topics, files, Redis keys, rows, tables or keys. {}",
-        compaction_advice(scrape)
+        space_advice(scrape)
     );
     if scrape.is_set("synod_disk_full") {
         let usage = disk_usage(scrape).unwrap_or_default();
@@ -286,7 +286,7 @@ fn quota(name: &str, scrape: &Scrape) -> Option<Finding> {
     let what = format!("{name} is {how}: {} of {}.", size(stored as u64), size(quota as u64));
     Some(problem(
         what,
-        format!("Delete data, or raise --quota-bytes. {}", compaction_advice(scrape)),
+        format!("Delete data, or raise --quota-bytes. {}", space_advice(scrape)),
     ))
 }
 
@@ -338,6 +338,18 @@ fn history(scrape: &Scrape) -> Option<Finding> {
         compaction_advice(scrape)
     );
     is_long.then(|| problem(what, advice))
+}
+
+/// A compaction shrinks only the key-value store, whose size older nodes do not report.
+fn space_advice(scrape: &Scrape) -> String {
+    match scrape.value("synod_kv_bytes").zip(scrape.quota()) {
+        Some((kv, (stored, quota))) if kv < stored.min(quota) / 2.0 => format!(
+            "Redis keys, tables, topics and files take {}, and the key-value store {}.",
+            size((stored - kv) as u64),
+            size(kv as u64)
+        ),
+        _ => compaction_advice(scrape),
+    }
 }
 
 fn compaction_advice(scrape: &Scrape) -> String {

@@ -64,3 +64,19 @@ fn lost_data_is_reported_by_id_if_the_members_are_unknown() {
     let found = Diagnostics { nodes: vec![node], ..Diagnostics::default() }.findings();
     assert!(found.iter().any(|one| one.what.contains("reject them: 4d5e. If they are a majority")));
 }
+
+#[test]
+fn a_compaction_is_not_suggested_when_bulk_data_uses_the_space() {
+    let sizes = "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes 101";
+    for (kv, is_bulk) in [("synod_kv_bytes 5", true), ("synod_kv_bytes 95", false), ("", false)] {
+        for disk_full in [0, 1] {
+            let page = || Scrape(format!("{sizes}\nsynod_disk_full {disk_full}\n{kv}\n"));
+            let pages = Ok([page(), page()]);
+            let nodes = vec![NodeDiagnostics { endpoint: "n1".into(), member: None, pages }];
+            let found = Diagnostics { nodes, ..Diagnostics::default() }.findings();
+            let advice: String = found.into_iter().map(|one| one.advice).collect();
+            assert_eq!(advice.contains("and files take"), is_bulk, "{advice}");
+            assert_ne!(advice.contains("synod compact"), is_bulk, "{advice}");
+        }
+    }
+}

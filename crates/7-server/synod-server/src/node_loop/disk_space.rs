@@ -48,6 +48,7 @@ pub(super) struct DiskMonitor {
     ballast: Ballast,
     inodes: InodeMonitor,
     blocked_replicas: Gauge,
+    kv_bytes: Gauge,
 }
 
 impl DiskMonitor {
@@ -70,6 +71,7 @@ impl DiskMonitor {
             ballast: Ballast::new(reserve_bytes),
             inodes: InodeMonitor::default(),
             blocked_replicas: Gauge::default(),
+            kv_bytes: Gauge::default(),
         }
     }
 
@@ -77,6 +79,8 @@ impl DiskMonitor {
     pub(super) fn register(mut self, registry: &MetricRegistry) -> Self {
         let help = "1 if topics, files, rows and Redis keys are refused for lack of disk space";
         registry.with(|all| all.register("synod_disk_bulk_full", help, self.bulk_full.clone()));
+        let help = "Size of the key-value store with its history, in bytes";
+        registry.with(|all| all.register("synod_kv_bytes", help, self.kv_bytes.clone()));
         let help = "Replicas that wait until the disk accepts their segment files";
         registry.with(|all| {
             all.register("synod_disk_blocked_replicas", help, self.blocked_replicas.clone());
@@ -98,6 +102,7 @@ impl DiskMonitor {
         node.on_control_room(ControlRoom { is_exhausted, ..self.control_room });
         node.storage().files.keep_inodes(self.inodes.kept_from_segments());
         self.blocked_replicas.set(node.blocked_replica_count() as i64);
+        self.kv_bytes.set(node.kv().stored_bytes() as i64);
         let BulkRoom { write_bytes, files, .. } = self.bulk_room;
         let is_little = write_bytes < LITTLE_ROOM_BYTES || files < LITTLE_ROOM_FILES;
         if node.on_bulk_room(self.bulk_room) && is_little {
