@@ -170,6 +170,7 @@ impl<K: Kv, R: Records> Syncer<K, R> {
         let (status, prefix) =
             (LoopStatus::new("key-mirror"), String::from_utf8_lossy(&self.range.key));
         loop {
+            let _attempt = status.long_attempt();
             let found = read(&self.kv, &self.range, consistency).await;
             let found = found.map_err(|error| format!("cannot read {prefix}: {error}"));
             if let Some((revision, keys)) = status.record(found) {

@@ -88,6 +88,7 @@ impl AccessLog {
 
 impl Writer {
     fn flush(&self) {
+        let _attempt = self.status.attempt();
         let mut file = lock(&self.file);
         let lines = std::mem::take(&mut *lock(&self.pending));
         let written = match &mut *file {

@@ -146,6 +146,7 @@ pub(crate) async fn publish_status<K: Kv>(
         if session.take_if(|session| session.is_lost()).is_some()
             || published.as_ref() != Some(&status)
         {
+            let _attempt = attempts.attempt();
             let result = publish(&status, kv, session).await;
             let result = result.map_err(|error| format!("cannot write to the store: {error}"));
             published = attempts.record(result).map(|()| status.clone());

@@ -117,7 +117,9 @@ impl CredentialTable {
         let mut changes = self.accounts.users.clone();
         loop {
             let has_had_users = changes.borrow_and_update().revision().0 > 1;
+            let attempt = status.long_attempt();
             let result = if has_had_users { self.remove_outdated().await } else { Ok(()) };
+            drop(attempt);
             if status.record(result).is_some() && changes.changed().await.is_err() {
                 return;
             }

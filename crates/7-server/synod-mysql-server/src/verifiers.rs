@@ -87,6 +87,7 @@ impl Verifiers {
             let wanted = self.wanted(&users, has_shards);
             let has_had_users = users.revision().0 > 1;
             if has_had_users && (has_rows || has_shards || !wanted.is_empty()) {
+                let _attempt = status.long_attempt();
                 match self.update_rows(&users, wanted).await {
                     Ok(count) => has_rows = count > 0,
                     Err(error) => {

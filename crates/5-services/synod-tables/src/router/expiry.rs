@@ -23,6 +23,7 @@ impl Router {
             let now_ms = self.clock().get().unwrap_or_default().as_millis() as u64;
             let (groups, mut results) = (due(now_ms), Vec::new());
             for some in groups.chunks(MAX_CONCURRENT_SWEEPS) {
+                let _attempt = status.attempt();
                 let sweeps =
                     Vec::from_iter(some.iter().map(|group| self.sweep(node, *group, now_ms)));
                 results.extend(join_all(sweeps).await);

@@ -17,7 +17,9 @@ impl Broker {
         let (status, mut has_warned) = (LoopStatus::new("topic-configs"), false);
         loop {
             // Until it succeeds, this node goes by both the published flags and its own.
+            let attempt = status.long_attempt();
             let is_published = status.record(self.publish_configs().await).is_some();
+            drop(attempt);
             if !is_published || !self.settings().needs_new_copies(&TopicConfig::new()) {
                 sleep(INTERVAL).await;
                 continue;

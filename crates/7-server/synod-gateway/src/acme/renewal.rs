@@ -64,8 +64,11 @@ impl Acme {
             ordering = self.ordering.lock() => ordering,
             () = changed => return Ok(()),
         };
-        while_locked(&self.options.kv, LOCK, LOCK_SECONDS, Box::pin(self.renew(domain, key)))
-            .await?
+        let renewal = Box::pin(async {
+            let _attempt = status.long_attempt();
+            self.renew(domain, key).await
+        });
+        while_locked(&self.options.kv, LOCK, LOCK_SECONDS, renewal).await?
     }
 
     async fn renew(&self, domain: &str, key: &str) -> Result<(), OrderError> {

@@ -196,6 +196,7 @@ impl Directories {
             });
             let is_led = *has_leader.borrow_and_update();
             if is_led {
+                let _attempt = status.attempt();
                 status.record(self.record_pending(&folder).await);
             }
             tokio::select! {

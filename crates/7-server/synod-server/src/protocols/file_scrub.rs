@@ -138,7 +138,7 @@ impl FileScrub {
     }
 
     async fn store_peer_urls(&self) {
-        let status = LoopStatus::new("peer-urls");
+        let status = LoopStatus::periodic("peer-urls");
         let mut stored = load_peer_urls(&self.data).unwrap_or_default();
         loop {
             let members = self.replacer.members(Request::MemberList { linearizable: false }).await;

@@ -35,7 +35,7 @@ fn parse(zone: &str) -> Result<String, String> {
 
 async fn record(router: Router, name: String, zone: String) {
     let change = SiteChange { zone: Some(zone), ..SiteChange::default() };
-    let status = LoopStatus::new("zone");
+    let status = LoopStatus::periodic("zone");
     while status.record(router.change_site(&name, change.clone()).await).is_none() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

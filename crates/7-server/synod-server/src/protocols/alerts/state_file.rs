@@ -66,6 +66,7 @@ impl StateFile {
         if kept == self.on_disk {
             return self.status.succeed();
         }
+        let _attempt = self.status.attempt();
         match self.write(self.writes + 1, &kept) {
             Ok(()) => {
                 (self.writes, self.on_disk) = (self.writes + 1, kept);

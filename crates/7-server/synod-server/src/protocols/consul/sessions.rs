@@ -139,6 +139,7 @@ impl Consul {
                 () = self.directory.services.wait_for(any_lost), if !mortal.is_empty() => {}
                 () = self.kv_state.wait_for(is_other) => continue,
             }
+            let _attempt = status.long_attempt();
             if status.record(self.end_lost(&mortal).await.map_err(|error| error.reason)).is_none() {
                 sleep(PAUSE).await;
             }

@@ -44,6 +44,7 @@ impl QueueMetrics {
         let status = LoopStatus::new(LOOP_NAME);
         loop {
             let began = Instant::now();
+            let _attempt = status.long_attempt();
             status.record(Box::pin(self.sample_all(router)).await);
             sleep((began.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)).await;
         }

@@ -63,7 +63,7 @@ fn loss_finding(Feed { name, settings, .. }: &Feed) -> Finding {
 /// Adds the default rules when the cluster first delivers something. An operator may then remove them.
 pub(super) async fn add_alert_rules(relay: &Relay, store: &Embedded) {
     relay.first_use().await;
-    let status = LoopStatus::new("feed-alert-rules");
+    let status = LoopStatus::periodic("feed-alert-rules");
     while status.record(add_rules_once(store).await).is_none() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
