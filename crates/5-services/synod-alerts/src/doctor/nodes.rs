@@ -284,10 +284,7 @@ fn quota(name: &str, scrape: &Scrape) -> Option<Finding> {
         scrape.quota().filter(|(stored, quota)| *stored > quota * QUOTA_WARNING_RATIO)?;
     let how = if stored > quota { "over its quota and rejects writes" } else { "near its quota" };
     let what = format!("{name} is {how}: {} of {}.", size(stored as u64), size(quota as u64));
-    Some(problem(
-        what,
-        format!("Delete data, or raise --quota-bytes. {}", space_advice(scrape)),
-    ))
+    Some(problem(what, format!("Delete data, or raise --quota-bytes. {}", space_advice(scrape))))
 }
 
 fn slow_wal(name: &str, [earlier, scrape]: &[Scrape; 2]) -> Option<Finding> {
