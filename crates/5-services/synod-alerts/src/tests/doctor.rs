@@ -80,3 +80,19 @@ fn a_compaction_is_not_suggested_when_bulk_data_uses_the_space() {
         }
     }
 }
+
+#[test]
+fn a_node_without_a_leader_or_a_member_list_names_the_peers_that_it_cannot_reach() {
+    let finding = |failures: [u32; 3]| {
+        let line = |(member, count): (&str, u32)| {
+            format!("synod_peer_connection_failures_total{{member=\"{member}\"}} {count}\n")
+        };
+        let page = String::from_iter(["n2", "n3", "n4"].into_iter().zip(failures).map(line));
+        let pages = Ok([Scrape(String::new()), Scrape(page)]);
+        let nodes = vec![NodeDiagnostics { endpoint: "n1".into(), member: None, pages }];
+        let found = Diagnostics { nodes, ..Diagnostics::default() }.findings();
+        found.into_iter().find(|one| one.what.contains("has no leader")).unwrap().what
+    };
+    assert!(finding([3, 0, 1]).ends_with("writes. Connections from n1 to n2, n4 have failed."));
+    assert!(finding([0; 3]).ends_with("cannot accept writes."));
+}
