@@ -40,7 +40,11 @@ impl Tree {
         let mut flushed_at = None;
         while let Some(mut state) = self.wait_for_work(|state| state.compactions.is_due) {
             let has_flushed = std::mem::take(&mut state.compactions.is_due);
+            let has_copy_failed = state.copy_error.is_some();
             drop(state);
+            if has_copy_failed {
+                self.copy_current();
+            }
             if retry_at.is_some_and(|at| Instant::now() < at) {
                 continue;
             }

@@ -45,4 +45,4 @@ fn next_current(tree: &Path) -> Option<Vec<u8>> {
     Some(number.to_le_bytes().into_iter().chain(checksum.to_le_bytes()).chain([0]).collect())
 }
 
-const NAME: &str = "current.copy";
+pub(super) const NAME: &str = "current.copy";

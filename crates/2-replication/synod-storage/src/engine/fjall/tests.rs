@@ -37,6 +37,26 @@ fn crash(engine: FjallEngine) {
 }
 
 #[test]
+fn a_failed_copy_of_current_is_reported_until_a_retry_succeeds() {
+    let folder = tempfile::tempdir().unwrap();
+    drop(open(folder.path(), MIB));
+    let copy = folder.path().join(PARTITIONS).join(current_copy::NAME);
+    fs::remove_file(&copy).unwrap();
+    fs::create_dir(&copy).unwrap();
+    let engine = open(folder.path(), MIB);
+    assert!(engine.status().error.unwrap().contains(copy.to_str().unwrap()));
+    assert!(engine.status().failure.is_none());
+
+    fs::remove_dir(&copy).unwrap();
+    let has_recovered = (0..3000).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        engine.status().error.is_none()
+    });
+    assert!(has_recovered);
+    assert_eq!(fs::read(&copy).unwrap(), fs::read(copy.with_extension("")).unwrap());
+}
+
+#[test]
 fn the_engine_and_its_snapshots_match_a_map_through_compactions_and_restarts() {
     let (folder, mut rng) =
         (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(synod_features::seed(1)));

@@ -73,6 +73,8 @@ pub(super) struct Tree {
 pub(super) struct State {
     pub flushes: Flushes,
     pub compactions: Compactions,
+    /// Why the copy of `current` is out of date.
+    pub copy_error: Option<EngineError>,
     /// Nothing can be made durable any more.
     pub failure: Option<EngineError>,
 }
@@ -245,10 +247,14 @@ impl Tree {
         result.or_else(|error| self.clean_up().and(Err(from_job(error))))
     }
 
-    fn copy_current(&self) {
+    pub fn copy_current(&self) {
         let _copying = lock(&self.copying);
-        // A full disk must not fail a start or a completed job. The next job tries again.
-        drop(current_copy::update(&self.path));
+        // A full disk must not fail a start or a completed job. The compaction thread tries again.
+        let error = current_copy::update(&self.path).err().map(|error| {
+            let path = self.path.join(current_copy::NAME);
+            EngineError::Io(format!("cannot write {}: {error}", path.display()))
+        });
+        lock(&self.state).copy_error = error;
     }
 
     /// Deletes the files that failed jobs have left.
@@ -303,6 +309,7 @@ impl Tree {
         status.memtable_bytes += self.version().memtable_bytes();
         status.flushing_for = status.flushing_for.max(state.flushes.running_for());
         let error = state.failure.as_ref().or(state.compactions.error.as_ref());
+        let error = error.or(state.copy_error.as_ref());
         status.failure = status.failure.take().or(state.failure.clone());
         status.error = status.error.take().or(error.map(ToString::to_string));
     }
