@@ -3,7 +3,8 @@
 //! A cluster ID does not identify data. A cluster that is created again with the same configuration has the
 //! same one, and so has a copy of its disks. Backups therefore also have a random *timeline* in their names.
 //! A cluster records each backup before it writes it. If it finds one on its timeline that it has not
-//! recorded, another copy of the cluster has written that, and it starts a new timeline.
+//! recorded, another copy of the cluster has written that, and it starts a new timeline. That names its
+//! parent, so the other copy leaves the shared series too, and neither deletes from it.
 
 use synod_base::checksum::crc32c;
 use synod_base::wire;
@@ -47,9 +48,24 @@ impl History {
         (own.series.cluster == cluster).then_some(own)
     }
 
-    /// `None` if another cluster has written to its series. List `files` before reading the history.
+    /// A timeline that shows that a cluster has left this one.
+    pub fn child_timeline(&self, random: u64) -> u64 {
+        (self.series.timeline << 32) | (random >> 32).max(1)
+    }
+
+    fn is_parent_of(&self, other: Series) -> bool {
+        other != self.series
+            && other.cluster == self.series.cluster
+            && other.timeline == self.child_timeline(other.timeline << 32)
+    }
+
+    /// `None` if another cluster has written to its series, or has left it. List `files` before reading the
+    /// history.
     pub fn verified(mut self, files: &[BackupFile]) -> Option<Self> {
         let names = files.iter().map(|file| file.name.as_str());
+        if names.clone().filter_map(name::series).any(|other| self.is_parent_of(other)) {
+            return None;
+        }
         // This release stores the time of an unrecorded backup too.
         for name in names.clone().filter(|name| !name::is_recorded(name)) {
             self.released.retain(|second| *second != entry(name).0.second());

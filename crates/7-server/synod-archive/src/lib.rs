@@ -25,7 +25,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use copies::end_series_if_copied;
+pub use copies::{Claim, end_series_if_copied};
 pub use download::{BACKUP_PATH, BackupRequest, Download, Message};
 pub use encryption::BackupKey;
 pub use error::BackupError;

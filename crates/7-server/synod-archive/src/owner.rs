@@ -46,7 +46,11 @@ pub(crate) struct Stored {
 
 impl Stored {
     fn verified(self, files: &[BackupFile]) -> Option<History> {
-        History::resume(self.history, self.cluster, &self.times_seconds)?.verified(files)
+        self.resumed()?.verified(files)
+    }
+
+    fn resumed(self) -> Option<History> {
+        History::resume(self.history, self.cluster, &self.times_seconds)
     }
 }
 
@@ -118,11 +122,13 @@ impl Location {
             |timeline, is_recorded| name::of(manifest, sequence, timeline, is_recorded, trigger);
         let Some(owner) = &self.owner else { return Ok(name_on(0, true)) };
         let timeline = u64::from_le_bytes(random()?).max(1);
-        let new = History::new(Series { cluster: manifest.cluster, timeline });
         let attempt = || {
             let stored = owner.read(Consistency::Linearizable)?;
             let revision = stored.revision;
-            let mut history = stored.verified(&files).unwrap_or_else(|| new.clone());
+            let old = stored.resumed();
+            let timeline = old.as_ref().map_or(timeline, |old| old.child_timeline(timeline));
+            let new = History::new(Series { cluster: manifest.cluster, timeline });
+            let mut history = old.and_then(|old| old.verified(&files)).unwrap_or(new);
             let name = name_on(history.series.timeline, true);
             history.add(&name);
             owner.write(revision, &history).map(|()| name)

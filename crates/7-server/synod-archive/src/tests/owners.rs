@@ -1,11 +1,13 @@
 //! Several clusters with one ID and one location.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use synod_base::Revision;
 use synod_client::Consistency;
 
 use super::*;
+use crate::copies::Claim;
 use crate::history::History;
 use crate::owner::{HistoryStore, Stored};
 
@@ -13,6 +15,7 @@ use crate::owner::{HistoryStore, Stored};
 struct Cluster {
     stored: Arc<Mutex<Stored>>,
     is_full: bool,
+    claim: Claim,
 }
 
 impl HistoryStore for Cluster {
@@ -32,7 +35,7 @@ impl HistoryStore for Cluster {
 impl Cluster {
     fn copy_of_disks(&self) -> Self {
         let stored = self.stored.lock().unwrap().clone();
-        Cluster { stored: Arc::new(stored.into()), is_full: false }
+        Cluster { stored: Arc::new(stored.into()), ..Cluster::default() }
     }
 
     fn at(&self, backups: &Scheduled) -> Location {
@@ -47,7 +50,7 @@ impl Cluster {
         for second in seconds {
             let file = Cursor::new(parts(1, 1000 * second).concat());
             let saved = location.save(file, Trigger::Schedule, &mut |_, _| {}).unwrap();
-            location.prune_own(&saved.path, 2).unwrap();
+            location.prune_own(&saved.path, 2, self.claim).unwrap();
             self.record_time(second);
         }
         let all = location.list().unwrap().into_iter();
@@ -88,7 +91,36 @@ fn a_copy_of_a_cluster_leaves_the_timeline_of_its_original_also_after_many_failu
         copy.at(&elsewhere).save(cut, Trigger::Schedule, &mut |_, _| {}).unwrap_err();
     }
     assert_eq!(copy.run(&backups, 80..=82), [2, 3, 81, 82]);
-    assert_eq!(original.run(&backups, 83..=84), [81, 82, 83, 84]);
+    assert_eq!(original.run(&backups, 83..=84), [2, 3, 81, 82, 83, 84]);
+}
+
+#[test]
+fn a_clone_that_backs_up_first_deletes_earlier_backups_only_if_no_original_runs() {
+    let claim = Claim { last_seconds: 2, keep: 2, interval: Duration::from_secs(5) };
+    assert_eq!(Claim::decode(claim.encode().as_bytes()), Some(claim));
+    for is_restart in [false, true] {
+        let (backups, original) = (Scheduled::new(), Cluster::default());
+        original.run(&backups, 1..=2);
+        let mut clone = Cluster { claim: claim.after(claim.interval), ..original.copy_of_disks() };
+        assert_eq!(clone.run(&backups, 3..=6), [1, 2, 5, 6]);
+        clone.claim = claim.after(2 * claim.interval);
+        if is_restart {
+            assert_eq!(clone.run(&backups, [13]), [6, 13]);
+        } else {
+            original.run(&backups, [7]);
+            assert_eq!(clone.run(&backups, 13..=15), [1, 2, 5, 6, 7, 14, 15]);
+            assert_eq!(original.run(&backups, 16..=17), [1, 2, 5, 6, 14, 15, 16, 17]);
+        }
+    }
+}
+
+#[test]
+fn restarts_before_every_backup_do_not_stop_retention() {
+    let (backups, mut cluster) = (Scheduled::new(), Cluster::default());
+    for second in 1..10 {
+        cluster.claim = Claim { last_seconds: second - 1, keep: 2, ..Claim::default() };
+        assert!(cluster.run(&backups, [second]).len() <= 4);
+    }
 }
 
 #[test]

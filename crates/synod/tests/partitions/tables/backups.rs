@@ -335,6 +335,11 @@ fn a_restart_continues_a_series_and_a_copy_of_the_directory_keeps_the_backups_of
             list().into_iter().find(|path| !earlier.contains(path))
         });
         wait_for("retention", TIMEOUT, || (!new.exists()).then_some(()));
+        // Every start keeps the earlier backups for two intervals.
+        for _ in 0..2 {
+            let newest = wait_for("a backup", TIMEOUT, || list().into_iter().max());
+            wait_for("retention", TIMEOUT, || (!newest.exists()).then_some(()));
+        }
         assert!(earlier.iter().all(|path| path.exists() == is_copy), "{earlier:?}");
     }
 }

@@ -53,6 +53,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             kv,
             backups: backups.clone(),
             status: status.clone(),
+            inherited: Default::default(),
             retention: Default::default(),
         };
         service = service.with_loop(context, "backups", scheduler.run());

@@ -3,12 +3,12 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use synod_archive::{
-    BackupError, BackupKey, BackupRequest, Collected, Download, LAST_BACKUP_KEY, Listed, Location,
+    BackupError, BackupKey, BackupRequest, Claim, Collected, Download, LAST_BACKUP_KEY, Listed, Location,
     PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger, end_series_if_copied,
 };
 use synod_base::lock;
@@ -18,7 +18,7 @@ use synod_client::{ClientError, Embedded, Kv, OwnershipError};
 use synod_state::kv::Change;
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::location_report::LocationReport;
 use super::status::{BackupStatus, time_in};
@@ -34,6 +34,8 @@ pub(super) struct Scheduler {
     pub kv: Embedded,
     pub backups: Backups,
     pub status: BackupStatus,
+    /// What the store had when this node started, and when it was read.
+    pub inherited: OnceLock<(Claim, Instant)>,
     /// With the time of its backup. The next backup ends it, whichever node takes that.
     pub retention: Mutex<Option<(Duration, LoopStatus)>>,
 }
@@ -60,7 +62,7 @@ impl Scheduler {
             // A copy's first backup may be taken by a member that has never taken one.
             if !is_recorded {
                 match self.check_for_copy().await {
-                    Ok(()) => is_recorded = true,
+                    Ok(_) => is_recorded = true,
                     Err(error) => tracing::debug!("cannot record the data directory: {error}"),
                 }
             }
@@ -94,14 +96,19 @@ impl Scheduler {
         }
     }
 
-    async fn check_for_copy(&self) -> Result<(), BackupError> {
+    /// Returns the backups that an original may still count on.
+    async fn check_for_copy(&self) -> Result<Claim, BackupError> {
+        let found = self.kv.get(Claim::KEY).await;
+        let (_, record) = found.map_err(|why| BackupError::Unavailable(format!("{}: {why}", Claim::KEY)))?;
+        let stored = record.and_then(|record| Claim::decode(&record.value)).unwrap_or_default();
+        let (claim, read_at) = *self.inherited.get_or_init(|| (stored, Instant::now()));
         if end_series_if_copied(&self.kv, &self.engine_path).await? {
             tracing::warn!(
                 "the data directory was copied or moved, so backups start a new series, and \
                  retention keeps the earlier ones"
             );
         }
-        Ok(())
+        Ok(claim.after(read_at.elapsed()))
     }
 
     async fn update_report(&self) -> Result<(), ScheduleError> {
@@ -137,7 +144,7 @@ impl Scheduler {
     }
 
     async fn take_backup(&self) -> Result<(), ScheduleError> {
-        let BackupSchedule { location, keep, .. } = self.schedule.clone();
+        let BackupSchedule { location, keep, interval } = self.schedule.clone();
         let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
         let (key_file, kv, report) = (self.key_file.clone(), self.kv.clone(), self.report.clone());
         // If this fails, the backup is taken, but none is deleted.
@@ -157,7 +164,7 @@ impl Scheduler {
             };
             let manifest = manifest?;
             tracing::info!("saved the backup {path}");
-            match checked.and_then(|()| location.prune_own(&path, keep.get())) {
+            match checked.and_then(|claim| location.prune_own(&path, keep.get(), claim)) {
                 Ok(Pruned { deleted, damaged }) => {
                     deleted.iter().for_each(|old| tracing::info!("deleted the backup {old}"));
                     damaged.iter().for_each(|(path, error)| tracing::warn!("{path}: {error}"));
@@ -182,7 +189,8 @@ impl Scheduler {
         let (manifest, retention) = saved.await??;
         *lock(&self.retention) = Some((Duration::from_millis(manifest.time_ms), retention));
         let time = (manifest.time_ms / 1000).to_string();
-        let mut change = Change::new().put(SCHEDULED_BACKUP_KEY, time.clone());
+        let claim = Claim { last_seconds: manifest.time_ms / 1000, keep: keep.get(), interval };
+        let mut change = Change::new().put(SCHEDULED_BACKUP_KEY, time.clone()).put(Claim::KEY, claim.encode());
         if manifest.is_partial() {
             tracing::warn!("the backup is partial: {}", manifest.gaps().join("; "));
             change = change.put(PARTIAL_BACKUP_KEY, time);
