@@ -57,9 +57,12 @@ pub(crate) async fn find_origin(
         let mut origin =
             bootstrap_cluster(options, own_urls.clone(), extra.consensus.unwrap_or_default());
         let Identity { cluster, node, .. } = origin.identity;
+        // Such a program may have bound the others' ports too, and start them only after this one.
+        let time_limit =
+            if listeners.is_from_caller { std::time::Duration::ZERO } else { options.join_timeout };
         let checked = match extra.auto_join {
             true => wait_for_founders(cluster, node, &others, dialer).await,
-            false => check_founder(cluster, node, &others, dialer).await,
+            false => check_founder(cluster, node, &others, dialer, time_limit).await,
         };
         match checked {
             Ok(format) => {

@@ -22,6 +22,8 @@ pub struct Listeners {
     pub(crate) metrics: Vec<Bound>,
     pub(crate) protocols: Sockets,
     declared: Vec<&'static Listener>,
+    /// An embedding program has bound them before the start.
+    pub(crate) is_from_caller: bool,
 }
 
 impl Listeners {
@@ -44,6 +46,7 @@ impl Listeners {
             metrics: bind_all(&options.listen_metrics, client, Protection::None)?,
             protocols: Sockets::default(),
             declared: extra.listeners().collect(),
+            is_from_caller: false,
         };
         for listener in extra.listeners() {
             for url in listener.listen_urls(&extra.settings) {

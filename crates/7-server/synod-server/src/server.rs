@@ -98,8 +98,10 @@ impl Server {
         Self::spawn(options, extra, folder, listeners)
     }
 
-    /// As [`Server::start`], on sockets that are bound already.
-    pub fn start_on(options: ServerOptions, listeners: Listeners) -> Result<Self, ServerError> {
+    /// As [`Server::start`], on sockets that are bound already. A first start waits only a second for
+    /// members whose ports are open, so one program can bind all ports and start the members in turn.
+    pub fn start_on(options: ServerOptions, mut listeners: Listeners) -> Result<Self, ServerError> {
+        listeners.is_from_caller = true;
         let options = options.checked()?;
         let extra = ExtraOptions::default().checked(&options)?;
         let folder = DataFolder::open(&options.data)?;

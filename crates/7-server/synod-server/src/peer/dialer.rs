@@ -1,10 +1,14 @@
 //! Opens connections to peers. Uses TLS if the URL requires it, or if the URL has no scheme and this node
 //! has a peer certificate.
 
+use std::io;
+use std::time::Duration;
+
 use synod_base::address::{self, Scheme, host_and_port};
 use synod_client::tls::{Tls, server_name};
 use synod_net::tls::Stream;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::error::DialError;
@@ -39,6 +43,25 @@ impl Dialer {
 
     /// Connects without the peer handshake, so the remote node's identity is still unknown.
     pub(super) async fn dial(&self, address: &PeerAddress) -> Result<Stream, DialError> {
+        self.dial_with(address, TcpStream::connect(&address.host_and_port)).await
+    }
+
+    /// Like [`Dialer::dial`], with a time limit for the TCP connection, but none for TLS.
+    pub(super) async fn dial_within(
+        &self,
+        address: &PeerAddress,
+        time_limit: Duration,
+    ) -> Result<Stream, DialError> {
+        let connect = timeout(time_limit, TcpStream::connect(&address.host_and_port));
+        self.dial_with(address, async { connect.await.unwrap_or_else(|late| Err(late.into())) })
+            .await
+    }
+
+    async fn dial_with(
+        &self,
+        address: &PeerAddress,
+        connect: impl Future<Output = io::Result<TcpStream>>,
+    ) -> Result<Stream, DialError> {
         let PeerAddress { host_and_port, is_tls } = address;
         let tls = match (&self.tls, is_tls) {
             (_, false) => None,
@@ -47,7 +70,7 @@ impl Dialer {
                 return Err(DialError::NoCertificate);
             }
         };
-        let stream = TcpStream::connect(host_and_port).await?;
+        let stream = connect.await?;
         stream.set_nodelay(true)?;
         let Some(tls) = tls else { return Ok(Stream::Plain(stream)) };
         let name = server_name(host_and_port).map_err(DialError::ServerName)?;

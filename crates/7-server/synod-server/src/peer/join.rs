@@ -3,8 +3,8 @@
 //! may have voted or acknowledged entries, and must never take part under its old ID again.
 //!
 //! A member has run if the others list its client URLs, which it publishes only after its first start
-//! completes. This misses a directory lost before they were replicated, or while no peer that knows
-//! responds.
+//! completes. An initial member has also run if a peer has recorded its directory. This misses a directory
+//! lost before either happened, or while no peer that knows responds.
 //!
 //! If only lagging members respond, a new member may take an ID that was removed before it ever ran. That
 //! is safe: the ID has never voted or acknowledged anything, so a quorum without it holds the removal,
@@ -14,16 +14,20 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use synod_base::{ClusterId, FormatVersion, NodeId};
 use synod_net::log_limit::LogLimit;
 use synod_node::Member;
 use synod_node::member::host_and_port;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::HELLO_TIMEOUT;
 use super::dialer::Dialer;
 use super::error::DialError;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, JoinAnswer};
+use super::link::exchange;
 use super::outdated::ask_any_version;
 use crate::error::JoinError;
 
@@ -88,15 +92,62 @@ pub(crate) async fn join_cluster(
 /// Asks the other first members of a cluster once, before this one founds it with them. Most will not
 /// run yet; but one that does may know that this member has run before, or that it was removed.
 /// Returns the format to start with.
+///
+/// A peer that accepts the connection has `time_limit` to respond, because it may be loading its data. New
+/// members do not wait for each other, because they respond while they ask (`starting.rs`).
 pub(crate) async fn check_founder(
     cluster: ClusterId,
     own: NodeId,
     others: &[String],
     dialer: &Dialer,
+    time_limit: Duration,
 ) -> Result<FormatVersion, JoinError> {
-    let answers = ask_all(others, dialer, FOUNDER_ASK_TIMEOUT).await;
-    let format = first_format(cluster, &answers);
-    check_answers(cluster, own, others, answers).map(|_| format)
+    let mut asking = FuturesUnordered::new();
+    for peer in others {
+        asking.push(async move { (peer, ask_founder(dialer, peer).await) });
+    }
+    let mut silent = others.to_vec();
+    let (started, mut warnings) = (Instant::now(), LogLimit::new());
+    let (mut format, mut cluster_exists) = (FormatVersion::CURRENT, false);
+    loop {
+        match timeout(FOUNDER_ASK_TIMEOUT, asking.next()).await {
+            Ok(None) => return Ok(format),
+            Ok(Some((peer, answer))) => {
+                silent.retain(|other| other != peer);
+                cluster_exists |= answer.as_ref().is_ok_and(|answer| {
+                    answer.cluster == cluster && answer.members.iter().any(has_run)
+                });
+                let answers = vec![answer];
+                format = format.min(first_format(cluster, &answers));
+                check_answers(cluster, own, std::slice::from_ref(peer), answers)?;
+            }
+            Err(_) if cluster_exists || started.elapsed() >= time_limit => {
+                tracing::warn!("starting without a response from {}", silent.join(", "));
+                return Ok(format);
+            }
+            Err(_) => {
+                if warnings.pass().is_some() {
+                    tracing::warn!("waiting for members that may have data: {}", silent.join(", "));
+                }
+            }
+        }
+    }
+}
+
+/// Waits for as long as the peer accepts connections without responding.
+async fn ask_founder(dialer: &Dialer, url: &str) -> Result<JoinAnswer, DialError> {
+    let (address, hello) = (dialer.address(url), Hello::Join { format: FormatVersion::CURRENT });
+    loop {
+        let started = Instant::now();
+        let mut stream = dialer.dial_within(&address, FOUNDER_ASK_TIMEOUT).await?;
+        match exchange(&mut stream, &hello).await {
+            // It runs an older release.
+            Ok(HelloAnswer::Refused(HelloRefusal::Malformed)) => return ask(dialer, url).await,
+            // The handshake has timed out on either side.
+            Err(_) if started.elapsed() >= HELLO_TIMEOUT => {}
+            answer => return members_in(answer?),
+        }
+    }
 }
 
 /// Like [`check_founder`], but waits until all the others respond. Nodes that are restarted automatically on
@@ -139,8 +190,8 @@ fn check_answers(
 ) -> Result<Vec<String>, JoinError> {
     let mut missing = Vec::new();
     for (peer, answer) in others.iter().zip(answers) {
-        let members = match answer {
-            Ok(answer) if answer.cluster == cluster => answer.members,
+        let JoinAnswer { members, directories, .. } = match answer {
+            Ok(answer) if answer.cluster == cluster => answer,
             Err(DialError::Refused(HelloRefusal::Starting)) => continue,
             other => {
                 let reason = other
@@ -150,17 +201,14 @@ fn check_answers(
                 continue;
             }
         };
-        // A peer with an empty member list cannot tell whether this node was a member.
-        if members.is_empty() {
-            continue;
-        }
         let peer = peer.clone();
-        match members.iter().find(|member| member.id == own) {
-            Some(member) if has_run(member) => {
-                return Err(JoinError::RanBefore { peer, member: own });
-            }
-            Some(_) => {}
-            None => return Err(JoinError::Removed { peer, member: own }),
+        let member = members.iter().find(|member| member.id == own);
+        if member.is_none() && !members.is_empty() {
+            return Err(JoinError::Removed { peer, member: own });
+        }
+        // A peer that has restarted without a majority may not have applied the member list again.
+        if member.is_some_and(has_run) || directories.contains_key(&own) {
+            return Err(JoinError::RanBefore { peer, member: own });
         }
     }
     Ok(missing)
@@ -179,7 +227,11 @@ async fn ask_all(
 }
 
 async fn ask(dialer: &Dialer, url: &str) -> Result<JoinAnswer, DialError> {
-    match ask_any_version(dialer, url, Hello::Join { format: FormatVersion::CURRENT }).await? {
+    members_in(ask_any_version(dialer, url, Hello::Join { format: FormatVersion::CURRENT }).await?)
+}
+
+fn members_in(answer: HelloAnswer) -> Result<JoinAnswer, DialError> {
+    match answer {
         HelloAnswer::Members(answer) => Ok(answer),
         HelloAnswer::Refused(refusal) => Err(DialError::Refused(refusal)),
         HelloAnswer::Welcome => Err(DialError::UnexpectedResponse { request: "join request" }),
@@ -198,8 +250,7 @@ fn has_run(member: &Member) -> bool {
 /// How long one member may take to answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same for an initial member. A closed port fails immediately, so only an unreachable host or a
-/// starting process takes this long.
+/// How long an initial member may take to accept a connection, and the least time that it has to respond.
 const FOUNDER_ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Between rounds.

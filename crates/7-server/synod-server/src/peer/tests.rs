@@ -354,7 +354,7 @@ async fn a_member_that_one_of_the_others_has_seen_running_does_not_start_anew() 
         join_cluster(&["h:3".into()], &others, &Dialer::default(), Duration::from_secs(3)).await;
     assert_eq!(joined.unwrap_err(), ran_before);
     let founds = async |cluster, own, others| {
-        check_founder(ClusterId(cluster), NodeId(own), others, &Dialer::default()).await
+        check_founder(ClusterId(cluster), NodeId(own), others, &Dialer::default(), TIMEOUT).await
     };
     assert_eq!(founds(1, 3, &others).await, Err(ran_before));
     assert_eq!(founds(1, 3, &others[..1]).await, Ok(FormatVersion::CURRENT));
@@ -390,6 +390,32 @@ async fn a_member_that_is_added_anew_at_its_old_address_joins_although_one_still
     let dialer = Dialer::default();
     let (joined, ()) = tokio::join!(join_cluster(&own, &others, &dialer, TIMEOUT), comes_back);
     assert_eq!(joined.unwrap().1.id, NodeId(9));
+}
+
+#[tokio::test(flavor = "current_thread")]
+async fn a_founder_waits_for_a_booting_peer_that_knows_only_its_directory() {
+    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (others, dialer) = ([socket.local_addr().unwrap().to_string()], Dialer::default());
+    let founds = |limit| check_founder(ClusterId(1), NodeId(3), &others, &dialer, limit);
+    let mut waiting = Box::pin(founds(TIMEOUT));
+    tokio::select! {
+        biased;
+        early = &mut waiting => panic!("it has not waited: {early:?}"),
+        expired = founds(Duration::from_millis(1500)) => assert!(expired.is_ok()),
+    }
+
+    let folder = tempfile::tempdir().unwrap();
+    let known = Directories::open(folder.path(), true, [(NodeId(3), DirectoryId(30))].into());
+    let (sender, mut events) = mpsc::channel(64);
+    let listener = Listener::new(local(2), Arc::new(known.unwrap()), sender, Capacity::default());
+    tokio::spawn(listener.run(socket, None));
+    tokio::spawn(async move {
+        while let Some(PeerEvent::Join(answer)) = events.recv().await {
+            drop(answer.send(JoinAnswer::new(ClusterId(1), Vec::new(), FormatVersion::CURRENT)));
+        }
+    });
+    let ran_before = JoinError::RanBefore { peer: others[0].clone(), member: NodeId(3) };
+    assert_eq!(waiting.await, Err(ran_before));
 }
 
 /// Listens there, and passes connections on.

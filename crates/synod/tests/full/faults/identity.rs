@@ -53,9 +53,19 @@ fn directories() {
     if others_restart {
         cluster.kill();
         cluster.nodes[wrong.end..].iter_mut().for_each(|node| node.start());
-        // Empty nodes that reach no other member rightly found a new cluster.
+        // Empty nodes wait for a member whose port is open, until their time limit. If all ports are closed,
+        // they cannot tell this from a first start.
+        for (node, _) in cluster.nodes.iter_mut().zip(sources).filter(|(_, from)| from.is_none()) {
+            node.flags.push("--join-timeout-ms=600000".into());
+        }
         let peer = &cluster.nodes[2].peer;
         wait_for("the peer port", TIMEOUT, || std::net::TcpStream::connect(peer).ok());
+    }
+    if sources.iter().all(Option::is_none) {
+        cluster.nodes[..wrong.end].iter_mut().for_each(|node| node.start());
+        for node in &mut cluster.nodes[..wrong.end] {
+            assert!(!node.wait_for_start(), "wrong answer: an empty node serves");
+        }
     }
     let serves_all = supervise(&mut cluster, wrong.end);
     if !serves_all {

@@ -3,13 +3,13 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Mutex, OnceLock};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use synod_archive::{
-    BackupError, BackupKey, BackupRequest, Claim, Collected, Download, LAST_BACKUP_KEY, Listed, Location,
-    PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger, end_series_if_copied,
+    BackupError, BackupKey, BackupRequest, Claim, Collected, Download, LAST_BACKUP_KEY, Listed,
+    Location, PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger, end_series_if_copied,
 };
 use synod_base::lock;
 use synod_client::background::LoopStatus;
@@ -99,7 +99,8 @@ impl Scheduler {
     /// Returns the backups that an original may still count on.
     async fn check_for_copy(&self) -> Result<Claim, BackupError> {
         let found = self.kv.get(Claim::KEY).await;
-        let (_, record) = found.map_err(|why| BackupError::Unavailable(format!("{}: {why}", Claim::KEY)))?;
+        let (_, record) =
+            found.map_err(|why| BackupError::Unavailable(format!("{}: {why}", Claim::KEY)))?;
         let stored = record.and_then(|record| Claim::decode(&record.value)).unwrap_or_default();
         let (claim, read_at) = *self.inherited.get_or_init(|| (stored, Instant::now()));
         if end_series_if_copied(&self.kv, &self.engine_path).await? {
@@ -190,7 +191,8 @@ impl Scheduler {
         *lock(&self.retention) = Some((Duration::from_millis(manifest.time_ms), retention));
         let time = (manifest.time_ms / 1000).to_string();
         let claim = Claim { last_seconds: manifest.time_ms / 1000, keep: keep.get(), interval };
-        let mut change = Change::new().put(SCHEDULED_BACKUP_KEY, time.clone()).put(Claim::KEY, claim.encode());
+        let mut change =
+            Change::new().put(SCHEDULED_BACKUP_KEY, time.clone()).put(Claim::KEY, claim.encode());
         if manifest.is_partial() {
             tracing::warn!("the backup is partial: {}", manifest.gaps().join("; "));
             change = change.put(PARTIAL_BACKUP_KEY, time);
