@@ -50,12 +50,13 @@ fn random_key(db: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
     // Gaps between hashes vary, so choose among several neighbors to reduce the bias.
     let (start, mut names) = (db.rng.u64(..), Vec::new());
     for cursor in [start, 0] {
-        let count = RANDOM_KEY_CANDIDATES.saturating_sub(names.len() as u64);
+        let mut count = RANDOM_KEY_CANDIDATES.saturating_sub(names.len() as u64);
         let mut next = Some(cursor).filter(|_| count > 0);
         while let Some(cursor) = next {
             let (more, after) = page(db, &Scan { cursor, count, pattern: None, kind: None })?;
             next = after.filter(|_| more.is_empty());
             names.extend(more);
+            count = (2 * count).min(MAX_LIST_BATCH);
         }
     }
     synod_base::sort::by(&mut names, Ord::cmp);

@@ -55,7 +55,12 @@ impl Store {
         keys.extend(unflushed_keys.take(max_count + 1).map(|(key, _)| key.clone()));
         self.charge(keys.iter().map(|key| ELEMENT_COST + key.len()).sum())?;
         let mut keys = keys.into_iter();
-        let there = keys.by_ref().take(max_count).filter(|key| self.cache.has(key) != Some(false));
-        Ok((there.collect(), keys.next()))
+        let (deleted, there): (Vec<_>, _) =
+            keys.by_ref().take(max_count).partition(|key| self.cache.has(key) == Some(false));
+        // Later listings need not step over them.
+        for key in deleted {
+            self.unflushed_keys.sorted.remove(&key);
+        }
+        Ok((there, keys.next()))
     }
 }

@@ -163,6 +163,10 @@ impl Store {
         for start in self.undo_starts.drain(to.edits..).rev() {
             let (key, edit) = Edit::read(&mut &self.undo[start..]).expect("it was written here");
             let (slot, _) = self.cache.slot(key).expect("a changed cell stays in memory");
+            // A listing may have forgotten the key while it was deleted.
+            if slot.cell.value().is_none() && key[0] == KEY {
+                self.unflushed_keys.add(key, slot.patch);
+            }
             slot.cell.apply(&edit).expect("it is the opposite of the last edit");
             self.undo.truncate(start);
         }

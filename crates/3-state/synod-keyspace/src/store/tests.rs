@@ -49,3 +49,16 @@ fn the_filter_rules_out_missing_keys_and_never_one_that_is_there() {
     }
     assert!(ruled_out > 500, "{ruled_out}");
 }
+
+#[test]
+fn only_one_listing_steps_over_a_deleted_key_and_a_rollback_brings_it_back() {
+    let mut store = Store::open(Arc::new(MemoryEngine::new()), 0).unwrap();
+    let list = |store: &mut Store, count| store.list(&[KEY], &[KEY + 1], count).unwrap();
+    (0..100).for_each(|number| store.put_cell(&key(number), b"value").unwrap());
+    let before = store.savepoint();
+    (0..100).for_each(|number| store.delete_cell(&key(number)).unwrap());
+    assert_eq!(list(&mut store, 100), (Vec::new(), None));
+    assert_eq!(list(&mut store, 1), (Vec::new(), None));
+    store.roll_back(&before);
+    assert_eq!(list(&mut store, 100).0.len(), 100);
+}
