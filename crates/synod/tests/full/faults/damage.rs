@@ -9,7 +9,7 @@ use std::time::Duration;
 use synod_testkit::{TIMEOUT, redis, wait_for};
 
 use super::cluster::Cluster;
-use super::file_damage::{DAMAGES, Damage, MEMBER_FILES, NODE_FILES, files_of_kind};
+use super::file_damage::{DAMAGES, Damage, MEMBER_FILES, NODE_FILES, files, files_of_kind};
 use super::power_loss::{WRITES_UNTIL_BYPASS, bypassing_client};
 use super::trial::Trial;
 use crate::workloads::{Failure, Kind, eventually, retry};
@@ -69,6 +69,19 @@ fn prepare_images(cluster: &mut Cluster, kind: &str, crashes: bool) {
     cluster.start();
     cluster.write(2);
     cluster.delete_all_but(3);
+    stop_or_crash(cluster, kind, crashes);
+    // The log may just have used its spare file. It fills the next one when it is idle.
+    let wal = cluster.nodes[0].data().join("wal");
+    let has_spare = || files(&wal).iter().any(|file| file.to_string_lossy().starts_with("spare-"));
+    while kind == "wal/spare-*" && !has_spare() {
+        cluster.start();
+        wait_for("a spare file", TIMEOUT, || has_spare().then_some(()));
+        stop_or_crash(cluster, kind, crashes);
+    }
+    cluster.save("newest");
+}
+
+fn stop_or_crash(cluster: &mut Cluster, kind: &str, crashes: bool) {
     match crashes {
         true => cluster.under_load(|cluster, writers| {
             writers.require_progress("before the crash");
@@ -81,7 +94,6 @@ fn prepare_images(cluster: &mut Cluster, kind: &str, crashes: bool) {
         }),
         false => cluster.stop(),
     }
-    cluster.save("newest");
 }
 
 /// A single node serves what is intact, or stops and names the file and the remedy.
