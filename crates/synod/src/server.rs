@@ -8,7 +8,7 @@ pub use synod_server::{
     MAX_PARTITION_THREADS, OptionsError, ReadyInfo, RedisMode, Rules, Server, ServerError,
     ServerOptions, SubmitError, Timing, TlsError, TlsOptions, TlsRules, TlsVersion, Tuning,
     WorkerOptions, WorkerReady, cancel_job, fix_topic_offsets, follow_job, local_stores,
-    local_stores_with, retry_job, retry_job_with, run, run_with, run_worker, submit, submit_job,
+    local_stores_with, retry_job, retry_job_with, run, run_with, run_worker, run_worker_within, submit, submit_job,
     submit_job_with, submit_with, wait_for_job,
 };
 
@@ -21,7 +21,7 @@ pub mod settings {
         DISK_RESERVE_BYTES, GATEWAY_ACCESS_LOG, GATEWAY_THREADS, GATEWAY_TRUSTED_PROXIES,
         GATEWAY_UPSTREAM_CA, GATEWAY_UPSTREAM_CERT, GATEWAY_UPSTREAM_KEY, GATEWAY_ZONE,
         INITIAL_CLUSTER, INITIAL_CLUSTER_STATE, INITIAL_CLUSTER_TOKEN, INSECURE, JOB_AHEAD_PERCENT,
-        JOB_COMMANDS, JOB_MEMORY, JOB_SLOTS, JOBS, JOIN_TIMEOUT, KAFKA_CONFIG, KEEP_HISTORY, KEY,
+        JOB_COMMANDS, JOB_DIRECTORIES, JOB_MEMORY, JOB_SLOTS, JOBS, JOIN_TIMEOUT, KAFKA_CONFIG, KEEP_HISTORY, KEY,
         LISTEN_CLIENT, LISTEN_CONSUL, LISTEN_DNS, LISTEN_GATEWAY, LISTEN_GATEWAY_TCP, LISTEN_KAFKA,
         LISTEN_METRICS, LISTEN_MYSQL, LISTEN_PEER, LISTEN_REDIS, LISTEN_S3, MAX_CLIENT_CONNECTIONS,
         MAX_REQUEST_BYTES, MAX_VOTERS, MEMORY_BUDGET, NAME, NETWORK_THREADS, OPEN_DNS,

@@ -105,6 +105,7 @@ impl Jobs {
         stores: &Stores,
         progress: &Progress,
     ) -> Result<PlannedJob, JobError> {
+        stores.check_module(spec)?;
         let make = MakePlan { spec, slots, stores, progress };
         match self.own.get(spec.job.as_str()) {
             Some(own) => own.plan(make),

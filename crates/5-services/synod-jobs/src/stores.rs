@@ -3,9 +3,11 @@
 //! The engine itself implements only local files. The caller supplies other stores through the traits in
 //! `input/` and `output_store.rs`.
 
+use crate::builtin::registry::WASM;
+use crate::spec::JobSpec;
 use crate::error::JobError;
 use crate::framing::InputFormat;
-use crate::input::{InputFile, InputStore, UnprotectedFiles, scheme_of};
+use crate::input::{Confinement, InputFile, InputStore, local_path, scheme_of};
 use crate::output_store::OutputStore;
 use crate::progress::Progress;
 use crate::read_options::ReadOptions;
@@ -18,7 +20,7 @@ use std::sync::Arc;
 /// The available input and output stores, always including local files.
 #[derive(Clone, Default)]
 pub struct Stores {
-    local: UnprotectedFiles,
+    pub(crate) local: Confinement,
     by_scheme: BTreeMap<String, Arc<dyn InputStore>>,
     outputs: BTreeMap<String, Arc<dyn OutputStore>>,
 }
@@ -53,12 +55,18 @@ impl Stores {
         self
     }
 
+    /// Replaces the limits on what jobs may use of this machine.
+    #[doc(hidden)]
+    pub fn confined(self, local: Confinement) -> Stores {
+        Stores { local, ..self }
+    }
+
     /// The store of an output; none for a folder.
     pub fn output_of(&self, name: &Path) -> Result<Option<&dyn OutputStore>, JobError> {
         match scheme_of(name) {
-            None | Some("file") => self.local.check(name).map(|()| None),
+            None | Some("file") => self.local.check(local_path(name)).map(|()| None),
             Some(scheme) => match self.outputs.get(scheme) {
-                Some(store) => Ok(Some(&**store)),
+                Some(store) => { self.local.check_url(name)?; Ok(Some(&**store)) }
                 None => {
                     let known: String =
                         self.outputs.keys().map(|scheme| format!(", {scheme}://")).collect();
@@ -77,7 +85,7 @@ impl Stores {
         match scheme_of(name) {
             None | Some("file") => Ok(&self.local),
             Some(scheme) => match self.by_scheme.get(scheme) {
-                Some(store) => Ok(&**store),
+                Some(store) => { self.local.check_url(name)?; Ok(&**store) }
                 None => {
                     let known: String =
                         self.by_scheme.keys().map(|scheme| format!(", {scheme}://")).collect();
@@ -115,6 +123,13 @@ impl Stores {
             }
         }
         stores
+    }
+
+    /// Checks the local path of a WebAssembly module, unless the module came with the job.
+    pub(crate) fn check_module(&self, spec: &JobSpec) -> Result<(), JobError> {
+        let is_local = spec.job == WASM && !spec.at_hand.contains_key("module");
+        let path = spec.options.get("module").filter(|_| is_local);
+        path.map_or(Ok(()), |path| self.local.check(Path::new(path)))
     }
 
     /// All of a small file.

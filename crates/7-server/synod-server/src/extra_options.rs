@@ -40,6 +40,9 @@ pub struct ExtraOptions {
     /// Limits the snapshots, repairs and backups that the node sends to its peers; 256 MiB by default. 0
     /// means no limit.
     pub transfer_bytes_per_second: u64,
+    /// The files that the settings came from, which jobs must not read.
+    #[doc(hidden)]
+    pub config_files: Vec<std::path::PathBuf>,
 }
 
 /// The default budget of `synod server`: half of the memory of the machine, or of the process's cgroup.
@@ -73,6 +76,7 @@ impl Default for ExtraOptions {
             auto_join: false,
             memory_budget_bytes: MemoryBudget::DEFAULT_BYTES,
             transfer_bytes_per_second: 256 << 20,
+            config_files: Vec::new(),
         }
     }
 }

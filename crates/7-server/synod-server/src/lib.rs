@@ -13,6 +13,7 @@ mod deprecated;
 mod error;
 mod extra_options;
 mod health;
+mod job_confinement;
 mod listeners;
 mod metrics;
 mod node_loop;
@@ -63,4 +64,4 @@ pub use synod_worker::{
     local_stores_with, read_job, read_jobs, retry_job, retry_job_with, stores_of_job, submit,
     submit_job, submit_job_with, submit_with, wait_for_job,
 };
-pub use worker::{WorkerOptions, WorkerReady, run_worker};
+pub use worker::{WorkerOptions, WorkerReady, run_worker, run_worker_within};

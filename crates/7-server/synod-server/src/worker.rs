@@ -20,6 +20,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::data_folder::DataFolder;
 use crate::error::{OptionsError, ServerError};
+use crate::job_confinement;
 
 /// The settings of a dedicated worker.
 #[derive(Clone, Debug)]
@@ -79,6 +80,15 @@ pub fn run_worker(
     options: WorkerOptions,
     ready: impl FnOnce(WorkerReady),
 ) -> Result<(), ServerError> {
+    run_worker_within(options, None, ready)
+}
+
+/// As [`run_worker`]. With `directories`, jobs use only the local files below them.
+pub fn run_worker_within(
+    options: WorkerOptions,
+    directories: Option<Vec<PathBuf>>,
+    ready: impl FnOnce(WorkerReady),
+) -> Result<(), ServerError> {
     options.jobs.check().map_err(OptionsError::from)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -101,7 +111,7 @@ pub fn run_worker(
         let kv = Remote::with_access(&options.endpoints, RemoteOptions::default(), &access);
         let supervisor = Supervisor::default();
         let _entered = supervisor.enter();
-        let serving = serve(kv.map_err(bad)?, options, (&folder, tls), ready, drain, stop);
+        let serving = serve(kv.map_err(bad)?, options, directories, (&folder, tls), ready, drain, stop);
         tokio::select! {
             ended = Box::pin(serving) => ended,
             end = supervisor.run() => Err(ServerError::of_task(end)),
@@ -114,6 +124,7 @@ pub fn run_worker(
 async fn serve(
     kv: Remote,
     options: WorkerOptions,
+    directories: Option<Vec<PathBuf>>,
     (folder, tls): (&DataFolder, Option<PortTls>),
     ready: impl FnOnce(WorkerReady),
     drain: watch::Receiver<bool>,
@@ -140,6 +151,7 @@ async fn serve(
         folder: folder.jobs_path(),
         is_loopback,
         options: options.jobs,
+        confinement: job_confinement::of_worker(&options.tls, directories),
         stop,
     };
     let (on_ready, followed) = oneshot::channel();

@@ -13,6 +13,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use synod_base::address::{self, Scheme, host_and_port};
 use synod_client::tls::Tls;
 use synod_client::{Embedded, Kv, Remote};
+use synod_jobs::input::Confinement;
 use synod_net::html::Html;
 use synod_net::origin::OriginGuard;
 use synod_net::port::{ClientBytes, ClientPort, PortOptions};
@@ -41,26 +42,26 @@ pub struct Worker {
     pub tls: Option<Tls>,
     /// Where map outputs are stored.
     pub folder: PathBuf,
-    /// Whether only this machine can reach it. If so, jobs may run programs by default.
+    /// Whether only this machine can reach it. If so, jobs may run programs by default, unless they are
+    /// confined to directories.
     pub is_loopback: bool,
     pub options: JobsOptions,
+    pub confinement: Confinement,
     /// The worker ends when this becomes true.
     pub stop: watch::Receiver<bool>,
 }
 
 impl Worker {
-    /// The routes for the node's client port, and the worker's task. No job may read or write the
-    /// `protected` paths.
+    /// The routes for the node's client port, and the worker's task.
     pub fn in_node(
         self,
         issuer: TokenIssuer,
         data: ClusterData,
-        protected: Vec<PathBuf>,
         metrics: JobMetrics,
     ) -> (Router, BoxFuture<'static, ()>) {
         let (kv, access) = (Embedded::new(issuer.node.clone()), JobAccess::in_node(issuer));
         let service = JobService::new(kv, self.facts(access.clone()), self.options, self.stop);
-        let task = service.with_data(data).protecting(protected).counting_in(metrics).run();
+        let task = service.with_data(data).confined(self.confinement).counting_in(metrics).run();
         (
             JobFiles::new(self.folder, access, &advertised_address(&self.url)).routes(),
             Box::pin(task),
@@ -80,7 +81,7 @@ impl Worker {
         let (keep_serving, stop_port) = watch::channel(false);
         let port = port_of_worker(kv.clone(), &facts, stop_port);
         let service = JobService::new(kv.clone(), facts, self.options, self.stop)
-            .with_data(kv.into())
+            .with_data(kv.into()).confined(self.confinement)
             .draining_when(drain)
             .notifying_when_following(ready);
         let task = async move {
@@ -91,13 +92,14 @@ impl Worker {
     }
 
     fn facts(&self, access: JobAccess) -> NodeFacts {
+        let is_open = self.is_loopback && self.confinement.directories.is_none();
         NodeFacts {
             name: self.name.clone(),
             address: advertised_address(&self.url),
             tls: self.tls.clone(),
             access,
             folder: self.folder.clone(),
-            runs_commands: self.options.commands.unwrap_or(self.is_loopback),
+            runs_commands: self.options.commands.unwrap_or(is_open),
             host: host_of_this_process(),
             failpoints: Failpoints::default(),
         }

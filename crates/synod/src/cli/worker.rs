@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use synod::jobs::size::memory_bytes;
-use synod::server::{JobsOptions, WorkerOptions, WorkerReady, run_worker};
+use synod::server::settings::JOB_DIRECTORIES;
+use synod::server::{JobsOptions, WorkerOptions, WorkerReady, run_worker_within};
 
 use super::access::AccessFlags;
 use super::failure::Failure;
@@ -57,9 +58,14 @@ pub struct Worker {
     /// machine's memory, or half of this process's memory limit]
     #[arg(long, value_name = "SIZE", value_parser = memory_bytes)]
     job_memory: Option<u64>,
-    /// Allow jobs to run commands with this worker's permissions [default: only if it listens on loopback]
+    /// Allow jobs to run commands with this worker's permissions [default: only if it listens on loopback,
+    /// and has no --job-directories]
     #[arg(long, value_name = "BOOL")]
     job_commands: Option<bool>,
+    /// Absolute paths of the only local directories that jobs may read and write, or `none` [default: all,
+    /// except for the worker's own files]
+    #[arg(long, value_name = "DIR,..", value_parser = |text: &str| JOB_DIRECTORIES.parse(text))]
+    job_directories: Option<Directories>,
     /// Percentage of free disk space that each job may use to prefetch map outputs from other machines while
     /// map tasks are still running; 0 disables prefetching
     #[arg(long, value_name = "PERCENT", default_value_t = JobsOptions::default().ahead_percent)]
@@ -77,6 +83,9 @@ pub struct Worker {
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
+
+/// One value for clap, which would take a `Vec` for a repeated flag.
+type Directories = Vec<PathBuf>;
 
 impl Worker {
     pub fn run(self) -> Outcome {
@@ -113,7 +122,7 @@ impl Worker {
         if let Some(bytes) = options.jobs.budget_bytes() {
             allocator::avoid_huge_pages_if_tight(bytes);
         }
-        run_worker(options, |ready| print_ready(&ready))?;
+        run_worker_within(options, self.job_directories, |ready| print_ready(&ready))?;
         Ok(())
     }
 }

@@ -124,7 +124,11 @@ impl Attempt<'_> {
         &self,
         run: impl FnOnce() -> Result<TaskOutput, AttemptError>,
     ) -> Result<TaskOutput, AttemptError> {
-        let Some(store) = self.attempt_store() else { return run() };
+        self.stores.check_module(self.spec)?;
+        let Some(store) = self.attempt_store() else {
+            self.stores.local.check(&self.working_folder())?;
+            return run();
+        };
         let (local, mark) = (self.working_folder(), self.job.to_string());
         let own = output::attempt_path(&local, self.job, self.task, self.number);
         fs::create_dir_all(&own).map_err(|error| JobError::io("create", &own, error))?;
@@ -273,6 +277,11 @@ impl JobVisitor for RunAttempt<'_, '_> {
     type Output = Result<TaskOutput, AttemptError>;
 
     fn visit<J: Job>(self, job: &J) -> Self::Output {
+        // The job's record says this too, but its user can write the record.
+        if J::RUNS_COMMANDS && self.attempt.stores.local.forbids_commands {
+            let what = "this worker does not run commands; see --job-commands".to_owned();
+            return Err(JobError::BadSpec { what }.into());
+        }
         match self.attempt.task.kind {
             TaskKind::Map => self.attempt.map(job),
             TaskKind::Reduce => self.attempt.reduce(job, self.fetch),

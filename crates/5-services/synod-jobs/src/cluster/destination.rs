@@ -30,7 +30,11 @@ impl<'a> Destination<'a> {
         if store.is_some() && attempts.is_none() && spec.staging_folder.is_none() {
             return Err(no_staging_folder(spec));
         }
-        Ok(Destination { spec, job, folder: spec.working_folder(job), store, attempts })
+        let folder = spec.working_folder(job);
+        if attempts.is_none() {
+            stores.local.check(&folder)?;
+        }
+        Ok(Destination { spec, job, folder, store, attempts })
     }
 
     /// Fails if the output exists.

@@ -27,7 +27,7 @@ pub(crate) use local::LocalFiles;
 use memchr::memmem;
 pub use names::paths_of;
 pub use pattern::expand_braces;
-pub(crate) use protected::UnprotectedFiles;
+pub use protected::Confinement;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
 use std::io::Read;

@@ -1,50 +1,68 @@
-//! Local files, except those that jobs must not use, such as the storage of the node that runs them.
+//! What the jobs of a cluster may use of a worker's machine.
+//!
+//! A job's user can write all of its records, so each step checks what it uses, whatever was checked before.
 
 use std::io::Read;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use crate::error::JobError;
 use crate::framing::InputFormat;
 use crate::input::{InputFile, InputStore, LocalFiles, local_path};
 use crate::progress::Progress;
 
-/// [`LocalFiles`] without these files and directories. Symbolic links are resolved on both sides.
-#[derive(Clone, Default)]
-pub(crate) struct UnprotectedFiles {
-    pub(crate) protected: Vec<PathBuf>,
+/// The default allows everything. Symbolic links are resolved before paths are compared.
+#[derive(Clone, Debug, Default)]
+pub struct Confinement {
+    /// If present, only the local files below these are allowed.
+    pub directories: Option<Vec<PathBuf>>,
+    /// Files, directories and URLs that are refused, also within `directories`.
+    pub protected: Vec<PathBuf>,
+    /// Recognizes further protected files and directories by their resolved path.
+    pub is_protected: Option<fn(&Path) -> bool>,
+    pub forbids_commands: bool,
 }
 
-impl UnprotectedFiles {
-    /// Fails if the path, which need not exist, is or lies in a protected one.
-    pub(crate) fn check(&self, name: &Path) -> Result<(), JobError> {
-        if self.protected.is_empty() {
+impl Confinement {
+    /// Fails unless jobs may use the path, which need not exist.
+    pub(crate) fn check(&self, path: &Path) -> Result<(), JobError> {
+        if self.directories.is_none() && self.protected.is_empty() && self.is_protected.is_none() {
             return Ok(());
         }
-        let existing = local_path(name).ancestors().find_map(|path| path.canonicalize().ok());
-        let mut protected = self.protected.iter().filter_map(|path| path.canonicalize().ok());
-        if !existing.is_some_and(|existing| protected.any(|path| existing.starts_with(path))) {
-            return Ok(());
+        let resolved = resolve(path).ok_or_else(|| refusal(path, UNRESOLVED))?;
+        let is_in = |list: &[PathBuf]| {
+            list.iter().filter_map(|own| resolve(own)).any(|own| resolved.starts_with(own))
+        };
+        if !self.directories.as_deref().is_none_or(is_in) {
+            return Err(refusal(path, NOT_LISTED));
         }
-        let what = "jobs cannot access the files of a node's data directory; to read keys, use a \
-                    kv:// input";
-        Err(JobError::Store { name: name.to_owned(), what: what.into(), permanent: true })
+        let is_recognized = self.is_protected.is_some_and(|test| resolved.ancestors().any(test));
+        if is_recognized || is_in(&self.protected) { Err(refusal(path, PROTECTED)) } else { Ok(()) }
+    }
+
+    /// Fails for a URL below a protected one.
+    pub(crate) fn check_url(&self, url: &Path) -> Result<(), JobError> {
+        let covers = |own: &PathBuf| !own.as_os_str().is_empty() && url.starts_with(own);
+        if self.protected.iter().any(covers) { Err(refusal(url, PROTECTED)) } else { Ok(()) }
     }
 }
 
-impl InputStore for UnprotectedFiles {
+impl InputStore for Confinement {
     fn list(
         &self,
         name: &Path,
         format: &InputFormat,
         progress: &Progress,
     ) -> Result<Vec<InputFile>, JobError> {
+        if self.directories.is_some() {
+            // The errors of a listing would tell what exists elsewhere.
+            self.check(local_path(name))?;
+        }
         let files = LocalFiles.list(name, format, progress)?;
         files.iter().try_for_each(|file| self.check(&file.path))?;
         Ok(files)
     }
 
-    /// Checked again, because a job's user can write its plan.
     fn open(&self, input: &InputFile, range: Range<u64>) -> Result<Box<dyn Read + Send>, JobError> {
         self.check(&input.path)?;
         LocalFiles.open(input, range)
@@ -52,5 +70,51 @@ impl InputStore for UnprotectedFiles {
 
     fn check_unchanged(&self, input: &InputFile) -> Result<(), JobError> {
         LocalFiles.check_unchanged(input)
+    }
+}
+
+/// `None` if `..` follows a missing directory, because creating that would make the path lead elsewhere.
+fn resolve(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    let (existing, real) = path.ancestors().find_map(|own| Some((own, own.canonicalize().ok()?)))?;
+    let missing = path.strip_prefix(existing).ok()?;
+    let is_plain = missing.components().all(|part| part != Component::ParentDir);
+    is_plain.then(|| real.components().chain(missing.components()).collect())
+}
+
+fn refusal(name: &Path, what: &str) -> JobError {
+    JobError::Store { name: name.to_owned(), what: what.into(), permanent: true }
+}
+
+const UNRESOLVED: &str = "the path is empty, or has `..` after a directory that does not exist";
+const NOT_LISTED: &str = "it is outside the worker's --job-directories; use a synod:// path";
+const PROTECTED: &str = "jobs cannot access a node's data directory, backups, private keys or \
+                         settings; to read the key-value store, use a kv:// input";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_spelling_leaves_the_directories_or_reaches_a_protected_file() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        std::fs::create_dir(at("in")).unwrap();
+        std::fs::write(at("in/key"), "").unwrap();
+        std::os::unix::fs::symlink(root.path(), at("in/up")).unwrap();
+        let confinement = Confinement {
+            directories: Some(vec![at("in"), at("later")]),
+            protected: vec![at("in/key"), at("in/backups"), "".into(), "s3://b/backups".into()],
+            ..Confinement::default()
+        };
+        for name in ["in", "in/new/out", "in/keys", "in/up/in/a", "later/a"] {
+            confinement.check(&at(name)).unwrap();
+        }
+        let outside = ["inner", "in/../a", "in/up/a", "in/new/../../a"];
+        for name in outside.into_iter().chain(["in/key", "in/up/in/key", "in/backups/1"]) {
+            assert!(confinement.check(&at(name)).is_err(), "{name}");
+        }
+        confinement.check_url(Path::new("s3://b/books")).unwrap();
+        confinement.check_url(Path::new("s3://b//backups/1")).unwrap_err();
     }
 }

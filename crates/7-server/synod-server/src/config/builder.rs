@@ -81,7 +81,8 @@ impl Builder {
     }
 
     /// Reads a TOML file, whose keys are the flags with `_` for `-`.
-    pub fn config_file(self, path: impl AsRef<Path>) -> Result<Self, ConfigError> {
+    pub fn config_file(mut self, path: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        self.extra.config_files.push(path.as_ref().to_owned());
         let read = file::read(path.as_ref(), &self.extra.protocols);
         Ok(self.settings(read.map_err(ConfigError::Invalid)?))
     }

@@ -140,8 +140,12 @@ declare_settings! {
     /// half of the machine's memory, or half of this process's memory limit]
     pub JOB_MEMORY: u64 = "job-memory", setting_type!(u64, "SIZE", memory_bytes);
     /// Whether jobs may run external commands with the node's permissions [default: only if the
-    /// node listens exclusively on loopback]
+    /// node listens exclusively on loopback, and has no --job-directories]
     pub JOB_COMMANDS: bool = "job-commands", SettingType::BOOL;
+    /// Absolute paths of the only local directories that jobs may read and write, or `none`
+    /// [default: all, except for the node's own files]
+    pub JOB_DIRECTORIES: Vec<PathBuf> = "job-directories",
+        setting_type!(Vec<PathBuf>, "DIR,..", directories, |list| directories_text(list));
     /// Percentage of free disk space that each job may use to prefetch map output from other
     /// machines while maps are still running; 0 disables prefetching [default: 10]
     pub JOB_AHEAD_PERCENT: u8 = "job-ahead-percent", setting_type!(u8, "PERCENT", in 0..=100);
@@ -215,4 +219,15 @@ fn request_size(text: &str) -> Result<usize, String> {
 
 fn milliseconds(text: &str) -> Result<Duration, units::InvalidDuration> {
     text.parse().map(Duration::from_millis).or(units::duration_with_default_unit(text, "ms"))
+}
+
+fn directories(text: &str) -> Result<Vec<PathBuf>, &'static str> {
+    let list = Vec::from_iter(text.split(',').filter(|_| text != "none").map(PathBuf::from));
+    let is_valid = list.iter().all(|path| path.is_absolute());
+    is_valid.then_some(list).ok_or("expected absolute paths separated by commas, or `none`")
+}
+
+fn directories_text(list: &[PathBuf]) -> String {
+    let paths = Vec::from_iter(list.iter().map(|path| path.to_string_lossy()));
+    if paths.is_empty() { "none".into() } else { paths.join(",") }
 }

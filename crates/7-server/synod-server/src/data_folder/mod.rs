@@ -194,7 +194,12 @@ impl DataFolder {
             .map_err(|source| FolderError::Unusable { path: self.path.clone(), source })
     }
 
-    /// What a start makes in the folder, apart from the lock. Files that are not Synod's are left
+    /// The names of those entries, up to the first dot.
+const STATE_STEMS: &[&str] = &[
+    lock::FILE_NAME, files::DIRECTORY, "alerts", "ballast", "directory-ids", "dump", "engine", "fixtures", "identity", "jobs", "peer-urls", "recovery", "repair", "snapshot", "wal",
+];
+
+/// What a start makes in the folder, apart from the lock. Files that are not Synod's are left
     /// alone: the identity goes last, so that a crash in between is taken up again.
     fn other_names(&self) -> Result<Vec<PathBuf>, FolderError> {
         let mut found: Vec<PathBuf> = Vec::new();
@@ -220,6 +225,13 @@ fn write_durably(folder: &Path, name: &str, text: &str) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(&temporary, folder.join(name))?;
     sync_dir(folder)
+}
+
+/// Whether it is one of Synod's own entries in the data directory of any node or worker on this machine.
+pub(crate) fn is_node_state(path: &Path) -> bool {
+    let stem = path.file_name().and_then(|name| name.to_str()?.split('.').next());
+    stem.is_some_and(|stem| STATE_STEMS.contains(&stem))
+        && [lock::FILE_NAME, identity::FILE_NAME].iter().any(|own| path.with_file_name(own).exists())
 }
 
 /// Makes the names in a directory durable.

@@ -4,6 +4,7 @@ use synod_protocol::Service;
 use synod_worker::{ClusterData, JobMetrics, TokenIssuer, Worker, status_pages};
 
 use super::ServerContext;
+use crate::job_confinement;
 
 pub(super) fn pages(context: &ServerContext<'_>) -> axum::Router {
     status_pages(issuer(context), context.name.clone(), synod_console::menu(context, "Jobs"))
@@ -22,14 +23,13 @@ pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
         folder: context.folder.jobs_path(),
         is_loopback: context.is_loopback,
         options: context.options.jobs.clone(),
+        confinement: job_confinement::of_node(context.options, context.extra, context.folder),
         stop: context.stop.clone(),
     };
     let files = context.extensions().get().expect("the server inserts a file client");
     let topics = context.extensions().get().expect("the server inserts a topic client");
     let data = ClusterData::new(topics, files, context.tables.clone());
-    let mut protected = context.folder.state_paths();
-    protected.extend(context.extra.backups.iter().map(|schedule| schedule.location.clone().into()));
-    let (routes, task) = worker.in_node(issuer(context), data, protected, metrics);
+    let (routes, task) = worker.in_node(issuer(context), data, metrics);
     Some(Service::new(routes).with_named_task("jobs", task))
 }
 

@@ -30,6 +30,7 @@ use synod_client::tls::Tls;
 use synod_client::{ClientError, Consistency, Kv, WatchBatch, Watcher};
 use synod_jobs::cluster::names::{JobKey, Key, PREFIX};
 use synod_jobs::cluster::{Change, JobId, TaskId, TaskSelector, View, WorkerId};
+use synod_jobs::input::Confinement;
 use synod_jobs::{JobSpec, Stores};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -79,8 +80,7 @@ pub(crate) struct JobService<K: Kv> {
     data: Option<ClusterData>,
     facts: NodeFacts,
     options: JobsOptions,
-    /// Files and directories that no job may use as an input or output.
-    protected: Vec<PathBuf>,
+    confinement: Confinement,
     /// Unique to this run of the process.
     id: WorkerId,
     build: String,
@@ -189,8 +189,7 @@ impl<K: Kv> JobService<K> {
         JobService {
             kv,
             status: LoopStatus::new("jobs"),
-            // It has the map outputs and logs of other jobs.
-            protected: vec![facts.folder.clone()],
+            confinement: Confinement::default(),
             facts,
             options,
             data: None,
@@ -220,11 +219,10 @@ impl<K: Kv> JobService<K> {
         self
     }
 
-    /// Keeps jobs from using these files and directories as inputs or outputs.
+    /// Limits the local files that jobs may use.
     #[must_use]
-    pub(crate) fn protecting(mut self, paths: Vec<PathBuf>) -> Self {
-        self.protected.extend(paths);
-        self
+    pub(crate) fn confined(self, confinement: Confinement) -> Self {
+        JobService { confinement, ..self }
     }
 
     /// Lets jobs use topics, tables and files.
@@ -311,7 +309,11 @@ impl<K: Kv> JobService<K> {
     fn stores(&self, inputs: &[PathBuf]) -> Stores {
         let stores =
             stores_for_inputs(self.kv.clone(), self.data.clone(), Handle::current(), inputs);
-        self.facts.failpoints.stores(stores.protecting(&self.protected))
+        let mut confinement = self.confinement.clone();
+        // It has the map outputs and logs of other jobs.
+        confinement.protected.push(self.facts.folder.clone());
+        confinement.forbids_commands = !self.facts.runs_commands;
+        self.facts.failpoints.stores(stores.confined(confinement))
     }
 
     /// Acts whenever something has changed, until the watch ends with an error, or nobody needs this

@@ -183,6 +183,7 @@ impl Etcd {
         // As in etcd, an empty value means the default.
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
         let mut extra = ExtraOptions::default();
+        extra.config_files = settings::config_files();
         extra.memory_budget_bytes =
             self.memory_budget.unwrap_or_else(synod_server::machine_memory_budget_bytes);
         extra

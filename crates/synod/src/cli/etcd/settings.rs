@@ -40,6 +40,19 @@ impl Setting {
     }
 }
 
+/// The configuration files that this process was given. [`gather`] has replaced them by their settings.
+pub fn config_files() -> Vec<std::path::PathBuf> {
+    let mut files = Vec::from_iter(std::env::var_os("ETCD_CONFIG_FILE"));
+    let mut arguments = std::env::args_os();
+    while let Some(argument) = arguments.next() {
+        match argument.to_string_lossy().trim_start_matches('-').strip_prefix(FILE) {
+            Some("") => files.extend(arguments.next()),
+            rest => files.extend(rest.and_then(|rest| rest.strip_prefix('=')).map(OsString::from)),
+        }
+    }
+    files.into_iter().map(Into::into).collect()
+}
+
 /// The arguments of `synod etcd` as it reads them: what it knows, each once, with a value behind `=`.
 pub fn gather(
     arguments: Vec<OsString>,
