@@ -4,7 +4,7 @@
 //! - A range delete that extends beyond `synod/` skips all of `synod/`.
 //! - The table catalog, without which no row or Redis key can be found, is changed only by the table code
 //!   of a node. Other writes that touch it are rejected, including a delete of all of `synod/`.
-//! - The SQL shard map and the sites' records are changed only by root, whatever other roles grant.
+//! - The records that no client library writes are changed only by root, whatever other roles grant.
 //!
 //! A command is rewritten before it is proposed, never when it is applied. The log therefore holds only
 //! commands that every released version applies in the same way.
@@ -26,7 +26,19 @@ struct Prefix {
 
 const RESERVED: Prefix = Prefix { start: b"synod/", end: b"synod0" };
 const CATALOG: Prefix = Prefix { start: b"synod/tables/", end: b"synod/tables0" };
-const ROOT_ONLY: [Prefix; 2] = [
+const ROOT_ONLY: &[Prefix] = &[
+    Prefix { start: b"synod/backup/", end: b"synod/backup0" },
+    Prefix { start: b"synod/check-ids/", end: b"synod/check-ids0" },
+    Prefix { start: b"synod/consul/alive/", end: b"synod/consul/alive0" },
+    Prefix { start: b"synod/consul/delays/", end: b"synod/consul/delays0" },
+    Prefix { start: b"synod/consul/locks/", end: b"synod/consul/locks0" },
+    Prefix { start: b"synod/consul/sessions/", end: b"synod/consul/sessions0" },
+    Prefix { start: b"synod/outbox/", end: b"synod/outbox0" },
+    Prefix { start: b"synod/repairs/", end: b"synod/repairs0" },
+    Prefix { start: b"synod/replaced/", end: b"synod/replaced0" },
+    Prefix { start: b"synod/replacing/", end: b"synod/replacing0" },
+    Prefix { start: b"synod/role-locks/", end: b"synod/role-locks0" },
+    Prefix { start: b"synod/mesh/policy/root", end: b"synod/mesh/policy/roou" },
     Prefix { start: b"synod/sql/", end: b"synod/sql0" },
     Prefix { start: b"synod/sites/", end: b"synod/sites0" },
 ];

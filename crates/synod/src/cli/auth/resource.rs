@@ -10,7 +10,7 @@ use synod_topics::{group_permission_key, topic_permission_key};
 
 use crate::cli::output::plain;
 
-#[derive(Args, Debug, Serialize)]
+#[derive(Args, Clone, Debug, Serialize)]
 pub struct Resource {
     /// Kind of thing
     kind: Kind,
@@ -48,6 +48,10 @@ enum Kind {
     RedisKey,
     /// The MySQL port, without a name; its clients need readwrite
     Sql,
+    /// A secret of the gateway; authors of routes that use it need read
+    GatewaySecret,
+    /// All keys of the key-value store outside synod/, without a name
+    ApplicationKeys,
     /// A key of the key-value store
     Key,
 }
@@ -76,8 +80,24 @@ impl Resource {
         Resource { kind: Kind::Key, name: Some(key), prefix: false, to }
     }
 
+    /// The ranges of a kind that has several, each as a resource; otherwise only itself.
+    pub fn parts(&self) -> Vec<Resource> {
+        let is_bare = self.name.is_none() && !self.prefix && self.to.is_none();
+        if self.kind != Kind::ApplicationKeys || !is_bare {
+            return vec![self.clone()];
+        }
+        let keys = |from: &str, to: &str| Resource {
+            kind: Kind::Key, name: Some(from.into()), prefix: false, to: Some(to.into()),
+        };
+        vec![keys("", "synod/"), keys("synod0", "")]
+    }
+
     pub fn range(&self) -> Result<KeyRange, &'static str> {
-        let key = self.kind.key_prefix() + self.checked_name()?;
+        let mut key = self.kind.key_prefix() + self.checked_name()?;
+        if key.is_empty() && self.to.is_some() {
+            // The first possible key.
+            key.push('\0');
+        }
         Ok(match self.to.as_deref() {
             Some(_) if self.kind != Kind::Key => return Err("--to is only for the kind `key`"),
             Some("") => KeyRange { key: key.into(), range_end: "\0".into() },
@@ -97,13 +117,14 @@ impl Resource {
             (Kind::Sql, _) => {
                 return Err("`sql` takes no name: the right covers the whole database");
             }
+            (Kind::ApplicationKeys, _) => return Err("`application-keys` takes no name or range"),
             (_, None) => return Err("the name is missing"),
             (Kind::Directory | Kind::File, Some(path)) => {
                 path.strip_prefix("synod://").unwrap_or(path).trim_start_matches('/')
             }
             (_, Some(name)) => name,
         };
-        if name.is_empty() && !self.prefix {
+        if name.is_empty() && !self.prefix && self.to.is_none() {
             return Err("the name is empty; for everything of a kind, use '' --prefix");
         }
         if name.ends_with('*') && self.kind != Kind::Key {
@@ -139,7 +160,8 @@ impl Kind {
             Kind::Queue => synod_tasks::TASKS_PREFIX.into(),
             Kind::RedisKey => "synod/redis/".into(),
             Kind::Sql => sql::ACCESS_KEY.into(),
-            Kind::Key => String::new(),
+            Kind::GatewaySecret => synod_routing::secrets::PREFIX.into(),
+            Kind::ApplicationKeys | Kind::Key => String::new(),
         }
     }
 
@@ -178,6 +200,8 @@ mod tests {
             ("queue q", KeyRange::prefix("synod/tasks/q/")),
             ("key synod/tasks/q/dead/ --prefix", KeyRange::prefix("synod/tasks/q/dead/")),
             ("redis-key cart: --prefix", KeyRange::prefix("synod/redis/cart:")),
+            ("gateway-secret s", KeyRange::one("synod/gateway-secrets/s")),
+            ("key '' --to synod/", KeyRange { key: "\0".into(), range_end: "synod/".into() }),
             ("sql", KeyRange::one("synod/sql-access")),
             ("key '' --prefix", KeyRange::prefix("")),
             ("key a --to f", KeyRange { key: "a".into(), range_end: "f".into() }),
@@ -197,6 +221,7 @@ mod tests {
             "table --prefix",
             "topic a*",
             "sql orders",
+            "application-keys a",
             "table a --to b",
             "key b --to a",
         ] {

@@ -135,14 +135,20 @@ impl Roles {
                 Command::List { json } => return list(client, *json).await,
                 Command::Describe { role, json } => return describe(client, role, *json).await,
                 Command::Grant { role, access, resource } => {
-                    let range = range_to_change(role, resource)?;
-                    let change = grant(client, role, *access, resource, range);
-                    return with_role_lock(client, role, WithoutLock::Fail, change).await;
+                    for part in &resource.parts() {
+                    let range = range_to_change(role, part)?;
+                    let change = grant(client, role, *access, part, range);
+                    with_role_lock(client, role, WithoutLock::Fail, change).await?;
+                    }
+                    return Ok(());
                 }
                 Command::Revoke { role, access, resource } => {
-                    let range = range_to_change(role, resource)?;
-                    let change = revoke(client, role, *access, resource, range);
-                    return with_role_lock(client, role, WithoutLock::Warn, change).await;
+                    for part in &resource.parts() {
+                    let range = range_to_change(role, part)?;
+                    let change = revoke(client, role, *access, part, range);
+                    with_role_lock(client, role, WithoutLock::Warn, change).await?;
+                    }
+                    return Ok(());
                 }
             };
             Ok(writeln!(stdout(), "role {} {result}", plain(role))?)
