@@ -6,11 +6,13 @@
 //! `actions/` has what a route does besides forwarding.
 
 pub mod actions;
+pub mod authors;
 pub mod backend;
 pub mod breaker;
 pub mod calls;
 pub mod compatibility;
 pub mod framing;
+mod guards;
 pub mod headers;
 pub mod key_api;
 mod keys;

@@ -136,8 +136,12 @@ impl Records for CurrentRoutes {
 }
 
 fn decode(found: &KeyValue) -> Result<Version, StoreError> {
+    decode_value(&found.value)
+}
+
+pub(crate) fn decode_value(value: &[u8]) -> Result<Version, StoreError> {
     let Record { version, full_text } =
-        serde_json::from_slice(&found.value).map_err(|_| StoreError::Corrupt)?;
+        serde_json::from_slice(value).map_err(|_| StoreError::Corrupt)?;
     Ok(Version { text: full_text.unwrap_or(version.text), ..version })
 }
 

@@ -12,6 +12,7 @@ use serde::Deserialize;
 use thiserror::Error;
 use toml::Spanned;
 
+use crate::guards::is_guard;
 use crate::route::{Route, Scheme};
 use crate::validation::validate;
 
@@ -22,6 +23,8 @@ pub struct RouteTable {
     by_host: BTreeMap<String, Vec<usize>>,
     /// The HTTP routes with a wildcard host or none.
     any_host: Vec<usize>,
+    /// The HTTP routes that refuse some or all clients.
+    pub(crate) guards: Vec<usize>,
 }
 
 /// How a request has arrived.
@@ -82,6 +85,9 @@ impl RouteTable {
             None if route.tcp_port.is_none() => self.any_host.push(position),
             None => {}
         }
+        if is_guard(&route) && route.tcp_port.is_none() {
+            self.guards.push(position);
+        }
         self.routes.push(route);
     }
 
@@ -100,12 +106,18 @@ impl RouteTable {
         path: &str,
         request: &Parts,
     ) -> Option<usize> {
-        let first = |positions: &Vec<usize>| {
-            positions
-                .iter()
-                .copied()
-                .find(|at| matches(&self.routes[*at], listener, host, path, request))
+        self.find_as(listener, host, path, request.method.as_str(), request)
+    }
+
+    /// The same if the request had this method.
+    pub(crate) fn find_as(&self, listener: Listener, host: &str, path: &str, method: &str, request: &Parts) -> Option<usize> {
+        let matches = |route: &Route| {
+            matches_path(route, path)
+                && matches_method(route, method)
+                && matches_source(route, listener, host, request)
+                && route.path_regex.as_ref().is_none_or(|pattern| pattern.0.is_match(path))
         };
+        let first = |positions: &Vec<usize>| positions.iter().copied().find(|at| matches(&self.routes[*at]));
         self.by_host.get(host).and_then(first).into_iter().chain(first(&self.any_host)).min()
     }
 
@@ -140,27 +152,25 @@ impl RouteTable {
     }
 }
 
-fn matches(route: &Route, listener: Listener, host: &str, path: &str, request: &Parts) -> bool {
+/// All conditions but those on the path and the method.
+pub(crate) fn matches_source(route: &Route, listener: Listener, host: &str, request: &Parts) -> bool {
     let has_header = |(name, wanted): (&String, &String)| {
         request.headers.get_all(name).iter().any(|value| wanted == "*" || value == wanted)
     };
     matches_host(route, host)
-        && matches_path(route, path)
-        && matches_method(route, request.method.as_str())
         && route.headers.iter().all(has_header)
         && route.scheme.is_none_or(|scheme| scheme == listener.scheme)
         && route.port.is_none_or(|port| port == listener.port)
-        && route.path_regex.as_ref().is_none_or(|pattern| pattern.0.is_match(path))
 }
 
-fn matches_host(route: &Route, host: &str) -> bool {
+pub(crate) fn matches_host(route: &Route, host: &str) -> bool {
     route.host.as_ref().is_none_or(|own| match own.strip_prefix('*') {
         Some(domain) => host.ends_with(domain),
         None => own == host,
     })
 }
 
-fn matches_path(route: &Route, path: &str) -> bool {
+pub(crate) fn matches_path(route: &Route, path: &str) -> bool {
     match (&route.path, route.prefix()) {
         (Some(own), _) => own == path,
         (None, "") => true,
@@ -170,7 +180,7 @@ fn matches_path(route: &Route, path: &str) -> bool {
     }
 }
 
-fn matches_method(route: &Route, method: &str) -> bool {
+pub(crate) fn matches_method(route: &Route, method: &str) -> bool {
     route.methods.is_empty() || route.methods.iter().any(|own| own == method)
 }
 

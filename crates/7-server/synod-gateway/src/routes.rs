@@ -1,6 +1,6 @@
 //! The routes in use, each with its balancing state, rate limit and counters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ pub(crate) struct LiveRoutes {
     /// Why the version in the store is not used.
     pub error: Option<String>,
     table: RouteTable,
+    /// They have no implicit route.
+    guarded_services: BTreeSet<String>,
     /// In the table's order.
     explicit: Vec<Arc<LiveRoute>>,
     /// By host; created by the first request.
@@ -67,6 +69,7 @@ impl LiveRoutes {
         LiveRoutes {
             version: Some(version),
             error: None,
+            guarded_services: table.guarded_services(),
             table,
             explicit,
             implicit: self.implicit.clone(),
@@ -85,10 +88,14 @@ impl LiveRoutes {
         if routes.table.is_ambiguous(listener, host, path, request) {
             return Err(Rejection::Malformed("a semicolon or backslash makes the route ambiguous"));
         }
-        if let Some(position) = routes.table.find(listener, host, path, request) {
+        let found = routes.table.find(listener, host, path, request);
+        if routes.table.evades_guard(found, listener, host, path, request) {
+            return Err(Rejection::Malformed("the path or method resembles that of a guarded route"));
+        }
+        if let Some(position) = found {
             return Ok(routes.explicit[position].clone());
         }
-        if routes.version.is_none() || routes.table.names_host(host) {
+        if routes.version.is_none() || routes.table.names_host(host) || routes.guarded_services.contains(host) {
             return Err(Rejection::NoRoute);
         }
         if let Some(route) = routes.implicit.get(host) {
@@ -99,6 +106,11 @@ impl LiveRoutes {
         let service = service.ok_or(Rejection::NoRoute)?;
         let create = || LiveRoute::new(state, Route::implicit(&service));
         Ok(state.routes_mut().implicit.entry(host.to_owned()).or_insert_with(create).clone())
+    }
+
+    /// The route of the file that matches exactly this spelling.
+    pub fn find_explicit(&self, listener: Listener, host: &str, path: &str, request: &Parts) -> Option<Arc<LiveRoute>> {
+        Some(self.explicit[self.table.find(listener, host, path, request)?].clone())
     }
 
     /// Whether `route` comes before `other` in the file.

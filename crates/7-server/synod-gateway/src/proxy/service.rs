@@ -200,9 +200,10 @@ fn admit(
     if let Some(files) = &route.config.files
         && path.ends_with('/')
         && let index = format!("{path}{}", files.index())
-        && let Ok(other) = LiveRoutes::find(&client.state, listener, &name, &index, request)
+        && let routes = client.state.routes()
+        && let Some(other) = routes.find_explicit(listener, &name, &index, request)
         && other.config.restricts_clients()
-        && client.state.routes().precedes(&other, &route)
+        && routes.precedes(&other, &route)
     {
         request.uri = files.index_target(target).ok_or(Rejection::TargetTooLong)?.into();
         route = other;

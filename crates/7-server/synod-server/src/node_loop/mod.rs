@@ -24,6 +24,7 @@ mod peer_traffic;
 mod reclaimer;
 mod replies;
 mod request_kind;
+mod route_authors;
 mod shutdown;
 mod storage;
 mod streams;
@@ -352,7 +353,8 @@ impl NodeLoop {
         reply: oneshot::Sender<Reply>,
     ) {
         if let Request::Write(command) = &request
-            && let Err(refusal) = check_job_records(self.node.auth(), self.node.kv(), &who, command)
+            && let (auth, kv) = (self.node.auth(), self.node.kv())
+            && let Err(refusal) = check_job_records(auth, kv, &who, command).and_then(|()| route_authors::check(auth, kv, &who, command))
         {
             // The client may have gone.
             return drop(reply.send(Err(refusal.into())));

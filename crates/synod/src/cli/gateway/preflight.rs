@@ -29,7 +29,7 @@ pub(super) async fn likely_mistake(
     let mut secrets = None;
     if table.routes().iter().any(|route| route.secrets().next().is_some()) {
         secrets = match Secrets::mirror(kv).await {
-            // The author of the routes need not be allowed to read them.
+            // The author of the routes need not be allowed to read all of them.
             Err(error) if error.advice() == Advice::Fix => None,
             opened => Some(opened?),
         };

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use synod::client::Remote;
+use synod::client::{ClientError, Remote, RequestError};
+use synod_state::auth::AuthRefusal::PermissionDenied;
 use synod_routing::route::Route;
 use synod_routing::status::GatewayStatus;
 use synod_routing::store::{MAX_FILE_BYTES, RouteStore, StoreError, Version};
@@ -95,7 +96,12 @@ fn version_object(Version { number, applied_at_ms, source, .. }: &Version) -> Va
 async fn store(kv: &Remote, text: String, source: String) -> Outcome {
     let applied_at_ms = synod_client::system_time_ms();
     let version = Version { number: 0, applied_at_ms, source, text };
-    let (number, has_changed) = RouteStore::new(kv).apply(version).await?;
+    let (number, has_changed) = match RouteStore::new(kv).apply(version).await {
+        Err(StoreError::Client(ClientError::Request(RequestError::Forbidden(PermissionDenied)))) => {
+            return Err(Failure::Failed(DENIED.into()));
+        }
+        applied => applied?,
+    };
     let users = match wait_for_gateways(kv, number).await? {
         0 => "no gateway is running".into(),
         1 => "1 gateway uses it".into(),
@@ -145,6 +151,9 @@ fn read(file: &Path) -> Result<(String, RouteTable), Failure> {
     }
     decoded.map_err(|_| invalid("not text in a known encoding; save it as UTF-8".into()))?;
     let table = RouteTable::parse(&text).map_err(|error| invalid(error.to_string()))?;
+    for warning in table.unguarded_hosts() {
+        eprintln!("synod: warning: {}", output::plain(&warning));
+    }
     Ok((text, table))
 }
 
@@ -157,6 +166,8 @@ impl From<StoreError> for Failure {
     }
 }
 
+const DENIED: &str = "permission denied: changing routes needs readwrite on the prefix \
+                      synod/gateway/, and read on each gateway-secret of a new or changed route";
 /// Exceeds the limit on the text in any encoding.
 const MAX_ENCODED_BYTES: u64 = 16 * MAX_FILE_BYTES as u64;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
