@@ -4,13 +4,13 @@
 //! `input/` and `output_store.rs`.
 
 use crate::builtin::registry::WASM;
-use crate::spec::JobSpec;
 use crate::error::JobError;
 use crate::framing::InputFormat;
 use crate::input::{Confinement, InputFile, InputStore, local_path, scheme_of};
 use crate::output_store::OutputStore;
 use crate::progress::Progress;
 use crate::read_options::ReadOptions;
+use crate::spec::JobSpec;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Read;
@@ -66,7 +66,10 @@ impl Stores {
         match scheme_of(name) {
             None | Some("file") => self.local.check(local_path(name)).map(|()| None),
             Some(scheme) => match self.outputs.get(scheme) {
-                Some(store) => { self.local.check_url(name)?; Ok(Some(&**store)) }
+                Some(store) => {
+                    self.local.check_url(name)?;
+                    Ok(Some(&**store))
+                }
                 None => {
                     let known: String =
                         self.outputs.keys().map(|scheme| format!(", {scheme}://")).collect();
@@ -85,7 +88,10 @@ impl Stores {
         match scheme_of(name) {
             None | Some("file") => Ok(&self.local),
             Some(scheme) => match self.by_scheme.get(scheme) {
-                Some(store) => { self.local.check_url(name)?; Ok(&**store) }
+                Some(store) => {
+                    self.local.check_url(name)?;
+                    Ok(&**store)
+                }
                 None => {
                     let known: String =
                         self.by_scheme.keys().map(|scheme| format!(", {scheme}://")).collect();

@@ -45,7 +45,9 @@ impl RouteTable {
         paths.iter().map(String::as_str).chain([path]).any(|path| {
             methods.iter().map(String::as_str).chain([request.method.as_str()]).any(|method| {
                 resembles_earlier(path, method)
-                    || self.find_as(listener, host, path, method, request).is_some_and(is_other_guard)
+                    || self
+                        .find_as(listener, host, path, method, request)
+                        .is_some_and(is_other_guard)
             })
         })
     }

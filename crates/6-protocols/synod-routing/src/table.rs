@@ -110,14 +110,23 @@ impl RouteTable {
     }
 
     /// The same if the request had this method.
-    pub(crate) fn find_as(&self, listener: Listener, host: &str, path: &str, method: &str, request: &Parts) -> Option<usize> {
+    pub(crate) fn find_as(
+        &self,
+        listener: Listener,
+        host: &str,
+        path: &str,
+        method: &str,
+        request: &Parts,
+    ) -> Option<usize> {
         let matches = |route: &Route| {
             matches_path(route, path)
                 && matches_method(route, method)
                 && matches_source(route, listener, host, request)
                 && route.path_regex.as_ref().is_none_or(|pattern| pattern.0.is_match(path))
         };
-        let first = |positions: &Vec<usize>| positions.iter().copied().find(|at| matches(&self.routes[*at]));
+        let first = |positions: &Vec<usize>| {
+            positions.iter().copied().find(|at| matches(&self.routes[*at]))
+        };
         self.by_host.get(host).and_then(first).into_iter().chain(first(&self.any_host)).min()
     }
 
@@ -153,7 +162,12 @@ impl RouteTable {
 }
 
 /// All conditions but those on the path and the method.
-pub(crate) fn matches_source(route: &Route, listener: Listener, host: &str, request: &Parts) -> bool {
+pub(crate) fn matches_source(
+    route: &Route,
+    listener: Listener,
+    host: &str,
+    request: &Parts,
+) -> bool {
     let has_header = |(name, wanted): (&String, &String)| {
         request.headers.get_all(name).iter().any(|value| wanted == "*" || value == wanted)
     };

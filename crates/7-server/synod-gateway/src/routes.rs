@@ -90,12 +90,17 @@ impl LiveRoutes {
         }
         let found = routes.table.find(listener, host, path, request);
         if routes.table.evades_guard(found, listener, host, path, request) {
-            return Err(Rejection::Malformed("the path or method resembles that of a guarded route"));
+            return Err(Rejection::Malformed(
+                "the path or method resembles that of a guarded route",
+            ));
         }
         if let Some(position) = found {
             return Ok(routes.explicit[position].clone());
         }
-        if routes.version.is_none() || routes.table.names_host(host) || routes.guarded_services.contains(host) {
+        if routes.version.is_none()
+            || routes.table.names_host(host)
+            || routes.guarded_services.contains(host)
+        {
             return Err(Rejection::NoRoute);
         }
         if let Some(route) = routes.implicit.get(host) {
@@ -109,7 +114,13 @@ impl LiveRoutes {
     }
 
     /// The route of the file that matches exactly this spelling.
-    pub fn find_explicit(&self, listener: Listener, host: &str, path: &str, request: &Parts) -> Option<Arc<LiveRoute>> {
+    pub fn find_explicit(
+        &self,
+        listener: Listener,
+        host: &str,
+        path: &str,
+        request: &Parts,
+    ) -> Option<Arc<LiveRoute>> {
         Some(self.explicit[self.table.find(listener, host, path, request)?].clone())
     }
 

@@ -111,7 +111,8 @@ pub fn run_worker_within(
         let kv = Remote::with_access(&options.endpoints, RemoteOptions::default(), &access);
         let supervisor = Supervisor::default();
         let _entered = supervisor.enter();
-        let serving = serve(kv.map_err(bad)?, options, directories, (&folder, tls), ready, drain, stop);
+        let serving =
+            serve(kv.map_err(bad)?, options, directories, (&folder, tls), ready, drain, stop);
         tokio::select! {
             ended = Box::pin(serving) => ended,
             end = supervisor.run() => Err(ServerError::of_task(end)),

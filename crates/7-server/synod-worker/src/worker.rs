@@ -81,7 +81,8 @@ impl Worker {
         let (keep_serving, stop_port) = watch::channel(false);
         let port = port_of_worker(kv.clone(), &facts, stop_port);
         let service = JobService::new(kv.clone(), facts, self.options, self.stop)
-            .with_data(kv.into()).confined(self.confinement)
+            .with_data(kv.into())
+            .confined(self.confinement)
             .draining_when(drain)
             .notifying_when_following(ready);
         let task = async move {

@@ -76,7 +76,8 @@ impl InputStore for Confinement {
 /// `None` if `..` follows a missing directory, because creating that would make the path lead elsewhere.
 fn resolve(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
-    let (existing, real) = path.ancestors().find_map(|own| Some((own, own.canonicalize().ok()?)))?;
+    let (existing, real) =
+        path.ancestors().find_map(|own| Some((own, own.canonicalize().ok()?)))?;
     let missing = path.strip_prefix(existing).ok()?;
     let is_plain = missing.components().all(|part| part != Component::ParentDir);
     is_plain.then(|| real.components().chain(missing.components()).collect())

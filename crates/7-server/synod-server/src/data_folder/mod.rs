@@ -195,11 +195,25 @@ impl DataFolder {
     }
 
     /// The names of those entries, up to the first dot.
-const STATE_STEMS: &[&str] = &[
-    lock::FILE_NAME, files::DIRECTORY, "alerts", "ballast", "directory-ids", "dump", "engine", "fixtures", "identity", "jobs", "peer-urls", "recovery", "repair", "snapshot", "wal",
-];
+    const STATE_STEMS: &[&str] = &[
+        lock::FILE_NAME,
+        files::DIRECTORY,
+        "alerts",
+        "ballast",
+        "directory-ids",
+        "dump",
+        "engine",
+        "fixtures",
+        "identity",
+        "jobs",
+        "peer-urls",
+        "recovery",
+        "repair",
+        "snapshot",
+        "wal",
+    ];
 
-/// What a start makes in the folder, apart from the lock. Files that are not Synod's are left
+    /// What a start makes in the folder, apart from the lock. Files that are not Synod's are left
     /// alone: the identity goes last, so that a crash in between is taken up again.
     fn other_names(&self) -> Result<Vec<PathBuf>, FolderError> {
         let mut found: Vec<PathBuf> = Vec::new();
@@ -231,7 +245,9 @@ fn write_durably(folder: &Path, name: &str, text: &str) -> io::Result<()> {
 pub(crate) fn is_node_state(path: &Path) -> bool {
     let stem = path.file_name().and_then(|name| name.to_str()?.split('.').next());
     stem.is_some_and(|stem| STATE_STEMS.contains(&stem))
-        && [lock::FILE_NAME, identity::FILE_NAME].iter().any(|own| path.with_file_name(own).exists())
+        && [lock::FILE_NAME, identity::FILE_NAME]
+            .iter()
+            .any(|own| path.with_file_name(own).exists())
 }
 
 /// Makes the names in a directory durable.

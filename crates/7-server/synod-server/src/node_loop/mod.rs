@@ -354,7 +354,8 @@ impl NodeLoop {
     ) {
         if let Request::Write(command) = &request
             && let (auth, kv) = (self.node.auth(), self.node.kv())
-            && let Err(refusal) = check_job_records(auth, kv, &who, command).and_then(|()| route_authors::check(auth, kv, &who, command))
+            && let Err(refusal) = check_job_records(auth, kv, &who, command)
+                .and_then(|()| route_authors::check(auth, kv, &who, command))
         {
             // The client may have gone.
             return drop(reply.send(Err(refusal.into())));

@@ -6,7 +6,12 @@ use synod_routing::{authors, secrets};
 use synod_state::auth::{Access, Auth, AuthRefusal, Identity};
 use synod_state::kv::{Command, KeyRange, Kv, PutRequest, RangeRequest, TxnOp, TxnRequest};
 
-pub(super) fn check(auth: &Auth, kv: &Kv, who: &Identity, command: &Command) -> Result<(), AuthRefusal> {
+pub(super) fn check(
+    auth: &Auth,
+    kv: &Kv,
+    who: &Identity,
+    command: &Command,
+) -> Result<(), AuthRefusal> {
     if !auth.is_enabled() {
         return Ok(());
     }
@@ -27,7 +32,10 @@ fn check_txn(auth: &Auth, kv: &Kv, who: &Identity, txn: &TxnRequest) -> Result<(
 
 fn check_put(auth: &Auth, kv: &Kv, who: &Identity, put: &PutRequest) -> Result<(), AuthRefusal> {
     let may_read = |range: KeyRange| auth.check(who, Access::Read, &range).is_ok();
-    if !authors::holds_routes(&put.key) || put.ignore_value || may_read(KeyRange::prefix(secrets::PREFIX)) {
+    if !authors::holds_routes(&put.key)
+        || put.ignore_value
+        || may_read(KeyRange::prefix(secrets::PREFIX))
+    {
         return Ok(());
     }
     // Only an author can make the node parse a file.

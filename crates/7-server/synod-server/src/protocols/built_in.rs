@@ -92,6 +92,8 @@ pub(crate) fn start(
     // The menu and the list of checks are complete only now.
     let pages = synod_console::routes(context)?.merge(jobs::pages(context));
     let routes = preconditions::enforce(all.routes.merge(pages));
+    // The test of access rights takes the list of routes from this line.
+    tracing::trace!(target: "routes", "client port: {routes:?}");
     let client_port = context.serve_http(options, routes.fallback(not_found), listeners.client)?;
 
     let options = PortOptions { name: "metrics port", ..context.port_options.clone() };

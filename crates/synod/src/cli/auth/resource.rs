@@ -87,7 +87,10 @@ impl Resource {
             return vec![self.clone()];
         }
         let keys = |from: &str, to: &str| Resource {
-            kind: Kind::Key, name: Some(from.into()), prefix: false, to: Some(to.into()),
+            kind: Kind::Key,
+            name: Some(from.into()),
+            prefix: false,
+            to: Some(to.into()),
         };
         vec![keys("", "synod/"), keys("synod0", "")]
     }

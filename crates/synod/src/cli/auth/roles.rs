@@ -136,17 +136,17 @@ impl Roles {
                 Command::Describe { role, json } => return describe(client, role, *json).await,
                 Command::Grant { role, access, resource } => {
                     for part in &resource.parts() {
-                    let range = range_to_change(role, part)?;
-                    let change = grant(client, role, *access, part, range);
-                    with_role_lock(client, role, WithoutLock::Fail, change).await?;
+                        let range = range_to_change(role, part)?;
+                        let change = grant(client, role, *access, part, range);
+                        with_role_lock(client, role, WithoutLock::Fail, change).await?;
                     }
                     return Ok(());
                 }
                 Command::Revoke { role, access, resource } => {
                     for part in &resource.parts() {
-                    let range = range_to_change(role, part)?;
-                    let change = revoke(client, role, *access, part, range);
-                    with_role_lock(client, role, WithoutLock::Warn, change).await?;
+                        let range = range_to_change(role, part)?;
+                        let change = revoke(client, role, *access, part, range);
+                        with_role_lock(client, role, WithoutLock::Warn, change).await?;
                     }
                     return Ok(());
                 }

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use synod::client::{ClientError, Remote, RequestError};
-use synod_state::auth::AuthRefusal::PermissionDenied;
 use synod_routing::route::Route;
 use synod_routing::status::GatewayStatus;
 use synod_routing::store::{MAX_FILE_BYTES, RouteStore, StoreError, Version};
 use synod_routing::table::RouteTable;
+use synod_state::auth::AuthRefusal::PermissionDenied;
 
 use crate::cli::connect::Cluster;
 use crate::cli::dates::Date;
@@ -97,7 +97,9 @@ async fn store(kv: &Remote, text: String, source: String) -> Outcome {
     let applied_at_ms = synod_client::system_time_ms();
     let version = Version { number: 0, applied_at_ms, source, text };
     let (number, has_changed) = match RouteStore::new(kv).apply(version).await {
-        Err(StoreError::Client(ClientError::Request(RequestError::Forbidden(PermissionDenied)))) => {
+        Err(StoreError::Client(ClientError::Request(RequestError::Forbidden(
+            PermissionDenied,
+        )))) => {
             return Err(Failure::Failed(DENIED.into()));
         }
         applied => applied?,

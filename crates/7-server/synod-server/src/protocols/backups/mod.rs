@@ -99,7 +99,9 @@ async fn start_if_authorized(
     let wanted = read_message(request.into_body(), MAX_REQUEST_BYTES).await;
     match (&wanted, who) {
         // A right on all tables covers no internal or deleted one, and no Redis keys.
-        (Some(BackupRequest::StaleTable(table)), who) if !table.contains(':') && table != synod_tables::REDIS_TABLE => {
+        (Some(BackupRequest::StaleTable(table)), who)
+            if !table.contains(':') && table != synod_tables::REDIS_TABLE =>
+        {
             permissions::check(node, who.as_ref(), &Ask::Describe { table: table.clone() }).await?;
         }
         (_, Some(who)) => node.on_behalf_of(who).authorize(AuthQuestion::IsRoot).await?,
