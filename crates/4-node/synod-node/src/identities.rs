@@ -165,6 +165,7 @@ impl Node {
             command,
             AuthCommand::UserDelete { .. }
                 | AuthCommand::UserRevokeRole { .. }
+                | AuthCommand::UserDropOldPassword { .. }
                 | AuthCommand::RoleDelete { .. }
                 | AuthCommand::RoleRevokePermission { .. }
         );

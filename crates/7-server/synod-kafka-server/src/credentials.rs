@@ -1,7 +1,8 @@
 //! Stores SCRAM credentials as rows of a table that only root can read.
 //!
-//! A row is found by its user's name and current bcrypt hash. So it admits nobody once the user is deleted or
-//! has a new password, even before the row is removed. An auth revision would not do: a restore changes it.
+//! A row is found by its user's name and original bcrypt hash. So it admits nobody once the user is deleted
+//! or its password is replaced, even before the row is removed. An auth revision would not do: a restore
+//! changes it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -161,7 +162,7 @@ impl CredentialTable {
 
 /// `None` unless the user exists and has a password.
 fn owner_id(known: &AuthSnapshot, name: &str) -> Option<String> {
-    let hash = known.users.get(name)?.password.as_ref()?;
+    let hash = known.users.get(name)?.original_password()?;
     Some(hex(digest(&SHA256, format!("{}\0{name}", hash.0).as_bytes()).as_ref()))
 }
 

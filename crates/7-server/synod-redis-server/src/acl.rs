@@ -35,7 +35,7 @@ pub(super) async fn run(
     let mut known = server.users.borrow().clone();
     if !known.enabled {
         let roles = [ROOT.to_owned()].into();
-        let everybody = User { password: None, roles, since: Default::default() };
+        let everybody = User { password: None, roles, since: Default::default(), rotation: None };
         known.users.insert(DEFAULT_USER.to_owned(), everybody);
     }
     let known = &known;

@@ -23,6 +23,8 @@ wire!(enum AuthCommand {
     9 => RoleDelete { role },
     10 => RoleGrantPermission { role, permission },
     11 => RoleRevokePermission { role, range },
+    12 => UserAddPassword { name, password },
+    13 => UserDropOldPassword { name },
 });
 
 #[cfg(test)]
@@ -45,6 +47,8 @@ mod tests {
             AuthCommand::UserAdd { name: name.clone(), password: Some(password.clone()) },
             AuthCommand::UserAdd { name: name.clone(), password: None },
             AuthCommand::UserDelete { name: name.clone() },
+            AuthCommand::UserAddPassword { name: name.clone(), password: password.clone() },
+            AuthCommand::UserDropOldPassword { name: name.clone() },
             AuthCommand::UserChangePassword { name: name.clone(), password },
             AuthCommand::UserGrantRole { name: name.clone(), role: role.clone() },
             AuthCommand::UserRevokeRole { name, role: role.clone() },

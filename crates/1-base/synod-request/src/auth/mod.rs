@@ -119,6 +119,15 @@ pub enum AuthCommand {
         role: String,
         range: KeyRange,
     },
+    /// Begins a rotation: the current password stays valid beside this one. Needs format 5.
+    UserAddPassword {
+        name: String,
+        password: PasswordHash,
+    },
+    /// Ends a rotation, and the logins that were made with the old password. Needs format 5.
+    UserDropOldPassword {
+        name: String,
+    },
 }
 
 /// A linearizable query about users and roles.

@@ -60,6 +60,8 @@ impl Auth {
             | AuthCommand::UserAdd { .. }
             | AuthCommand::UserDelete { .. }
             | AuthCommand::UserChangePassword { .. }
+            | AuthCommand::UserAddPassword { .. }
+            | AuthCommand::UserDropOldPassword { .. }
             | AuthCommand::UserRevokeRole { .. }
             | AuthCommand::RoleAdd { .. }
             | AuthCommand::RoleDelete { .. }

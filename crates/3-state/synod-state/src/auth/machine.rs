@@ -13,7 +13,7 @@ use super::limits::{MAX_SENDABLE_RECORD_BYTES, is_storable};
 use super::permissions::RangePermissions;
 use super::{
     Access, AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal, AuthRevision, PasswordHash,
-    Permission, ROOT, TokenKey, record,
+    Permission, ROOT, Rotation, TokenKey, record,
 };
 use crate::kv::KeyRange;
 
@@ -47,6 +47,8 @@ pub struct User {
     pub roles: BTreeSet<String>,
     /// The revision that created the user or set its password. Earlier authentications are invalid.
     pub since: AuthRevision,
+    /// `None` unless the password has been rotated since it was last replaced.
+    pub rotation: Option<Rotation>,
 }
 
 impl Auth {
@@ -143,8 +145,17 @@ impl Auth {
                 if user.password.is_some() {
                     user.password = Some(password.clone());
                 }
+                user.rotation = None;
                 user.since = revision;
                 true
+            }
+            AuthCommand::UserAddPassword { name, password } => {
+                let user = self.users.get_mut(name).ok_or(AuthRefusal::UserNotFound)?;
+                user.add_password(password.clone(), revision)?;
+                true
+            }
+            AuthCommand::UserDropOldPassword { name } => {
+                self.users.get_mut(name).ok_or(AuthRefusal::UserNotFound)?.drop_old_password()
             }
             AuthCommand::UserGrantRole { name, role } => self.grant_role(name, role)?,
             AuthCommand::UserRevokeRole { name, role } => self.revoke_role(name, role)?,
@@ -240,7 +251,7 @@ impl Auth {
         if self.users.contains_key(name) {
             return Err(AuthRefusal::UserExists);
         }
-        let user = User { password, roles: BTreeSet::new(), since };
+        let user = User { password, roles: BTreeSet::new(), since, rotation: None };
         self.users.insert(name.to_owned(), user);
         Ok(true)
     }
@@ -341,6 +352,8 @@ impl Auth {
             }
             AuthCommand::RoleDelete { .. }
             | AuthCommand::UserChangePassword { .. }
+            | AuthCommand::UserAddPassword { .. }
+            | AuthCommand::UserDropOldPassword { .. }
             | AuthCommand::Enable { .. }
             | AuthCommand::Disable => {}
         }
@@ -364,6 +377,8 @@ impl Auth {
             AuthCommand::UserAdd { name, .. }
             | AuthCommand::UserDelete { name }
             | AuthCommand::UserChangePassword { name, .. }
+            | AuthCommand::UserAddPassword { name, .. }
+            | AuthCommand::UserDropOldPassword { name }
             | AuthCommand::UserGrantRole { name, .. }
             | AuthCommand::UserRevokeRole { name, .. } => match self.users.get(name) {
                 Some(user) => batch.put(Space::Meta, record::user_key(name), user.to_bytes()),

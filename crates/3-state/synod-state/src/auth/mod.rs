@@ -12,8 +12,10 @@ mod limits;
 mod machine;
 mod permissions;
 mod record;
+mod rotation;
 
 pub use limits::{MAX_NAME_BYTES, MAX_RECORD_BYTES};
 pub use machine::{Auth, User};
 pub use permissions::RangePermissions;
+pub use rotation::Rotation;
 pub use synod_request::auth::*;

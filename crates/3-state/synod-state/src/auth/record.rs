@@ -2,10 +2,10 @@
 //! snapshots include in full.
 
 use bytes::Bytes;
-use synod_base::{Wire, wire};
+use synod_base::{DecodeError, Decoder, Encoder, Wire, wire};
 use synod_storage::engine::EngineError;
 
-use super::Permission;
+use super::{Permission, Rotation};
 use super::machine::{State, User};
 
 /// All records begin with this.
@@ -26,7 +26,28 @@ pub enum Record {
 }
 
 wire!(struct State { enabled, revision, token_key });
-wire!(struct User { since, password, roles });
+wire!(struct Rotation { original, old, started_at });
+
+/// A user without a rotation has the bytes of format 4. So nothing may follow a user in its record.
+impl Wire for User {
+    fn put(&self, out: &mut Encoder) {
+        self.since.put(out);
+        self.password.put(out);
+        self.roles.put(out);
+        if let Some(rotation) = &self.rotation {
+            rotation.put(out);
+        }
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        Ok(User {
+            since: Wire::take(input)?,
+            password: Wire::take(input)?,
+            roles: Wire::take(input)?,
+            rotation: if input.remaining() > 0 { Some(Wire::take(input)?) } else { None },
+        })
+    }
+}
 
 /// The key of a user's record.
 pub fn user_key(name: &str) -> Bytes {

@@ -28,6 +28,8 @@ pub struct AuthUser {
     pub roles: Vec<String>,
     /// The user can authenticate only with a certificate.
     pub no_password: bool,
+    /// After a rotation: the original hash, and then the old one if it is still valid. etcd ignores them.
+    pub earlier_hashes: Vec<String>,
 }
 
 /// A record of the bucket `authRoles`.
@@ -67,6 +69,8 @@ struct User {
     roles: Vec<String>,
     #[prost(message, optional, tag = "4")]
     options: Option<UserOptions>,
+    #[prost(string, repeated, tag = "1000")]
+    earlier_hashes: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -97,7 +101,8 @@ impl AuthUser {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let options = Some(UserOptions { no_password: self.no_password });
         let (name, password) = (self.name.clone(), self.password_hash.clone());
-        User { name, password, roles: self.roles.clone(), options }.encode_to_vec()
+        let earlier_hashes = self.earlier_hashes.clone();
+        User { name, password, roles: self.roles.clone(), options, earlier_hashes }.encode_to_vec()
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, RecordError> {
@@ -107,6 +112,7 @@ impl AuthUser {
             name: user.name,
             password_hash: user.password,
             roles: user.roles,
+            earlier_hashes: user.earlier_hashes,
             no_password: user.options.is_some_and(|options| options.no_password),
         })
     }
@@ -147,6 +153,7 @@ mod tests {
             password_hash: "$2a$10$abc".into(),
             roles: vec!["root".into(), "reader".into()],
             no_password: false,
+            earlier_hashes: Vec::new(),
         };
         assert_eq!(AuthUser::decode(&user.encode()), Ok(user.clone()));
         let without = AuthUser { password_hash: Bytes::new(), no_password: true, ..user };

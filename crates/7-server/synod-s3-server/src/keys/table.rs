@@ -1,7 +1,7 @@
 //! Stores access keys as rows of a table that only root can read. A signature needs the secret itself.
 //!
 //! As with Kafka's credentials, a key is bound to its user's password hash. So it ends with that password,
-//! never passes to a later user of the same name, and survives a restore.
+//! never passes to a later user of the same name, and survives a restore and a rotation.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -165,7 +165,7 @@ fn decode(row: &[u8]) -> Option<AccessKey> {
 }
 
 fn password_id(known: &AuthSnapshot, user: &str) -> Option<String> {
-    let hash = known.users.get(user)?.password.as_ref()?;
+    let hash = known.users.get(user)?.original_password()?;
     Some(hex(digest(&SHA256, hash.0.as_bytes()).as_ref()))
 }
 

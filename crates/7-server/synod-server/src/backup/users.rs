@@ -16,11 +16,13 @@ pub(super) fn export(engine: &dyn EngineRead) -> Result<records::Auth, EngineErr
     let auth = Auth::open(engine)?;
     let users = auth.users().iter().map(|(name, user)| {
         let password = user.password.as_ref().map(|hash| hash.0.clone());
+        let earlier = user.rotation.iter().map(|own| &own.original).chain(user.old_password());
         AuthUser {
             name: name.clone().into(),
             no_password: password.is_none(),
             password_hash: password.unwrap_or_default().into(),
             roles: user.roles.iter().cloned().collect(),
+earlier_hashes: earlier.map(|hash| hash.0.clone()).collect(),
         }
     });
     let roles = auth.roles().iter().map(|(name, permissions)| AuthRole {
@@ -126,9 +128,16 @@ fn commands(from: &records::Auth) -> Vec<AuthCommand> {
             AuthCommand::RoleGrantPermission { role: text(name), permission }
         }));
     }
-    for AuthUser { name, password_hash, roles, no_password } in &from.users {
-        let password = (!no_password).then(|| PasswordHash(text(password_hash)));
+    for AuthUser { name, password_hash, roles, no_password, earlier_hashes } in &from.users {
+        let mut hashes = earlier_hashes.iter().cloned().chain([text(password_hash)]).map(PasswordHash);
+        let password = hashes.next().filter(|_| !no_password);
         commands.push(AuthCommand::UserAdd { name: text(name), password });
+        for (index, password) in hashes.enumerate() {
+            commands.push(AuthCommand::UserAddPassword { name: text(name), password });
+            if index == 0 {
+                commands.push(AuthCommand::UserDropOldPassword { name: text(name) });
+            }
+        }
         let grant =
             |role: &String| AuthCommand::UserGrantRole { name: text(name), role: role.clone() };
         commands.extend(roles.iter().map(grant));
@@ -153,11 +162,22 @@ mod tests {
         let user = AuthUser {
             name: "ann".into(),
             password_hash: "hash".into(),
+earlier_hashes: Vec::new(),
             roles: roles.iter().map(|&role| role.to_owned()).collect(),
             no_password: false,
         };
         let role = AuthRole { name: "app".into(), permissions };
         records::Auth { users: vec![user], roles: vec![role], ..records::Auth::default() }
+    }
+
+    #[test]
+    fn a_rotation_is_restored_at_each_stage() {
+        for earlier in [&["first"][..], &["first", "first"], &["first", "old"]] {
+            let (mut saved, engine) = (snapshot(Vec::new(), &[]), MemoryEngine::new());
+            saved.users[0].earlier_hashes = earlier.iter().map(|&hash| hash.to_owned()).collect();
+            import(&saved, &engine).unwrap();
+            assert_eq!(export(&engine).unwrap().users, saved.users);
+        }
     }
 
     #[test]
