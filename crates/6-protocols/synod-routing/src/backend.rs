@@ -155,10 +155,12 @@ impl<E: Endpoint> Backend<E> {
                     && (!must_be_healthy || member.health.is_usable(now))
             };
             for pool in (drawn..self.pools.len()).chain(0..drawn) {
+                // A request that the breaker has admitted may still try the target's other instances.
+                let is_admitted = must_be_new && tried.iter().any(|id| self.pools[pool].has(*id));
                 match self.pools[pool].choose(
                     &self.route,
                     key,
-                    page,
+                    (!is_admitted).then_some(page),
                     &mut self.random,
                     now,
                     is_eligible,
@@ -185,9 +187,14 @@ impl<E: Endpoint> Backend<E> {
             let is_eligible =
                 |member: &Member<E>| member.endpoint.id() == *id && member.health.is_usable(now);
             for (pool, instances) in self.pools.iter_mut().enumerate() {
-                if let Ok(endpoint) =
-                    instances.choose(&self.route, None, page, &mut self.random, now, is_eligible)
-                {
+                if let Ok(endpoint) = instances.choose(
+                    &self.route,
+                    None,
+                    Some(page),
+                    &mut self.random,
+                    now,
+                    is_eligible,
+                ) {
                     self.budget.on_call();
                     return Ok(Choice { endpoint, pool, page });
                 }
@@ -230,8 +237,8 @@ impl<E: Endpoint> Backend<E> {
         match outcome {
             Outcome::Success | Outcome::ServerError => breaker.reset(),
             Outcome::Failure | Outcome::Unreachable => {
-                let all_fail = members.iter().all(|one| one.health.is_failing());
-                breaker.on_failure(&self.route.circuit_breaker, choice.page, all_fail, now);
+                let (id, all) = (choice.endpoint.id(), members.iter().map(|one| one.endpoint.id()));
+                breaker.on_failure(&self.route.circuit_breaker, choice.page, id, all, now);
             }
             Outcome::Canceled => {}
         }
@@ -286,7 +293,7 @@ impl<E: Endpoint> Pool<E> {
         &mut self,
         route: &Route,
         key: Option<&[u8]>,
-        page: Page,
+        page: Option<Page>,
         random: &mut Rng,
         now: Duration,
         is_eligible: impl Fn(&Member<E>) -> bool,
@@ -309,6 +316,10 @@ impl<E: Endpoint> Pool<E> {
         self.breaker.on_start();
         self.members[position].health.on_start(route.connect_timeout, now);
         Ok(self.members[position].endpoint.clone())
+    }
+
+    fn has(&self, endpoint: u64) -> bool {
+        self.members.iter().any(|member| member.endpoint.id() == endpoint)
     }
 
     /// Open requests per unit of weight, including the one that is about to start.

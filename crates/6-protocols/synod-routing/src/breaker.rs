@@ -1,7 +1,9 @@
 //! The circuit breaker of one target: a bound on pending requests, and a pause while all of them fail.
 //!
 //! A pause covers only the pages that have failed. It waits for no probe, which might be slow by design.
+//! Each pause needs a new failure of every instance, because those from before the last one may have ended.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::page::{FailedPages, Page};
@@ -15,6 +17,8 @@ pub(crate) struct Breaker {
     first_failure_at: Duration,
     open_until: Option<Duration>,
     pages: FailedPages,
+    /// The endpoints that have failed since the last success or pause.
+    failed: BTreeSet<u64>,
 }
 
 /// Why a target cannot take a request. Later variants are more informative.
@@ -26,13 +30,16 @@ pub enum Unavailable {
 }
 
 impl Breaker {
+    /// Without a `page`, no pause applies.
     pub(crate) fn check(
         &self,
         options: &BreakerOptions,
-        page: Page,
+        page: Option<Page>,
         now: Duration,
     ) -> Result<(), Unavailable> {
-        if self.open_until.is_some_and(|until| now < until) && self.pages.covers(page) {
+        if self.open_until.is_some_and(|until| now < until)
+            && page.is_some_and(|page| self.pages.covers(page))
+        {
             return Err(Unavailable::CircuitOpen);
         }
         if self.pending < options.max_pending { Ok(()) } else { Err(Unavailable::Overloaded) }
@@ -50,12 +57,15 @@ impl Breaker {
         &mut self,
         options: &BreakerOptions,
         page: Page,
-        all_instances_fail: bool,
+        endpoint: u64,
+        mut all_endpoints: impl Iterator<Item = u64>,
         now: Duration,
     ) {
         if self.open_until.take_if(|until| *until <= now).is_some() {
             self.pages = FailedPages::default();
+            self.failed.clear();
         }
+        self.failed.insert(endpoint);
         self.pages.insert(page);
         if self.consecutive_failures == 0 {
             self.first_failure_at = now;
@@ -63,7 +73,7 @@ impl Breaker {
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
         if (1..=self.consecutive_failures).contains(&options.failures)
             && now >= self.first_failure_at + MIN_FAILING_TIME
-            && all_instances_fail
+            && all_endpoints.all(|id| self.failed.contains(&id))
         {
             self.open_until.get_or_insert(now + options.duration);
         }

@@ -74,11 +74,6 @@ impl Health {
         self.failures.count > 0
     }
 
-    /// Whether its last attempt has failed.
-    pub(crate) fn is_failing(&self) -> bool {
-        self.has_failures() || self.reconnect_at.is_some()
-    }
-
     pub(crate) fn is_usable(&self, now: Duration) -> bool {
         !self.is_ejected(now) && self.reconnect_at.is_none_or(|at| now >= at)
     }

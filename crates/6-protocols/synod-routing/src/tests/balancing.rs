@@ -80,11 +80,37 @@ fn the_breaker_ignores_a_burst_then_pauses_only_the_page_that_fails() {
     let mut backend = backend("service = 'web'");
     let sent = [0, 1, 2, 3, 4]
         .map(|second| spread(&mut backend, second, [Failure; 3]).iter().sum::<u32>());
-    assert_eq!(sent, [1_000, 1, 0, 1, 0]);
+    assert!(matches!(sent, [1_000, 1, 0, 3..=30, 0]), "{sent:?}");
     let mut refusal =
         |path, second| backend.choose(None, Page::of(path), &[], Duration::from_secs(second)).err();
     assert_eq!([refusal("/", 4), refusal("/other", 4)], [Some(Unavailable::CircuitOpen), None]);
     assert!((0..1_000).all(|_| refusal("/", 5).is_none()), "although none of them has ended");
+}
+
+#[test]
+fn one_instance_that_still_fails_after_a_pause_does_not_start_another() {
+    for outcome in [Unreachable, Failure] {
+        let (mut backend, now) = (backend("service = 'web'"), Duration::from_secs(3));
+        for second in 0..2 {
+            spread(&mut backend, second, [Failure; 3]);
+        }
+        let probe = backend.choose(None, Page::of("/"), &[], now).unwrap();
+        backend.on_outcome(&probe, outcome, now);
+        assert_eq!(spread(&mut backend, 3, [Success; 3]).iter().sum::<u32>(), 1_000);
+    }
+}
+
+#[test]
+fn the_request_that_opens_the_breaker_still_tries_the_other_instances() {
+    let (mut backend, now) = (backend("service = 'web'"), Duration::from_secs(60));
+    spread(&mut backend, 0, [Failure; 3]);
+    let first = backend.choose(None, Page::of("/"), &[], now).unwrap();
+    backend.on_outcome(&first, Unreachable, now);
+    let repeated = backend.choose(None, Page::of("/"), &[0, 1, 2], now);
+    assert_eq!(repeated.err(), Some(Unavailable::CircuitOpen));
+    let second = backend.choose(None, Page::of("/"), &[first.endpoint.0], now).unwrap();
+    backend.on_outcome(&second, Success, now);
+    assert_eq!(spread(&mut backend, 60, [Success; 3]).iter().sum::<u32>(), 1_000);
 }
 
 #[test]
@@ -149,7 +175,7 @@ fn after_any_faults_each_instance_gets_traffic_within_a_bounded_time() {
             let now = Duration::from_millis(100 * step);
             let path = random.choice(["/a", "/b", "/c", "/d", "/bug", "/poll"]).unwrap();
             let Ok(choice) = backend.choose(None, Page::of(path), &[], now) else {
-                assert!(step <= 6_020 || path == "/bug", "seed {seed}: refused at {now:?}");
+                assert!(step <= 6_030 || path == "/bug", "seed {seed}: refused at {now:?}");
                 continue;
             };
             let instance = choice.endpoint.0 as usize;
