@@ -282,6 +282,13 @@ impl<E: Endpoint> Backend<E> {
         may_eject
     }
 
+    /// Whether a healthy instance is not among the endpoints in `tried`.
+    #[must_use]
+    pub fn has_untried(&self, tried: &[u64], now: Duration) -> bool {
+        let mut members = self.pools.iter().flat_map(|pool| &pool.members);
+        members.any(|one| one.health.is_usable(now) && !tried.contains(&one.endpoint.id()))
+    }
+
     /// Withdraws one retry from the budget, if it has one.
     pub fn try_retry(&mut self, now: Duration) -> bool {
         self.budget.try_retry(now)

@@ -202,6 +202,10 @@ impl LiveRoute {
         })
     }
 
+    pub fn has_untried(&self, state: &State, tried: &[u64]) -> bool {
+        lock(&self.backend).has_untried(tried, state.started.elapsed())
+    }
+
     pub fn try_retry(&self, state: &State) -> bool {
         lock(&self.backend).try_retry(state.started.elapsed())
     }

@@ -115,3 +115,5 @@ const CALLER: HeaderName = HeaderName::from_static("synod-caller");
 /// Tells the calling proxy that the service has not received the request, so that it can try another
 /// instance even with a POST. It is removed from the responses of services.
 pub(crate) const UNSENT: HeaderName = HeaderName::from_static("synod-unsent");
+/// Tells the calling proxy or gateway not to repeat a failed request.
+pub(crate) const NO_RETRY: HeaderName = HeaderName::from_static("synod-no-retry");

@@ -11,7 +11,7 @@ mod policy;
 pub(crate) mod registration;
 mod sidecar;
 
-pub(crate) use caller::{Caller, UNSENT};
+pub(crate) use caller::{Caller, NO_RETRY, UNSENT};
 pub use credentials::Credentials;
 pub use member::{Member, MemberOptions};
 pub(crate) use sidecar::Sidecar;

@@ -11,6 +11,7 @@ use synod_registry::Instance;
 use synod_routing::breaker::Unavailable;
 use synod_routing::mesh::names::PROXY_TAG;
 use synod_routing::route::Route;
+use tokio::time::Instant;
 
 use super::Member;
 use crate::downstream::Client;
@@ -27,6 +28,8 @@ pub struct SidecarOptions {
     pub upstreams: Vec<(SocketAddr, String)>,
     /// For a response's headers, and for silence on a stream or tunnel.
     pub idle_timeout: Duration,
+    /// Further attempts of an idempotent request.
+    pub retries: u8,
 }
 
 /// The service behind a mesh proxy.
@@ -47,11 +50,19 @@ pub(crate) struct Sidecar {
     inbound: OnceLock<Arc<LiveRoute>>,
     /// By service; only for those that are registered.
     outbound: Mutex<BTreeMap<String, Arc<LiveRoute>>>,
+    /// When an attempt of an outgoing call last failed after it was sent.
+    call_failed_at: Mutex<Option<Instant>>,
 }
 
 impl Sidecar {
     pub fn new(member: Arc<Member>, options: SidecarOptions) -> Sidecar {
-        Sidecar { member, options, inbound: OnceLock::new(), outbound: Mutex::default() }
+        Sidecar {
+            member,
+            options,
+            inbound: OnceLock::new(),
+            outbound: Mutex::default(),
+            call_failed_at: Mutex::default(),
+        }
     }
 
     /// Whether a connection to this local address requires mutual TLS.
@@ -84,6 +95,16 @@ impl Sidecar {
         Ok(routes.entry(service.to_owned()).or_insert(route).clone())
     }
 
+    pub fn on_failed_call(&self) {
+        *lock(&self.call_failed_at) = Some(Instant::now());
+    }
+
+    /// Whether the failure of an inbound request that began at `start` may come from a service further down.
+    /// Services pass on no header that would link their calls to a request, so only the time can tell.
+    pub fn has_failed_call_since(&self, start: Instant) -> bool {
+        lock(&self.call_failed_at).is_some_and(|at| at >= start)
+    }
+
     pub fn release_unused(&self, state: &State) {
         lock(&self.outbound).retain(|service, route| {
             route.with_backend(state, |_| ());
@@ -96,6 +117,7 @@ impl Sidecar {
         route.targets[0].tag = Some(PROXY_TAG.into());
         route.timeout = Some(self.options.idle_timeout);
         route.idle_timeout = self.options.idle_timeout;
+        route.retries = self.options.retries;
         route
     }
 

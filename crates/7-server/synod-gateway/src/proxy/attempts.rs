@@ -4,7 +4,7 @@
 //! |---|---|
 //! | no instance received it | always, at once |
 //! | a broken connection, 502, 503, 504 or `UNAVAILABLE` | if idempotent, within the budget |
-//! | a timeout, or the client has part of the response | never |
+//! | a timeout, `Synod-No-Retry`, or the client has part of the response | never |
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -21,13 +21,14 @@ use synod_rpc::shared::MAX_BUFFERED_BYTES;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 
+use super::exchange::Exchange;
 use super::grpc;
 use super::limits::MAX_UNSENT_ATTEMPTS;
 use super::outgoing::Outgoing;
 use super::prefetch::Prefetched;
-use super::rejection::Rejection;
+use super::rejection::{ERROR_HEADER, Rejection};
 use super::response_body::Relay;
-use crate::mesh::UNSENT;
+use crate::mesh::{NO_RETRY, UNSENT};
 use crate::routes::Attempt;
 use crate::upstream::{
     Login, OpenRequest, OutgoingBody, UpstreamBody, UpstreamError, http1, http2,
@@ -65,7 +66,7 @@ pub(super) async fn send(
             let sending = pin!(send_once(open, outgoing, body, relay.exchange.is_grpc, now));
             deadline.wait(sending, relay, &mut attempt).await?
         };
-        let (result, may_have_executed) = match result {
+        let (mut result, may_have_executed) = match result {
             Ok((mut response, body)) => {
                 (attempt.outcome, relay.response) =
                     (outcome_of(&response, relay.exchange.is_grpc), body);
@@ -94,9 +95,11 @@ pub(super) async fn send(
 
         let delay = if may_have_executed {
             retries += 1;
+            let may_help = on_failure(outgoing, result.as_mut().ok(), &tried);
             let headers = result.as_ref().ok().map(|response| &response.headers);
             backoff(retries, headers).filter(|delay| {
-                outgoing.is_idempotent
+                may_help
+                    && outgoing.is_idempotent
                     && retries <= route.config.retries
                     && Instant::now() + *delay < deadline.earliest(relay)
                     && route.try_retry(state)
@@ -112,6 +115,34 @@ pub(super) async fn send(
         }
         sleep(delay).await;
         now = Instant::now();
+    }
+}
+
+/// Notes an attempt that failed after it was sent. Returns false if a retry would only add load.
+fn on_failure(outgoing: &Outgoing<'_>, response: Option<&mut Parts>, tried: &[u64]) -> bool {
+    let (state, is_inbound) = (&*outgoing.client.state, outgoing.client.caller.get().is_some());
+    if is_inbound {
+        return false;
+    }
+    if let Some(sidecar) = &state.sidecar {
+        sidecar.on_failed_call();
+    }
+    let Some(Parts { headers, .. }) = response else { return true };
+    let needs_other_instance = state.sidecar.is_some() && !headers.contains_key(ERROR_HEADER);
+    headers.remove(NO_RETRY).is_none()
+        && (!needs_other_instance || outgoing.route.has_untried(state, tried))
+}
+
+/// Marks a failed inbound request that its caller must not repeat, so that only the proxy next to a fault
+/// retries.
+pub(super) fn forbid_further_retries(exchange: &Exchange, response: &mut Parts) {
+    if let Some(sidecar) = &exchange.client.state.sidecar
+        && exchange.rejection != Some(Rejection::Unreachable)
+        && outcome_of(response, exchange.is_grpc) == Outcome::Failure
+        && (exchange.rejection == Some(Rejection::Timeout)
+            || sidecar.has_failed_call_since(exchange.started))
+    {
+        response.headers.insert(NO_RETRY, 1.into());
     }
 }
 

@@ -156,7 +156,7 @@ impl Rejection {
         };
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-        headers.insert("synod-gateway-error", HeaderValue::from_static(name));
+        headers.insert(ERROR_HEADER, HeaderValue::from_static(name));
         if self == Rejection::MethodNotAllowed {
             headers.insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         }
@@ -204,3 +204,5 @@ impl From<&UpstreamError> for Rejection {
         }
     }
 }
+
+pub(super) const ERROR_HEADER: &str = "synod-gateway-error";

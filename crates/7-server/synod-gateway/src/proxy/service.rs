@@ -245,6 +245,7 @@ fn respond(
             Some(Rejection::Unreachable) => response.headers.insert(UNSENT, 1.into()),
             _ => response.headers.remove(UNSENT),
         };
+        attempts::forbid_further_retries(exchange, &mut response);
     }
     response.version = version;
     if version != Version::HTTP_2

@@ -75,6 +75,10 @@ pub(super) struct Proxy {
     /// End a call or connection after this much silence
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse::duration)]
     idle_timeout: Duration,
+    /// Further attempts of an outgoing idempotent request that has failed; 0 turns them off
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    #[arg(value_parser = clap::value_parser!(u8).range(0..=10))]
+    retries: u8,
     /// Append one line of JSON per request to this file; - is standard output
     #[arg(long, value_name = "FILE")]
     access_log: Option<PathBuf>,
@@ -142,7 +146,11 @@ impl Proxy {
         let inbound = self.app.as_ref().map(|app| self.inbound(app, &mut listeners)).transpose()?;
         places.extend(inbound.iter().map(|own| format!("mutual TLS at {}", own.listener)));
         let idle_timeout = self.idle_timeout.min(MAX_IDLE_TIMEOUT);
-        Ok((listeners, SidecarOptions { inbound, upstreams, idle_timeout }, places))
+        Ok((
+            listeners,
+            SidecarOptions { inbound, upstreams, idle_timeout, retries: self.retries },
+            places,
+        ))
     }
 
     fn inbound(&self, app: &str, listeners: &mut Listeners) -> Result<Inbound, Failure> {
