@@ -231,6 +231,16 @@ pub fn is_looping(headers: &HeaderMap) -> bool {
     tokens(headers, VIA).filter(|hop| hop.ends_with(b" synod")).count() >= MAX_HOPS
 }
 
+/// Whether `Upgrade` offers a protocol in which further HTTP requests would pass a proxy unchecked.
+#[must_use]
+pub fn upgrades_to_http(headers: &HeaderMap) -> bool {
+    headers.get_all(UPGRADE).iter().any(|value| {
+        let offer = value.as_bytes().to_ascii_lowercase();
+        let mut words = offer.split(|byte| !byte.is_ascii_alphanumeric());
+        words.any(|word| matches!(word, b"h2" | b"h2c" | b"http" | b"tls"))
+    })
+}
+
 /// False for gRPC-Web, which is ordinary HTTP to a proxy.
 #[must_use]
 pub fn is_grpc(request: &Parts) -> bool {

@@ -155,7 +155,8 @@ async fn serve_http(client: &Arc<Client>, mut stream: ObservedStream) {
     let state = &*client.state;
     if state.sidecar.is_some() && client.caller.get().is_none() {
         let limit = state.options.header_timeout;
-        if !wait_for_bytes(state, &mut stream, limit).await
+        // A connection pool may open connections long before it uses them.
+        if !wait_for_bytes(state, &mut stream, IDLE_TIMEOUT).await
             || Box::pin(timeout(limit, connect::accept(&mut stream))).await != Ok(true)
         {
             return;

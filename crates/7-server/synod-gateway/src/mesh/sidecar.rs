@@ -118,6 +118,7 @@ impl Sidecar {
         route.timeout = Some(self.options.idle_timeout);
         route.idle_timeout = self.options.idle_timeout;
         route.retries = self.options.retries;
+        route.stream_requests = true;
         route
     }
 

@@ -154,7 +154,7 @@ async fn send_once(
     now: Instant,
 ) -> Result<(Parts, Prefetched<UpstreamBody>), UpstreamError> {
     let wants_http2 = is_grpc || outgoing.route.config.http2 || open.endpoint().requires_http2();
-    let (response, body) = match wants_http2 && !outgoing.is_websocket {
+    let (response, body) = match wants_http2 && !outgoing.is_upgrade {
         true => http2::send(open, outgoing, body, now).await?.into_parts(),
         false => http1::send(open, outgoing, body, now).await?.into_parts(),
     };
@@ -165,7 +165,7 @@ async fn send_once(
             .is_some_and(|length| length <= MAX_BUFFERED_BYTES as u64)
     };
     if outgoing.is_idempotent
-        && !outgoing.is_websocket
+        && !outgoing.is_upgrade
         && poll_fn(|context| Poll::Ready(body.poll_fill(context))).await?.is_pending()
         && (is_grpc || is_small())
     {

@@ -17,7 +17,7 @@ mod response_body;
 mod service;
 mod tcp;
 mod tunnel;
-mod websocket;
+mod upgrade;
 
 pub(crate) use outgoing::Outgoing;
 pub(crate) use rejection::Rejection;

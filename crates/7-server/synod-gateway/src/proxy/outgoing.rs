@@ -30,7 +30,7 @@ pub(crate) struct Outgoing<'a> {
     /// Without `Host`.
     pub headers: HeaderMap,
     pub is_idempotent: bool,
-    pub is_websocket: bool,
+    pub is_upgrade: bool,
     pub hash_key: Option<Vec<u8>>,
     pub login: Option<Login>,
     /// The client, if it can receive interim responses.
@@ -98,7 +98,7 @@ impl<'a> Outgoing<'a> {
         }
         Ok(Outgoing {
             is_idempotent: headers::is_idempotent(&route.config, request),
-            is_websocket: false,
+            is_upgrade: false,
             login: Login::of(client, request),
             target: target(take(&mut request.uri), &route.config)
                 .ok_or(Rejection::Malformed("the path is invalid"))?,

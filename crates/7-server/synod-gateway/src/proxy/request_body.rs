@@ -66,7 +66,9 @@ impl RequestBody {
         let budget = exchange.client.state.memory.as_ref().filter(|_| !body.is_complete());
         let memory = BodyMemory::charge(budget, length, version);
         memory.as_ref().map_or(Ok(()), BodyMemory::check_limit)?;
-        if filled?.is_pending() && !exchange.is_grpc && !route.stream_requests {
+        // The body of an upgrade must be written before the service's `101` starts the tunnel.
+        let is_streamed = exchange.is_grpc || route.stream_requests && !outgoing.is_upgrade;
+        if filled?.is_pending() && !is_streamed {
             fill(&mut body, exchange.started + exchange.client.state.options.header_timeout)
                 .await?;
         }

@@ -23,7 +23,7 @@ use super::prefetch::Prefetched;
 use super::rejection::Rejection;
 use super::request_body::RequestBody;
 use super::response_body::{Relay, ResponseBody};
-use super::websocket::Handshake;
+use super::upgrade::Handshake;
 use super::{actions, attempts, grpc};
 use crate::acme::Acme;
 use crate::downstream::Client;
@@ -44,7 +44,8 @@ impl hyper::service::Service<Request<Incoming>> for Proxy {
         let mut relay = Relay::new(Exchange::new(self.0.clone(), Some(&request)));
         Box::pin(async move {
             let (version, is_head) = (request.version, request.method == Method::HEAD);
-            let handshake = Handshake::take(&mut request);
+            let is_in_mesh = relay.exchange.client.state.sidecar.is_some();
+            let handshake = Handshake::take(&mut request, is_in_mesh);
             let response = match forward(&mut relay, &mut request, body, handshake.as_ref()).await {
                 Ok(response) => response,
                 Err(rejection) => relay.reject(rejection),
@@ -94,6 +95,9 @@ pub(super) async fn call_service(
     handshake: Option<&Handshake>,
 ) -> Result<response::Parts, Rejection> {
     let exchange = &mut relay.exchange;
+    if let Some(handshake) = handshake {
+        handshake.prepare(outgoing);
+    }
     if !body.is_end_stream() {
         relay.request = RequestBody::read(body, version, outgoing, exchange).await?;
         outgoing.has_waited = true;
@@ -104,9 +108,6 @@ pub(super) async fn call_service(
         exchange.deadline = timeout.and_then(|timeout| exchange.started.checked_add(timeout));
     } else {
         outgoing.set_length(&relay.request);
-    }
-    if let Some(handshake) = handshake {
-        handshake.prepare(outgoing);
     }
     let mut response = attempts::send(relay, outgoing).await?;
     if handshake.is_none() && !relay.response.is_complete() {
@@ -136,10 +137,10 @@ pub(super) async fn call_service(
     if is_valid { Ok(response) } else { Err(Rejection::UpstreamFailed) }
 }
 
-/// A 426 must name the protocols that it asks for.
+/// A 101 or 426 must name its protocols.
 fn remove_hop_by_hop(response: &mut response::Parts) {
     let mut upgrade = None;
-    if response.status == StatusCode::UPGRADE_REQUIRED {
+    if matches!(response.status.as_u16(), 101 | 426) {
         headers::join(&mut response.headers, UPGRADE, b", ");
         upgrade = response.headers.remove(UPGRADE);
     }
@@ -158,7 +159,9 @@ fn complete_target(request: &mut request::Parts, client: &Client) {
     {
         request.headers.entry(HOST).or_insert(address);
     }
-    if let Some(mut target) = resolve_dots(request.uri.path()) {
+    if client.state.sidecar.is_none()
+        && let Some(mut target) = resolve_dots(request.uri.path())
+    {
         target.extend(request.uri.query().into_iter().flat_map(|query| ["?", query]));
         let mut parts = request.uri.clone().into_parts();
         parts.path_and_query = Some(target.try_into().expect("it has only lost segments"));
@@ -186,32 +189,43 @@ fn admit(
     }
     let host =
         headers::host(request).ok_or(Rejection::Malformed("send exactly one valid Host header"))?;
+    let (client, name) = (&exchange.client, normalize_host(host.to_str().unwrap_or_default()));
+    let route = match &client.state.sidecar {
+        Some(sidecar) => sidecar.admit(client, &name)?,
+        None => find_route(client, &name, request)?,
+    };
+    exchange.route = Some(route.clone());
+    let config = &route.config;
+    client.activity().allow_silence(config.idle_timeout.max(config.response_timeout(false)));
+    Ok((route, host))
+}
+
+/// Only a gateway has rules on paths, so a mesh proxy leaves the path to the service.
+fn find_route(
+    client: &Client,
+    host: &str,
+    request: &mut request::Parts,
+) -> Result<Arc<LiveRoute>, Rejection> {
+    let target = request.uri.path_and_query().expect("`admit` has checked it");
     let path = normalize_path(target.path()).ok_or(Rejection::Malformed(
         "the path leaves the root, or has a disguised . or .. segment",
     ))?;
-    let (client, name) = (&exchange.client, normalize_host(host.to_str().unwrap_or_default()));
     let listener =
         Listener { scheme: client.peer.scheme(&request.headers), port: client.local.port() };
-    let mut route = match &client.state.sidecar {
-        Some(sidecar) => sidecar.admit(client, &name)?,
-        None => LiveRoutes::find(&client.state, listener, &name, &path, request)?,
-    };
+    let mut route = LiveRoutes::find(&client.state, listener, host, &path, request)?;
     // A directory must not give away an index that another route protects.
     if let Some(files) = &route.config.files
         && path.ends_with('/')
         && let index = format!("{path}{}", files.index())
         && let routes = client.state.routes()
-        && let Some(other) = routes.find_explicit(listener, &name, &index, request)
+        && let Some(other) = routes.find_explicit(listener, host, &index, request)
         && other.config.restricts_clients()
         && routes.precedes(&other, &route)
     {
         request.uri = files.index_target(target).ok_or(Rejection::TargetTooLong)?.into();
         route = other;
     }
-    exchange.route = Some(route.clone());
-    let config = &route.config;
-    client.activity().allow_silence(config.idle_timeout.max(config.response_timeout(false)));
-    Ok((route, host))
+    Ok(route)
 }
 
 /// Applies the address lists first, so that a client that they exclude cannot use up the rate limit.

@@ -39,8 +39,8 @@ pub(super) async fn relay(
     tokio::select! {
         _ = try_join(upstream, downstream) => {}
         () = idle => {}
-        // A WebSocket has a task of its own.
-        () = connection.revoked(), if is_websocket => {}
+        // An upgraded connection has a task of its own.
+        () = connection.revoked() => {}
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) async fn ask_service(
         host,
         headers: ForwardAuth::question(&original.method, &original.headers, variables),
         is_idempotent: true,
-        is_websocket: false,
+        is_upgrade: false,
         hash_key: None,
         login: original.login.clone(),
         interim_receiver: None,

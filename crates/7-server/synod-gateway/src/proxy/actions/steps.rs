@@ -11,7 +11,7 @@ use synod_routing::route::Scheme;
 use super::{auth, error_pages, files, gzip};
 use crate::proxy::response_body::Relay;
 use crate::proxy::service::{call_service, check_client};
-use crate::proxy::websocket::Handshake;
+use crate::proxy::upgrade::Handshake;
 use crate::proxy::{Outgoing, Rejection};
 use crate::routes::LiveRoute;
 use crate::secrets;

@@ -86,6 +86,11 @@ pub(crate) async fn send(
             }
         }
         if let Some(head) = head {
+            if head.status() == StatusCode::SWITCHING_PROTOCOLS
+                && transfer.request.state != WriteState::Complete
+            {
+                return Err(UpstreamError::Http1("it switched protocols before the request ended"));
+            }
             transfer.request.holds_body &= !head.status().is_success();
             transfer.reuse = match login {
                 None => Reuse::AnyClient,

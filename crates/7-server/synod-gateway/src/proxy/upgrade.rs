@@ -1,6 +1,7 @@
 //! The WebSocket handshake, from HTTP/1.1 (RFC 6455) or HTTP/2 (RFC 8441). The service always gets HTTP/1.1.
 //!
-//! No other upgrade is passed on: `h2c` would let a client send requests that no route has checked.
+//! A gateway passes on no other upgrade. A mesh proxy does, except for those such as `h2c`, which would let a
+//! client send requests with a `Synod-Caller` of its choice.
 
 use hyper::ext::Protocol;
 use hyper::header::{
@@ -10,7 +11,7 @@ use hyper::http::{request, response};
 use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Method, Response, StatusCode, Version};
 use hyper_util::rt::TokioIo;
-use synod_routing::headers::has_token;
+use synod_routing::headers::{self, has_token};
 use tokio::io::{AsyncReadExt, join, split};
 
 use super::outgoing::Outgoing;
@@ -21,11 +22,13 @@ use crate::upstream::UpstreamBody;
 pub(super) struct Handshake {
     client: OnUpgrade,
     is_http2: bool,
+    /// The value of `Upgrade` for the service.
+    protocols: HeaderValue,
 }
 
 impl Handshake {
-    /// `None` unless the request asks for a WebSocket. An extended CONNECT becomes a GET.
-    pub fn take(request: &mut request::Parts) -> Option<Handshake> {
+    /// `None` unless the request asks for an upgrade that is passed on. An extended CONNECT becomes a GET.
+    pub fn take(request: &mut request::Parts, is_in_mesh: bool) -> Option<Handshake> {
         let client = request.extensions.remove()?;
         let is_http2 = request.version == Version::HTTP_2;
         let is_websocket = match is_http2 {
@@ -36,15 +39,27 @@ impl Handshake {
                     && has_token(&request.headers, UPGRADE, "websocket")
             }
         };
-        is_websocket.then(|| {
+        if is_websocket {
             request.method = Method::GET;
-            Handshake { client, is_http2 }
-        })
+            return Some(Handshake {
+                client,
+                is_http2,
+                protocols: HeaderValue::from_static("websocket"),
+            });
+        }
+        if !is_in_mesh
+            || !has_token(&request.headers, CONNECTION, "upgrade")
+            || headers::upgrades_to_http(&request.headers)
+        {
+            return None;
+        }
+        headers::join(&mut request.headers, UPGRADE, b", ");
+        Some(Handshake { client, is_http2, protocols: request.headers.get(UPGRADE)?.clone() })
     }
 
     pub fn prepare(&self, outgoing: &mut Outgoing<'_>) {
-        outgoing.is_websocket = true;
-        add_upgrade(&mut outgoing.headers);
+        outgoing.is_upgrade = true;
+        add_upgrade(&mut outgoing.headers, self.protocols.clone());
         if self.is_http2 {
             // 16 random bytes in Base64.
             let key: String =
@@ -65,11 +80,14 @@ impl Handshake {
         mut relay: Box<Relay>,
     ) -> Response<ResponseBody> {
         response.headers.remove(CONTENT_LENGTH);
+        response.headers.remove(CONNECTION);
+        let is_websocket = self.protocols == "websocket";
+        let chosen = response.headers.remove(UPGRADE).filter(|_| !is_websocket);
         if self.is_http2 {
             response.status = StatusCode::OK;
             response.headers.remove(SEC_WEBSOCKET_ACCEPT);
         } else {
-            add_upgrade(&mut response.headers);
+            add_upgrade(&mut response.headers, chosen.unwrap_or_else(|| self.protocols.clone()));
             relay.exchange.client.activity().scanner = None;
         }
         tokio::spawn(async move {
@@ -79,16 +97,17 @@ impl Handshake {
             {
                 let (reader, writer) = split(service);
                 let service = join(first_bytes.as_ref().chain(reader), writer);
-                tunnel::relay(TokioIo::new(client), service, &mut relay.exchange, true).await;
+                tunnel::relay(TokioIo::new(client), service, &mut relay.exchange, is_websocket)
+                    .await;
             }
-            // Until here, drains wait for the WebSocket.
+            // Until here, drains wait for the tunnel.
             drop(relay);
         });
         Response::from_parts(response, ResponseBody::TUNNEL)
     }
 }
 
-fn add_upgrade(headers: &mut HeaderMap) {
+fn add_upgrade(headers: &mut HeaderMap, protocols: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    headers.insert(UPGRADE, protocols);
 }
