@@ -16,6 +16,7 @@ use synod_net::listen::Bound;
 use synod_net::origin::OriginGuard;
 use tokio::sync::Semaphore;
 
+use crate::mesh::readiness;
 use crate::state::{Phase, State};
 
 /// Serves until dropped.
@@ -40,7 +41,10 @@ fn respond(state: &State, path: &str) -> Response<String> {
     let is_ready = state.phase() == Phase::Serving && state.routes().version.is_some();
     let (status, content_type, body) = match path {
         "/metrics" => (StatusCode::OK, OPEN_METRICS, metrics(state)),
-        "/ready" if is_ready => (StatusCode::OK, TEXT, "ready\n".into()),
+        "/ready" if is_ready => match readiness::problem(state) {
+            None => (StatusCode::OK, TEXT, "ready\n".into()),
+            Some(why) => (StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {why}\n")),
+        },
         "/ready" => (StatusCode::SERVICE_UNAVAILABLE, TEXT, "not ready\n".into()),
         _ => (StatusCode::NOT_FOUND, TEXT, "use /metrics or /ready\n".into()),
     };

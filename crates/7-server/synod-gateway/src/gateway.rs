@@ -30,7 +30,7 @@ use crate::acme::Acme;
 use crate::admin;
 use crate::control::{self, Snapshots, Subscriptions};
 use crate::downstream::{self, PortKind};
-use crate::mesh::{Member, Sidecar, SidecarOptions, registration};
+use crate::mesh::{Member, Sidecar, SidecarOptions, readiness, registration};
 use crate::metrics::Metrics;
 use crate::options::{FileSource, GatewayOptions, Listeners};
 use crate::secrets::{self, LiveSecrets};
@@ -203,11 +203,13 @@ impl Gateway {
             let stop = Box::pin(registration::keep_until(&state, &kv, announcement, stop));
             state.acme.iter().for_each(Acme::start_renewals);
             on_ready();
+            let has_admin = !listeners.admin.is_empty();
             tokio::select! {
                 served = Box::pin(serve(&state, listeners, stop)) => served?,
                 () = control::follow_routes(&state, routes.as_ref(), first) => {}
                 () = Box::pin(control::publish_status(&state, &kv, own_urls, &mut session)) => {}
                 () = control::follow_snapshots(&state, routes.as_ref(), snapshots) => {}
+                () = Box::pin(readiness::check_contact(&state, &kv)), if has_admin => {}
                 () = control::release_unused(&state) => {}
                 () = state.endpoints.follow_identity() => {}
                 () = Box::pin(secrets::follow(&state, &kv)) => {}

@@ -2,12 +2,13 @@
 //!
 //! `member.rs` keeps the identity (`credentials.rs`) and rules (`policy.rs`) current. `sidecar.rs` has
 //! a proxy's routes, `caller.rs` admits and closes its inbound connections, and `registration.rs` lists it as
-//! an instance.
+//! an instance. `readiness.rs` tells whether all of that works.
 
 mod caller;
 mod credentials;
 mod member;
 mod policy;
+pub(crate) mod readiness;
 pub(crate) mod registration;
 mod sidecar;
 

@@ -111,4 +111,4 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the lease of a caller that has crashed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
-const LEASE_SECONDS: i64 = 10;
+pub(super) const LEASE_SECONDS: i64 = 10;

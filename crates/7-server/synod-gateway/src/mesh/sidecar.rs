@@ -14,6 +14,7 @@ use synod_routing::route::Route;
 use tokio::time::Instant;
 
 use super::Member;
+use super::readiness::Contact;
 use crate::downstream::Client;
 use crate::proxy::Rejection;
 use crate::routes::LiveRoute;
@@ -47,6 +48,7 @@ pub struct Inbound {
 pub(crate) struct Sidecar {
     pub member: Arc<Member>,
     pub options: SidecarOptions,
+    pub(super) contact: Mutex<Contact>,
     inbound: OnceLock<Arc<LiveRoute>>,
     /// By service; only for those that are registered.
     outbound: Mutex<BTreeMap<String, Arc<LiveRoute>>>,
@@ -59,6 +61,7 @@ impl Sidecar {
         Sidecar {
             member,
             options,
+            contact: Mutex::new(Contact::Accepted(Instant::now())),
             inbound: OnceLock::new(),
             outbound: Mutex::default(),
             call_failed_at: Mutex::default(),
