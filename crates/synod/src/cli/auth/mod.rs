@@ -8,6 +8,6 @@ mod roles;
 mod switch;
 mod users;
 
-pub use roles::Roles;
+pub use roles::{Roles, grant_prefixes};
 pub use switch::Auth;
 pub use users::Users;

@@ -164,6 +164,32 @@ async fn list(client: &AuthClient, json: bool) -> Outcome {
     Ok(roles.iter().try_for_each(|name| writeln!(stdout(), "{}", plain(name)))?)
 }
 
+/// Adds rights on prefixes of keys to a role, which it creates if necessary. A repeat completes a failed run.
+pub async fn grant_prefixes(
+    cluster: &Cluster,
+    role: &str,
+    readable: Vec<String>,
+    writable: Vec<String>,
+) -> Outcome {
+    if role == ROOT {
+        return Err(Failure::WrongUse("the role root always has every right".into()));
+    }
+    let client = &AuthClient::connect(cluster)?;
+    match client.create_role(role).await {
+        Err(error) if error.is(AuthRefusal::RoleExists) => {}
+        created => created?,
+    }
+    let change = async {
+        for (access, prefixes) in [(Access::Read, readable), (Access::ReadWrite, writable)] {
+            for range in prefixes.into_iter().map(KeyRange::prefix) {
+                grant(client, role, access, &Resource::of(&range), range).await?;
+            }
+        }
+        Ok(())
+    };
+    with_role_lock(client, role, WithoutLock::Fail, change).await
+}
+
 async fn describe(client: &AuthClient, role: &str, json: bool) -> Outcome {
     let rights = rights_of(client, role).await?;
     if json {

@@ -58,7 +58,8 @@ impl IdentityFlags {
         let shares = api.endpoints.chunks(api.endpoints.len().div_ceil(MAX_FOLLOWED_NODES));
         let nodes = shares.map(|share| cluster.connect_to(share)).collect::<Result<_, _>>()?;
         let needed_rights = format!(
-            "write permission on the prefix synod/services/{service}/, and read permission on {POLICY_PREFIX}"
+            "write permission on the prefix synod/services/{service}/, and read permission on {POLICY_PREFIX} \
+             (see `synod mesh grant`)"
         );
         let keys = Box::new(Nodes { api, needed_rights });
         Ok(MemberOptions {

@@ -1,5 +1,6 @@
 //! `synod mesh`: runs a proxy, and manages rules, identities and roots.
 
+mod grant;
 mod identity;
 mod proxy;
 mod roots;
@@ -35,6 +36,7 @@ enum Action {
     /// List and delete the rules that allow and deny calls
     #[command(subcommand, after_help = "Example:\n  synod mesh rules list")]
     Rules(rules::Action),
+    Grant(grant::Grant),
     Identity(identity::WriteFiles),
     /// Choose the trust domain before the first identity is issued; without this, it is synod.internal
     #[command(after_help = "Example:\n  synod mesh init prod.example.com")]
@@ -72,6 +74,7 @@ impl Mesh {
             Action::Allow(pair) => block_on(pair.set(true)),
             Action::Deny(pair) => block_on(pair.set(false)),
             Action::Rules(action) => block_on(action.run()),
+            Action::Grant(grant) => block_on(grant.run()),
             Action::Identity(files) => block_on(files.run()),
             Action::Init { trust_domain, cluster } => {
                 block_on(roots::init(&cluster, &trust_domain))
