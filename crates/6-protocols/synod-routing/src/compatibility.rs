@@ -1,4 +1,4 @@
-//! The route file for gateways that know no actions. They reject a whole file for one unknown key, and would
+//! The route file for gateways of earlier releases. They reject a whole file for one unknown key, and would
 //! keep serving an earlier version without its guards, or start without any route.
 
 use toml::{Table, Value};
@@ -44,13 +44,24 @@ pub fn for_schema_0(text: &str) -> Result<Option<String>, InvalidRoutes> {
     Ok(Some(format!("{NOTICE}{routes}")))
 }
 
+/// If a valid file has `forward_auth.login`, returns it without. Such a route then answers 401.
+pub(crate) fn for_schema_1(text: &str) -> Option<String> {
+    let (mut file, mut has_changed) = (text.parse::<Table>().ok()?, false);
+    for route in file.get_mut("route")?.as_array_mut()? {
+        if let Some(Value::Table(auth)) = route.get_mut("forward_auth") {
+            has_changed |= auth.remove("login").is_some();
+        }
+    }
+    has_changed.then(|| format!("{NOTICE}{file}"))
+}
+
 fn refuse(entry: &mut Table, kept: &[&str]) {
     entry.retain(|key, _| kept.contains(&key));
     entry.insert("service".into(), NO_SERVICE.into());
 }
 
 /// The schema of this release.
-pub const SCHEMA: u32 = 1;
+pub const SCHEMA: u32 = 2;
 /// A name that cannot be registered.
 const NO_SERVICE: &str = "needs\tupgrade";
 const NOTICE: &str = "# Reduced for older gateways. Upgrade synod to read the whole file.\n";

@@ -7,7 +7,7 @@ use synod_client::{ClientError, Kv};
 use synod_request::kv::{Event, EventKind, KeyRange, KeyValue, TxnOp, TxnRequest};
 use thiserror::Error;
 
-use crate::compatibility::for_schema_0;
+use crate::compatibility::{for_schema_0, for_schema_1};
 use crate::keys;
 use crate::table::InvalidRoutes;
 
@@ -33,6 +33,9 @@ struct Record {
     version: Version,
     #[serde(skip_serializing_if = "Option::is_none")]
     full_text: Option<String>,
+    /// With it, `full_text` is only for gateways of schema 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_2_text: Option<String>,
 }
 
 /// Why the routes were not read or changed. Only with `Client` can a change have happened.
@@ -44,6 +47,8 @@ pub enum StoreError {
     Invalid(#[from] InvalidRoutes),
     #[error("the route file exceeds the limit of {} KiB", MAX_FILE_BYTES / 1024)]
     TooLarge,
+    #[error("a route file with `forward_auth.login` is limited to about {} KiB", MAX_FILE_BYTES / 2048)]
+    TooLargeWithLogin,
     #[error("there is no version {number}; the last {MAX_VERSIONS} versions are kept")]
     UnknownVersion { number: u64 },
     #[error("another client changed the routes at the same time; review them and try again")]
@@ -91,8 +96,14 @@ impl<K: Kv> RouteStore<K> {
             _ => self.history().await?.last().map_or(0, |last| last.number),
         };
         new.number = last.saturating_add(1);
-        let mut current = Record { version: new.clone(), full_text: None };
+        let mut current = Record { version: new.clone(), full_text: None, schema_2_text: None };
         current.full_text = reduced.map(|text| std::mem::replace(&mut current.version.text, text));
+        if let Some(text) = for_schema_1(&new.text) {
+            if 2 * new.text.len() + text.len() + current.version.text.len() > 2 * MAX_FILE_BYTES {
+                return Err(StoreError::TooLargeWithLogin);
+            }
+            current.schema_2_text = current.full_text.replace(text);
+        }
         let success = vec![
             TxnOp::Put(keys::put(keys::ROUTES, &current)),
             TxnOp::Put(keys::put(version_key(new.number), &new)),
@@ -140,9 +151,9 @@ fn decode(found: &KeyValue) -> Result<Version, StoreError> {
 }
 
 pub(crate) fn decode_value(value: &[u8]) -> Result<Version, StoreError> {
-    let Record { version, full_text } =
+    let Record { version, full_text, schema_2_text } =
         serde_json::from_slice(value).map_err(|_| StoreError::Corrupt)?;
-    Ok(Version { text: full_text.unwrap_or(version.text), ..version })
+    Ok(Version { text: schema_2_text.or(full_text).unwrap_or(version.text), ..version })
 }
 
 fn version_key(number: u64) -> String {

@@ -4,15 +4,17 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use hyper::header::{
-    AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RANGE, TE, TRAILER,
+    ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue,
+    RANGE, SEC_WEBSOCKET_VERSION, SET_COOKIE, TE, TRAILER,
 };
 use hyper::http::uri::PathAndQuery;
-use hyper::{HeaderMap, Method};
+use hyper::{HeaderMap, Method, Response};
 use serde::Deserialize;
 
-use super::{Name, Variables};
-use crate::headers::{remove_all_spellings, remove_if};
+use super::{ExpandError, Name, Template, Variables, redirect};
+use crate::headers::{remove_all_spellings, remove_if, tokens};
 use crate::route::{Route, some_duration};
 use crate::validation::{Checked, ensure, validate};
 
@@ -36,6 +38,8 @@ pub struct ForwardAuth {
     #[serde(deserialize_with = "some_duration")]
     timeout: Option<Duration>,
     pub copy_headers: Vec<Name>,
+    /// Where a browser goes after a 401.
+    pub(super) login: Option<Template>,
     /// How the service is reached. Validation derives it.
     #[serde(skip)]
     pub route: Box<Route>,
@@ -90,6 +94,27 @@ impl ForwardAuth {
             headers.insert(name, value.parse().expect("a request line has no control characters"));
         }
         headers
+    }
+
+    /// The redirect that replaces the service's 401, whose cookies it keeps. `None` without `login`, and for
+    /// scripts and API clients, which cannot show a login page.
+    pub fn login_redirect(
+        &self,
+        request: &HeaderMap,
+        refusal: &HeaderMap,
+        variables: &Variables<'_>,
+    ) -> Result<Option<Response<Bytes>>, ExpandError> {
+        let is_program = request.get("sec-fetch-mode").is_some_and(|mode| mode != "navigate")
+            || request.contains_key(SEC_WEBSOCKET_VERSION)
+            || tokens(request, ACCEPT).any(|kind| kind.starts_with(b"application/json"));
+        let Some(login) = self.login.as_ref().filter(|_| !is_program) else { return Ok(None) };
+        // The request's query is not appended, because it could set the login page's parameters.
+        let mut response = redirect(302, &login.expand(variables, true)?);
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        for cookie in refusal.get_all(SET_COOKIE) {
+            response.headers_mut().append(SET_COOKIE, cookie.clone());
+        }
+        Ok(Some(response))
     }
 
     pub(super) fn validate(&mut self, name: &str) -> Checked {

@@ -83,7 +83,11 @@ impl Template {
         Ok(url + &fragment)
     }
 
-    fn expand(&self, variables: &Variables<'_>, is_url: bool) -> Result<String, ExpandError> {
+    pub(super) fn expand(
+        &self,
+        variables: &Variables<'_>,
+        is_url: bool,
+    ) -> Result<String, ExpandError> {
         let mut output = String::new();
         for part in &self.0 {
             let is_in_query = is_url && output.contains('?');

@@ -42,8 +42,13 @@ pub(crate) fn validate(route: &mut Route) -> Checked {
 }
 
 fn validate_templates(route: &Route) -> Checked {
+    let login = route.forward_auth.as_ref().and_then(|auth| auth.login.as_ref());
+    ensure(
+        login.is_none_or(|url| has_fixed_host(&url.outline())),
+        "`login` must start with `/` or `https://HOST/`, so that the request's path cannot choose the host",
+    )?;
     let urls = route.rewrite.iter().chain(route.redirect.iter().map(|redirect| &redirect.to));
-    let visible: Vec<_> = urls.chain(route.response_headers.templates()).collect();
+    let visible: Vec<_> = urls.chain(login).chain(route.response_headers.templates()).collect();
     ensure(
         visible.iter().all(|template| template.secrets().next().is_none()),
         "a secret can be used only in `request_headers`",

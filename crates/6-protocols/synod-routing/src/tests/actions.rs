@@ -3,7 +3,7 @@
 use hyper::{HeaderMap, StatusCode};
 
 use crate::actions::{add_prefix_to_location, compression, passwords};
-use crate::compatibility::for_schema_0;
+use crate::compatibility::{for_schema_0, for_schema_1};
 use crate::table::RouteTable;
 use crate::trace::TraceContext;
 
@@ -63,6 +63,22 @@ fn an_older_gateway_refuses_the_routes_with_newer_keys_and_keeps_the_others() {
         [("d", true)]
     );
     assert!(table.names_host("web"));
+}
+
+#[test]
+fn a_login_page_has_a_fixed_host_and_no_secret_and_older_gateways_keep_the_guard() {
+    let file = |more: &str| {
+        format!("[[route]]\nname = 'a'\nservice = 'web'\nforward_auth.service = 'sso'\n{more}")
+    };
+    let with_login = |url: &str| file(&format!("forward_auth.login = '{url}'"));
+    for url in ["https://$path", "//a.test", "login", "/?${secret:a}", "/$1"] {
+        assert!(RouteTable::parse(&with_login(url)).is_err(), "{url}");
+    }
+    let routes = |text: &str| RouteTable::parse(text).unwrap().routes().to_vec();
+    let text = with_login("https://sso.test/start?rd=$scheme://$host$request_uri");
+    assert_ne!(routes(&text), routes(&file("")));
+    assert_eq!(routes(&for_schema_1(&text).unwrap()), routes(&file("")));
+    assert_eq!(for_schema_1(&file("")), None);
 }
 
 #[test]

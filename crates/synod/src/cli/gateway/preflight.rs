@@ -4,7 +4,7 @@ use synod::client::{Advice, Remote};
 use synod::registry::{Catalog, Registry};
 use synod_files::{Files, List};
 use synod_routing::actions::passwords;
-use synod_routing::compatibility::{SCHEMA, for_schema_0};
+use synod_routing::compatibility::for_schema_0;
 use synod_routing::route::Route;
 use synod_routing::secrets::{PREFIX, Secrets};
 use synod_routing::status::GatewayStatus;
@@ -18,7 +18,7 @@ pub(super) async fn likely_mistake(
     table: &RouteTable,
 ) -> Result<Option<String>, Failure> {
     if matches!(for_schema_0(text), Ok(Some(_)))
-        && let Some(old) = GatewayStatus::list(kv).await?.iter().find(|one| one.schema < SCHEMA)
+        && let Some(old) = GatewayStatus::list(kv).await?.iter().find(|one| one.schema == 0)
     {
         return Ok(Some(format!(
             "gateway {} needs an upgrade, and would answer 503 for the routes with newer keys",

@@ -75,5 +75,10 @@ pub(super) async fn ask_service(
         _ if is_grpc => return Err(Rejection::Unauthorized),
         _ => remove_hop_by_hop(&mut verdict.headers),
     }
+    if verdict.status == StatusCode::UNAUTHORIZED
+        && let Some(login) = auth.login_redirect(&original.headers, &verdict.headers, variables)?
+    {
+        verdict = relay.answer(login);
+    }
     Ok(Some(verdict))
 }
