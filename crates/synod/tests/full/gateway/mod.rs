@@ -1,4 +1,4 @@
-//! Certificates that expire and are replaced: those of the mesh, and those from an ACME server.
+//! The mesh, certificates from an ACME server, and login pages.
 
 #![allow(dead_code, reason = "the tests in `services` use the rest")]
 
@@ -7,7 +7,10 @@ mod acme;
 mod backend;
 #[path = "../../services/gateway/client.rs"]
 mod client;
+mod login;
 mod mesh;
+mod mesh_readiness;
+mod mesh_requests;
 #[path = "../../services/gateway/mesh_setup.rs"]
 mod mesh_setup;
 #[path = "../../services/gateway/setup.rs"]

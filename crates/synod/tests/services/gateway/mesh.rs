@@ -131,13 +131,7 @@ fn a_user_gets_only_the_identity_of_their_service_and_no_reader_gets_a_key() {
         setup.run(&format!("roles create {name}"));
         setup.run(&format!("users alter {name} --add-role {name}"));
     }
-    for prefix in ["services", "mesh/policy"] {
-        setup.run(&format!("roles grant ann read key synod/{prefix}/ --prefix"));
-    }
-    for prefix in ["services/web", "mesh/live/web", "routers/"] {
-        setup.run(&format!("roles grant ann readwrite key synod/{prefix}/ --prefix"));
-    }
-    setup.run("roles grant ann read key synod/routers/web/ --prefix");
+    setup.run("mesh grant web --role ann");
     setup.run("roles grant ann read key synod/tables/ --prefix");
     setup.run("auth enable");
     let mut web = setup.callee("web", &app.address, "--user ann:pw");
@@ -145,6 +139,7 @@ fn a_user_gets_only_the_identity_of_their_service_and_no_reader_gets_a_key() {
         ("mesh identity web2 files", "synod/services/web2/"),
         ("mesh proxy bank --outbound 127.0.0.1:0", "synod/services/bank/"),
         ("mesh allow web bank", "denied"),
+        ("mesh allow bank web", "denied"),
         ("mesh rotate", "root role"),
         ("tables export _synod-tls-keys", "denied"),
         ("mesh proxy web --outbound 0.0.0.0:0", "--insecure"),
