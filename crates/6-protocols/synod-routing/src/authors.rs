@@ -5,7 +5,7 @@ use toml::{Table, Value};
 
 use crate::keys;
 use crate::route::Route;
-use crate::store::{MAX_FILE_BYTES, decode_value};
+use crate::store::{MAX_FILE_BYTES, decode_value, texts_agree};
 
 /// Whether gateways use the value of this key as their routes, now or after a rollback.
 #[must_use]
@@ -17,7 +17,7 @@ pub fn holds_routes(key: &[u8]) -> bool {
 /// that cannot be parsed is refused, because a gateway of another release may understand it.
 #[must_use]
 pub fn may_store(new: &[u8], current: &[u8], may_read: &dyn Fn(&str) -> bool) -> bool {
-    let Some(mut routes) = entries(new) else { return false };
+    let Some(mut routes) = entries(new).filter(|_| texts_agree(new)) else { return false };
     routes.retain(|entry| !parse(entry).is_some_and(|route| route.secrets().all(may_read)));
     if routes.is_empty() {
         return true;

@@ -47,7 +47,7 @@ pub enum StoreError {
     Invalid(#[from] InvalidRoutes),
     #[error("the route file exceeds the limit of {} KiB", MAX_FILE_BYTES / 1024)]
     TooLarge,
-    #[error("a route file with `forward_auth.login` is limited to about {} KiB", MAX_FILE_BYTES / 2048)]
+    #[error("a route file with `login` is limited to about {} KiB", MAX_FILE_BYTES / 2048)]
     TooLargeWithLogin,
     #[error("there is no version {number}; the last {MAX_VERSIONS} versions are kept")]
     UnknownVersion { number: u64 },
@@ -154,6 +154,14 @@ pub(crate) fn decode_value(value: &[u8]) -> Result<Version, StoreError> {
     let Record { version, full_text, schema_2_text } =
         serde_json::from_slice(value).map_err(|_| StoreError::Corrupt)?;
     Ok(Version { text: schema_2_text.or(full_text).unwrap_or(version.text), ..version })
+}
+
+/// Whether gateways of schema 1 find the same routes in a record as later ones, apart from newer keys.
+pub(crate) fn texts_agree(value: &[u8]) -> bool {
+    let Ok(record) = serde_json::from_slice::<Record>(value) else { return false };
+    let Some(text) = record.schema_2_text else { return true };
+    let parse = |text: Option<String>| text?.parse::<toml::Table>().ok();
+    parse(for_schema_1(&text)).is_some_and(|reduced| Some(reduced) == parse(record.full_text))
 }
 
 fn version_key(number: u64) -> String {

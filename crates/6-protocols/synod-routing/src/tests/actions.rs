@@ -79,6 +79,15 @@ fn a_login_page_has_a_fixed_host_and_no_secret_and_older_gateways_keep_the_guard
     assert_ne!(routes(&text), routes(&file("")));
     assert_eq!(routes(&for_schema_1(&text).unwrap()), routes(&file("")));
     assert_eq!(for_schema_1(&file("")), None);
+
+    let may_store = |for_older: &str| {
+        let record = serde_json::json!({
+            "number": 1, "applied_at_ms": 0, "source": "", "text": "",
+            "full_text": file(for_older), "schema_2_text": text,
+        });
+        crate::authors::may_store(record.to_string().as_bytes(), b"", &|_| false)
+    };
+    assert_eq!(["", "request_headers.set.A = '${secret:a}'"].map(may_store), [true, false]);
 }
 
 #[test]

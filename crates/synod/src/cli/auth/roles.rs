@@ -187,7 +187,7 @@ pub async fn grant_prefixes(
         }
         Ok(())
     };
-    with_role_lock(client, role, WithoutLock::Fail, change).await
+    with_role_lock(client, role, WithoutLock::Fail, Box::pin(change)).await
 }
 
 async fn describe(client: &AuthClient, role: &str, json: bool) -> Outcome {
