@@ -6,6 +6,7 @@
 mod faults;
 mod feeds;
 mod gateway;
+mod guards;
 mod http_api;
 mod kafka_configs;
 mod kafka_groups;

@@ -67,6 +67,50 @@ fn a_semicolon_or_backslash_cannot_bypass_a_route() {
 }
 
 #[test]
+fn no_other_spelling_of_a_path_or_method_evades_a_guard() {
+    let table = parse(&[
+        "path_prefix = '/admin', allow_clients = []",
+        "path_regex = '^/report$', allow_clients = []",
+        "methods = ['DELETE'], allow_clients = []",
+        "path = '/run', methods = ['GET'], allow_clients = []",
+        "path_prefix = '/'",
+    ])
+    .unwrap();
+    let evades = |line: &str| {
+        let words = Vec::from_iter(line.split(' '));
+        let request = Request::builder().method(words[0]).uri(words[1]);
+        let request = request.header(words.get(2).copied().unwrap_or("other"), "delete");
+        let (request, path) = (request.body(()).unwrap().into_parts().0, normalize_path(words[1]).unwrap());
+        table.evades_guard(table.find(HTTP, "web", &path, &request), HTTP, "web", &path, &request)
+    };
+    for path in ["/admin%0A", "/admin%00.css", "/admin%20/a", "/ADMIN;a", "/report%0A", "/Report/"] {
+        assert!(evades(&format!("GET {path}")), "{path}");
+    }
+    for line in ["delete /a", "HEAD /run", "POST /a X-HTTP-Method-Override", "POST /a X_HTTP_Method"] {
+        assert!(evades(line), "{line}");
+    }
+    for line in ["GET /admin/a%0A", "DELETE /Admin", "GET /Admins", "GET /a%20", "get /a", "PUT /run"] {
+        assert!(!evades(line), "{line}");
+    }
+}
+
+#[test]
+fn a_guard_for_one_host_ends_the_implicit_route_and_reports_other_hosts() {
+    let guard = "host = 'a', path = '/admin', allow_clients = []";
+    for (routes, services, warnings) in [
+        ([guard, "host = 'a'"], 1, 0),
+        ([guard, "host = 'b'"], 1, 1),
+        ([guard, "path_prefix = '/'"], 1, 1),
+        ([guard, "path_prefix = '/public'"], 1, 0),
+        (["path = '/admin', allow_clients = []", "host = 'b'"], 0, 0),
+    ] {
+        let table = parse(&routes).unwrap();
+        let found = (table.guarded_services().len(), table.unguarded_hosts().len());
+        assert_eq!(found, (services, warnings), "{routes:?}");
+    }
+}
+
+#[test]
 fn a_prefix_is_stripped_and_the_rest_is_kept_as_written() {
     let table = parse(&["path_prefix = '/a/b'"]).unwrap();
     let paths = ["/a/b", "/a/b/", "//%61%2Fb/c%20//d", "/a/b%2fc"];

@@ -207,6 +207,7 @@ impl DataFolder {
         "identity",
         "jobs",
         "peer-urls",
+    "pki",
         "recovery",
         "repair",
         "snapshot",

@@ -1,0 +1,7 @@
+//! What a stranger, and a user of another team, can reach on a node with authentication.
+
+mod jobs;
+mod own_state;
+mod ports;
+mod routes;
+mod teams;
