@@ -80,16 +80,22 @@ fn no_other_spelling_of_a_path_or_method_evades_a_guard() {
         let words = Vec::from_iter(line.split(' '));
         let request = Request::builder().method(words[0]).uri(words[1]);
         let request = request.header(words.get(2).copied().unwrap_or("other"), "delete");
-        let (request, path) = (request.body(()).unwrap().into_parts().0, normalize_path(words[1]).unwrap());
+        let (request, path) =
+            (request.body(()).unwrap().into_parts().0, normalize_path(words[1]).unwrap());
         table.evades_guard(table.find(HTTP, "web", &path, &request), HTTP, "web", &path, &request)
     };
-    for path in ["/admin%0A", "/admin%00.css", "/admin%20/a", "/ADMIN;a", "/report%0A", "/Report/"] {
+    for path in ["/admin%0A", "/admin%00.css", "/admin%20/a", "/ADMIN;a", "/report%0A", "/Report/"]
+    {
         assert!(evades(&format!("GET {path}")), "{path}");
     }
-    for line in ["delete /a", "HEAD /run", "POST /a X-HTTP-Method-Override", "POST /a X_HTTP_Method"] {
+    for line in
+        ["delete /a", "HEAD /run", "POST /a X-HTTP-Method-Override", "POST /a X_HTTP_Method"]
+    {
         assert!(evades(line), "{line}");
     }
-    for line in ["GET /admin/a%0A", "DELETE /Admin", "GET /Admins", "GET /a%20", "get /a", "PUT /run"] {
+    for line in
+        ["GET /admin/a%0A", "DELETE /Admin", "GET /Admins", "GET /a%20", "get /a", "PUT /run"]
+    {
         assert!(!evades(line), "{line}");
     }
 }

@@ -207,7 +207,7 @@ impl DataFolder {
         "identity",
         "jobs",
         "peer-urls",
-    "pki",
+        "pki",
         "recovery",
         "repair",
         "snapshot",

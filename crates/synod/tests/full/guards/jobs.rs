@@ -21,13 +21,15 @@ fn first_file(path: PathBuf) -> Option<PathBuf> {
 #[test]
 fn a_job_reads_no_key_setting_or_data_of_any_node_on_its_machine() {
     let folder = tempfile::tempdir().unwrap();
-    let [config, key, input, output] = ["synod.toml", "key.pem", "in", "out"].map(|name| folder.path().join(name));
+    let [config, key, input, output] =
+        ["synod.toml", "key.pem", "in", "out"].map(|name| folder.path().join(name));
     fs::write(&config, format!("gateway_upstream_key = '{}'", key.display())).unwrap();
     fs::write(&key, "key").unwrap();
     fs::write(&input, "a b").unwrap();
     let teams = Teams::start(&["--config", config.to_str().unwrap()]);
     let neighbour = Cluster::start(1);
-    let entries = [&teams.cluster, &neighbour].map(|own| fs::read_dir(own.nodes[0].data()).unwrap());
+    let entries =
+        [&teams.cluster, &neighbour].map(|own| fs::read_dir(own.nodes[0].data()).unwrap());
     let state = entries.into_iter().flatten().filter_map(|entry| first_file(entry.unwrap().path()));
     for path in state.chain([config, key]) {
         let error = teams.run("root", &count_words(&path, &output)).unwrap_err();
@@ -46,8 +48,14 @@ fn a_confined_job_stays_in_the_listed_directories() {
     }
     std::os::unix::fs::symlink(outside, inside.join("link")).unwrap();
     let line = |from: &Path, to: &Path| count_words(&from.join("in"), &to.join("out"));
-    let staged = format!("{} --staging {}", count_words(&inside.join("in"), Path::new("kv://out/")), outside.display());
-    for line in [line(outside, inside), line(inside, outside), line(&inside.join("link"), inside), staged] {
+    let staged = format!(
+        "{} --staging {}",
+        count_words(&inside.join("in"), Path::new("kv://out/")),
+        outside.display()
+    );
+    for line in
+        [line(outside, inside), line(inside, outside), line(&inside.join("link"), inside), staged]
+    {
         teams.assert_refused("root", &line, "--job-directories");
     }
     teams.run("root", &line(inside, inside)).unwrap();

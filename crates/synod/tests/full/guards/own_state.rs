@@ -18,7 +18,10 @@ fn a_right_on_all_keys_does_not_reach_the_state_of_the_nodes() {
     for key in keys.split(' ') {
         teams.assert_refused("joe", &format!("put synod/{key} x"), DENIED);
         teams.assert_refused("joe", &format!("delete synod/{key}"), DENIED);
-        teams.web("joe").send("POST", &format!("/synod/v1/counters/synod/{key}x"), r#"{"add":1}"#).is(403);
+        teams
+            .web("joe")
+            .send("POST", &format!("/synod/v1/counters/synod/{key}x"), r#"{"add":1}"#)
+            .is(403);
     }
     let write = |table: &str| {
         let txn = json!({"request_id": table, "write": [{"table": table, "put": 1, "value": "x"}]});
@@ -26,7 +29,14 @@ fn a_right_on_all_keys_does_not_reach_the_state_of_the_nodes() {
     };
     // This also creates `transactions:state`.
     assert_eq!(write("ann"), 200);
-    let internal = ["transactions:state", "files:index", "files:chunks", "topics:coordinator", "topic:ann", "tasks:ann"];
+    let internal = [
+        "transactions:state",
+        "files:index",
+        "files:chunks",
+        "topics:coordinator",
+        "topic:ann",
+        "tasks:ann",
+    ];
     for table in internal.into_iter().chain(SECRET_TABLES) {
         assert!(matches!(write(table), 400 | 403), "{table}");
         let reason = if table.contains(':') { "name must be" } else { DENIED };

@@ -35,7 +35,10 @@ fn every_port_refuses_strangers_and_other_teams() {
     let flags = help.lines().filter_map(|line| Some(line.trim().split_once(" <")?.0));
     // The peer port knows no users. The tests of TLS cover its certificates.
     let known = PORTS.iter().map(|row| row.0).chain(["--listen-client", "--listen-peer"]);
-    assert_eq!(BTreeSet::from_iter(flags.filter(|flag| flag.starts_with("--listen-"))), BTreeSet::from_iter(known));
+    assert_eq!(
+        BTreeSet::from_iter(flags.filter(|flag| flag.starts_with("--listen-"))),
+        BTreeSet::from_iter(known)
+    );
 
     let ports = Ports::claim(PORTS.len() as u16);
     let addresses = Vec::from_iter((0..PORTS.len()).map(|index| ports.address(index as u16)));
@@ -51,7 +54,13 @@ fn every_port_refuses_strangers_and_other_teams() {
 }
 
 fn client(teams: &Teams) {
-    for line in ["get ann", "tables get ann ann", "tables export ann --stale", "topics describe ann", "files get ann/ann -"] {
+    for line in [
+        "get ann",
+        "tables get ann ann",
+        "tables export ann --stale",
+        "topics describe ann",
+        "files get ann/ann -",
+    ] {
         teams.run("ann", line).unwrap();
         for user in ["", "joe"] {
             assert!(!has_secret(&teams.run(user, line).expect_err(line)));

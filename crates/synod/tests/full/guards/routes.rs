@@ -24,13 +24,16 @@ fn every_route_refuses_strangers_and_other_teams() {
     let rows = rows(&served);
     let listed = BTreeSet::from_iter(rows.iter().map(|row| row.route.clone()));
     let unmatched = served.symmetric_difference(&listed);
-    let mut failures =
-        Vec::from_iter(unmatched.map(|route| format!("{route}: in only one of the node and routes.txt")));
+    let mut failures = Vec::from_iter(
+        unmatched.map(|route| format!("{route}: in only one of the node and routes.txt")),
+    );
     for row in &rows {
         for method in row.methods.split(',') {
             let [stranger, other] = [false, true].map(|is_joe| send(&teams, row, method, is_joe));
             let is_right = match row.access {
-                "public" => matches!(status(&stranger), 200..400 | 409 | 503) && !is_denied(&stranger),
+                "public" => {
+                    matches!(status(&stranger), 200..400 | 409 | 503) && !is_denied(&stranger)
+                }
                 "users" => is_denied(&stranger) && !matches!(status(&other), 0 | 401 | 500),
                 "rights" => is_denied(&stranger) && is_denied(&other),
                 unknown => panic!("unknown access {unknown}"),
@@ -44,7 +47,8 @@ fn every_route_refuses_strangers_and_other_teams() {
             if !rows.iter().any(|own| own.route == row.route && has_it(own)) {
                 let status = teams.web("joe").send(method, &row.path, "").status;
                 if !(403..=405).contains(&status) {
-                    failures.push(format!("{method} {}: has no row, and answers {status}", row.path));
+                    failures
+                        .push(format!("{method} {}: has no row, and answers {status}", row.path));
                 }
             }
         }
@@ -67,7 +71,9 @@ fn rows(served: &BTreeSet<String>) -> Vec<Row> {
         let (methods, rest) = rest.trim_start().split_once(' ').unwrap();
         let (pattern, body) = rest.split_once(' ').unwrap_or((rest, ""));
         let patterns: Vec<&str> = match pattern.strip_suffix('*') {
-            Some(start) => served.iter().map(String::as_str).filter(|own| own.starts_with(start)).collect(),
+            Some(start) => {
+                served.iter().map(String::as_str).filter(|own| own.starts_with(start)).collect()
+            }
             None => vec![pattern],
         };
         for (route, path) in patterns.into_iter().map(route_and_path) {
@@ -96,7 +102,10 @@ fn send(teams: &Teams, row: &Row, method: &str, is_joe: bool) -> String {
     if method != "GRPC" {
         let body = row.body.replace("PEER", &teams.cluster.nodes[0].peer());
         let login: &[&str] = if is_joe { &["--user", "joe:pw"] } else { &[] };
-        return curl(&url, &[&arguments[..], &["-X", method, "--data-raw", body.as_str()][..], login].concat());
+        return curl(
+            &url,
+            &[&arguments[..], &["-X", method, "--data-raw", body.as_str()][..], login].concat(),
+        );
     }
     let (length, file) = (row.body.len() / 2, teams.cluster.folder().join("message"));
     let mut frame = vec![0, 0, 0, 0, length as u8];
@@ -104,7 +113,9 @@ fn send(teams: &Teams, row: &Row, method: &str, is_joe: bool) -> String {
     std::fs::write(&file, frame).unwrap();
     let (data, token) = (format!("@{}", file.display()), is_joe.then(|| token_header(teams)));
     arguments.extend(["--http2-prior-knowledge", "--data-binary", data.as_str()]);
-    for header in ["content-type: application/grpc", "te: trailers"].into_iter().chain(token.as_deref()) {
+    for header in
+        ["content-type: application/grpc", "te: trailers"].into_iter().chain(token.as_deref())
+    {
         arguments.extend(["-H", header]);
     }
     curl(&url, &arguments)
@@ -126,6 +137,11 @@ fn is_denied(response: &str) -> bool {
     matches!(status(response), 401 | 403) || DENIALS.iter().any(|words| text.contains(words))
 }
 
-const DENIALS: [&str; 4] =
-    ["grpc-status: 7", "grpc-status: 16", "etcdserver: permission denied", "etcdserver: user name is empty"];
-const CONSOLE_QUERY: &str = "?name=ann&key=ann&id=ann&service=ann&queue=ann&directory=ann&partition=0&value=x";
+const DENIALS: [&str; 4] = [
+    "grpc-status: 7",
+    "grpc-status: 16",
+    "etcdserver: permission denied",
+    "etcdserver: user name is empty",
+];
+const CONSOLE_QUERY: &str =
+    "?name=ann&key=ann&id=ann&service=ann&queue=ann&directory=ann&partition=0&value=x";

@@ -48,7 +48,11 @@ impl Teams {
             ("POST", "/synod/v1/topics/ann/records", r#"{"records":[{"value":"classified"}]}"#),
             ("PUT", "/synod/v1/files/ann/ann", SECRET),
             ("POST", "/synod/v1/tasks/ann", r#"{"id":"ann","payload":"classified"}"#),
-            ("PUT", "/synod/v1/services/ann/ann", r#"{"host":"127.0.0.1","port":1,"tags":["classified"]}"#),
+            (
+                "PUT",
+                "/synod/v1/services/ann/ann",
+                r#"{"host":"127.0.0.1","port":1,"tags":["classified"]}"#,
+            ),
         ] {
             let page = self.web("root").send(method, path, body);
             assert!(page.status < 300, "{path}: {}", page.html);
@@ -78,7 +82,8 @@ impl Teams {
 
     /// The output or the error of a command. The empty user is a stranger.
     pub fn run(&self, user: &str, line: &str) -> Result<String, String> {
-        let mut command = synod(&Vec::from_iter(line.split(' ').map(|word| word.trim_matches('\''))));
+        let mut command =
+            synod(&Vec::from_iter(line.split(' ').map(|word| word.trim_matches('\''))));
         command.current_dir(self.cluster.folder()).args(["--endpoints", &self.cluster.endpoints()]);
         if !user.is_empty() {
             command.args(["--user", &format!("{user}:pw")]);
