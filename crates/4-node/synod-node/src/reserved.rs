@@ -33,6 +33,7 @@ const ROOT_ONLY: &[Prefix] = &[
     Prefix { start: b"synod/consul/delays/", end: b"synod/consul/delays0" },
     Prefix { start: b"synod/consul/locks/", end: b"synod/consul/locks0" },
     Prefix { start: b"synod/consul/sessions/", end: b"synod/consul/sessions0" },
+    Prefix { start: b"synod/join-tokens/", end: b"synod/join-tokens0" },
     Prefix { start: b"synod/outbox/", end: b"synod/outbox0" },
     Prefix { start: b"synod/repairs/", end: b"synod/repairs0" },
     Prefix { start: b"synod/replaced/", end: b"synod/replaced0" },

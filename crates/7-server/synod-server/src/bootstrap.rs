@@ -51,6 +51,7 @@ pub(crate) async fn find_origin(
         .iter()
         .filter(|(name, _)| *name != options.name)
         .map(|(_, url)| url.clone())
+        .chain(extra.settings.value(&crate::settings::JOIN).unwrap_or_default())
         .filter(|url| own_urls.iter().all(|u| host_and_port(u) != host_and_port(url)))
         .collect();
     if options.initial_state == InitialState::New {

@@ -19,6 +19,7 @@ mod metrics;
 mod node_loop;
 mod options;
 mod peer;
+mod pki;
 mod protocols;
 mod repair;
 mod repair_log;

@@ -57,7 +57,9 @@ impl Listeners {
                 }
             }
         }
-        if !options.client_tls.demands_certificates() {
+        let certifies_all = options.client_tls.demands_certificates()
+            && extra.settings.value(&crate::settings::CLIENT_CERT_PORTS).is_none();
+        if !certifies_all && !crate::pki::is_secure(&extra.settings) {
             listeners.warn_if_unauthenticated();
         }
         Ok(listeners)

@@ -17,7 +17,7 @@ use synod_net::origin::OriginGuard;
 use synod_net::port::PortOptions;
 use synod_net::supervisor::Supervisor;
 use synod_net::threads::{Dispatcher, NetworkThreads};
-use synod_net::tls::{Acceptor, Port, PortTls};
+use synod_net::tls::{Acceptor, Port, PortTls, TlsOptions};
 use synod_node::{LogRetention, NodeConfig, PieceSize, Readers, Request, Start, Storage, boot};
 use synod_protocol::Context;
 use synod_protocol::objects::Objects;
@@ -44,6 +44,7 @@ use crate::peer::{
     Capacity, Dialer, Directories, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Replacer,
     Topic, Transport, refuse_all,
 };
+use crate::pki::{self, AuthGate, Authority, JoinTokens};
 use crate::protocols::alerts::AlertState;
 use crate::protocols::{self, PeerPort, ServerContext};
 use crate::repair;
@@ -65,6 +66,7 @@ pub(crate) struct Running {
     stop_protocols: watch::Sender<bool>,
     /// Turns true with the first linearizable read.
     is_ready: watch::Sender<bool>,
+    auth_gate: AuthGate,
     _network: NetworkThreads,
     _peer_threads: NetworkThreads,
     /// Held until the end.
@@ -81,8 +83,14 @@ impl Running {
         supervisor: Supervisor,
         mut stop: watch::Receiver<bool>,
     ) -> Result<Option<Self>, ServerError> {
-        let client_tls = client_tls(&options, &extra, &folder)?;
-        let peer_tls = peer_tls(&options, &folder)?;
+        let prepared = Box::pin(pki::prepare(&options, &extra, client_urls(&options, &listeners)));
+        let authority = tokio::select! {
+            biased;
+            authority = prepared => authority?,
+            _ = stop.wait_for(|stop| *stop) => return Ok(None),
+        };
+        let client_tls = client_tls(&options.client_tls, &options, &extra, &folder)?;
+        let peer_tls = peer_tls(&options, &extra, &folder)?;
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
         crate::peer::refuse_running_copy(&options, folder.path(), &dialer).await?;
         let early = peer_sockets(&listeners, peer_tls.as_ref())?;
@@ -122,6 +130,7 @@ impl Running {
             folder: &folder,
             client_urls: client_urls(&options, &listeners),
             client_tls,
+            authority,
             is_ready: watch::Sender::new(false),
             stop_protocols: forward_stop(stop.clone()),
         };
@@ -132,6 +141,7 @@ impl Running {
             tokio::spawn(essential("peer-port", node.peers.listener.clone().run(socket, acceptor)));
         }
         let protocol_tasks = startup.start_protocols(&node, listeners)?;
+        let auth_gate = AuthGate::new(&extra.settings, &node.users);
         let Startup { is_ready, stop_protocols, .. } = startup;
         let BootedNode { handle: node, node_loop, storage, .. } = node;
         Ok(Some(Running {
@@ -144,6 +154,7 @@ impl Running {
             protocol_tasks,
             stop_protocols,
             is_ready,
+            auth_gate,
             _network: network,
             _peer_threads: peer_threads,
             folder,
@@ -179,9 +190,13 @@ impl Running {
         });
         // `ready` is not `Send`, so until then the loop stays on this thread.
         let ended = runtime.block_on(async {
+            let serves = async {
+                first_read(&self.node).await;
+                self.auth_gate.clone().opens().await
+            };
             tokio::select! {
                 ended = &mut node_loop => return Some(ended),
-                () = first_read(&self.node) => {}
+                true = serves => {}
             }
             self.is_ready.send_replace(true);
             ready(self.info);
@@ -210,6 +225,7 @@ struct Startup<'a> {
     folder: &'a DataFolder,
     client_urls: Vec<String>,
     client_tls: Option<PortTls>,
+    authority: Option<Arc<Authority>>,
     is_ready: watch::Sender<bool>,
     stop_protocols: watch::Sender<bool>,
 }
@@ -354,6 +370,11 @@ impl Startup<'_> {
         shared.extensions().insert(shared.file_service.clone());
         shared.extensions().insert(synod_files::Files::new(shared.file_service.clone()));
         let (kv, router) = (Embedded::new(node.handle.clone()), shared.tables.clone());
+        if let Some(authority) = self.authority.clone() {
+            let tokens = JoinTokens { authority, kv: kv.clone() };
+            shared.extensions().insert(tokens.clone());
+            listener.set_join_tokens(tokens);
+        }
         let cluster_token = self.options.cluster_token.clone();
         let (dialer, adding) = (dialer.clone(), Arc::default());
         let replacer = Replacer { local: *local, cluster_token, dialer, kv, router, adding };
@@ -375,7 +396,19 @@ impl Startup<'_> {
             is_loopback: listeners.are_loopback(),
         };
         listener.set_replacer(replacer.clone());
-        protocols::start(&context, &self.extra.protocols, listeners).map_err(ServerError::Runtime)
+        protocols::start(context, &self.extra.protocols, listeners, self.open_acceptor()?)
+            .map_err(ServerError::Runtime)
+    }
+
+    /// For the ports that ask for no client certificate.
+    fn open_acceptor(&self) -> Result<Option<Acceptor>, ServerError> {
+        let own = &self.options.client_tls;
+        if !own.demands_certificates() {
+            return Ok(self.client_tls.as_ref().map(|tls| tls.acceptor.clone()));
+        }
+        let open =
+            TlsOptions { identity: own.identity.clone(), auto: own.auto, ..TlsOptions::default() };
+        Ok(client_tls(&open, self.options, self.extra, self.folder)?.map(|tls| tls.acceptor))
     }
 
     fn context(&self, node: &BootedNode, alerts: AlertState) -> Result<Context, OptionsError> {
@@ -499,6 +532,7 @@ fn client_urls(options: &ServerOptions, listeners: &Listeners) -> Vec<String> {
 
 /// TLS of the clients' port, if it has a certificate.
 fn client_tls(
+    tls: &TlsOptions,
     options: &ServerOptions,
     extra: &ExtraOptions,
     folder: &DataFolder,
@@ -508,16 +542,25 @@ fn client_tls(
         addresses.extend(listener.listen_urls(&extra.settings));
         addresses.extend(listener.advertised_url(&extra.settings));
     }
-    let (tls, rules) = (&options.client_tls, &options.tls_rules);
-    let timeout = options.first_request_timeout;
+    let (rules, timeout) = (&options.tls_rules, options.first_request_timeout);
     Ok(PortTls::open(Port::Client, tls, rules, folder.path(), &addresses, timeout)?)
 }
 
 /// TLS of the peers' port, if it has a certificate.
-fn peer_tls(options: &ServerOptions, folder: &DataFolder) -> Result<Option<PortTls>, ServerError> {
+fn peer_tls(
+    options: &ServerOptions,
+    extra: &ExtraOptions,
+    folder: &DataFolder,
+) -> Result<Option<PortTls>, ServerError> {
     let addresses = [&options.listen_peer[..], &options.advertised_peer_urls()].concat();
     let (tls, rules) = (&options.peer_tls, &options.tls_rules);
-    Ok(PortTls::open(Port::Peer, tls, rules, folder.path(), &addresses, HELLO_TIMEOUT)?)
+    match PortTls::open(Port::Peer, tls, rules, folder.path(), &addresses, HELLO_TIMEOUT)? {
+        // A node with a join token has no certificate yet.
+        Some(PortTls { acceptor, dialing }) if pki::is_secure(&extra.settings) => {
+            Ok(Some(PortTls { acceptor: acceptor.admitting_anonymous(tls, rules)?, dialing }))
+        }
+        port => Ok(port),
+    }
 }
 
 /// Returns when the node has answered a linearizable read.

@@ -21,7 +21,7 @@ use crate::cli::output::plain;
 /// A route whose GET returns a status, and whose POST applies a change.
 pub struct Resource<'a> {
     pub path: &'a str,
-    /// The key on which a GET needs read permission.
+    /// The key on which a GET needs read permission; empty if no such permission helps.
     pub read_key: &'a str,
     pub status_command: &'static str,
     /// Added to `--timeout` for a change.
@@ -126,7 +126,9 @@ fn decode<T: DeserializeOwned>(
     let error = plain(answer["error"].as_str().ok_or_else(unexpected)?);
     Err(match status {
         StatusCode::UNAUTHORIZED => format!("{error}; see --user"),
-        StatusCode::FORBIDDEN if is_change => format!("{error}; this needs the root role"),
+        StatusCode::FORBIDDEN if is_change || resource.read_key.is_empty() => {
+            format!("{error}; this needs the root role")
+        }
         StatusCode::FORBIDDEN => {
             format!("{error}; this needs read permission on the key {}", resource.read_key)
         }

@@ -10,7 +10,9 @@ mod auth;
 mod background;
 mod backup;
 mod can_stop;
+mod certificates;
 mod child;
+mod client_config;
 mod compact;
 mod connect;
 mod connection_flags;
@@ -36,6 +38,7 @@ mod id;
 mod import;
 mod job_help;
 mod jobs;
+mod join_tokens;
 mod key_service;
 mod lease;
 mod lock;
@@ -153,6 +156,8 @@ enum Command {
     Feeds(feeds::Feeds),
     Files(files::FileCommands),
     AccessKeys(access_keys::AccessKeys),
+    Certificates(certificates::Certificates),
+    JoinTokens(join_tokens::JoinTokens),
     Sql(sql::Sql),
     #[command(name = "sites")]
     Site(site::Site),
@@ -192,6 +197,13 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Err(failure) => return failure.report(),
     };
     let arguments = connection_flags::after_command(arguments, grammar::command);
+    // A node may be about to create that file.
+    let is_node = |name: &OsString| name == "server" || name == "up" || name == "etcd";
+    if !arguments.get(1).is_some_and(is_node)
+        && let Err(failure) = client_config::apply()
+    {
+        return failure.report();
+    }
     // A proxy runs beside every instance. Parsing its flags would already touch several huge pages.
     if arguments.get(1).is_some_and(|name| name == "mesh") {
         allocator::avoid_huge_pages();
@@ -238,6 +250,8 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Topics(command) => command.run(),
         Command::Files(command) => command.run(),
         Command::AccessKeys(command) => command.run(),
+        Command::Certificates(command) => command.run(),
+        Command::JoinTokens(command) => command.run(),
         Command::Sql(command) => command.run(),
         Command::Site(command) => command.run(),
         Command::Locate(command) => command.run(),

@@ -23,6 +23,7 @@ use super::{Outcome, parse, threads};
   synod server                                   a single node on 127.0.0.1:2379
   synod server --name n1 --listen-client 127.0.0.1:2379 --listen-peer 127.0.0.1:2380 \\
     --initial-cluster n1=127.0.0.1:2380,n2=127.0.0.1:2390,n3=127.0.0.1:2400
+  synod server --secure                          with TLS and users; others use --join
   synod server --config n1.toml                  keys are flag names with _ instead of -"
 )]
 pub struct ServerCommand {
@@ -74,6 +75,7 @@ pub fn serve_with(
         .filter(|(_, addresses)| !addresses.is_empty())
         .collect();
     let (data, is_repairing) = (options.data.clone(), is_repair_pending(&options.data));
+    let is_secure = extra.settings.value(&settings::SECURE) == Some(true);
     let has_served = std::cell::Cell::new(false);
     let ended = synod::server::run_with(options, extra, |ready, opened| {
         has_served.set(true);
@@ -81,6 +83,21 @@ pub fn serve_with(
         print_ready(&ready);
         for (listener, addresses) in requested {
             print_port(&ready, listener.name, &addresses, opened.of(listener));
+        }
+        if is_secure {
+            for (what, file) in
+                [("join token", "join-token"), ("client configuration", "client/config.toml")]
+            {
+                let path = data.join("pki").join(file);
+                if path.exists() {
+                    _ = writeln!(
+                        std::io::stdout(),
+                        "synod {}: {what} in {}",
+                        ready.name,
+                        path.display()
+                    );
+                }
+            }
         }
         super::systemd::notify_ready();
     });
@@ -172,7 +189,7 @@ fn check_exposure(options: &ServerOptions, extra: &ExtraOptions) -> Outcome {
         return Ok(());
     }
     let missing = match client {
-        Some(_) => "does not use TLS; configure a certificate",
+        Some(_) => "does not use TLS; use --secure, configure a certificate",
         None => "accepts peers without a certificate; configure peer TLS with a CA",
     };
     Err(Failure::WrongUse(format!(

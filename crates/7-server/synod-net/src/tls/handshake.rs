@@ -41,6 +41,8 @@ pub struct Accepted {
     pub stream: Stream,
     /// Who it is by its certificate, if one was demanded.
     pub common_name: Option<CommonName>,
+    /// It was asked for a certificate, and sent none.
+    pub lacks_certificate: bool,
 }
 
 /// Why a client is not served.
@@ -84,13 +86,24 @@ impl Acceptor {
         rules: &TlsRules,
         handshake_timeout: Duration,
     ) -> Result<Self, TlsError> {
-        let serving = Arc::new(ServerTls::from_files(identity, options, rules)?);
+        let serving = Arc::new(ServerTls::from_files(identity, options, rules, false)?);
         Ok(Acceptor {
             serving,
             named: None,
             permit: Arc::new(Semaphore::new(1)),
             handshake_timeout,
         })
+    }
+
+    /// Also accepts clients without a certificate. The caller must check [`Accepted::lacks_certificate`].
+    #[doc(hidden)]
+    pub fn admitting_anonymous(
+        self,
+        options: &TlsOptions,
+        rules: &TlsRules,
+    ) -> Result<Self, TlsError> {
+        let serving = ServerTls::from_files(options.identity.as_ref(), options, rules, true)?;
+        Ok(Acceptor { serving: Arc::new(serving), ..self })
     }
 
     /// Prefers these certificates to its own.
@@ -104,11 +117,16 @@ impl Acceptor {
         let handshake = timeout(self.handshake_timeout, self.run_handshake(&mut stream)).await;
         let Handshake { serving, session } = handshake.map_err(|_| HandshakeError::TooSlow)??;
         let certificate = session.peer_certificates().and_then(|chain| chain.first());
+        let lacks_certificate = serving.verifier.is_some() && certificate.is_none();
         let common_name = certificate.and_then(common_name);
         // The acceptor has nothing left to do but to send what is waiting.
         let acceptor = TlsAcceptor::from(serving.config.clone());
         let stream = acceptor.accept_with(stream, |fresh| *fresh = session).await?;
-        Ok(Accepted { stream: Stream::Tls(Box::new(stream.into())), common_name })
+        Ok(Accepted {
+            stream: Stream::Tls(Box::new(stream.into())),
+            common_name,
+            lacks_certificate,
+        })
     }
 
     async fn run_handshake(&self, stream: &mut TcpStream) -> Result<Handshake, HandshakeError> {

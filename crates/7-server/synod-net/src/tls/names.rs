@@ -76,9 +76,14 @@ pub(super) struct AllowedClients {
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
     pub(super) authorities: Authorities,
     pub(super) allowed: AllowedNames,
+    pub(super) admits_anonymous: bool,
 }
 
 impl ClientCertVerifier for AllowedClients {
+    fn client_auth_mandatory(&self) -> bool {
+        !self.admits_anonymous
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.verifier.root_hint_subjects()
     }

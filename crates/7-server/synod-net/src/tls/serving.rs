@@ -29,20 +29,24 @@ impl ServerTls {
         identity: Option<&IdentityFiles>,
         options: &TlsOptions,
         rules: &TlsRules,
+        admits_anonymous: bool,
     ) -> Result<Reloadable<ServerTls>, TlsError> {
         let own = identity.into_iter().flat_map(|own| [&own.certificate, &own.key]);
         let mut files: Vec<_> = own.cloned().collect();
         files.extend(options.authorities.iter().chain(&options.revocations).cloned());
         let (identity, options, rules) = (identity.cloned(), options.clone(), rules.clone());
-        Reloadable::new(files, move || ServerTls::read(identity.as_ref(), &options, &rules))
+        Reloadable::new(files, move || {
+            ServerTls::read(identity.as_ref(), &options, &rules, admits_anonymous)
+        })
     }
 
     fn read(
         identity: Option<&IdentityFiles>,
         options: &TlsOptions,
         rules: &TlsRules,
+        admits_anonymous: bool,
     ) -> Result<ServerTls, TlsError> {
-        let verifier = verifier(options)?;
+        let verifier = verifier(options, admits_anonymous)?;
         let builder = ServerConfig::builder_with_provider(rules.provider()?)
             .with_protocol_versions(&rules.versions()?)
             .map_err(|error| TlsError::Options(error.to_string()))?;
@@ -92,7 +96,10 @@ impl IdentityFiles {
     }
 }
 
-fn verifier(options: &TlsOptions) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
+fn verifier(
+    options: &TlsOptions,
+    admits_anonymous: bool,
+) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
     let Some(path) = &options.authorities else { return Ok(None) };
     let unusable = |error: VerifierBuilderError| TlsError::Unusable {
         path: options.revocations.clone().unwrap_or_else(|| path.clone()),
@@ -115,5 +122,10 @@ fn verifier(options: &TlsOptions) -> Result<Option<Arc<dyn ClientCertVerifier>>,
             .allow_unknown_revocation_status();
     }
     let verifier = builder.build().map_err(unusable)?;
-    Ok(Some(Arc::new(AllowedClients { verifier, authorities, allowed: options.allowed.clone() })))
+    Ok(Some(Arc::new(AllowedClients {
+        verifier,
+        authorities,
+        allowed: options.allowed.clone(),
+        admits_anonymous,
+    })))
 }

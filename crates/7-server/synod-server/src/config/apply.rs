@@ -57,7 +57,10 @@ pub(super) fn apply(
     let (cert, key) = (given.value(&PEER_CERT), given.value(&PEER_KEY));
     assign(&mut options.peer_tls.identity, identity(["--peer-cert", "--peer-key"], cert, key)?);
     host_name::expand(options)?;
-    if extra.auto_join { join_unless_listed(options) } else { Ok(()) }
+    if extra.auto_join && given.value(&JOIN).is_none() {
+        join_unless_listed(options)?;
+    }
+    crate::pki::configure(options, extra)
 }
 
 fn assign<T>(field: &mut T, value: Option<impl Into<T>>) {

@@ -10,7 +10,9 @@ use clap::{
 };
 use synod_protocol::{Protocol, Setting, SettingKind, Settings};
 
-use super::settings::{AFTER_PROTOCOLS, BEFORE_PROTOCOLS, CERTIFICATES, CHECK_COMMANDS};
+use super::settings::{
+    AFTER_PROTOCOLS, BEFORE_PROTOCOLS, CERTIFICATES, CHECK_COMMANDS, JOIN_TOKEN,
+};
 use crate::{Builder, ConfigError, IdentityFiles, PROTOCOLS};
 
 /// The default of `--listen-peer`.
@@ -88,6 +90,9 @@ pub fn is_for_certificates(setting: &Setting) -> bool {
 pub fn flag(setting: &Setting) -> Arg {
     let flag = Arg::new(setting.name).long(setting.name).help(setting.help).env(setting.env);
     let mut flag = flag.help_heading(is_for_certificates(setting).then_some("Certificates"));
+    if setting.name == JOIN_TOKEN.untyped().name {
+        flag = flag.hide_env_values(true);
+    }
     if setting.name == CHECK_COMMANDS.untyped().name {
         flag = flag.num_args(0..=1).default_missing_value("true");
     }

@@ -154,6 +154,24 @@ declare_settings! {
     pub CHECK_COMMANDS: bool = "check-commands", SettingType::BOOL;
     /// Allow listening on non-loopback addresses without encryption or authentication
     pub INSECURE: bool = "insecure", SettingType::SWITCH;
+    /// Use TLS with the cluster's own certificate authority, require users, and confine jobs; the
+    /// first node writes a join token and root's client configuration to DATA/pki
+    pub SECURE: bool = "secure", SettingType::SWITCH;
+    /// Join the cluster that has members at these peer addresses; implies --secure
+    pub JOIN: Vec<String> = "join", SettingType::ADDRESSES;
+    /// Token for --join, from `synod join-tokens create`; needed only for the first start
+    pub JOIN_TOKEN: String = "join-token", SettingType::TEXT.named("TOKEN"), env: "SYNOD_JOIN_TOKEN";
+    /// Key of the cluster's authority (P-256, PEM), which replaces join tokens if all nodes get it;
+    /// implies --secure [default: DATA/pki/authority.key]
+    pub AUTHORITY_KEY: PathBuf = "authority-key", SettingType::PATH;
+    /// With --secure, further names and IP addresses for this node's certificates
+    pub CERT_HOSTS: String = "cert-hosts", SettingType::TEXT.named("HOST,..");
+    /// With --secure, the lifetime of this node's certificates, which it renews after a third of it
+    /// [default: 90d]
+    pub CERT_LIFETIME: Duration = "cert-lifetime", SettingType::DURATION;
+    /// Ports that require a client certificate: none, or some of client, metrics, redis, kafka, mysql,
+    /// s3, consul and gateway [default: all with --client-ca, otherwise none]
+    pub CLIENT_CERT_PORTS: String = "client-cert-ports", SettingType::TEXT.named("PORT,..");
 }
 
 declare_settings! {

@@ -8,6 +8,7 @@
 //! peer-urls.txt      where the other members are; see `rebuild.rs`
 //! repair.toml, recovery.toml  a rebuild of the directory is in progress
 //! dump.rdb           the Redis keys, after `BGSAVE`
+//! pki/               the authority's key and the certificates of `--secure`; see `pki/directory.rs`
 //! engine/            the store's own files
 //! segments/          the records of topics, and the chunks of files
 //! wal/               the write-ahead log, through `Disk`; or a link to it, see `wal_dir.rs`
@@ -120,6 +121,7 @@ impl DataFolder {
         [self.engine_path(), self.path.join(files::DIRECTORY), wal_path(&self.path)]
             .into_iter()
             .chain(files)
+            .chain([self.path.join(crate::pki::DIRECTORY)])
             .collect()
     }
 

@@ -63,4 +63,8 @@ pub(super) enum ServeError {
     Refused(HelloRefusal),
     #[error("the node stopped")]
     NodeStopped,
+    #[error("the join token is wrong, expired or revoked")]
+    InvalidToken,
+    #[error("cannot check a join token: {0}")]
+    TokenUnchecked(synod_client::ClientError),
 }

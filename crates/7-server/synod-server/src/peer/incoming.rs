@@ -27,7 +27,9 @@ use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Top
 use super::outdated::check_format;
 use super::registry::encode_registry;
 use super::replace::Replacer;
+use super::token_exchange;
 use crate::health::NodeHealth;
+use crate::pki::JoinTokens;
 
 /// An accepted connection, as the node's loop knows it.
 #[derive(Debug)]
@@ -81,6 +83,7 @@ struct Shared {
     kafka_gossip: Arc<Gossip>,
     replacer: OnceLock<Replacer>,
     health: OnceLock<NodeHealth>,
+    join_tokens: OnceLock<JoinTokens>,
     warnings: Mutex<LogLimit>,
     hello_timeout: Duration,
 }
@@ -123,6 +126,7 @@ impl Listener {
                 kafka_gossip: Arc::default(),
                 replacer: OnceLock::new(),
                 health: OnceLock::new(),
+                join_tokens: OnceLock::new(),
                 warnings: Mutex::new(LogLimit::new()),
                 hello_timeout,
             }),
@@ -132,6 +136,11 @@ impl Listener {
     /// Lets it replace members that ask for that.
     pub(crate) fn set_replacer(&self, replacer: Replacer) {
         self.shared.replacer.get_or_init(|| replacer);
+    }
+
+    /// Lets it answer nodes that have a join token instead of a certificate.
+    pub(crate) fn set_join_tokens(&self, tokens: JoinTokens) {
+        self.shared.join_tokens.get_or_init(|| tokens);
     }
 
     /// Lets it answer probes.
@@ -185,6 +194,13 @@ impl Shared {
         stream.set_nodelay(true)?;
         let Some(acceptor) = acceptor else { return self.serve(Stream::Plain(stream)).await };
         match acceptor.accept(stream).await {
+            Ok(peer) if peer.lacks_certificate => {
+                let tokens = self.join_tokens.get().ok_or(ServeError::NodeStopped)?;
+                let exchange = Box::pin(token_exchange::serve(tokens, peer.stream));
+                timeout(self.hello_timeout, exchange)
+                    .await
+                    .map_err(|_| ServeError::HandshakeTimeout)?
+            }
             Ok(peer) => self.serve(peer.stream).await,
             Err(error) if error.should_log() => Err(ServeError::Tls(error)),
             Err(_) => Ok(()),

@@ -31,6 +31,7 @@ mod registry;
 mod replace;
 mod send_queue;
 mod starting;
+mod token_exchange;
 mod transport;
 mod wire;
 mod write_buffer;
@@ -48,6 +49,7 @@ pub(crate) use probe::is_healthy;
 pub(crate) use registry::fetch_registry;
 pub(crate) use replace::{Replacer, request_replacement};
 pub(crate) use starting::refuse_all;
+pub(crate) use token_exchange::fetch_authority;
 pub(crate) use transport::Transport;
 
 use std::sync::Arc;

@@ -9,6 +9,7 @@ use synod_net::port::{NeedsLeader, PortOptions};
 use synod_net::preconditions;
 use synod_net::response::not_found;
 use synod_net::supervisor::Supervisor;
+use synod_net::tls::Acceptor;
 use synod_protocol::{Context, Protocol, Service};
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::files::FileStore;
@@ -26,6 +27,7 @@ use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::peer::Replacer;
+use crate::pki::{self, AuthGate};
 
 /// Each returns `None` if the options disable it.
 const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
@@ -41,6 +43,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     alerts::start,
     topic_metrics::start,
     jobs::worker,
+    pki::start,
 ];
 
 /// A [`Context`], and the internals that only built-in services may use.
@@ -70,36 +73,61 @@ impl Deref for ServerContext<'_> {
     }
 }
 
-/// Spawns everything that serves clients on the current runtime.
+/// Spawns everything that serves clients on the current runtime. `open` asks for no client certificate.
 pub(crate) fn start(
-    context: &ServerContext<'_>,
+    mut context: ServerContext<'_>,
     protocols: &[Protocol],
     mut listeners: Listeners,
+    open: Option<Acceptor>,
 ) -> io::Result<JoinSet<()>> {
-    let built_in = BUILT_IN.iter().filter_map(|start| start(context));
+    let (certifying, server, extra) = (context.acceptor.clone(), context.options, context.extra);
+    let acceptor_of = |port: &str| match pki::requires_certificate(server, &extra.settings, port) {
+        true => certifying.clone(),
+        false => open.clone(),
+    };
+    let built_in = BUILT_IN.iter().filter_map(|start| start(&context));
     let mut all = built_in.fold(Service::default(), Service::merge);
     for protocol in protocols {
-        all = all.merge((protocol.start)(context, &mut listeners.protocols)?);
+        context.shared.acceptor = acceptor_of(pki::port_name(protocol).unwrap_or("client"));
+        all = all.merge((protocol.start)(&context, &mut listeners.protocols)?);
     }
 
     let election_timeout = context.options.timing.election_timeout();
     let options = PortOptions {
-        bypass: Some(etcd::bypass(context)),
+        bypass: Some(etcd::bypass(&context)),
         needs_leader: Some(NeedsLeader::new(context.has_leader.clone(), election_timeout)),
         ..context.port_options.clone()
     };
-    background::register(context);
+    background::register(&context);
     // The menu and the list of checks are complete only now.
-    let pages = synod_console::routes(context)?.merge(jobs::pages(context));
+    let pages = synod_console::routes(&context)?.merge(jobs::pages(&context));
     let routes = preconditions::enforce(all.routes.merge(pages));
     // The test of access rights takes the list of routes from this line.
     tracing::trace!(target: "routes", "client port: {routes:?}");
+    context.shared.acceptor = acceptor_of("client");
     let client_port = context.serve_http(options, routes.fallback(not_found), listeners.client)?;
 
     let options = PortOptions { name: "metrics port", ..context.port_options.clone() };
-    let routes = health::routes(context).fallback(not_found);
+    let routes = health::routes(&context).fallback(not_found);
+    context.shared.acceptor = acceptor_of("metrics");
     let metrics_port = context.serve_http(options, routes, listeners.metrics)?;
-    // A plug-in may have added to the list directly.
-    let tasks = [all.tasks, client_port.tasks, metrics_port.tasks].into_iter().flatten();
-    Ok(tasks.map(|task| essential("plugin", task)).collect())
+
+    let early = metrics_port.merge(pki::enable_authentication(&context));
+    let mut tasks = JoinSet::from_iter(early.tasks);
+    let gate = AuthGate::new(&context.settings, &context.users);
+    for task in all.tasks.into_iter().chain(client_port.tasks) {
+        let (gate, mut stop) = (gate.clone(), context.stop.clone());
+        tasks.spawn(async move {
+            let is_open = tokio::select! {
+                biased;
+                is_open = gate.opens() => is_open,
+                _ = stop.wait_for(|stop| *stop) => false,
+            };
+            if is_open {
+                // A plug-in may have added to the list directly.
+                essential("plugin", task).await;
+            }
+        });
+    }
+    Ok(tasks)
 }

@@ -30,7 +30,8 @@ const NOT_REPORTS: &[&str] = &[
 /// Files have `--no-clobber`.
 const UNCONDITIONAL: &str = "leases create, leases delete, backups create, snapshots create, \
     quotas delete, alerts rules create, alerts webhook delete, files delete, \
-    access-keys create, access-keys delete";
+    access-keys create, access-keys delete, certificates create, join-tokens create, \
+    join-tokens delete";
 
 /// Fails with the paths of all commands for which `holds` is false.
 #[track_caller]

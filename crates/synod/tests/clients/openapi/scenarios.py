@@ -13,6 +13,8 @@ from tasks import TRACE, grant
 
 # They need database servers, and the `sql_admin` tests call them.
 UNUSED = {"changeSql", "explainSql"}
+# They need --secure, and the `secure_cluster` tests call them.
+UNUSED |= {"listJoinTokens", "changeJoinTokens", "createCertificate"}
 
 
 def encoded(text: str) -> str:

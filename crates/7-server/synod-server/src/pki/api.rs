@@ -1,0 +1,118 @@
+//! Root's routes for join tokens and users' certificates. None of them returns the authority's key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use axum::routing::{get, post};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use synod_net::auth::Passwords;
+use synod_protocol::objects::ObjectError;
+use synod_protocol::{ApiGuard, Service, json_response};
+
+use super::JoinTokens;
+use super::authority::{Ca, MAX_LIFETIME};
+use crate::protocols::ServerContext;
+
+#[derive(Clone)]
+struct Api {
+    guard: ApiGuard,
+    passwords: Arc<Passwords>,
+    tokens: Option<JoinTokens>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+enum TokenChange {
+    Create { ttl_seconds: u64 },
+    Delete(String),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CertificateRequest {
+    user: String,
+    #[serde(default)]
+    hosts: Vec<String>,
+    ttl_seconds: u64,
+}
+
+pub(crate) fn start(context: &ServerContext<'_>) -> Option<Service> {
+    let api = Api {
+        guard: ApiGuard::new(context),
+        passwords: context.passwords.clone(),
+        tokens: context.extensions().get().ok(),
+    };
+    let routes = Router::new()
+        .route("/synod/v1/join-tokens", get(answer).post(answer))
+        .route(CERTIFICATES_PATH, post(answer));
+    Some(Service::new(routes.with_state(api)))
+}
+
+async fn answer(State(api): State<Api>, request: Request) -> Response {
+    json_response(match request.uri().path() {
+        CERTIFICATES_PATH => api.issue(request).await,
+        _ if request.method() == Method::POST => api.change_tokens(request).await,
+        _ => api.list_tokens(request).await,
+    })
+}
+
+impl Api {
+    async fn list_tokens(&self, request: Request) -> Result<Value, ObjectError> {
+        self.guard.admit_root(request).await?;
+        let tokens = self.tokens()?.list().await?;
+        let tokens = tokens.iter().map(|(id, expires)| json!({ "id": id, "expires_ms": expires }));
+        Ok(json!({ "tokens": Value::from_iter(tokens) }))
+    }
+
+    async fn change_tokens(&self, request: Request) -> Result<Value, ObjectError> {
+        let body = self.guard.admit_root(request).await?;
+        match serde_json::from_slice::<TokenChange>(&body).map_err(invalid)? {
+            TokenChange::Create { ttl_seconds } => {
+                let (token, expires_ms) = self.tokens()?.create(lifetime(ttl_seconds)?).await?;
+                Ok(json!({ "id": token.id, "token": token.to_string(), "expires_ms": expires_ms }))
+            }
+            TokenChange::Delete(id) => match self.tokens()?.delete(&id).await? {
+                true => Ok(json!({ "id": id })),
+                false => Err(ObjectError::new(StatusCode::NOT_FOUND, "no join token has this ID")),
+            },
+        }
+    }
+
+    async fn issue(&self, request: Request) -> Result<Value, ObjectError> {
+        let body = self.guard.admit_root(request).await?;
+        let CertificateRequest { user, hosts, ttl_seconds } =
+            serde_json::from_slice(&body).map_err(invalid)?;
+        if user.is_empty() {
+            return Err(invalid("the user name is empty"));
+        }
+        let authority = &self.tokens()?.authority;
+        let issued = authority.issue(Ca::Clients, Some(&user), &hosts, lifetime(ttl_seconds)?);
+        let issued = issued.map_err(invalid)?;
+        Ok(json!({ "certificate": issued.certificate, "key": issued.key }))
+    }
+
+    /// While authentication is disabled everybody passes as root, and a token would outlast that.
+    fn tokens(&self) -> Result<&JoinTokens, ObjectError> {
+        self.tokens.as_ref().filter(|_| self.passwords.is_auth_enabled()).ok_or_else(|| {
+            ObjectError::conflict("this needs a node with --secure, and authentication enabled")
+        })
+    }
+}
+
+fn lifetime(seconds: u64) -> Result<Duration, ObjectError> {
+    match (1..=MAX_LIFETIME.as_secs()).contains(&seconds) {
+        true => Ok(Duration::from_secs(seconds)),
+        false => Err(invalid("the lifetime must be from 1 second to 3650 days")),
+    }
+}
+
+fn invalid(why: impl ToString) -> ObjectError {
+    ObjectError::new(StatusCode::BAD_REQUEST, why.to_string())
+}
+
+const CERTIFICATES_PATH: &str = "/synod/v1/certificates";

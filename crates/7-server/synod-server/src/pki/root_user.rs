@@ -1,0 +1,102 @@
+//! Creates the user root and enables authentication, and keeps clients out until then.
+//!
+//! Each step can be repeated, and several nodes may run them at once. Enabling comes last.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_api::etcd::service::Credentials;
+use synod_client::ClientError;
+use synod_client::background::LoopStatus;
+use synod_net::auth::{AuthSnapshot, Passwords};
+use synod_node::{Request, RequestError, Response};
+use synod_protocol::{Context, Service, Settings};
+use synod_state::auth::{AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal, ROOT};
+use thiserror::Error;
+use tokio::sync::watch;
+
+use super::directory::{Directory, FIRST_TOKEN};
+use super::options::has_key_source;
+use super::{JoinTokens, PkiError, is_secure};
+
+/// Open from the start without `--secure`.
+#[derive(Clone)]
+pub(crate) struct AuthGate(Option<watch::Receiver<AuthSnapshot>>);
+
+impl AuthGate {
+    pub(crate) fn new(given: &Settings, users: &watch::Receiver<AuthSnapshot>) -> Self {
+        AuthGate(is_secure(given).then(|| users.clone()))
+    }
+
+    /// Waits until this node requires authentication. False if the node ends first.
+    pub(crate) async fn opens(self) -> bool {
+        let Some(mut users) = self.0 else { return true };
+        users.wait_for(|users| users.enabled).await.is_ok()
+    }
+}
+
+pub(crate) fn enable_authentication(context: &Context) -> Service {
+    let Ok(tokens) = context.extensions().get::<JoinTokens>() else { return Service::default() };
+    let setup = Setup {
+        tokens,
+        passwords: context.passwords.clone(),
+        files: Directory::of(&context.data_directory),
+        is_first_node: !has_key_source(&context.settings),
+    };
+    Service::default().with_loop(context, "root-user", async move {
+        let status = LoopStatus::new("root-user");
+        while status.record(setup.run().await).is_none() {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    })
+}
+
+struct Setup {
+    tokens: JoinTokens,
+    passwords: Arc<Passwords>,
+    files: Directory,
+    is_first_node: bool,
+}
+
+#[derive(Debug, Error)]
+enum SetupError {
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Store(#[from] ClientError),
+    #[error(transparent)]
+    File(#[from] PkiError),
+    #[error("cannot create root's credentials: {0}")]
+    Credentials(synod_api::etcd::Rejection),
+}
+
+impl Setup {
+    async fn run(&self) -> Result<(), SetupError> {
+        let node = self.tokens.kv.node();
+        let (_, status) = node.request(Request::AskAuth(AuthQuestion::Status)).await?;
+        if matches!(status, Response::Auth(AuthAnswer::Status { enabled: true, .. })) {
+            return Ok(());
+        }
+        if self.is_first_node && self.files.read(FIRST_TOKEN)?.is_none() {
+            let (token, _) = self.tokens.create(FIRST_TOKEN_TTL).await?;
+            self.files.write(FIRST_TOKEN, &format!("{token}\n"))?;
+        }
+        let password = self.tokens.authority.first_root_password();
+        let hash = self.passwords.hash(password).await.map_err(SetupError::Credentials)?;
+        let token_key = self.passwords.new_token_key().map_err(SetupError::Credentials)?;
+        for command in [
+            AuthCommand::UserAdd { name: ROOT.into(), password: Some(hash) },
+            AuthCommand::UserGrantRole { name: ROOT.into(), role: ROOT.into() },
+            AuthCommand::Enable { token_key },
+        ] {
+            match node.request(Request::ChangeAuth(command)).await {
+                Ok(_) | Err(RequestError::Forbidden(AuthRefusal::UserExists)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+const FIRST_TOKEN_TTL: Duration = Duration::from_hours(24);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
