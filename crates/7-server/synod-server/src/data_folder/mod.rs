@@ -196,26 +196,6 @@ impl DataFolder {
             .map_err(|source| FolderError::Unusable { path: self.path.clone(), source })
     }
 
-    /// The names of those entries, up to the first dot.
-    const STATE_STEMS: &[&str] = &[
-        lock::FILE_NAME,
-        files::DIRECTORY,
-        "alerts",
-        "ballast",
-        "directory-ids",
-        "dump",
-        "engine",
-        "fixtures",
-        "identity",
-        "jobs",
-        "peer-urls",
-        "pki",
-        "recovery",
-        "repair",
-        "snapshot",
-        "wal",
-    ];
-
     /// What a start makes in the folder, apart from the lock. Files that are not Synod's are left
     /// alone: the identity goes last, so that a crash in between is taken up again.
     fn other_names(&self) -> Result<Vec<PathBuf>, FolderError> {
@@ -257,6 +237,26 @@ pub(crate) fn is_node_state(path: &Path) -> bool {
 fn sync_dir(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
+
+/// The names of Synod's own entries in the folder, up to the first dot.
+const STATE_STEMS: &[&str] = &[
+    lock::FILE_NAME,
+    files::DIRECTORY,
+    "alerts",
+    "ballast",
+    "directory-ids",
+    "dump",
+    "engine",
+    "fixtures",
+    "identity",
+    "jobs",
+    "peer-urls",
+    "pki",
+    "recovery",
+    "repair",
+    "snapshot",
+    "wal",
+];
 
 /// What a start makes in the folder, in the order in which it may be removed again.
 const OWN_NAMES: [&str; 5] =

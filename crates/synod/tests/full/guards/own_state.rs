@@ -14,7 +14,7 @@ fn a_right_on_all_keys_does_not_reach_the_state_of_the_nodes() {
     teams.run("root", "roles grant joe readwrite key '' --prefix").unwrap();
     let keys = "backup/last check-ids/a consul/alive/a consul/delays/a consul/locks/a \
                 consul/sessions/a mesh/policy/root outbox/cursor/a repairs/a replaced/a \
-                replacing/a role-locks/a sites/name sql/owner tables/ann";
+                join-tokens/a replacing/a role-locks/a sites/name sql/owner tables/ann";
     for key in keys.split(' ') {
         teams.assert_refused("joe", &format!("put synod/{key} x"), DENIED);
         teams.assert_refused("joe", &format!("delete synod/{key}"), DENIED);

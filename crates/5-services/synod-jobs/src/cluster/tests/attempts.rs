@@ -7,6 +7,7 @@ use crate::cluster::names::{JobId, TaskId};
 use crate::cluster::output;
 use crate::cluster::records::TaskOutput;
 use crate::cluster::shuffle::{Fetch, FetchError, MapLocation, map_file_name};
+use crate::input::Confinement;
 use crate::plan::{JobPlan, plan};
 use crate::progress::Progress;
 use crate::run::writer::Section;
@@ -173,4 +174,48 @@ pub fn watched_attempt(
         work: &watch.work,
     };
     attempt.run(fetch)
+}
+
+#[test]
+fn an_attempt_is_confined_even_if_its_records_were_never_checked() {
+    struct NoFetch;
+    impl Fetch for NoFetch {
+        fn fetch(
+            &self,
+            _: &JobId,
+            _: u32,
+            _: &MapLocation,
+            _: &mut dyn Write,
+        ) -> Result<(), FetchError> {
+            unreachable!("a map fetches nothing")
+        }
+    }
+    let dirs = TestFolders::new("a\n");
+    let plan = dirs.begin(&dirs.job("sort", 1));
+    for (job, allowed, reason) in [
+        ("sort", "in", "--job-directories"),
+        ("sort", "out", "--job-directories"),
+        ("streaming", "", "--job-commands"),
+    ] {
+        let directories = Some(vec![dirs.path(allowed)]);
+        let confinement = Confinement { directories, forbids_commands: true, ..Default::default() };
+        let attempt = Attempt {
+            job: &job_id(),
+            task: TaskId::map(0),
+            number: 0,
+            spec: &dirs.job(job, 1),
+            plan: &plan,
+            folder: &dirs.mine(),
+            slots: 1,
+            skips: &[],
+            has_failed_before: false,
+            maps: &[],
+            stores: &Stores::local().confined(confinement),
+            log: &NoLog,
+            progress: &Progress::new(),
+            work: &Arc::new(WorkMeter::default()),
+        };
+        let error = format!("{:?}", attempt.run(&NoFetch).unwrap_err());
+        assert!(error.contains(reason), "{job} within {allowed}: {error}");
+    }
 }
