@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use synod_base::{LeaseId, MemoryBudget};
-use synod_request::auth::{AuthQuestion, AuthRefusal};
+use synod_request::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_request::groups::NodeSummary;
 use synod_request::kv::{
     Command, CommandResult, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RangeResult,
@@ -20,6 +20,7 @@ use synod_request::{
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::audit::{self, requests::Pending};
 use crate::cluster_clock::ClusterClock;
 use crate::error::ClientError;
 use crate::kv::{Answer, Backend, Consistency, Deleted, Kv, LeaseGranted};
@@ -109,10 +110,14 @@ impl NodeHandle {
 
     /// Fails unless this handle's user passes `IsRoot` or `IsPermitted`. This needs no leader.
     pub async fn authorize(&self, needs: AuthQuestion) -> Result<(), RequestError> {
-        match self.authorizer.as_ref().and_then(|own| own.check(&self.who, &needs)) {
-            Some(decision) => Ok(decision?),
-            None => self.begin(Request::AskAuth(needs)).await.map(drop),
+        let decision = match self.authorizer.as_ref().and_then(|own| own.check(&self.who, &needs)) {
+            Some(decision) => decision.map_err(RequestError::from),
+            None => self.begin(Request::AskAuth(needs.clone())).await.map(drop),
+        };
+        if let (Err(_), AuthQuestion::IsPermitted(missing)) = (&decision, &needs) {
+            audit::note_object(&missing.range.key);
         }
+        decision
     }
 
     /// The same handle, for a node with this budget.
@@ -154,6 +159,7 @@ impl NodeHandle {
     /// Begins a snapshot of the node's present state; `None` if nothing here makes any.
     #[must_use]
     pub fn snapshot(&self) -> Option<Result<SnapshotChunks, RequestError>> {
+        audit::mark_change("");
         self.snapshots.as_ref().map(|snapshots| snapshots.snapshot())
     }
 
@@ -163,7 +169,7 @@ impl NodeHandle {
         self.begin(request).await
     }
 
-    /// The same, but handed in before it is awaited, so the future is a few bytes.
+    /// The same, but handed in before it is awaited, so the future is small.
     pub fn begin(&self, request: Request) -> impl Future<Output = Reply> + use<> {
         self.begin_by(self.who.clone(), request)
     }
@@ -175,6 +181,7 @@ impl NodeHandle {
 
     fn begin_by(&self, who: Identity, request: Request) -> impl Future<Output = Reply> + use<> {
         let (reply, answer) = oneshot::channel();
+        let audited = if who == Identity::Node { None } else { Pending::of(&request) };
         let inbound = match who {
             Identity::Node => Inbound::Request(request, reply),
             who => Inbound::RequestBy(who, request, reply),
@@ -183,11 +190,15 @@ impl NodeHandle {
             matches!(self.inbox.try_send(inbound), Err(mpsc::error::TrySendError::Full(_)));
         // A request that was not taken has been dropped, and with it who would answer.
         async move {
-            answer.await.unwrap_or(Err(if is_full {
+            let reply = answer.await.unwrap_or(Err(if is_full {
                 RequestError::Overloaded
             } else {
                 RequestError::Stopped
-            }))
+            }));
+            if let Some(audited) = audited {
+                audited.finish(&reply);
+            }
+            reply
         }
     }
 
@@ -200,7 +211,14 @@ impl NodeHandle {
             let identify = WatchRequest::Identify { stream, who: self.who.clone() };
             self.inbox.send(Inbound::Watch(identify)).await.ok()?;
         }
-        Some(WatchStream { stream, inbox: self.inbox.clone(), deliveries, undrained_bytes: 0 })
+        Some(WatchStream {
+            stream,
+            inbox: self.inbox.clone(),
+            deliveries,
+            undrained_bytes: 0,
+            who: self.who.clone(),
+            authorizer: self.authorizer.clone(),
+        })
     }
 }
 
@@ -212,6 +230,8 @@ pub struct WatchStream {
     deliveries: mpsc::Receiver<WatchDelivery>,
     /// Bytes consumed but not yet reported to the node's flow control.
     undrained_bytes: usize,
+    who: Identity,
+    authorizer: Option<Arc<dyn Authorizer>>,
 }
 
 impl WatchStream {
@@ -223,6 +243,14 @@ impl WatchStream {
 
     /// Sends a request of this stream; false when the node has stopped.
     pub async fn send(&self, request: WatchRequest) -> bool {
+        // The node decides, but its refusal does not name the key.
+        if let (WatchRequest::Create { spec, .. }, Some(authorizer)) = (&request, &self.authorizer)
+        {
+            let needs = Permission { access: Access::Read, range: spec.range.clone() };
+            if let Some(Err(why)) = authorizer.check(&self.who, &AuthQuestion::IsPermitted(needs)) {
+                audit::denied("watch", &spec.range.key, &why.to_string());
+            }
+        }
         self.inbox.send(Inbound::Watch(request)).await.is_ok()
     }
 

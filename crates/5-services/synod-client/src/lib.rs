@@ -2,6 +2,8 @@
 //! coordination primitives built on it: locks, semaphores, barriers, elections, IDs, counters, channels and
 //! `select`.
 
+#[doc(hidden)]
+pub mod audit;
 pub mod background;
 pub mod barrier;
 mod cas;

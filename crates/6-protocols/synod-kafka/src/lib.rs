@@ -7,6 +7,7 @@
 
 mod acl;
 mod apis;
+mod audit;
 mod broker;
 mod cleaner;
 mod config;
@@ -25,6 +26,7 @@ mod throttle;
 mod topics;
 
 pub use acl::Acl;
+pub use audit::outcome_of;
 pub use broker::{Broker, BrokerOptions, Counters};
 pub use config::{ConfigFlags, Settings, own_config};
 pub use delivery::Delivery;

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_base::lock;
+use synod_client::audit::denied;
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{APIS, ErrorCode, Latest, MalformedMessage, Request, RequestHeader};
@@ -18,6 +19,7 @@ use tokio::sync::SetOnce;
 use crate::acl::CLUSTER_NAME;
 use crate::apis::Sasl;
 use crate::apis::fetch::ReadAhead;
+use crate::audit;
 use crate::broker::Broker;
 use crate::host::{Access, Host, Resource};
 use crate::throttle::Mute;
@@ -116,7 +118,10 @@ impl<'a> Session<'a> {
                 _ if !is_known => Err(CloseReason::Unsupported { key, version }),
                 SaslHandshakeRequest::KEY => self.sasl_handshake(&header, body).map(ready),
                 SaslAuthenticateRequest::KEY => self.authenticate(&header, body).await.map(ready),
-                _ if !self.host.is_admitted() => Err(CloseReason::NotAuthenticated),
+                _ if !self.host.is_admitted() => {
+                    denied(api.map_or("", |api| api.name()), b"", "not authenticated");
+                    Err(CloseReason::NotAuthenticated)
+                }
                 ProduceRequest::KEY => self.produce_within_quota(header, body).await,
                 _ => self.dispatch(header, body),
             }
@@ -129,7 +134,11 @@ impl<'a> Session<'a> {
                 match header.api_key {
                     $(<$request>::KEY => Ok(Box::pin(async move {
                         let request = header.decode_body(body)?;
+                        let change = audit::begin(header.api_key, &request);
                         let response = self.$handler(request $(, &$header)?).await;
+                        if let Some(change) = change {
+                            audit::finish(change, &response);
+                        }
                         Ok(header.encode_response::<$request>(&response))
                     })),)*
                     MetadataRequest::KEY => Ok(Box::pin(self.metadata(header, body))),
@@ -189,24 +198,37 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Reports a denial to the audit log. Code that only filters a list asks the host instead.
+    pub fn authorize(&self, resource: Resource, name: &str, access: Access) -> bool {
+        let is_permitted = self.host.is_permitted(resource, name, access);
+        if !is_permitted {
+            denied(&format!("{access:?} {resource:?}"), name.as_bytes(), "permission denied");
+        }
+        is_permitted
+    }
+
+    pub fn may_describe(&self, resource: Resource, name: &str) -> bool {
+        self.host.is_permitted(resource, name, Access::Describe)
+    }
+
     pub fn check_cluster(&self, access: Access) -> Result<(), ErrorCode> {
-        let is_permitted = self.host.is_permitted(Resource::Cluster, CLUSTER_NAME, access);
+        let is_permitted = self.authorize(Resource::Cluster, CLUSTER_NAME, access);
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED.unless(is_permitted)
     }
 
     pub fn check_topic(&self, name: &str, access: Access) -> Result<(), ErrorCode> {
-        let is_permitted = self.host.is_permitted(Resource::Topic, name, access);
+        let is_permitted = self.authorize(Resource::Topic, name, access);
         ErrorCode::TOPIC_AUTHORIZATION_FAILED.unless(is_permitted)
     }
 
     pub fn check_group(&self, id: &str, access: Access) -> Result<(), ErrorCode> {
-        let is_permitted = self.host.is_permitted(Resource::Group, id, access);
+        let is_permitted = self.authorize(Resource::Group, id, access);
         ErrorCode::GROUP_AUTHORIZATION_FAILED.unless(is_permitted)?;
         ErrorCode::INVALID_GROUP_ID.unless(id.len() <= MAX_ID_BYTES)
     }
 
     pub fn check_transactional_id(&self, id: &str, access: Access) -> Result<(), ErrorCode> {
-        let is_permitted = self.host.is_permitted(Resource::TransactionalId, id, access);
+        let is_permitted = self.authorize(Resource::TransactionalId, id, access);
         ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.unless(is_permitted)?;
         ErrorCode::INVALID_REQUEST.unless((1..=MAX_ID_BYTES).contains(&id.len()))
     }

@@ -171,6 +171,7 @@ impl Console {
         let permit = permit.map_err(|_| RequestError::Overloaded)?;
         let mut form = None;
         if acts {
+            synod_client::audit::mark_change(request.uri.query().unwrap_or_default());
             let kind = request.headers.get(CONTENT_TYPE);
             if kind.is_some_and(|kind| !kind.as_bytes().starts_with(FORM.as_bytes())) {
                 return Err(PageError::invalid(format!("Send the form as {FORM}.")));

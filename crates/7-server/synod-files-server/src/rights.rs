@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_base::Wire;
+use synod_client::audit::{self, Change, Outcome};
 use synod_files::objects::{BucketPage, ListObjects, ObjectCall, ObjectChange, ObjectQuery};
 use synod_files::{
     Call, Commit, Condition, FileError, PERMISSION_PREFIX, Rename, Transport, directory_prefix,
@@ -27,7 +28,7 @@ impl Transport for Authorized {
         Box::pin(async {
             if self.server.users.borrow().enabled {
                 call.check()?;
-                self.authorize(&call).await?;
+                self.authorize(&call).await.inspect_err(report_denial)?;
             }
             self.server.service.send(call).await
         })
@@ -36,21 +37,25 @@ impl Transport for Authorized {
     fn send_on_objects(&self, call: ObjectCall) -> BoxFuture<'_, Result<Bytes, FileError>> {
         Box::pin(async {
             if !self.server.users.borrow().enabled {
-                return self.server.service.send_on_objects(call).await;
+                return self.send_audited(call).await;
             }
             if !self.is_admitted() {
                 return Err(FileError::Forbidden("permission denied: unknown user".into()));
             }
             call.check()?;
             match &call {
-                ObjectCall::Change(change) => self.authorize_change(change).await?,
-                ObjectCall::Query(query) => self.authorize_query(query).await?,
+                ObjectCall::Change(change) => {
+                    self.authorize_change(change).await.inspect_err(report_denial)?
+                }
+                ObjectCall::Query(query) => {
+                    self.authorize_query(query).await.inspect_err(report_denial)?
+                }
             }
             match call {
                 ObjectCall::Query(ObjectQuery::Buckets(after)) => {
                     Ok(self.visible_buckets(after).await.to_bytes())
                 }
-                other => self.server.service.send_on_objects(other).await,
+                other => self.send_audited(other).await,
             }
         })
     }
@@ -60,6 +65,29 @@ impl Authorized {
     /// Whether the sender is a current user, or need not be one.
     pub fn is_admitted(&self) -> bool {
         self.server.users.borrow().admits(&self.who)
+    }
+
+    /// Changes of buckets go to the audit log.
+    async fn send_audited(&self, call: ObjectCall) -> Result<Bytes, FileError> {
+        let (action, name) = match &call {
+            ObjectCall::Change(ObjectChange::CreateBucket(name)) => ("create bucket", name),
+            ObjectCall::Change(ObjectChange::DeleteBucket(name)) => ("delete bucket", name),
+            ObjectCall::Change(ObjectChange::SetBucketProperty { name, .. }) => {
+                ("alter bucket", name)
+            }
+            _ => return self.server.service.send_on_objects(call).await,
+        };
+        let change = Change::begin(action, name.as_bytes());
+        let answer = self.server.service.send_on_objects(call).await;
+        // An answer is an encoded result. Only an error needs to decode, so the value has any type.
+        match answer.clone().map(Result::<bool, FileError>::from_bytes) {
+            Err(error @ FileError::Unknown(_)) | Ok(Ok(Err(error @ FileError::Unknown(_)))) => {
+                change.finish(Outcome::Unknown, &error)
+            }
+            Err(error) | Ok(Ok(Err(error))) => change.finish(Outcome::Failed, &error),
+            Ok(_) => change.succeed(),
+        }
+        answer
     }
 
     async fn authorize(&self, call: &Call) -> Result<(), FileError> {
@@ -183,6 +211,15 @@ impl Authorized {
     }
 }
 
-fn denied(what: &str, key: &str) -> FileError {
-    FileError::Forbidden(format!("permission denied: the user needs {what} {key:?}"))
+fn report_denial(error: &FileError) {
+    if let FileError::Forbidden(why) = error {
+        let needs = why.strip_prefix(DENIED).unwrap_or(why);
+        audit::denied("access files", needs.as_bytes(), "permission denied");
+    }
 }
+
+fn denied(what: &str, key: &str) -> FileError {
+    FileError::Forbidden(format!("{DENIED}{what} {key:?}"))
+}
+
+const DENIED: &str = "permission denied: the user needs ";

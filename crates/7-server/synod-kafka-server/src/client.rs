@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use synod_base::lock;
+use synod_client::audit::{self, Change};
 use synod_kafka::{
     Access, Acl, Addresses, Credential, CredentialChanges, Host, Mechanism, Resource, ScramLogin,
     Users,
@@ -32,6 +33,7 @@ pub(crate) struct Ends {
 
 impl<'a> Client<'a> {
     pub fn new(server: &'a KafkaServer, who: Identity, ends: Option<Ends>) -> Self {
+        audit::set_user(&who);
         Client { server, who: Mutex::new(who), ends }
     }
 }
@@ -96,6 +98,7 @@ impl Users for Client<'_> {
     fn complete_scram(&self, login: &ScramLogin) {
         let (name, proved_at) = (login.user.as_str().into(), AuthRevision(login.auth_revision));
         *lock(&self.who) = Identity::User { name, proved_at };
+        audit::set_user(&lock(&self.who));
     }
 
     fn credentials(&self) -> Answer<'_, BTreeMap<String, Vec<Credential>>> {
@@ -118,10 +121,20 @@ impl Users for Client<'_> {
     }
 
     fn grant(&self, acl: Acl) -> Answer<'_, ()> {
-        Box::pin(self.server.accounts.grant(acl))
+        audited("CreateAcls", &acl, Box::pin(self.server.accounts.grant(acl.clone())))
     }
 
     fn revoke(&self, acl: Acl) -> Answer<'_, ()> {
-        Box::pin(self.server.accounts.revoke(acl))
+        audited("DeleteAcls", &acl, Box::pin(self.server.accounts.revoke(acl.clone())))
     }
+}
+
+fn audited<'a>(action: &str, acl: &Acl, work: Answer<'a, ()>) -> Answer<'a, ()> {
+    let change = Change::begin(action, format!("{acl:?}").as_bytes());
+    Box::pin(async move {
+        let result = work.await;
+        let code = result.as_ref().err().map_or(ErrorCode::NONE, |error| error.code);
+        change.finish(synod_kafka::outcome_of(code), &code);
+        result
+    })
 }

@@ -4,11 +4,12 @@ use std::sync::Mutex;
 
 use futures_util::future::BoxFuture;
 use synod_base::lock;
+use synod_client::audit;
 use synod_mysql::{Host, Verifier};
 use synod_mysql_wire::{SqlError, code};
-use synod_node::{Identity, Request, RequestError, Response};
+use synod_node::{Identity, Request, RequestError};
 use synod_protocol::sql::ACCESS_KEY;
-use synod_state::auth::{Access, AuthAnswer, AuthQuestion, AuthRefusal, AuthRevision};
+use synod_state::auth::{Access, AuthQuestion, AuthRefusal, AuthRevision, PasswordHash};
 
 use crate::server::SqlServer;
 
@@ -29,37 +30,46 @@ impl<'a> Client<'a> {
         nonce: &[u8],
         response: &[u8],
     ) -> Result<Option<AuthRevision>, RequestError> {
-        let SqlServer { users, verifiers, passwords, cluster, .. } = self.server;
-        let local = users
-            .borrow()
-            .users
-            .get(user)
-            .and_then(|user| Some((user.password.clone()?, user.since)));
-        if let Some((hash, since)) = local
-            && verifiers.in_memory(&hash).is_some_and(|known| known.accepts(nonce, response))
-        {
-            return Ok(Some(since));
+        let SqlServer { verifiers, passwords, cluster, .. } = self.server;
+        for (hash, proved_at) in passwords.hashes_of(user) {
+            if verifiers.in_memory(&hash).is_some_and(|known| known.accepts(nonce, response)) {
+                return Ok(Some(proved_at));
+            }
         }
         let question = Request::AskAuth(AuthQuestion::Password { name: user.to_owned() });
+        let mut needs_password = false;
         match cluster.store.kv().node().request(question).await {
-            Ok((_, Response::Auth(AuthAnswer::Password { hash, revision }))) => {
-                match verifiers.get(&hash).await {
-                    None => return Ok(None),
-                    Some(known) if known.accepts(nonce, response) => return Ok(Some(revision)),
-                    Some(_) => {}
+            Ok(_) => {
+                for (hash, proved_at) in passwords.hashes_of(user) {
+                    match verifiers.get(&hash).await {
+                        None => needs_password = true,
+                        Some(known) if known.accepts(nonce, response) => {
+                            return Ok(Some(proved_at));
+                        }
+                        Some(_) => {}
+                    }
                 }
             }
             // An unknown name always gets the same of the two exchanges, so neither reveals a user.
             Err(RequestError::Forbidden(AuthRefusal::Failed)) => {
-                if passwords.secret_for(&format!("mysql login {user}")).await?.as_str() < "8" {
-                    return Ok(None);
-                }
+                let secret = passwords.secret_for(&format!("mysql login {user}")).await?;
+                needs_password = secret.as_str() < "8";
             }
-            _ => return Ok(None),
+            Err(_) => needs_password = true,
         }
-        // A wrong guess takes as long as with bcrypt.
-        drop(self.server.logins.log_in(user.to_owned(), format!("{nonce:?}")).await);
-        Err(AuthRefusal::Failed.into())
+        if needs_password { Ok(None) } else { Err(passwords.refuse(user).await) }
+    }
+
+    /// The hash of the password with which the client has logged in.
+    fn password_hash(&self) -> Option<PasswordHash> {
+        let (known, who) = (self.server.users.borrow(), lock(&self.who));
+        let (user, Identity::User { proved_at, .. }) = (known.user(&who)?, &*who) else {
+            return None;
+        };
+        match &user.rotation {
+            Some(rotation) if *proved_at < rotation.started_at => rotation.old.clone(),
+            _ => user.password.clone(),
+        }
     }
 
     fn admit(&self, user: &str, proved: Result<Identity, RequestError>) -> Result<(), SqlError> {
@@ -79,12 +89,12 @@ impl<'a> Client<'a> {
                 ));
             }
         }
+        audit::set_user(&lock(&self.who));
         if !self.is_admitted() {
+            audit::denied("connect", ACCESS_KEY.as_bytes(), "permission denied");
             return Err(denied(&format!("it needs read-write permission on the key {ACCESS_KEY}")));
         }
-        let hash =
-            self.server.users.borrow().users.get(user).and_then(|user| user.password.clone());
-        hash.inspect(|hash| self.server.verifiers.mark_used(hash));
+        self.password_hash().inspect(|hash| self.server.verifiers.mark_used(hash));
         Ok(())
     }
 }
@@ -116,8 +126,7 @@ impl Host for Client<'_> {
     }
 
     fn verifier(&self) -> Option<Verifier> {
-        let hash = self.server.users.borrow().user(&lock(&self.who))?.password.clone()?;
-        self.server.verifiers.in_memory(&hash)
+        self.server.verifiers.in_memory(&self.password_hash()?)
     }
 
     fn is_admitted(&self) -> bool {

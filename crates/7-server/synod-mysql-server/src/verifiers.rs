@@ -2,7 +2,7 @@
 //!
 //! A verifier is much faster to guess than a bcrypt hash, so it is stored only for users of the MySQL port.
 //! But a password is set before its roles are granted: a node keeps the verifier of each password that it
-//! sees in memory, and stores it once it is needed. Verifiers are found by the user's current bcrypt hash,
+//! sees in memory, and stores it once it is needed. Verifiers are found by the user's valid bcrypt hashes,
 //! so that of an earlier password admits nobody.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,13 +109,16 @@ impl Verifiers {
     /// Those in memory that should be stored. A wide range is no sign of a MySQL user without shards.
     fn wanted(&self, users: &AuthSnapshot, has_shards: bool) -> BTreeMap<String, Verifier> {
         let (entries, exact) = (lock(&self.known.entries), KeyRange::one(ACCESS_KEY));
-        let wanted =
-            users.users.values().filter(|user| may_connect(users, user)).filter_map(|user| {
-                let (key, entry) = entries.get_key_value(&key_of(user.password.as_ref()?))?;
-                let is_granted = grants(users, user).any(|range| has_shards || *range == exact);
-                (is_granted || entry.is_used).then(|| (key.clone(), entry.verifier.clone()))
-            });
-        wanted.collect()
+        let mut wanted = BTreeMap::new();
+        for user in users.users.values().filter(|user| may_connect(users, user)) {
+            let is_granted = grants(users, user).any(|range| has_shards || *range == exact);
+            for key in keys_of(std::iter::once(user)) {
+                if let Some(entry) = entries.get(&key).filter(|entry| is_granted || entry.is_used) {
+                    wanted.insert(key, entry.verifier.clone());
+                }
+            }
+        }
+        wanted
     }
 
     /// Returns the number of rows that remain.
@@ -182,7 +185,7 @@ fn grants<'a>(users: &'a AuthSnapshot, user: &'a User) -> impl Iterator<Item = &
 }
 
 fn keys_of<'a>(users: impl Iterator<Item = &'a User>) -> BTreeSet<String> {
-    users.filter_map(|user| user.password.as_ref()).map(key_of).collect()
+    users.flat_map(|user| user.password.iter().chain(user.old_password())).map(key_of).collect()
 }
 
 /// The random salt identifies a bcrypt hash, and says nothing about the password.

@@ -16,7 +16,11 @@ impl Session<'_> {
         while !self.is_closing {
             self.client.write_timeout = self.settings.net_write_timeout;
             let request = self.client.next_request(self.settings.wait_timeout).await;
-            let revoked = || denied("the user's password or rights have changed; connect again");
+            let revoked = || {
+                let why = "the user's password or rights have changed; connect again";
+                synod_net::audit::denied("command", b"", why);
+                denied(why)
+            };
             match request
                 .and_then(|request| host.is_admitted().then_some(request).ok_or_else(revoked))
             {

@@ -4,6 +4,7 @@
 //! `synod-sql` decides where it runs.
 
 mod atomic;
+mod audit;
 mod capture;
 mod character_sets;
 mod characteristics;

@@ -31,7 +31,11 @@ impl Session<'_> {
                 "the connection to a shard was lost, with this session's variables or locks";
             return Err(SqlError::new(code::SHARD_UNAVAILABLE, message));
         }
+        let change = crate::audit::begin(request.statement);
         let result = self.run_by_kind(request).await;
+        if let Some(change) = change {
+            crate::audit::finish(*change, result.as_ref().err());
+        }
         self.shards.deferred_lookups.clear();
         result.map_err(CharacterSet::explain)
     }

@@ -3,6 +3,7 @@
 
 pub mod accept;
 pub mod api_error;
+pub mod audit;
 pub mod auth;
 pub mod blocking;
 pub mod der;

@@ -6,7 +6,9 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use serde::Serialize;
+use serde_json::Value;
 use synod_client::NodeHandle;
+use synod_client::audit;
 use synod_net::auth::AuthSnapshot;
 use synod_net::auth::logins::{Logins, basic};
 use synod_net::response::{JSON, respond};
@@ -62,7 +64,7 @@ impl ApiGuard {
         self.admit(request, AuthQuestion::IsPermitted(needs)).await
     }
 
-    /// Returns the body if the sender has the root role.
+    /// Returns the body if the sender has the root role. A request that is not a read is audited.
     pub async fn admit_root(&self, request: Request) -> Result<Bytes, ObjectError> {
         self.admit(request, AuthQuestion::IsRoot).await
     }
@@ -70,12 +72,35 @@ impl ApiGuard {
     /// Returns the body if the sender has the right that the request `needs`.
     #[doc(hidden)]
     pub async fn admit(&self, request: Request, needs: AuthQuestion) -> Result<Bytes, ObjectError> {
+        let is_change = needs == AuthQuestion::IsRoot && !request.method().is_safe();
         let (who, body) = self.identify(request).await?;
         self.node.on_behalf_of(who).authorize(needs).await?;
-        to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
+        let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
             let why = format!("the request exceeds the limit of {MAX_BODY_BYTES} bytes");
             ObjectError::new(StatusCode::PAYLOAD_TOO_LARGE, why)
-        })
+        })?;
+        if is_change {
+            audit::mark_change(
+                &redact(serde_json::from_slice(&body).unwrap_or_default()).to_string(),
+            );
+        }
+        Ok(body)
+    }
+}
+
+/// Keeps the fields of a request, but of its texts only those that are known to be names.
+fn redact(value: Value) -> Value {
+    match value {
+        Value::Object(mut fields) => {
+            for (field, value) in &mut fields {
+                if !(value.is_string() && NAME_FIELDS.contains(&field.as_str())) {
+                    *value = redact(value.take());
+                }
+            }
+            Value::Object(fields)
+        }
+        Value::String(_) | Value::Array(_) => "...".into(),
+        other => other,
     }
 }
 
@@ -88,3 +113,15 @@ pub fn json_response(answer: Result<impl Serialize, ObjectError>) -> Response {
 }
 
 const MAX_BODY_BYTES: usize = 256 * 1024;
+const NAME_FIELDS: [&str; 7] = ["name", "kind", "table", "topic", "queue", "prefix", "user"];
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn only_names_reach_the_audit_log() {
+        let shard = |url: &str| json!({ "add_shard": { "name": "s1", "url": url, "keep": true } });
+        assert_eq!(super::redact(shard("mysql://app:secret@db")), shard("..."));
+    }
+}

@@ -4,8 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_base::lock;
+use synod_client::audit::Scope;
 use synod_client::background::fail_essential;
 use synod_net::accept::{AcceptError, accept_on};
+use synod_net::audit::AuditLog;
 use synod_net::listen::Bound;
 use synod_net::log_limit::LogLimit;
 use synod_net::threads::Dispatcher;
@@ -25,6 +27,7 @@ pub struct TcpPort {
     is_ready: watch::Receiver<bool>,
     stop: watch::Receiver<bool>,
     log_limit: Mutex<LogLimit>,
+    audit_log: AuditLog,
 }
 
 impl TcpPort {
@@ -39,6 +42,7 @@ impl TcpPort {
             is_ready: context.is_ready.clone(),
             stop: context.stop.clone(),
             log_limit: Mutex::new(LogLimit::new()),
+            audit_log: context.port_options.audit_log.clone(),
         }
     }
 
@@ -59,7 +63,11 @@ impl TcpPort {
             AcceptError::CannotAccept(error) => self.warn(&format!("cannot accept: {error}")),
             AcceptError::TooMany => self.warn("too many connections"),
         };
-        let serve = move |socket| serve(socket, self.acceptor.clone().filter(|_| is_tls));
+        let serve = move |socket: TcpStream| {
+            let address = socket.peer_addr().ok().map(|address| address.ip());
+            let scope = Scope::new(self.audit_log.sink(self.name, address));
+            scope.run(serve(socket, self.acceptor.clone().filter(|_| is_tls)))
+        };
         let shutdown = async {
             self.stopped().await;
             sleep(CLOSE_TIMEOUT).await;

@@ -131,7 +131,7 @@ async fn password_step(
         }
         // Redis would keep the old one beside it, which is the same only if they are equal.
         (Some(password), Some(true)) if !rules.resets_password => {
-            return match server.logins.log_in(name, password).await {
+            return match server.passwords.check(&name, &password).await {
                 Ok(_) => Ok(None),
                 Err(RequestError::Forbidden(_)) => Err(refusal(ONE_PASSWORD)),
                 Err(error) => Err(not_applied(error)),

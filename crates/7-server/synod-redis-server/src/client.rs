@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_api::etcd::common_name::CommonName;
+use synod_client::audit;
 use synod_net::auth::AuthSnapshot;
 use synod_node::{Identity, RequestError};
 use synod_redis::{Access, Address, Host, ProcessStats, RdbFile, RedisMode};
@@ -38,26 +39,34 @@ impl Client {
             Some(CommonName(name)) => Identity::User { name, proved_at: BY_CERTIFICATE },
             None => Identity::Nobody,
         };
+        audit::set_user(&who);
         let mut users = server.users.clone();
         let access = permissions::client_access(&users.borrow_and_update(), &who);
         Client { server, initial: who.clone(), who, users, access, port }
     }
 
     fn refresh_access(&mut self) {
+        audit::set_user(&self.who);
         self.access = permissions::client_access(&self.users.borrow_and_update(), &self.who);
     }
 
     async fn authenticate(&mut self, user: Option<Bytes>, password: Bytes) -> Result<(), Reply> {
-        let text = |word: &[u8]| String::from_utf8(word.to_vec()).map_err(|_| Reply::error(WRONG));
-        let name = text(user.as_deref().unwrap_or(DEFAULT_USER.as_bytes()))?;
+        let claimed = user.as_deref().unwrap_or(DEFAULT_USER.as_bytes());
+        let text = |word: &[u8]| {
+            String::from_utf8(word.to_vec()).map_err(|_| {
+                audit::login_failed(&String::from_utf8_lossy(claimed), "invalid UTF-8");
+                Reply::error(WRONG)
+            })
+        };
+        let name = text(claimed)?;
         let known = self.users.borrow().users.get(&name).cloned();
         let passwords = &self.server.passwords;
-        let proved = match known.and_then(|user| Some((user.password?, user.since))) {
+        let proved = match known.and_then(|user| user.password) {
             _ if passwords.is_auth_enabled() => {
                 self.server.logins.log_in(name, text(&password)?).await
             }
             // So programs can be given their passwords before these are asked for.
-            Some((hash, since)) => passwords.verify(name, text(&password)?, hash, since).await,
+            Some(_) => passwords.log_in_locally(&name, &text(&password)?).await,
             None => Err(AuthRefusal::NotEnabled.into()),
         };
         self.who = match (proved, user) {

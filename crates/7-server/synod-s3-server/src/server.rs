@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use synod_base::request_stats::RequestCounters;
 use synod_client::NodeHandle;
+use synod_client::audit;
 use synod_files::Files;
 use synod_files::objects::Objects;
 use synod_files_server::FileAccess;
@@ -23,7 +24,7 @@ use synod_s3::{ChunkSigner, Code, Hosts, Operation, Request, Result, S3Error, Si
 
 use crate::body::RequestBody;
 use crate::call::Call;
-use crate::keys::AccessKeys;
+use crate::keys::{AccessKeys, ID_BYTES};
 use crate::responses::{self, set_header, unavailable};
 use crate::{LISTENER, S3_DOMAINS, browsers, console, keys, operations};
 
@@ -141,10 +142,21 @@ impl S3Server {
             Code::AccessDenied.because("the request must be signed with an access key")
         })?;
         let found = self.keys.find(signature.access_key).await;
-        let (who, secret) = found
-            .map_err(|error| unavailable(error.reason))?
-            .ok_or_else(|| Code::InvalidAccessKeyId.because(UNKNOWN_KEY))?;
-        Ok((who, signature.verify(request, &secret)?))
+        let Some((who, secret)) = found.map_err(|error| unavailable(error.reason))? else {
+            // Any other text may be a secret in the wrong setting.
+            let id = Some(signature.access_key)
+                .filter(|id| id.len() == ID_BYTES && id.starts_with("SY"));
+            audit::login_failed("", &format!("invalid access key {}", id.unwrap_or("ID")));
+            return Err(Code::InvalidAccessKeyId.because(UNKNOWN_KEY));
+        };
+        let id = signature.access_key;
+        let signer = signature.verify(request, &secret).inspect_err(|_| {
+            if let Identity::User { name, .. } = &who {
+                audit::login_failed(name, &format!("invalid signature for the access key {id}"));
+            }
+        })?;
+        audit::set_user(&who);
+        Ok((who, signer))
     }
 }
 

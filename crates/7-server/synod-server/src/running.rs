@@ -11,6 +11,7 @@ use synod_client::background::essential;
 use synod_client::{Embedded, NodeHandle};
 use synod_kafka::Broker;
 use synod_kafka_server::broker_options;
+use synod_net::audit::AuditLog;
 use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer, SnapshotAuthorizer};
 use synod_net::listen::Bound;
 use synod_net::origin::OriginGuard;
@@ -46,6 +47,7 @@ use crate::peer::{
 };
 use crate::pki::{self, AuthGate, Authority, JoinTokens};
 use crate::protocols::alerts::AlertState;
+use crate::protocols::audit::AUDIT_LOG;
 use crate::protocols::{self, PeerPort, ServerContext};
 use crate::repair;
 use crate::server::{ReadyInfo, make_runtime};
@@ -455,6 +457,7 @@ impl Startup<'_> {
             tls: self.client_tls.as_ref().map(|tls| tls.dialing.clone()),
             port_options: PortOptions {
                 name: "client port",
+                audit_log: AuditLog::start(&options.name, self.extra.settings.value(&AUDIT_LOG)),
                 max_connections: options.max_client_connections,
                 first_request_timeout: options.first_request_timeout,
                 origin_guard: OriginGuard::new(&self.client_urls),

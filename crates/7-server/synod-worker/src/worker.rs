@@ -130,6 +130,7 @@ pub(super) fn port_of_worker<K: Kv>(
     let options = PortOptions {
         dispatcher: synod_net::threads::Dispatcher::default(),
         name: "worker port",
+        audit_log: synod_net::audit::AuditLog::start(&facts.name, None),
         max_connections: MAX_CONNECTIONS,
         first_request_timeout: FIRST_REQUEST_TIMEOUT,
         origin_guard: OriginGuard::new(std::slice::from_ref(&facts.address)),

@@ -29,7 +29,7 @@ pub struct AccessKeys {
 enum Command {
     /// Create a key with a user's rights, and print its secret once
     ///
-    /// The key is valid until it is deleted, or its user is deleted or gets a new password.
+    /// The key is valid until it is deleted, or its user is deleted or its password is replaced.
     #[command(after_help = "Example:\n  synod access-keys create ann")]
     Create {
         /// User that the key belongs to

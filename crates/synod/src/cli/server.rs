@@ -117,9 +117,9 @@ fn restart() -> std::io::Error {
     }
 }
 
-/// Warnings and worse on stderr; SYNOD_LOG (for example `info` or `synod_server=debug`) says else.
+/// Warnings and audit events on stderr; SYNOD_LOG (for example `info` or `synod_server=debug`) says else.
 pub fn start_log() {
-    let filter = log_filter("warn");
+    let filter = log_filter("warn,audit=info");
     let log = tracing_subscriber::fmt()
         // Reporting a failed write would panic, because it goes to the same full disk.
         .log_internal_errors(false)

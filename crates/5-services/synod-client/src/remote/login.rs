@@ -4,6 +4,8 @@
 //! change. The server rejects it before doing anything else, so any request can be retried with a new
 //! token.
 
+use std::time::Duration;
+
 use synod_proto::etcdserverpb::AuthenticateRequest;
 use synod_proto::etcdserverpb::auth_client::AuthClient;
 use tokio::sync::Mutex;
@@ -39,15 +41,19 @@ impl Login {
     }
 
     /// Returns the cached token, or gets one from `server`. A token is valid on all members.
-    pub async fn token(&self, server: &transport::Channel) -> Result<Token, Status> {
+    pub async fn token(
+        &self,
+        server: &transport::Channel,
+        request_timeout: Duration,
+    ) -> Result<Token, Status> {
         let mut token = self.token.lock().await;
         if *token == Token::Unknown {
             let Credentials { user, password } = self.credentials.clone();
             let request = AuthenticateRequest { name: user, password };
             let mut server = AuthClient::new(server.clone());
-            // All requests wait for this one.
-            let response =
-                tokio::time::timeout(AUTHENTICATE_TIMEOUT, server.authenticate(request)).await;
+            // All requests wait for this one. It fails before they time out, so they can try another node.
+            let limit = MIN_AUTHENTICATE_TIMEOUT.max(request_timeout / 3);
+            let response = tokio::time::timeout(limit, server.authenticate(request)).await;
             let late = || Status::unavailable("the authentication request timed out");
             *token = match response.unwrap_or_else(|_| Err(late())) {
                 Ok(response) => Token::of(&response.into_inner().token)?,
@@ -140,4 +146,4 @@ impl Service<Request<tonic::body::Body>> for Channel {
 }
 
 /// Hashing a password takes a server a tenth of a second, and it hashes one at a time.
-const AUTHENTICATE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+const MIN_AUTHENTICATE_TIMEOUT: Duration = Duration::from_secs(3);

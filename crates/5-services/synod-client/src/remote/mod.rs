@@ -260,11 +260,12 @@ impl Remote {
         let Some(login) = &self.shared.login else {
             return call(Channel::new(server.clone(), Token::NotNeeded)).await;
         };
-        let token = login.token(server).await?;
+        let timeout = self.shared.options.request_timeout;
+        let token = login.token(server, timeout).await?;
         match call(Channel::new(server.clone(), token.clone())).await {
             Err(status) if login::is_token_error(status.message()) => {
                 login.invalidate(&token).await;
-                call(Channel::new(server.clone(), login.token(server).await?)).await
+                call(Channel::new(server.clone(), login.token(server, timeout).await?)).await
             }
             ended => ended,
         }

@@ -98,7 +98,7 @@ impl Session<'_> {
 
     /// As in Kafka, a client that may not describe the cluster is told none.
     pub(super) fn cluster_operations(&self, is_asked: bool) -> i32 {
-        match is_asked && self.check_cluster(Access::Describe).is_err() {
+        match is_asked && !self.may_describe(Resource::Cluster, CLUSTER_NAME) {
             true => 0,
             false => self.operations(is_asked, Resource::Cluster, CLUSTER_NAME),
         }

@@ -9,7 +9,7 @@ use synod_tables::{ConfigEdit, MAX_PARTITIONS, TOPIC_PREFIX, TopicConfig};
 use super::code_and_message;
 use super::topics::{from_catalog_error, unavailable};
 use crate::config::{self, CLUSTER_RECORD, GROUP_RECORD_PREFIX, Scope, Settings, own_config};
-use crate::host::Access;
+use crate::host::{Access, Resource};
 use crate::session::Session;
 use crate::topics::{Topics, broker_id};
 
@@ -77,22 +77,30 @@ impl Session<'_> {
             return ListConfigResourcesResponse { error: unavailable().code, ..response };
         };
         let (placement, wanted) = (self.broker.placement.latest().await, request.resource_types);
-        let mut add = |resource_type, name: &str, permitted: Result<(), ErrorCode>| {
+        let mut add = |resource_type, name: &str, is_permitted: bool| {
             // Version 0 lists only the subscriptions to client metrics.
             let is_wanted =
                 wanted.contains(&resource_type) || (wanted.is_empty() && header.version > 0);
-            if is_wanted && permitted.is_ok() {
+            if is_wanted && is_permitted {
                 response.resources.push(ConfigResource { name: name.into(), resource_type });
             }
         };
         for name in topics.by_name.keys() {
-            add(TOPIC_RESOURCE, name, self.check_topic(name, Access::DescribeConfigs));
+            add(
+                TOPIC_RESOURCE,
+                name,
+                self.host.is_permitted(Resource::Topic, name, Access::DescribeConfigs),
+            );
         }
         for name in topics.settings.groups.keys() {
-            add(GROUP_RESOURCE, name, self.check_group(name, Access::DescribeConfigs));
+            add(
+                GROUP_RESOURCE,
+                name,
+                self.host.is_permitted(Resource::Group, name, Access::DescribeConfigs),
+            );
         }
         for node in placement.members.keys() {
-            add(BROKER_RESOURCE, &broker_id(*node).to_string(), Ok(()));
+            add(BROKER_RESOURCE, &broker_id(*node).to_string(), true);
         }
         response
     }

@@ -12,6 +12,7 @@ use synod_topic_coordinator::{
     Call, Client, ConsumerHeartbeat, GroupCall, HeartbeatReply, Subscription, TopicId,
 };
 
+use crate::acl::CLUSTER_NAME;
 use crate::broker::{NO_COORDINATOR, for_all, or_empty};
 use crate::host::{Access, Resource};
 use crate::session::Session;
@@ -180,8 +181,7 @@ impl Session<'_> {
     ) -> Result<BTreeMap<TopicId, i32>, ErrorCode> {
         wanted.names.iter().try_for_each(|name| self.check_topic(name, Access::Describe))?;
         let regex = whole_name_regex(&wanted.regex)?;
-        let matches =
-            |name| regex.is_match(name) && self.check_topic(name, Access::Describe).is_ok();
+        let matches = |name| regex.is_match(name) && self.may_describe(Resource::Topic, name);
         let named = wanted.names.iter().filter_map(|name| topics.by_name.get(name));
         let all = named.chain(topics.by_name.values().filter(|topic| matches(&topic.name)));
         Ok(all.map(|topic| (topic.id, topic.partitions.len() as i32)).collect())
@@ -242,11 +242,11 @@ impl Session<'_> {
         let passes = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
         };
-        let sees_all = self.check_cluster(Access::Describe).is_ok();
+        let sees_all = self.may_describe(Resource::Cluster, CLUSTER_NAME);
         groups.retain(|group| {
             passes(&request.states, &group.state)
                 && passes(&request.types, &group.group_type)
-                && (sees_all || self.check_group(&group.group_id, Access::Describe).is_ok())
+                && (sees_all || self.may_describe(Resource::Group, &group.group_id))
         });
         ListGroupsResponse { error, groups, ..Default::default() }
     }

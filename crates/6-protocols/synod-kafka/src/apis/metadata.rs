@@ -133,7 +133,7 @@ impl Session<'_> {
     }
 
     pub(super) fn visible<'t>(&self, topics: &'t Topics) -> impl Iterator<Item = &'t Arc<Topic>> {
-        topics.by_name.values().filter(|own| self.check_topic(&own.name, Access::Describe).is_ok())
+        topics.by_name.values().filter(|own| self.may_describe(Resource::Topic, &own.name))
     }
 
     /// Synod's own client gets the members' names in place of addresses.

@@ -15,7 +15,7 @@ use super::respond;
 use super::transactions::for_old_version;
 use crate::broker::{NO_COORDINATOR, for_all, or_empty};
 use crate::group_catalog::offsets_retention_ms;
-use crate::host::Access;
+use crate::host::{Access, Resource};
 use crate::session::Session;
 use crate::topics::Topics;
 
@@ -199,7 +199,7 @@ impl Session<'_> {
         ids: &BTreeSet<PartitionId>,
     ) -> Vec<ByTopic<i32>> {
         let named = ids.iter().filter_map(|id| Some((topics.name_of(id.topic)?, id.index)));
-        ByTopic::collect(named.filter(|(name, _)| self.check_topic(name, Access::Describe).is_ok()))
+        ByTopic::collect(named.filter(|(name, _)| self.may_describe(Resource::Topic, name)))
     }
 
     pub async fn delete_offsets(&self, request: OffsetDeleteRequest) -> OffsetDeleteResponse {

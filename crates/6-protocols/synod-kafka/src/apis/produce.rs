@@ -150,7 +150,10 @@ impl Session<'_> {
     ) -> Result<Vec<Result<ValidBatch, KafkaError>>, ErrorCode> {
         ErrorCode::INVALID_REQUIRED_ACKS.unless((-1..=1).contains(&request.acks))?;
         let id = request.transactional_id.as_deref().unwrap_or("");
-        let may_transact = self.host.is_permitted(Resource::TransactionalId, id, Access::Write);
+        let may_transact = match id {
+            "" => self.host.is_permitted(Resource::TransactionalId, id, Access::Write),
+            _ => self.authorize(Resource::TransactionalId, id, Access::Write),
+        };
         let partitions = ByTopic::flatten(&request.topics);
         let names = partitions.iter().map(|(name, own)| (*name, own.index)).collect();
         let routes = self.route(names, Access::Write, request.acks != 0).await;

@@ -95,6 +95,10 @@ impl Session<'_> {
                 }
                 (Step::ScramFinal(challenge), Some(users)) => {
                     let Some(reply) = challenge.verify(token) else {
+                        synod_client::audit::login_failed(
+                            &challenge.login.user,
+                            "invalid SCRAM proof",
+                        );
                         tokio::time::sleep(FAILURE_DELAY).await;
                         return Err(FAILED.because(WRONG_PROOF));
                     };

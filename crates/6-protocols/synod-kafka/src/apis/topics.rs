@@ -11,8 +11,9 @@ use synod_tables::{MAX_PARTITIONS, NewTopic, TOPIC_PREFIX, TableError, replicas_
 
 use super::code_and_message;
 use super::reassignments::check_new_replicas;
+use crate::acl::CLUSTER_NAME;
 use crate::config::{self, Scope, own_config};
-use crate::host::Access;
+use crate::host::{Access, Resource};
 use crate::placement::Placement;
 use crate::session::Session;
 use crate::topics::Topics;
@@ -95,7 +96,9 @@ impl Session<'_> {
         nodes: u32,
     ) -> Result<NewTopic, KafkaError> {
         let (name, table) = (&asked.name, format!("{TOPIC_PREFIX}{}", asked.name));
-        self.check_cluster(Access::Create).or(self.check_topic(name, Access::Create))?;
+        if !self.host.is_permitted(Resource::Cluster, CLUSTER_NAME, Access::Create) {
+            self.check_topic(name, Access::Create)?;
+        }
         check_name(name)?;
         if topics.get(name).is_ok() {
             return Err(from_catalog_error(TableError::Exists(table)));

@@ -14,7 +14,7 @@ use super::respond;
 use super::routing::Route;
 use super::transactions::for_old_version;
 use crate::broker::{Broker, NO_COORDINATOR, for_all, or_empty};
-use crate::host::Access;
+use crate::host::{Access, Resource};
 use crate::session::Session;
 
 impl Session<'_> {
@@ -68,7 +68,7 @@ impl Session<'_> {
                 && (ids.is_empty() || ids.contains(&txn.producer.id))
                 && (now_ms - txn.started_ms as i64).max(0) > request.min_duration_ms
                 && pattern.as_ref().is_none_or(|pattern| pattern.is_match(&txn.id))
-                && self.check_transactional_id(&txn.id, Access::Describe).is_ok()
+                && self.may_describe(Resource::TransactionalId, &txn.id)
         });
         let transactions = Vec::from_iter(wanted.map(|txn| ListedTransaction {
             transactional_id: txn.id,

@@ -1,6 +1,7 @@
 //! [`Session`]: one connection. Consecutive key commands are pipelined; any other command waits for their
 //! replies.
 
+mod audit;
 mod blocking;
 mod clients;
 mod cluster;
@@ -234,9 +235,12 @@ impl<'a> Session<'a> {
         let name = spec.name;
         match &self.access {
             Access::Unauthenticated if !matches!(name, "auth" | "hello" | "quit" | "reset") => {
+                audit::on_denied(spec, words, "NOAUTH");
                 return Err(Reply::error("NOAUTH Authentication required."));
             }
-            Access::Some(permissions) => permissions.check(spec, words)?,
+            Access::Some(permissions) => permissions
+                .check(spec, words)
+                .inspect_err(|_| audit::on_denied(spec, words, "NOPERM"))?,
             _ => {}
         }
         if self.is_in_subscribed_mode()
@@ -281,6 +285,7 @@ impl<'a> Session<'a> {
             }
         }
         let logged = (!is_queued && !spec.is(BLOCKS)).then(|| abbreviate(spec, &words));
+        let change = audit::begin(spec, &words, self.db);
         let (mut reply, started_at) = (Vec::new(), Instant::now());
         let done = match &mut self.transaction {
             Some(transaction) if !controls_transaction => {
@@ -301,6 +306,9 @@ impl<'a> Session<'a> {
         if let Err(error) = done {
             reply.clear();
             self.error_reply(error).encode(self.protocol, &mut reply);
+        }
+        if let Some(change) = change {
+            audit::finish(change, &reply);
         }
         let micros = stats::count(&self.service, &[spec], &reply, started_at);
         if logged.is_some() {

@@ -27,6 +27,7 @@ pub(super) fn count(
             calls.failed += 1;
             service.requests.add_error();
             stats.commands.on_error(words);
+            super::audit::on_error(spec, words);
         }
         if number < specs.len() {
             replies = &replies[reply_length(replies)..];

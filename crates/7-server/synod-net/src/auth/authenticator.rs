@@ -112,6 +112,9 @@ impl Authenticator {
             _ if known.enabled => Ok(Identity::Nobody),
             _ => return,
         };
+        if let Ok(who) = &who {
+            synod_client::audit::set_user(who);
+        }
         request.extensions_mut().insert(Sender(who));
     }
 

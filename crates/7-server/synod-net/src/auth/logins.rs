@@ -13,9 +13,11 @@ use ring::digest;
 use synod_api::etcd::service::Sender;
 use synod_base::lock;
 use synod_request::{Identity, RequestError};
+use synod_state::auth::AuthRevision;
 use tokio::sync::OnceCell;
 
 use super::Passwords;
+use super::passwords::report_login;
 
 /// Authenticates requests, with a cache of verified passwords. Cheap to clone.
 #[derive(Clone)]
@@ -25,8 +27,8 @@ pub struct Logins {
     known: Arc<Mutex<HashMap<[u8; 32], Login>>>,
 }
 
-/// What came of a comparison, and when. Requests that come together share one.
-type Login = Arc<OnceCell<(Result<Identity, RequestError>, Instant)>>;
+/// What came of a comparison, when, and the revision before it. Requests that come together share one.
+type Login = Arc<OnceCell<(Result<Identity, RequestError>, Instant, AuthRevision)>>;
 
 impl Logins {
     /// Starts with an empty cache.
@@ -60,15 +62,23 @@ impl Logins {
             }
             known.entry(hash).or_default().clone()
         };
-        let check = async || (self.passwords.check(name, password).await, Instant::now());
-        login.get_or_init(check).await.0.clone()
+        let check = async {
+            let revision = self.passwords.revision();
+            (self.passwords.check(&name, &password).await, Instant::now(), revision)
+        };
+        let result = login.get_or_init(|| check).await.0.clone();
+        report_login(&name, result)
     }
 
     /// Whether it was right a short while ago, or is being compared.
     fn is_reusable(&self, login: &Login) -> bool {
         match login.get() {
-            Some((Ok(who), since)) => since.elapsed() < CACHE_TTL && self.passwords.is_recent(who),
-            Some((Err(_), _)) => false,
+            // A login with the old password of a rotation never has a recent revision of its own.
+            Some((Ok(who), since, revision)) => {
+                since.elapsed() < CACHE_TTL
+                    && (self.passwords.is_recent(who) || *revision == self.passwords.revision())
+            }
+            Some((Err(_), ..)) => false,
             None => Arc::strong_count(login) > 1,
         }
     }

@@ -2,9 +2,10 @@
 //! `snapshot.rs` decides what that identity may do.
 //!
 //! `authenticator.rs` runs before every route. `tokens.rs` and `jwt.rs` sign and verify tokens, with the
-//! cluster's secret or the operator's keys. `passwords.rs` hashes on blocking threads.
+//! cluster's secret or the operator's keys. `passwords.rs` checks passwords with `hasher.rs`.
 
 mod authenticator;
+mod hasher;
 mod jwt;
 mod keys;
 pub mod logins;
@@ -14,8 +15,9 @@ mod snapshot;
 mod tokens;
 
 pub use authenticator::{Authenticator, RevisionAhead};
+pub use hasher::max_concurrent_hashes;
 pub use jwt::{JwtOptions, Signer};
 pub use keys::KeyError;
-pub use passwords::{Passwords, max_concurrent_hashes};
+pub use passwords::Passwords;
 pub use snapshot::{AuthSnapshot, SnapshotAuthorizer};
 pub use synod_state::auth::User;

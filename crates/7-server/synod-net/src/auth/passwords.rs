@@ -1,26 +1,23 @@
-//! Hashes and verifies passwords on blocking threads. At most half of the cores are used, so that a flood
-//! of login attempts cannot starve the node.
+//! Checks passwords against the node's users, and reports the results to the audit log.
 
 use std::sync::{Arc, OnceLock};
 
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::Credentials;
-use synod_client::NodeHandle;
-use synod_request::{Identity, Request, RequestError, Response};
+use synod_client::{NodeHandle, audit};
+use synod_request::{Identity, Request, RequestError};
 use synod_state::auth::{
-    AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal, PasswordHash, TokenKey,
+    AuthCommand, AuthQuestion, AuthRefusal, AuthRevision, PasswordHash, TokenKey,
 };
-use tokio::sync::Semaphore;
 
+use super::hasher::{FAILURE_DELAY, Hasher};
 use super::{Authenticator, tokens};
 
 /// Hashes and verifies passwords.
 pub struct Passwords {
     node: NodeHandle,
     authenticator: Arc<Authenticator>,
-    /// bcrypt's: each one more takes twice the time.
-    cost: u32,
-    permits: Arc<Semaphore>,
+    hasher: Hasher,
     observer: OnceLock<Box<Observer>>,
 }
 
@@ -53,34 +50,11 @@ impl Passwords {
 
     /// For the users of this node.
     pub fn new(node: NodeHandle, authenticator: Arc<Authenticator>, cost: u32) -> Self {
-        Passwords {
-            node,
-            authenticator,
-            cost,
-            permits: Arc::new(Semaphore::new(max_concurrent_hashes())),
-            observer: OnceLock::new(),
-        }
+        Passwords { node, authenticator, hasher: Hasher::new(cost), observer: OnceLock::new() }
     }
 
-    async fn work<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, bcrypt::BcryptError> + Send + 'static,
-    ) -> Result<T, RequestError> {
-        let permit = self.permits.clone().acquire_owned().await;
-        let permit = permit.map_err(|_| RequestError::Stopped)?;
-        let done = tokio::task::spawn_blocking(move || {
-            let done = work();
-            drop(permit);
-            done
-        });
-        match done.await {
-            Ok(Ok(done)) => Ok(done),
-            Ok(Err(error)) => {
-                tracing::warn!("cannot hash a password: {error}");
-                Err(AuthRefusal::Failed.into())
-            }
-            Err(_) => Err(RequestError::Stopped),
-        }
+    pub(super) fn revision(&self) -> AuthRevision {
+        self.authenticator.revision()
     }
 }
 
@@ -97,14 +71,13 @@ impl Credentials for Passwords {
         if password.len() > MAX_PASSWORD_BYTES {
             return Err(Rejection::PasswordTooLong);
         }
-        let (cost, copy) = (self.cost, password.clone());
-        let hash = PasswordHash(self.work(move || bcrypt::hash(copy, cost)).await?);
+        let hash = self.hasher.hash(password.clone()).await?;
         self.notify_observer(&hash, &password);
         Ok(hash)
     }
 
     async fn authenticate(&self, name: String, password: String) -> Result<String, Rejection> {
-        let who = self.check(name, password).await?;
+        let who = report_login(&name, self.check(&name, &password).await)?;
         if self.authenticator.lacks_key() {
             let enable = AuthCommand::Enable { token_key: self.new_token_key()? };
             self.node.request(Request::ChangeAuth(enable)).await?;
@@ -131,52 +104,88 @@ impl Passwords {
         Ok(if known.enabled { tokens::derive(&known.token_key, purpose) } else { String::new() })
     }
 
-    /// Verifies the password, and returns the identity of its user.
-    pub(super) async fn check(
-        &self,
-        name: String,
-        password: String,
-    ) -> Result<Identity, RequestError> {
-        let question = AuthQuestion::Password { name: name.clone() };
-        let (hash, revision) = match self.node.request(Request::AskAuth(question)).await {
-            Ok((_, Response::Auth(AuthAnswer::Password { hash, revision }))) => (hash, revision),
-            Ok(_) => return Err(RequestError::Stopped),
-            Err(RequestError::Forbidden(AuthRefusal::Failed)) => {
-                // It takes as long as for a name that is there: nobody learns which are.
-                let cost = self.cost;
-                self.work(move || bcrypt::hash(password, cost)).await?;
-                return Err(AuthRefusal::Failed.into());
-            }
+    /// Verifies the password, and returns the identity of its user. The audit log does not see it.
+    #[doc(hidden)]
+    pub async fn check(&self, name: &str, password: &str) -> Result<Identity, RequestError> {
+        // After this linearizable read, the snapshot has every completed change.
+        let question = AuthQuestion::Password { name: name.into() };
+        match self.node.request(Request::AskAuth(question)).await {
+            Ok(_) | Err(RequestError::Forbidden(AuthRefusal::Failed)) => {}
             Err(error) => return Err(error),
-        };
-        self.verify(name, password, hash, revision).await
+        }
+        self.verify_any(name, password, self.hashes_of(name)).await
     }
 
-    /// The same by the hash that this user had at that revision.
+    /// A login by this node's copy of the users, also while authentication is disabled.
+    #[doc(hidden)]
+    pub async fn log_in_locally(
+        &self,
+        name: &str,
+        password: &str,
+    ) -> Result<Identity, RequestError> {
+        report_login(name, self.verify_any(name, password, self.hashes_of(name)).await)
+    }
+
+    /// The user's valid hashes, each with the `proved_at` of a login with it.
+    #[doc(hidden)]
+    pub fn hashes_of(&self, name: &str) -> Vec<(PasswordHash, AuthRevision)> {
+        let users = self.authenticator.known();
+        let known = users.borrow();
+        known.users.get(name).map(|user| user.passwords(known.revision)).unwrap_or_default()
+    }
+
+    /// Reports and delays a login that has failed a protocol's own challenge.
+    #[doc(hidden)]
+    pub async fn refuse(&self, name: &str) -> RequestError {
+        audit::login_failed(name, WRONG_PASSWORD);
+        tokio::time::sleep(FAILURE_DELAY).await;
+        AuthRefusal::Failed.into()
+    }
+
+    /// Verifies the password by the hash that this user had at that revision.
     pub async fn verify(
         &self,
         name: String,
         password: String,
-        hash: synod_state::auth::PasswordHash,
-        revision: synod_state::auth::AuthRevision,
+        hash: PasswordHash,
+        revision: AuthRevision,
     ) -> Result<Identity, RequestError> {
-        let (copy, text) = (password.clone(), hash.0.clone());
-        if !self.work(move || bcrypt::verify(copy, &text)).await? {
-            return Err(AuthRefusal::Failed.into());
-        }
+        report_login(&name, self.verify_any(&name, &password, vec![(hash, revision)]).await)
+    }
+
+    async fn verify_any(
+        &self,
+        name: &str,
+        password: &str,
+        valid: Vec<(PasswordHash, AuthRevision)>,
+    ) -> Result<Identity, RequestError> {
+        let hashes = Vec::from_iter(valid.iter().map(|(hash, _)| hash.0.as_str()));
+        let found = Box::pin(self.hasher.find(name, password, &hashes)).await?;
+        let (hash, proved_at) = &valid[found.ok_or(AuthRefusal::Failed)?];
         // bcrypt also accepts some longer texts that start with the password.
         if password.len() <= MAX_PASSWORD_BYTES && !password.contains('\0') {
-            self.notify_observer(&hash, &password);
+            self.notify_observer(hash, password);
         }
-        Ok(Identity::User { name: name.into(), proved_at: revision })
+        Ok(Identity::User { name: name.into(), proved_at: *proved_at })
     }
 }
 
-/// How many passwords are worked on at a time.
-pub fn max_concurrent_hashes() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
+/// Passes the result of a login to the audit log, and returns it.
+pub(super) fn report_login(
+    name: &str,
+    result: Result<Identity, RequestError>,
+) -> Result<Identity, RequestError> {
+    match &result {
+        Ok(who) => audit::set_user(who),
+        Err(RequestError::Forbidden(AuthRefusal::Failed)) => {
+            audit::login_failed(name, WRONG_PASSWORD)
+        }
+        Err(_) => {}
+    }
+    result
 }
 
+const WRONG_PASSWORD: &str = "invalid user name or password";
 /// Its operator has given it only the public key.
 const CANNOT_SIGN: Rejection =
     Rejection::Unsupported("synod: this node has no private key to sign tokens with");

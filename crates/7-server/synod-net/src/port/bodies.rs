@@ -21,16 +21,19 @@ use synod_api::etcd::Rejection;
 use synod_api::etcd::service::is_grpc;
 use synod_base::memory::{MemoryExhausted, Reservation, SMALL_BYTES};
 use synod_base::{MemoryBudget, lock};
+use synod_client::audit::{Scope, Sink};
 use synod_request::RequestError;
 use tonic::Status;
 
+use super::audited::AuditedRequest;
 use super::calls::{BoxedAnswer, Calls};
 use crate::api_error::{API_PREFIX, error_response, normalize};
 use crate::response::text;
 
-/// [`Calls`], with the bodies counted.
+/// [`Calls`], with the bodies counted, and each request in an audit scope.
 pub(super) struct CountedCalls {
     pub calls: Calls,
+    pub audit: Arc<dyn Sink>,
     pub account: Arc<MemoryBudget>,
 }
 
@@ -52,11 +55,13 @@ impl Service<Request<Incoming>> for CountedCalls {
             && request.uri().path().starts_with(API_PREFIX);
         let request =
             request.map(|body| RequestBody { body, read_bytes: 0, memory: memory.clone() });
-        let mut answer = self.calls.call(request);
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let mut audited = AuditedRequest { scope: Scope::new(self.audit.clone()), method, uri };
+        let mut answer = audited.scope.enter(|| self.calls.call(request));
         if is_api {
             answer = Box::pin(async move { Ok(normalize(answer.await?).await) });
         }
-        CountedAnswer { answer, memory, is_grpc, is_api, can_refuse_response }
+        CountedAnswer { answer, audited, memory, is_grpc, is_api, can_refuse_response }
     }
 }
 
@@ -154,6 +159,7 @@ impl Drop for RequestBody {
 
 pub(super) struct CountedAnswer {
     answer: BoxedAnswer,
+    audited: AuditedRequest,
     memory: RequestMemory,
     is_grpc: bool,
     is_api: bool,
@@ -164,7 +170,9 @@ impl Future for CountedAnswer {
     type Output = Result<Response<ResponseBody>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Ok(response) = ready!(self.answer.as_mut().poll(context));
+        let CountedAnswer { answer, audited, .. } = &mut *self;
+        let Ok(response) = ready!(audited.scope.enter(|| answer.as_mut().poll(context)));
+        let scope = audited.finish(&response);
         let account = self.memory.0.account.clone();
         let length = || response.body().size_hint().lower() as usize;
         let state = std::mem::replace(&mut *lock(&self.memory.0.state), State::Answered);
@@ -176,7 +184,7 @@ impl Future for CountedAnswer {
             }
             _ => (response, Some(account)),
         };
-        Poll::Ready(Ok(response.map(|body| ResponseBody { body, sent_bytes: 0, account })))
+        Poll::Ready(Ok(response.map(|body| ResponseBody { body, scope, sent_bytes: 0, account })))
     }
 }
 
@@ -195,6 +203,7 @@ fn refusal(is_grpc: bool, is_api: bool) -> Response<Body> {
 /// A response's body. Each frame counts until it has been written to the socket.
 pub(super) struct ResponseBody {
     body: Body,
+    scope: Scope,
     sent_bytes: usize,
     account: Option<Arc<MemoryBudget>>,
 }
@@ -207,7 +216,8 @@ impl HttpBody for ResponseBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let ResponseBody { body, scope, .. } = &mut *self;
+        let mut frame = ready!(scope.enter(|| Pin::new(body).poll_frame(context)));
         if let Some(Ok(frame)) = &mut frame
             && let Some(data) = frame.data_mut()
         {

@@ -4,6 +4,7 @@
 //! There are timeouts for the first request, for request headers and for ping responses. gRPC clients
 //! connect long before their first call, so the HTTP/2 preface counts as a first request.
 
+mod audited;
 mod authority;
 mod bodies;
 mod calls;
@@ -25,6 +26,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
 use crate::accept::{AcceptError, accept_on};
+use crate::audit::AuditLog;
 use crate::auth::Authenticator;
 use crate::log_limit::LogLimit;
 use crate::origin::OriginGuard;
@@ -56,6 +58,7 @@ pub struct PortOptions {
     pub authenticator: Option<Arc<Authenticator>>,
     /// For calls that are worth something only where there is a leader; `None`: nothing here is called.
     pub needs_leader: Option<NeedsLeader>,
+    pub audit_log: AuditLog,
     pub connections: Gauge,
     /// Connections turned away because there were too many.
     pub connections_refused: Counter,
@@ -166,7 +169,8 @@ impl Shared {
             Calls::new(routes, &self.options, common_name, caller, is_tls, has_request.clone());
         let stream = AuthorityRewriter::new(stream, has_request.clone());
         let account = self.memory.new_account();
-        let calls = CountedCalls { calls, account: Arc::new(account.clone()) };
+        let audit = self.options.audit_log.sink(self.options.name, Some(caller.0));
+        let calls = CountedCalls { calls, audit, account: Arc::new(account.clone()) };
         let stream = Metered::new(stream, self.options.bytes.clone(), account.clone());
         let connection = self.http.serve_connection(TokioIo::new(stream), calls);
         tokio::pin!(connection);

@@ -12,6 +12,7 @@ use axum::response::Response;
 use axum::routing::get;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_client::audit;
 use synod_node::{Identity, RequestError};
 use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, json_response};
@@ -57,6 +58,7 @@ async fn serve(
     }
     match serde_json::from_slice(&to_bytes(body, MAX_BODY_BYTES).await.unwrap_or_default()) {
         Ok(Change::Create(user)) if manages(&user) => {
+            audit::mark_change(&format!("create a key for {user}"));
             let key = keys.create(user).await?;
             let mut described = describe(keys, &key);
             described["secret_access_key"] = key.secret.into();
@@ -66,7 +68,10 @@ async fn serve(
             Err(ObjectError::new(StatusCode::FORBIDDEN, "cannot create a key for another user"))
         }
         Ok(Change::Delete(id)) => match keys.read(&id).await?.filter(|key| manages(&key.user)) {
-            Some(_) => keys.delete(&id).await.map(|()| json!({})),
+            Some(key) => {
+                audit::mark_change(&format!("delete the key {id} of {}", key.user));
+                keys.delete(&id).await.map(|()| json!({}))
+            }
             None => Err(ObjectError::new(
                 StatusCode::NOT_FOUND,
                 format!("the access key {id:?} does not exist"),

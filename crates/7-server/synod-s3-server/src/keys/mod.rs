@@ -4,4 +4,4 @@ mod api;
 mod table;
 
 pub(crate) use api::routes;
-pub(crate) use table::AccessKeys;
+pub(crate) use table::{AccessKeys, ID_BYTES};

@@ -177,7 +177,7 @@ fn failed(error: TableError) -> ObjectError {
     ObjectError::new(status, error.to_string())
 }
 
-const ID_BYTES: usize = 20;
+pub(crate) const ID_BYTES: usize = 20;
 const CACHE_TIME: Duration = Duration::from_secs(1);
 const MAX_CACHED_KEYS: usize = 10_000;
 const MAX_KEYS_OF_USER: usize = 1000;

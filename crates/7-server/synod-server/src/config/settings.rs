@@ -12,6 +12,7 @@ pub use synod_mysql_server::{SQL_CONSISTENT_READS, SQL_MAX_GATHER_BYTES};
 use synod_protocol::{SettingType, TypedSetting, declare_settings, setting_type};
 pub use synod_redis_server::{ADVERTISE_REDIS, REDIS_MODE};
 
+pub use crate::protocols::audit::AUDIT_LOG;
 pub use crate::protocols::directory::DATACENTER;
 pub use crate::protocols::dns::ALLOW_REMOTE as OPEN_DNS;
 pub use crate::protocols::gateway::{

@@ -3,6 +3,7 @@
 //! `built_in.rs` starts the parts that need the server's internals and are always present.
 
 pub(crate) mod alerts;
+pub(crate) mod audit;
 mod background;
 mod backups;
 mod built_in;
@@ -23,6 +24,7 @@ mod http_api;
 mod jobs;
 mod json;
 mod memory;
+mod passwords;
 mod peer_exchange;
 mod quarantine;
 mod quotas;
@@ -63,6 +65,8 @@ pub const PROTOCOLS: &[Protocol] = &[
     voters::PROTOCOL,
     synod_files_server::PROTOCOL,
     quotas::PROTOCOL,
+    passwords::PROTOCOL,
+    audit::PROTOCOL,
     feeds::PROTOCOL,
     tuning::PROTOCOL,
     reflection::PROTOCOL,

@@ -1,15 +1,17 @@
 //! `synod users`. A change can take several requests, so its roles are checked before the first.
 
 use std::io::{Write, stdout};
+use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use synod_state::auth::{AuthRefusal, ROOT};
 
 use super::client::AuthClient;
 use super::{password, roles};
 use crate::cli::Outcome;
+use crate::cli::admin_api::{Api, Resource};
 use crate::cli::connect::{Cluster, block_on};
 use crate::cli::failure::Failure;
 use crate::cli::output::{plain, print_objects, print_table};
@@ -89,7 +91,10 @@ struct Create {
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true), after_help = "Examples:
   synod users alter ann --add-role support --remove-role billing
-  synod users alter ann --new-password")]
+  synod users alter ann --new-password
+  synod users alter shop --new-password --keep-old-password
+  synod users alter shop --drop-old-password")]
+#[command(group = ArgGroup::new("new").args(["new_password", "new_password_stdin"]).multiple(true))]
 struct Alter {
     /// User name
     name: String,
@@ -105,6 +110,12 @@ struct Alter {
     /// Read a new password from standard input
     #[arg(long, group = "change")]
     new_password_stdin: bool,
+    /// Begin a rotation: the current password stays valid too, and so do the access keys
+    #[arg(long, requires = "new")]
+    keep_old_password: bool,
+    /// End a rotation: only the new password stays valid
+    #[arg(long, group = "change", conflicts_with = "new")]
+    drop_old_password: bool,
 }
 
 impl Users {
@@ -115,7 +126,7 @@ impl Users {
                 Command::Create(create) => (&create.name, create.run(client).await?),
                 Command::List { json } => return list(client, *json).await,
                 Command::Describe { name, json } => return describe(client, name, *json).await,
-                Command::Alter(alter) => (&alter.name, alter.run(client).await?),
+                Command::Alter(alter) => (&alter.name, alter.run(client, &self.cluster).await?),
                 Command::Delete { name, if_exists } => match client.delete_user(name).await {
                     Err(error) if *if_exists && error.is(AuthRefusal::UserNotFound) => {
                         (name, "does not exist")
@@ -161,7 +172,7 @@ impl Create {
 }
 
 impl Alter {
-    async fn run(&self, client: &AuthClient) -> Result<&'static str, Failure> {
+    async fn run(&self, client: &AuthClient, cluster: &Cluster) -> Result<&'static str, Failure> {
         let has_password = self.new_password || self.new_password_stdin;
         let password = has_password.then(|| password::read(self.new_password_stdin)).transpose()?;
         ensure_roles_exist(client, &[&self.add_role[..], &self.remove_role].concat()).await?;
@@ -177,7 +188,13 @@ impl Alter {
             }
         }
         // Last, because it may end this command's own login.
-        if let Some(password) = password {
+        if self.keep_old_password || self.drop_old_password {
+            let change = match password {
+                Some(password) => json!({ "add": { "user": self.name, "password": password } }),
+                None => json!({ "drop_old": { "user": self.name } }),
+            };
+            Api::new(cluster)?.apply::<Value>(&PASSWORDS, change).await?;
+        } else if let Some(password) = password {
             client.set_password(&self.name, &password).await?;
             // etcd's API reports success for a user without a password too, and ignores the request.
             let login = client.as_user(&self.name, &password).roles_of(&self.name).await;
@@ -237,3 +254,10 @@ async fn describe(client: &AuthClient, name: &str, json: bool) -> Outcome {
     writeln!(stdout(), "user   {}\nroles  {}\n", plain(name), plain(&roles.join(",")))?;
     roles::print_rights(&rights)
 }
+
+const PASSWORDS: Resource<'static> = Resource {
+    path: "/synod/v1/passwords",
+    read_key: "",
+    status_command: "curl -u root ENDPOINT/synod/v1/passwords",
+    change_timeout: Duration::from_secs(5),
+};

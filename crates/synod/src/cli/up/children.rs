@@ -190,6 +190,8 @@ impl NodeProcess {
             .arg("--stop-with-stdin")
             // This process reports readiness, once all nodes are ready.
             .env_remove(systemd::NOTIFY_SOCKET)
+            // The nodes share this terminal, so administrative changes are not printed by default.
+            .env("SYNOD_LOG", std::env::var_os("SYNOD_LOG").unwrap_or_else(|| "warn".into()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()

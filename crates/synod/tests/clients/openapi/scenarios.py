@@ -233,6 +233,8 @@ def test_routes_obey_roles(api: Api) -> None:
         "POST /acme/secrets": {"name": "own"},
         "POST /mesh": {"rotate": {"revoke": False}},
         "POST /mesh/identities": {"service": "own", "public_key": encoded("\4" * 65), "ttl_seconds": 60},
+        "POST /passwords": {"add": {"user": "other", "password": "second"}},
+        "GET /passwords": None,
         "POST /tasks/own/batch": {"tasks": [{"payload": ""}]},
         "POST /tasks/own/claim": lease,
         "POST /tasks/own/finish": lease | {"tasks": [{"id": task.split("/")[-1], "attempt": 1}]},

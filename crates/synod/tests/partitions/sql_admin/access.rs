@@ -74,6 +74,32 @@ fn roles_decide_who_connects_and_only_root_reads_passwords() {
     check_password_is_hidden(&web);
 }
 
+#[test]
+fn both_passwords_of_a_rotation_answer_the_challenge_and_statements_are_audited() {
+    let Some(mut deployment) = Deployment::start(1, 1, 1) else { return };
+    let routers = &mut deployment.routers;
+    let (web, address) =
+        (WebClient::at(&routers.cluster.endpoints()), routers.addresses[0].clone());
+    enable_users(&web);
+    let rotate = |change: Value| {
+        web.logged_in("root:pw").send("POST", "/synod/v1/passwords", &change.to_string()).is(200);
+        ["pw", "new"].map(|password| log_in_by_challenge(&address, "app", password))
+    };
+    assert_eq!(rotate(json!({ "add": { "user": "app", "password": "new" } })), [true, true]);
+    let [mut old, mut new] = ["pw", "new"]
+        .map(|password| Client::open(&format!("mysql://app:{password}@{address}/app")).unwrap());
+    assert_eq!(rotate(json!({ "drop_old": { "user": "app" } })), [false, true]);
+    assert!(old.try_rows("SELECT 1").is_err());
+    new.try_rows("CREATE TABLE audited (id INT PRIMARY KEY) COMMENT 'hidden'").unwrap();
+    let log = wait_for("the audit line", TIMEOUT, || {
+        Some(routers.cluster.nodes[0].process().stderr())
+            .filter(|log| log.contains("CREATE TABLE audited"))
+    });
+    assert_contains(&log, r#""user":"app","address":"127.0.0.1","port":"mysql","action":"login""#);
+    assert_contains(&log, "add_shard");
+    assert!(!log.contains("hidden") && !log.contains("mysql://"), "{log}");
+}
+
 fn wait_for_verifiers(web: &WebClient, count: usize) {
     let export =
         ["table", "export", SECRETS_TABLE, "--endpoints", &web.address, "--user", "root:pw"];

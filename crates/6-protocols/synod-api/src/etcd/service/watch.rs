@@ -105,6 +105,7 @@ where
         if let (Some(refusal), Some(RequestUnion::CreateRequest(_))) =
             (self.refusal, &request.request_union)
         {
+            synod_client::audit::denied("watch", b"", &refusal.to_string());
             let (from, _) = self.node.request(synod_request::Request::Status).await?;
             return Ok(Some(forbidden_response(&from, refusal)));
         }

@@ -107,6 +107,9 @@ async fn start_if_authorized(
         (_, Some(who)) => node.on_behalf_of(who).authorize(AuthQuestion::IsRoot).await?,
         (_, None) => {}
     }
+    if !matches!(wanted, Some(BackupRequest::StaleTable(_))) {
+        synod_client::audit::mark_change("");
+    }
     Ok(wanted.map(|request| backups.stream(request)))
 }
 

@@ -1,4 +1,4 @@
-//! The router, with clients' requests counted and timed.
+//! The router, with clients' requests counted, timed and audited.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -8,6 +8,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use synod_base::request_stats::RequestCounters;
+use synod_client::audit::Change;
 use synod_request::rows::PAGE_BYTES;
 use synod_tables::{Ask, Reply, Router, TableError, Tables, TransactionResult, TxnResult};
 use synod_tasks::TablesWithTasks;
@@ -77,8 +78,15 @@ impl Tables for MeteredRouter {
             Ask::Queue { .. } => write,
             _ => catalog,
         };
+        let change = super::audit::describe(&ask)
+            .map(|(action, object)| Change::begin(action, object.as_bytes()));
         let began = Instant::now();
         let result = self.ask_within_budget(ask).await;
+        match (change, &result) {
+            (None, _) => {}
+            (Some(change), Ok(_)) => change.succeed(),
+            (Some(change), Err(error)) => change.finish(error.happened().into(), error),
+        }
         let took = began.elapsed();
         self.api.add_one(Some(took), result.is_err());
         seconds.observe(took.as_secs_f64());

@@ -2,6 +2,7 @@
 //!
 //! The node's router may do everything, so whatever comes from outside passes `permissions.rs` first.
 
+mod audit;
 mod grpc;
 pub(crate) mod healing;
 mod http;

@@ -30,6 +30,9 @@ pub(crate) async fn check(
 ) -> Result<(), RequestError> {
     let Some(who) = who else { return Ok(()) };
     let user = node.on_behalf_of(who.clone());
+    if let Some((action, object)) = super::audit::describe(ask) {
+        synod_client::audit::note_object(format!("{action} {object}").as_bytes());
+    }
     let question = match ask {
         Ask::Txn { table, txn } if !txn.writes.is_empty() => {
             if !txn.conditions.is_empty() || !txn.reads.is_empty() {

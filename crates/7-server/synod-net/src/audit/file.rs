@@ -1,0 +1,26 @@
+//! Appends to the audit file, and keeps one predecessor. The file is never read.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// Opens the file each time, so that other programs can move it away.
+pub(super) fn append(path: &Path, text: &str) -> io::Result<()> {
+    // A link or a device, such as /dev/stdout, must not be renamed.
+    if fs::symlink_metadata(path).is_ok_and(|file| file.is_file() && file.len() >= MAX_FILE_BYTES) {
+        let mut older = path.as_os_str().to_owned();
+        older.push(".1");
+        fs::rename(path, older)?;
+    }
+    let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+    let before = file.metadata()?;
+    let written = file.write_all(text.as_bytes());
+    if written.is_err() && before.is_file() {
+        // Part of a line would make the next one unreadable.
+        file.set_len(before.len())?;
+    }
+    written
+}
+
+pub(super) const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;

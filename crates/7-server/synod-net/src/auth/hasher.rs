@@ -1,0 +1,205 @@
+//! Runs bcrypt on at most half of the cores, and keeps failing logins from using them up.
+//!
+//! - A password is compared with a user's hashes once. Repeating it, right or wrong, costs no bcrypt.
+//! - A name has one comparison at a time, and all users whose last one failed have one together.
+//! - An unknown name costs no bcrypt. It waits as long as the last comparison took.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use ring::digest;
+use synod_base::lock;
+use synod_request::RequestError;
+use synod_state::auth::{AuthRefusal, PasswordHash};
+use tokio::sync::{Mutex as Queue, Semaphore};
+use tokio::time::sleep;
+
+pub(super) struct Hasher {
+    /// Each increment doubles the time.
+    cost: u32,
+    permits: Arc<Semaphore>,
+    /// New passwords are hashed before their requests are authorized, so they wait in a queue of their own.
+    new_passwords: Queue<()>,
+    after_failure: Queue<()>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    queues: HashMap<Digest, Arc<Queue<()>>>,
+    /// Users whose last comparison has not succeeded.
+    failing: HashSet<Digest>,
+    /// By name, password and hashes. Unknown names have the second map, so they displace no user.
+    results: [HashMap<Digest, Option<usize>>; 2],
+    last_duration: Option<Duration>,
+}
+
+type Digest = [u8; 32];
+
+impl Hasher {
+    pub fn new(cost: u32) -> Self {
+        Hasher {
+            cost,
+            permits: Arc::new(Semaphore::new(max_concurrent_hashes())),
+            new_passwords: Queue::new(()),
+            after_failure: Queue::new(()),
+            state: Mutex::default(),
+        }
+    }
+
+    pub async fn hash(&self, password: String) -> Result<PasswordHash, RequestError> {
+        let (_turn, cost) = (self.new_passwords.lock().await, self.cost);
+        self.run(move || bcrypt::hash(password, cost)).await.map(PasswordHash)
+    }
+
+    /// The index of the hash that matches. An unknown name has no hashes.
+    pub async fn find(
+        &self,
+        name: &str,
+        password: &str,
+        hashes: &[&str],
+    ) -> Result<Option<usize>, RequestError> {
+        let (user, attempt) =
+            (digest_of(&[name]), digest_of(&[&[name, password][..], hashes].concat()));
+        let map = usize::from(hashes.is_empty());
+        let cached = || lock(&self.state).results[map].get(&attempt).copied();
+        let mut known = cached();
+        if known.is_none() {
+            let queue = self.queue_of(user);
+            let _turn = queue.lock().await;
+            known = cached();
+            if known.is_none() {
+                let found = self.compare(user, password, hashes).await?;
+                let mut state = lock(&self.state);
+                if state.results[map].len() >= MAX_RESULTS {
+                    state.results[map].clear();
+                }
+                state.results[map].insert(attempt, found);
+                return Ok(found);
+            }
+        }
+        if known == Some(None) {
+            sleep(FAILURE_DELAY).await;
+        }
+        Ok(known.flatten())
+    }
+
+    fn queue_of(&self, user: Digest) -> Arc<Queue<()>> {
+        let queues = &mut lock(&self.state).queues;
+        // Unused queues are removed only before the map would grow.
+        if queues.len() == queues.capacity() {
+            queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        }
+        queues.entry(user).or_default().clone()
+    }
+
+    async fn compare(
+        &self,
+        user: Digest,
+        password: &str,
+        hashes: &[&str],
+    ) -> Result<Option<usize>, RequestError> {
+        if hashes.is_empty() {
+            let duration = lock(&self.state).last_duration;
+            sleep(duration.unwrap_or(FAILURE_DELAY)).await;
+            return Ok(None);
+        }
+        // It is marked first, because its client may disconnect before the result.
+        let has_failed = !lock(&self.state).failing.insert(user);
+        let _turn = if has_failed { Some(self.after_failure.lock().await) } else { None };
+        for (index, &hash) in hashes.iter().enumerate() {
+            let (password, hash) = (password.to_owned(), hash.to_owned());
+            if self.run(move || bcrypt::verify(password, &hash)).await? {
+                lock(&self.state).failing.remove(&user);
+                return Ok(Some(index));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, bcrypt::BcryptError> + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let permit = self.permits.clone().acquire_owned().await;
+        let (permit, started_at) = (permit.map_err(|_| RequestError::Stopped)?, Instant::now());
+        let done = tokio::task::spawn_blocking(move || {
+            let done = work();
+            drop(permit);
+            done
+        });
+        match done.await {
+            Ok(Ok(done)) => {
+                lock(&self.state).last_duration = Some(started_at.elapsed());
+                Ok(done)
+            }
+            Ok(Err(error)) => {
+                tracing::warn!("cannot hash a password: {error}");
+                Err(AuthRefusal::Failed.into())
+            }
+            Err(_) => Err(RequestError::Stopped),
+        }
+    }
+}
+
+fn digest_of(parts: &[&str]) -> Digest {
+    let mut context = digest::Context::new(&digest::SHA256);
+    for part in parts {
+        context.update(&part.len().to_le_bytes());
+        context.update(part.as_bytes());
+    }
+    context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+/// How many passwords are worked on at a time.
+pub fn max_concurrent_hashes() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
+}
+
+/// Slows a client that retries in a loop, as bcrypt would.
+pub(super) const FAILURE_DELAY: Duration = Duration::from_millis(100);
+const MAX_RESULTS: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use futures_util::StreamExt;
+    use futures_util::stream::FuturesUnordered;
+
+    use super::*;
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn repeated_passwords_and_unknown_names_need_no_bcrypt() {
+        let hasher = Hasher::new(4);
+        let [new, old] = ["new", "old"].map(|password| bcrypt::hash(password, 4).unwrap());
+        let hashes = [new.as_str(), old.as_str()];
+        for _ in 0..2 {
+            for (password, found) in [("new", Some(0)), ("old", Some(1)), ("stale", None)] {
+                assert_eq!(hasher.find("ann", password, &hashes).await, Ok(found));
+            }
+            hasher.permits.close();
+        }
+        assert_eq!(hasher.find("nobody", "new", &[]).await, Ok(None));
+        // A result does not outlive a change of the hashes.
+        assert_eq!(hasher.find("ann", "old", &hashes[..1]).await, Err(RequestError::Stopped));
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_login_does_not_wait_behind_the_guesses_for_another_user() {
+        let hasher = &Hasher { permits: Arc::new(Semaphore::new(1)), ..Hasher::new(4) };
+        let hash = bcrypt::hash("right", 4).unwrap();
+        let hashes = &[hash.as_str()];
+        let attempts =
+            (0..50).map(|guess| ("old", guess.to_string())).chain([("ann", "right".to_owned())]);
+        let mut logins = FuturesUnordered::from_iter(
+            attempts
+                .map(|(name, password)| async move { hasher.find(name, &password, hashes).await }),
+        );
+        // No comparison starts until all attempts are waiting.
+        let permit = hasher.permits.acquire().await.unwrap();
+        assert!(tokio::time::timeout(FAILURE_DELAY, logins.next()).await.is_err());
+        drop(permit);
+        let first: Vec<_> = logins.take(5).collect().await;
+        assert!(first.contains(&Ok(Some(0))), "{first:?}");
+    }
+}
