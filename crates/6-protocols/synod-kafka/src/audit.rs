@@ -15,7 +15,9 @@ pub(crate) fn begin(key: i16, request: &impl Any) -> Option<Change> {
 
 fn describe(key: i16, request: &dyn Any) -> Option<Change> {
     macro_rules! only_validates {
-        ($($kind:ty),*) => { $(request.downcast_ref::<$kind>().is_some_and(|own| own.validate_only))||* };
+        ($($kind:ty),*) => {
+            $(request.downcast_ref::<$kind>().is_some_and(|own| own.validate_only))||*
+        };
     }
     if only_validates!(
         CreateTopicsRequest,

@@ -153,7 +153,8 @@ fn pattern(span @ (from, to): &Span) -> Vec<u8> {
     })
 }
 
-pub(super) const ONE_PASSWORD: &str = "ACL sets exactly one password; replace it with 'resetpass >password', or see 'synod users alter'";
+pub(super) const ONE_PASSWORD: &str = "ACL sets exactly one password; replace it with \
+    'resetpass >password', or see 'synod users alter'";
 pub(super) const CHANNELS: &str =
     "a Synod user's channel permissions are always the same as its key permissions";
 

@@ -24,6 +24,8 @@ pub(crate) fn of_node(
     protected.extend(folder.state_paths());
     protected.extend(extra.backups.as_ref().map(|schedule| PathBuf::from(&schedule.location)));
     protected.extend_from_slice(&extra.config_files);
+    let audit_log = extra.settings.value(&settings::AUDIT_LOG);
+    protected.extend(audit_log.as_deref().map(synod_net::audit::rotated_path));
     for setting in flags::declared(&extra.protocols) {
         if matches!(setting.kind, SettingKind::Text { value_name: "FILE", .. }) {
             protected.extend(extra.settings.get_os(setting).map(PathBuf::from));

@@ -3,15 +3,13 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Opens the file each time, so that other programs can move it away.
 pub(super) fn append(path: &Path, text: &str) -> io::Result<()> {
     // A link or a device, such as /dev/stdout, must not be renamed.
     if fs::symlink_metadata(path).is_ok_and(|file| file.is_file() && file.len() >= MAX_FILE_BYTES) {
-        let mut older = path.as_os_str().to_owned();
-        older.push(".1");
-        fs::rename(path, older)?;
+        fs::rename(path, rotated_path(path))?;
     }
     let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
     let before = file.metadata()?;
@@ -21,6 +19,13 @@ pub(super) fn append(path: &Path, text: &str) -> io::Result<()> {
         file.set_len(before.len())?;
     }
     written
+}
+
+/// The name that the file gets when it is full.
+pub fn rotated_path(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".1");
+    name.into()
 }
 
 pub(super) const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;

@@ -6,5 +6,6 @@ mod log;
 #[cfg(test)]
 mod tests;
 
+pub use file::rotated_path;
 pub use log::AuditLog;
 pub use synod_client::audit::{Change, Outcome, denied};

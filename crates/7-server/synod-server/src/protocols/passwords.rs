@@ -101,7 +101,8 @@ impl PasswordApi {
 }
 
 const MAX_BODY_BYTES: usize = 256 * 1024;
-const EXPECTED: &str = r#"expected {"add": {"user": "USER", "password": "PASSWORD"}} or {"drop_old": {"user": "USER"}}"#;
+const EXPECTED: &str =
+    r#"expected {"add": {"user": U, "password": P}} or {"drop_old": {"user": U}}"#;
 const WRONG_LENGTH: &str = "a password must have 1 to 72 bytes";
 const NOT_ONE_PASSWORD: &str = "the user already has two passwords, or was created without one; \
     end a rotation with `synod users alter --drop-old-password`";
