@@ -172,3 +172,17 @@ groups:
         annotations:
           summary: "The background task {{ $labels.task }} keeps failing on {{ $labels.instance }}"
           description: Run synod doctor, which shows the last error.
+      - alert: SynodCertificateProblem
+        expr: synod_certificate_status{status!="valid"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.certificate }} of {{ $labels.instance }} is {{ $labels.status }}"
+          description: New connections fail after its expiry. Run synod doctor, which shows the date.
+      - alert: SynodUnauthenticatedPort
+        expr: synod_port_unauthenticated == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.port }} port of {{ $labels.instance }} admits anyone who can reach it"
+          description: Create users and run synod auth enable. The peer port needs --peer-ca.

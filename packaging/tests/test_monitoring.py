@@ -40,6 +40,7 @@ class Monitoring(IsolatedTest):
         metrics = get("http://127.0.0.1:2379/metrics")
         used = set(re.findall(r"\b(?:synod|etcd)_\w+", (MONITORING / "prometheus-alerts.yaml").read_text()))
         used -= {"synod_tasks_dead", "synod_tasks_age_seconds"}  # The node has no queue.
+        used -= {"synod_certificate_status"}  # It uses no TLS.
         # This one has a series only for a member that has lost its data.
         self.assertEqual(used - set(re.findall(r"(?m)^\w+", metrics)), {"synod_member_lost_data"})
 

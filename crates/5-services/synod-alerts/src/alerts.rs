@@ -6,7 +6,7 @@ use synod_client::{Consistency, Kv};
 use synod_request::kv::{Change, RangeRequest};
 
 use crate::error::{AlertError, invalid};
-use crate::keys::{self, RULES, SILENCES, WEBHOOK};
+use crate::keys::{self, DEFAULTS, RULES, SILENCES, WEBHOOK};
 use crate::rule::{Rule, validate_name};
 use crate::settings::{MAX_RULES, Settings};
 use crate::webhook::Webhook;
@@ -36,6 +36,20 @@ impl<K: Kv> Alerts<K> {
             )));
         }
         self.commit(Change::new().put(format!("{RULES}{name}"), rule.to_string())).await
+    }
+
+    /// Adds a rule once in the life of the cluster, so that an operator can change or remove it.
+    #[doc(hidden)]
+    pub async fn add_default_rule(&self, name: &str, rule: &str) -> Result<(), AlertError> {
+        let marker = format!("{DEFAULTS}{name}");
+        if self.kv.get(marker.clone()).await?.1.is_some() {
+            return Ok(());
+        }
+        if self.kv.get(format!("{RULES}{name}")).await?.1.is_none() {
+            let rule: Rule = rule.parse()?;
+            self.add_rule(name, &rule).await?;
+        }
+        self.commit(Change::new().put(marker, "")).await
     }
 
     /// Removes a rule and its silence. Its firing alerts are resolved.

@@ -33,6 +33,9 @@ pub struct GatewayStatus {
     /// The last error of each background task that keeps failing. A node reports those of its own gateway.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failing_tasks: BTreeMap<String, String>,
+    /// A sentence for each certificate that needs attention. A node reports those of its own gateway.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub certificate_problems: Vec<String>,
 }
 
 /// A route's recent traffic. All values are per second.

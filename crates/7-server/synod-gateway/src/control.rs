@@ -139,6 +139,8 @@ pub(crate) async fn publish_status<K: Kv>(
         if measured_at.elapsed() >= TRAFFIC_INTERVAL {
             let failing = state.supervisor.iter().flat_map(|own| own.failing());
             status.failing_tasks = failing.map(|one| (one.name.into(), one.last_error)).collect();
+            status.certificate_problems =
+                state.supervisor.iter().flat_map(|own| own.certificates().problems()).collect();
             status.calls = state.metrics.take_calls(measured_at.elapsed());
             status.traffic = state.metrics.take_traffic(measured_at.elapsed());
             measured_at = Instant::now();

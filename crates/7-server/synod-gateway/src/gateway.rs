@@ -13,6 +13,7 @@ use synod_base::request_stats::RequestCounters;
 use synod_client::Kv;
 use synod_client::background::LoopStatus;
 use synod_net::accept::{AcceptError, accept_on};
+use synod_net::expiry::CertificateMonitor;
 use synod_net::listen::{Bound, addresses, urls};
 use synod_net::supervisor::Supervisor;
 use synod_net::threads::{Dispatcher, NetworkThreads};
@@ -149,6 +150,18 @@ impl Gateway {
     /// Exports its metrics through another registry as well.
     pub fn register_metrics(&self, registry: &mut Registry) {
         self.metrics.register(registry);
+    }
+
+    /// Adds its certificates, except for those of its listeners' files.
+    pub fn register_certificates(&self, monitor: &CertificateMonitor) {
+        monitor.add_identity("upstream", self.options.upstream_identity.clone());
+        monitor.add_authorities("upstream-ca", self.options.upstream_ca.clone());
+        if let Some(acme) = self.acme.clone() {
+            monitor.add(move || acme.certificates());
+        }
+        if let Some(member) = self.connector.member.clone() {
+            monitor.add(move || vec![member.certificate()]);
+        }
     }
 
     /// Waits for the store, calls `on_ready`, and serves until `stop` completes and open requests have ended.

@@ -21,7 +21,6 @@ mod secrets;
 mod spans;
 mod state;
 mod upstream;
-mod validity;
 
 pub use acme::{Acme, AcmeOptions, CertificateStatus};
 pub use control::Snapshots;

@@ -13,6 +13,7 @@ use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
 use synod_net::auth::logins::Logins;
 use synod_net::auth::{AuthSnapshot, Passwords};
+use synod_net::expiry::CertificateMonitor;
 use synod_net::listen::Bound;
 use synod_net::threads::NetworkThreads;
 use synod_net::tls::Acceptor;
@@ -71,6 +72,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     });
     context.apis.register("mysql", server.router.counters.api.clone());
     context.metrics.with(|registry| metrics::register(registry, &server));
+    // The cluster's loops refer to the supervisor, which owns the monitor.
+    let cluster = Arc::downgrade(&server.cluster);
+    let certificates = move || cluster.upgrade().map(|own| own.certificates()).unwrap_or_default();
+    context.extensions().get::<CertificateMonitor>()?.add(certificates);
     context.sql.get_or_init(|| server.clone());
     context.extensions().insert(server.clone());
     crate::console::section().register(context);

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use synod_base::lock;
 use synod_client::Embedded;
 use synod_mysql_wire::{SqlError, code};
+use synod_net::expiry::Certificate;
 use synod_sql::{Catalog, ShardId};
 use synod_sql_store::{JobStage, Refusal, Servers, Store};
 use tokio::time::timeout;
@@ -17,6 +18,7 @@ use tokio::time::timeout;
 use crate::admission::Admissions;
 use crate::fence::ignore_closed;
 use crate::pool::Pool;
+use crate::url::TlsMode;
 use crate::{Borrower, Connection, Pooled};
 
 /// Replicated values that no client can read.
@@ -158,6 +160,16 @@ impl Cluster {
             }
         };
         self.current_pools().1.iter().map(status).collect()
+    }
+
+    /// The CAs that the shards' URLs name. It reads their files.
+    pub fn certificates(&self) -> Vec<Certificate> {
+        let pools = Vec::from_iter(lock(&self.pools).values().cloned());
+        let of_pool = |pool: &Arc<Pool>| {
+            let TlsMode::VerifyIdentity(Some(path)) = &pool.url.get()?.tls else { return None };
+            Some(Certificate::from_file(&format!("shard-ca/{}", pool.shard.name), path))
+        };
+        pools.iter().filter_map(of_pool).collect()
     }
 
     /// Why results may be wrong in ways that no router can prevent, each with its remedy.

@@ -33,7 +33,7 @@ pub(crate) struct Pool {
     pub tag: String,
     router_id: u64,
     secrets: Arc<dyn Secrets>,
-    url: OnceCell<ShardUrl>,
+    pub url: OnceCell<ShardUrl>,
     /// The most recently used last.
     #[allow(clippy::vec_box, reason = "entries move in and out for every statement")]
     idle: Mutex<Vec<Box<Entry>>>,

@@ -8,6 +8,7 @@ pub mod auth;
 pub mod blocking;
 pub mod der;
 pub mod descriptors;
+pub mod expiry;
 pub mod grpc_frames;
 pub mod html;
 pub mod http_client;

@@ -22,6 +22,8 @@ use synod_client::background::{self, Entered, Panic, Supervise};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::expiry::CertificateMonitor;
+
 /// Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Supervisor(Arc<Shared>);
@@ -47,6 +49,7 @@ pub enum TaskEnd {
 struct Shared {
     by_name: Mutex<BTreeMap<&'static str, Loops>>,
     next_id: AtomicU64,
+    certificates: CertificateMonitor,
     /// The first one, which may have caused the others.
     task_end: watch::Sender<Option<TaskEnd>>,
 }
@@ -115,9 +118,15 @@ impl Supervisor {
         failing
     }
 
-    /// Exports the `synod_background_*` metrics.
+    /// The certificates of the same node, worker or gateway, which runs the monitor.
+    pub fn certificates(&self) -> &CertificateMonitor {
+        &self.0.certificates
+    }
+
+    /// Exports the `synod_background_*` and `synod_certificate_*` metrics.
     pub fn register(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.clone()));
+        registry.register_collector(Box::new(self.0.certificates.clone()));
     }
 }
 

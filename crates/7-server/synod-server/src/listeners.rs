@@ -120,6 +120,15 @@ impl Listeners {
         std::iter::once(&self.client[..]).chain(listeners.map(|own| self.protocols.tcp(own)))
     }
 
+    /// The open ports that accept writes, each named as in its flag `--listen-NAME`.
+    pub(crate) fn by_name(&self) -> impl Iterator<Item = (&'static str, &[Bound])> {
+        let mut all = vec![("client", &self.client[..]), ("peer", &self.peer[..])];
+        for own in self.declared.iter().filter(|listener| listener.uses_client_tls()) {
+            all.push((own.listen.name.trim_start_matches("listen-"), self.protocols.tcp(own)));
+        }
+        all.into_iter().filter(|(_, sockets)| !sockets.is_empty())
+    }
+
     /// Second handles on the peers' sockets, for the runtime this is called in.
     pub(crate) fn peers_to_tokio(&self) -> io::Result<Vec<TokioBound>> {
         let again = |bound: &Bound| {

@@ -111,10 +111,14 @@ pub fn run_worker_within(
         let kv = Remote::with_access(&options.endpoints, RemoteOptions::default(), &access);
         let supervisor = Supervisor::default();
         let _entered = supervisor.enter();
+        let certificates = supervisor.certificates();
+        certificates.add_identity("server", options.tls.identity.clone());
+        certificates.add_authorities("client-ca", options.tls.authorities.clone());
         let serving =
             serve(kv.map_err(bad)?, options, directories, (&folder, tls), ready, drain, stop);
         tokio::select! {
             ended = Box::pin(serving) => ended,
+            never = certificates.run() => match never {},
             end = supervisor.run() => Err(ServerError::of_task(end)),
         }
     });

@@ -32,6 +32,8 @@ async fn reconcile(
     running: &mut BTreeMap<String, RunningLink>,
 ) -> Result<(), SiteError> {
     let (records, partitions) = (server.records.all().await?, server.local.partitions().await?);
+    *lock(&server.certificates) =
+        records.iter().flat_map(|(name, record)| record.peer.certificates(name)).collect();
     running.retain(|name, old| {
         records.get(name).is_some_and(|new| new.link == old.link && new.peer == old.peer)
     });

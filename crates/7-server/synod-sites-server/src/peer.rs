@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use synod_base::address::{self, Scheme};
 use synod_client::tls::{Tls, Trust, authorities, certified_key};
+use synod_net::expiry::Certificate;
 use synod_redis::sites::SiteError;
 
 use crate::message::refused;
@@ -65,6 +66,13 @@ impl Peer {
         };
         let tls = self.has_certificates().then(build).transpose();
         tls.map_err(|error| refused(format!("cannot use the link's certificates: {error}")))
+    }
+
+    pub(crate) fn certificates(&self, site: &str) -> Vec<Certificate> {
+        let own = self.identity.as_ref().map(|(pem, _)| ("site", pem));
+        let all = own.into_iter().chain(self.authorities.as_ref().map(|pem| ("site-ca", pem)));
+        all.map(|(kind, pem)| Certificate::from_pem(&format!("{kind}/{site}"), pem.as_bytes()))
+            .collect()
     }
 
     fn has_certificates(&self) -> bool {

@@ -4,15 +4,16 @@
 //! leader continues for a while.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::routing::{get, post};
-use synod_base::Revision;
+use synod_base::{Revision, lock};
 use synod_client::Embedded;
 use synod_client::mirror::{self, Mirror};
 use synod_client::single_node::while_leader;
 use synod_net::auth::AuthSnapshot;
+use synod_net::expiry::{Certificate, CertificateMonitor};
 use synod_protocol::sites::SITE_KEY;
 use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
 use synod_redis::sites::LocalSite;
@@ -35,6 +36,8 @@ pub(crate) struct SitesServer {
     pub kv: Embedded,
     pub guard: ApiGuard,
     pub users: watch::Receiver<AuthSnapshot>,
+    /// Of the links that this node dials.
+    pub certificates: Arc<Mutex<Vec<Certificate>>>,
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
@@ -45,7 +48,10 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         kv: Embedded::new(context.node.clone()),
         guard: ApiGuard::new(context),
         users: context.users.clone(),
+        certificates: Arc::default(),
     });
+    let certificates = server.certificates.clone();
+    context.extensions().get::<CertificateMonitor>()?.add(move || lock(&certificates).clone());
     context.sites.get_or_init(|| server.clone());
     context.extensions().insert(server.clone());
     crate::console::section().register(context);
@@ -67,6 +73,7 @@ impl SitesServer {
             let work = async { tokio::join!(dialer::run(self), metrics.collect(self)) };
             while_leader(self.kv.node(), Box::pin(work)).await;
             metrics.clear();
+            lock(&self.certificates).clear();
         }
     }
 }

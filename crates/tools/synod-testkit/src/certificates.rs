@@ -43,7 +43,7 @@ impl Authority {
 
     /// A certificate of this common name for these hosts, valid for both sides of a connection.
     pub fn sign(&self, name: &str, hosts: &[&str]) -> Certificate {
-        self.sign_until(name, hosts, SystemTime::now() + Duration::from_hours(1))
+        self.sign_until(name, hosts, SystemTime::now() + LIFETIME)
     }
 
     /// The same, valid until then.
@@ -77,7 +77,7 @@ fn parameters(name: &str, hosts: &[&str]) -> CertificateParams {
     let mut parameters = CertificateParams::new(hosts).expect("these are names of hosts");
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.not_before = (SystemTime::now() - Duration::from_hours(48)).into();
-    parameters.not_after = (SystemTime::now() + Duration::from_hours(1)).into();
+    parameters.not_after = (SystemTime::now() + LIFETIME).into();
     parameters.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     parameters
@@ -90,3 +90,6 @@ fn write(path: &Path, text: &str) {
 fn text(path: &Path) -> String {
     path.to_str().expect("the path is text").to_owned()
 }
+
+/// Long enough that no node warns of the expiry.
+const LIFETIME: Duration = Duration::from_hours(100 * 24);

@@ -6,6 +6,7 @@
 mod backup_files;
 mod clocks;
 mod nodes;
+mod security;
 mod workloads;
 
 use std::collections::BTreeMap;

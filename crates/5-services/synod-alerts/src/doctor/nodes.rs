@@ -26,6 +26,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
                 } else if let Some([earlier, _]) = leader {
                     found.extend(lag(&name, scrape, earlier));
                 }
+                found.extend(super::security::findings(&name, scrape));
                 found.extend(space(&name, scrape));
                 found.extend(descriptors(&name, scrape));
                 found.extend(damage(&name, scrape));

@@ -31,6 +31,7 @@ fn each_problem_is_reported_from_its_threshold() {
         (unbounded.as_str(), 150_000, 10_000, "no longer compacted"),
         ("synod_disk_size_bytes 100\nsynod_disk_free_bytes", 10, 9, "nearly full"),
         ("synod_disk_inodes 100\nsynod_disk_free_inodes", 10, 9, "nearly out of inodes"),
+        (r#"synod_port_unauthenticated{port="s3",insecure="false"}"#, 0, 1, "authentication: s3."),
         ("synod_disk_inodes_full", 0, 1, "is out of inodes"),
         ("synod_file_descriptors_exhausted", 0, 1, "file descriptors"),
     ] {

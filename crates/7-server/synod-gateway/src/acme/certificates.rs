@@ -1,7 +1,7 @@
 //! The certificates and challenges that a gateway serves. Both are in memory, so no client causes a request
 //! to the store or to the CA.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -16,14 +16,14 @@ use synod_base::readable::hex;
 use synod_client::Remote;
 use synod_client::mirror::Mirror;
 use synod_client::tls::{Tls, certified_key};
+use synod_net::expiry::{Certificate, validity};
 use synod_net::tls::NamedCertificates;
 use synod_request::kv::KeyRange;
 use synod_routing::key_api::{ACME_PREFIX, ACME_SECRETS_PATH, AcmeSecret};
 use tokio::time::timeout;
 
-use super::records::{AcmeKeys, CHALLENGES};
+use super::records::{AcmeKeys, CERTIFICATES, CHALLENGES, CertificateStatus};
 use crate::key_service::{KeyError, KeyService, until_answered};
-use crate::validity::validity;
 
 /// Which certificates to get, and from which CA. Using it accepts the CA's terms of service.
 pub struct AcmeOptions {
@@ -60,6 +60,18 @@ impl Acme {
             acme.load(domain).await?;
         }
         Ok(Arc::new(acme))
+    }
+
+    /// For each domain, the certificate that this gateway serves, and the error of the last order.
+    pub(crate) fn certificates(&self) -> Vec<Certificate> {
+        let of_domain = |domain: &String| {
+            let key = format!("{CERTIFICATES}{}", self.name_of(domain));
+            let status =
+                CertificateStatus::decode(self.records.read(|keys| keys.get(&key)).as_ref());
+            let valid = self.get(domain).and_then(|served| validity(served.cert.first()?));
+            Certificate { name: format!("acme/{domain}"), valid, error: status.error }
+        };
+        BTreeSet::from_iter(&self.options.domains).into_iter().map(of_domain).collect()
     }
 
     /// The token, if this is the path of a challenge.

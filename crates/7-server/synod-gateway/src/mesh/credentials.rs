@@ -19,6 +19,7 @@ use rustls::{Error, RootCertStore, ServerConfig};
 use serde_json::json;
 use synod_client::tls::{authorities, certified_key, client_config, provider};
 use synod_client::{delegate_signature_checks, system_time};
+use synod_net::expiry::validity;
 use synod_net::tls::Stream;
 use synod_routing::key_api::{IDENTITIES_PATH, IdentityRequest, IssuedIdentity};
 use synod_routing::mesh::names;
@@ -28,7 +29,6 @@ use webpki::EndEntityCert;
 
 use super::MemberOptions;
 use crate::key_service::KeyError;
-use crate::validity::validity;
 
 /// A service's certificate and private key, and the roots that it trusts.
 pub struct Credentials {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use synod_client::background::{LoopStatus, essential};
 use synod_client::{Remote, system_time};
+use synod_net::expiry::Certificate;
 use synod_request::kv::KeyValue;
 use synod_routing::mesh::rules::Policy;
 use tokio::sync::watch;
@@ -49,6 +50,11 @@ impl Member {
     /// Reports each further identity.
     pub fn renewals(&self) -> watch::Receiver<Arc<Credentials>> {
         self.credentials.subscribe()
+    }
+
+    pub(crate) fn certificate(&self) -> Certificate {
+        Certificate::from_pem("mesh-identity", self.credentials().issued.chain.as_bytes())
+            .with_lifetime(self.options.identity_ttl)
     }
 
     /// `root` is always read before the request, so that no rotation is missed.

@@ -19,7 +19,7 @@ pub use dialing::client_tls;
 pub use handshake::{Accepted, Acceptor, HandshakeError};
 pub use options::{AllowedNames, IdentityFiles, TlsOptions, TlsRules, TlsVersion};
 pub use port::PortTls;
-pub use self_signed::{Port, self_signed_lacks};
+pub use self_signed::{Port, self_signed_files, self_signed_lacks};
 pub use serving::NamedCertificates;
 pub use stream::Stream;
 

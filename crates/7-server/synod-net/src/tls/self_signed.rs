@@ -4,7 +4,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
@@ -31,11 +31,7 @@ pub fn self_signed(
     addresses: &[String],
     years: u32,
 ) -> Result<IdentityFiles, TlsError> {
-    let folder = data.join("fixtures").join(match port {
-        Port::Client => "client",
-        Port::Peer => "peer",
-    });
-    let files = IdentityFiles { certificate: folder.join("cert.pem"), key: folder.join("key.pem") };
+    let (folder, files) = (directory(data, port), self_signed_files(data, port));
     if is_usable(&files) {
         return Ok(files);
     }
@@ -43,6 +39,19 @@ pub fn self_signed(
         .map_err(|error| TlsError::NotMade { path: folder, what: error.to_string() })?;
     tracing::info!("generated a self-signed certificate: {}", files.certificate.display());
     Ok(files)
+}
+
+/// Where a data directory keeps the self-signed certificate of a port.
+pub fn self_signed_files(data: &Path, port: Port) -> IdentityFiles {
+    let folder = directory(data, port);
+    IdentityFiles { certificate: folder.join("cert.pem"), key: folder.join("key.pem") }
+}
+
+fn directory(data: &Path, port: Port) -> PathBuf {
+    data.join("fixtures").join(match port {
+        Port::Client => "client",
+        Port::Peer => "peer",
+    })
 }
 
 /// Whether this data directory has a self-signed certificate for clients that is not valid for `host`.

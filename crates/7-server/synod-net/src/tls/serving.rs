@@ -84,7 +84,7 @@ impl ResolvesServerCert for ByName {
 
 impl IdentityFiles {
     /// The certificate with its key.
-    pub(super) fn read(&self) -> Result<Arc<CertifiedKey>, TlsError> {
+    pub(crate) fn read(&self) -> Result<Arc<CertifiedKey>, TlsError> {
         let certificates = read(&self.certificate, |text| Ok(text.to_vec()))?;
         read(&self.key, |key| certified_key(&certificates, key)).map_err(|error| match error {
             // The message names one file, and that is the wrong one.

@@ -1,4 +1,5 @@
 //! The metrics and `synod doctor` findings about failing background tasks, of this node and of gateways.
+//! A gateway reports its certificates in the same status.
 
 use synod_alerts::doctor::Finding;
 use synod_base::readable::{about, cut};
@@ -36,12 +37,17 @@ fn of_node(node: &str, FailingLoop { name, duration, last_error }: &FailingLoop)
 
 fn of_gateway(status: &GatewayStatus) -> impl Iterator<Item = Finding> {
     let kind = if status.service.is_some() { "mesh proxy" } else { "gateway" };
-    status.failing_tasks.iter().map(move |(task, error)| {
+    let certificates = status.certificate_problems.iter().map(move |what| Finding {
+        advice: "docs/operations/monitoring.md says how each certificate is replaced.".into(),
+        ..problem(&format!("On the {kind} {}, {what}.", status.name))
+    });
+    let tasks = status.failing_tasks.iter().map(move |(task, error)| {
         problem(&format!(
             "The background task {task} of the {kind} {} fails: {error}.",
             status.name
         ))
-    })
+    });
+    tasks.chain(certificates)
 }
 
 fn problem(what: &str) -> Finding {

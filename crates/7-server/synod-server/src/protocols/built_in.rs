@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use super::{
     alerts, background, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json,
-    memory, quarantine, topic_metrics,
+    memory, quarantine, security_warnings, topic_metrics,
 };
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
@@ -86,7 +86,7 @@ pub(crate) fn start(
         false => open.clone(),
     };
     let built_in = BUILT_IN.iter().filter_map(|start| start(&context));
-    let mut all = built_in.fold(Service::default(), Service::merge);
+    let mut all = built_in.fold(security_warnings::start(&context, &listeners), Service::merge);
     for protocol in protocols {
         context.shared.acceptor = acceptor_of(pki::port_name(protocol).unwrap_or("client"));
         all = all.merge((protocol.start)(&context, &mut listeners.protocols)?);

@@ -11,6 +11,7 @@ use synod_client::Embedded;
 use synod_client::background::{essential_thread, fail_essential};
 use synod_files_server::FileAccess;
 use synod_gateway::{FileSource, Gateway, GatewayError, GatewayOptions, Listeners, Snapshots};
+use synod_net::expiry::CertificateMonitor;
 use synod_net::tls::IdentityFiles;
 use synod_node::Identity;
 use synod_protocol::{
@@ -40,6 +41,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let gateway = gateway.with_files(files(context)?);
     context.apis.register("gateway", gateway.request_counters());
     context.metrics.with(|registry| gateway.register_metrics(registry));
+    gateway.register_certificates(&context.extensions().get::<CertificateMonitor>()?);
     let (kv, mut stop) = (Embedded::new(context.node.clone()), context.stop.clone());
     let run = move || -> Result<(), GatewayError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -30,6 +30,7 @@ mod quarantine;
 mod quotas;
 mod reflection;
 pub(crate) mod released;
+mod security_warnings;
 pub(crate) mod services;
 pub(crate) mod tables;
 mod tls_keys;

@@ -40,7 +40,7 @@ pub(super) struct AcmeFlags {
     acme_email: Option<String>,
     /// CAs that sign the certificate of the ACME server itself [default: the system's]
     #[arg(long, value_name = "FILE", requires = "acme_directory")]
-    acme_cacert: Option<PathBuf>,
+    pub acme_cacert: Option<PathBuf>,
 }
 
 impl AcmeFlags {

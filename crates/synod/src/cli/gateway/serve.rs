@@ -10,6 +10,7 @@ use clap::Args;
 use futures_util::future::LocalBoxFuture;
 use synod_files::Files;
 use synod_gateway::{Gateway, GatewayOptions, Listeners, Member};
+use synod_net::expiry::Certificate;
 use synod_net::listen::{BindError, Protection, addresses, bind_all, urls};
 use synod_net::supervisor::Supervisor;
 use synod_net::tls::{Acceptor, IdentityFiles, TlsOptions, TlsRules};
@@ -123,6 +124,10 @@ impl Serve {
         let supervisor = Supervisor::default();
         let _entered = supervisor.enter();
         let gateway = Gateway::new(options, listeners).map_err(failed)?;
+        let certificates = supervisor.certificates();
+        certificates.add_identity("server", identity(&self.tls_cert, &self.tls_key));
+        certificates.add_authorities("client-ca", self.tls_client_ca.clone());
+        certificates.add_authorities("acme-ca", self.acme.acme_cacert.clone());
         if self.stop_with_stdin {
             stop_when_stdin_ends()?;
         }
@@ -223,12 +228,21 @@ pub(in crate::cli) fn serve_until_signal(
             gateway = starting => gateway?.with_supervisor(supervisor.clone()),
             () = first.next() => return Ok(()),
         };
+        let certificates = supervisor.certificates();
+        gateway.register_certificates(certificates);
+        // These are read only at the start.
+        let files = ["cluster-ca", "cluster-client"].into_iter().zip(cluster.access.files());
+        let loaded = Vec::from_iter(
+            files.filter_map(|(name, path)| Some(Certificate::from_file(name, path?))),
+        );
+        certificates.add(move || loaded.clone());
         let on_ready = || drop(writeln!(io::stdout(), "{ready}"));
         tokio::select! {
             ended = Box::pin(gateway.run(cluster.connect()?, on_ready, first.next())) => {
                 ended.map_err(failed)
             }
             () = second => Err(Failure::Code(1)),
+            never = certificates.run() => match never {},
             _ = supervisor.run() => Err(Failure::Code(1)),
         }
     })

@@ -7,7 +7,7 @@ use serde_json::json;
 use synod_testkit::certificates::Authority;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{TIMEOUT, wait_for};
+use synod_testkit::{TIMEOUT, http, wait_for};
 
 use super::mesh_setup::TlsClient;
 use super::setup::{Gateway, Setup, assert_contains, curl, stdout, until};
@@ -114,6 +114,16 @@ fn a_failed_order_is_reported_and_repeated_and_another_gateway_answers_its_chall
     let listed = setup.run("gateway certificates");
     assert_contains(&listed, "error:connection");
     assert_contains(&listed, "error:rejectedIdentifier");
+    let failing = r#"synod_certificate_status{certificate="acme/blocked.test",status="failing"}"#;
+    until("the metric", || {
+        http::get(&ordering.ports.address(1), "/metrics")
+            .is_some_and(|(_, all)| all.contains(failing))
+    });
+    until("the finding", || {
+        let printed = setup.command("doctor").output().unwrap().stdout;
+        String::from_utf8_lossy(&printed)
+            .contains("`acme/blocked.test` cannot be loaded or renewed")
+    });
     let _answering = pebble.gateway(&setup, "blocked.test", true);
     next_certificate(&[ordering], &[]);
     assert_contains(&setup.fail("gateway --acme-domains shop.test"), "--acme-directory");

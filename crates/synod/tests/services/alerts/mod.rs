@@ -1,5 +1,6 @@
 //! Alerts and `synod doctor`, with real processes and a webhook of the test's own.
 
+mod certificates;
 mod doctor;
 mod failures;
 mod operator;

@@ -54,7 +54,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 pub(crate) struct AlertState {
     /// Set by `topic_metrics.rs`; `None` while it is unknown.
     pub(super) lag: watch::Sender<Option<Arc<[ConsumerLag]>>>,
-    settings: Mirror<Settings>,
+    pub(super) settings: Mirror<Settings>,
     kv: Embedded,
     has_leader: watch::Receiver<bool>,
     overview: watch::Sender<Overview>,
@@ -86,6 +86,11 @@ impl AlertState {
         let settings = Mirror::start(&kv, keys::all());
         let (lag, overview) = Default::default();
         AlertState { lag, settings, kv, has_leader, overview, clock, local, dialer, gossip }
+    }
+
+    /// Whether the cluster has a rule or a webhook.
+    pub(super) fn is_in_use(&self) -> bool {
+        self.settings.read(|all| all.webhook().is_some() || all.rules().next().is_some())
     }
 
     /// All alerts and rules, for where no users are asked for.

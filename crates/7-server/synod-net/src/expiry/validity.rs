@@ -4,13 +4,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chrono::NaiveDateTime;
-use synod_net::der::{SEQUENCE, value};
+
+use crate::der::{SEQUENCE, value};
 
 /// As Unix time.
-pub(crate) fn validity(certificate: &[u8]) -> Option<Range<Duration>> {
+pub fn validity(certificate: &[u8]) -> Option<Range<Duration>> {
     let (mut fields, _) = value(value(certificate, SEQUENCE)?.0, SEQUENCE)?;
-    // The version, the serial number, the algorithm and the issuer.
-    for _ in 0..4 {
+    // Version 1 has no such field.
+    fields = value(fields, VERSION).map_or(fields, |(_, rest)| rest);
+    // The serial number, the algorithm and the issuer.
+    for _ in 0..3 {
         fields = value(fields, *fields.first()?)?.1;
     }
     let (not_before, rest) = time(value(fields, SEQUENCE)?.0)?;
@@ -22,10 +25,11 @@ fn time(der: &[u8]) -> Option<(Duration, &[u8])> {
     let (text, rest) = value(der, kind)?;
     let format = if kind == UTC_TIME { "%y%m%d%H%M%SZ" } else { "%Y%m%d%H%M%SZ" };
     let parsed = NaiveDateTime::parse_from_str(str::from_utf8(text).ok()?, format).ok()?;
-    Some((Duration::from_secs(parsed.and_utc().timestamp().try_into().ok()?), rest))
+    Some((Duration::from_secs(parsed.and_utc().timestamp().try_into().unwrap_or(0)), rest))
 }
 
 const UTC_TIME: u8 = 0x17;
+const VERSION: u8 = 0xa0;
 
 #[cfg(test)]
 mod tests {
