@@ -18,6 +18,7 @@ mod kubernetes;
 mod orders;
 mod redis_large;
 mod s3;
+mod secure_cluster;
 mod sql_applications;
 #[allow(dead_code, unused_imports, reason = "the tests in `partitions` use the rest")]
 #[path = "../partitions/sql_support/mod.rs"]

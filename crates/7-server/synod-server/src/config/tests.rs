@@ -162,3 +162,22 @@ fn a_setting_is_declared_exactly_once_and_appears_in_the_help() {
     let help = read("", &["--help"]).unwrap_err();
     assert!(matches!(help, ConfigError::Help(text) if text.contains("A number in a range")));
 }
+
+#[test]
+fn settings_that_contradict_the_secure_setup_are_rejected() {
+    for (flags, reason) in [
+        ("--join-token=t", "requires --join"),
+        ("--join=a:1", "requires a --name"),
+        ("--cert-lifetime=1d", "require --secure"),
+        ("--secure --cert-lifetime=1s", "from 5s"),
+        ("--secure --insecure", "cannot be used with"),
+        ("--secure --peer-auto-tls", "makes the peer certificates"),
+        ("--secure --client-ca=ca.pem", "requires --cert"),
+        ("--secure --listen-peer=0.0.0.0:1", "--advertise-peer"),
+        ("--secure --client-cert-ports=own,dns", "no port `dns`"),
+        ("--auto-tls --client-cert-ports=redis", "requires --client-ca"),
+    ] {
+        let error = read("", &Vec::from_iter(flags.split(' '))).unwrap_err().to_string();
+        assert!(error.contains(reason), "{flags}: {error}");
+    }
+}

@@ -1,0 +1,7 @@
+//! `--secure`: the set-up, join tokens, renewals, and client certificates for single ports.
+
+mod nodes;
+mod ports;
+mod renewal;
+mod setup;
+mod tokens;
