@@ -373,7 +373,8 @@ impl Startup<'_> {
         shared.extensions().insert(synod_files::Files::new(shared.file_service.clone()));
         let (kv, router) = (Embedded::new(node.handle.clone()), shared.tables.clone());
         if let Some(authority) = self.authority.clone() {
-            let tokens = JoinTokens { authority, kv: kv.clone() };
+            let audit_log = shared.port_options.audit_log.clone();
+            let tokens = JoinTokens { authority, kv: kv.clone(), audit_log };
             shared.extensions().insert(tokens.clone());
             listener.set_join_tokens(tokens);
         }

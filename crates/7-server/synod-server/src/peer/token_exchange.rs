@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use synod_base::address::host_and_port;
+use synod_client::audit::{Event, Kind, Outcome};
 use synod_net::tls::Stream;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep, timeout};
@@ -70,12 +71,19 @@ pub(super) async fn serve(tokens: &JoinTokens, stream: Stream) -> Result<(), Ser
     let Some(body) = reader.next().await? else { return Ok(()) };
     let token =
         JoinToken::parse(&String::from_utf8_lossy(&body)).ok_or(ServeError::InvalidToken)?;
+    let record = |kind: Kind, outcome: Outcome, reason: &str| {
+        let event = Event { kind, action: "join", object: token.id.as_bytes(), outcome, reason };
+        tokens.audit_log.sink("peer", Some(from.ip())).record(None, event);
+    };
     let (response, result) = match tokens.redeem(&token).await {
         Ok(Some(key)) => {
-            tracing::warn!("{from} gets the authority's key with the join token {}", token.id);
+            record(Kind::Change, Outcome::Ok, "");
             (key, Ok(()))
         }
-        Ok(None) => (REFUSED, Err(ServeError::InvalidToken)),
+        Ok(None) => {
+            record(Kind::Login, Outcome::Failed, "invalid join token");
+            (REFUSED, Err(ServeError::InvalidToken))
+        }
         Err(error) => (UNAVAILABLE, Err(ServeError::TokenUnchecked(error))),
     };
     send(reader.stream_mut(), response).await?;

@@ -11,6 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::hmac;
 use synod_client::tls::{Tls, Trust, authorities};
 use synod_client::{ClientError, Consistency, Embedded, Kv};
+use synod_net::audit::AuditLog;
 use synod_state::kv::{DeleteRangeRequest, KeyRange, PutRequest, RangeRequest};
 
 use super::authority::peer_anchor;
@@ -21,6 +22,7 @@ use super::{Authority, PkiError};
 pub(crate) struct JoinTokens {
     pub authority: Arc<Authority>,
     pub kv: Embedded,
+    pub audit_log: AuditLog,
 }
 
 pub(crate) struct JoinToken {

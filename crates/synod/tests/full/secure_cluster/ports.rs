@@ -13,7 +13,8 @@ fn a_users_certificate_opens_the_listed_ports_and_not_the_peer_port() {
     let (folder, ports) = (TempDir::new().unwrap(), Ports::claim(2));
     let (redis, kafka) = (ports.address(0), ports.address(1));
     let flags = format!("--listen-redis {redis} --listen-kafka {kafka}");
-    let node = ready("n1", folder.path(), &format!("--secure --client-cert-ports client,kafka {flags}"));
+    let node =
+        ready("n1", folder.path(), &format!("--secure --client-cert-ports client,kafka {flags}"));
     let (ca, ann) = (path(&node, CA), folder.path().join("ann.pem").display().to_string());
     succeed(&node, "users create ann --no-password");
     succeed(&node, &format!("certificates create ann {ann}"));
@@ -32,7 +33,8 @@ fn a_users_certificate_opens_the_listed_ports_and_not_the_peer_port() {
 fn python_accepts_the_manuals_certificates_and_only_a_listed_port_requires_one() {
     let (folder, ports) = (TempDir::new().unwrap(), Ports::claim(1));
     let manual = page("docs/operations/cluster.md");
-    let recipe = &manual[manual.find("$ new()").unwrap()..manual.find("$ synod server --cert").unwrap()];
+    let recipe =
+        &manual[manual.find("$ new()").unwrap()..manual.find("$ synod server --cert").unwrap()];
     let mut bash = Command::new("bash");
     bash.args(["-ec", &recipe.replace("$ ", "")]).current_dir(folder.path());
     assert!(bash.status().unwrap().success());

@@ -40,7 +40,8 @@ fn nodes_with_a_shared_key_start_together_without_a_token() {
     let mut nodes = ["n1", "n2", "n3"].map(|name| Node::new(name, folder.path()));
     let members = nodes.each_ref().map(|node| format!("{}={}", node.name, node.peer())).join(",");
     for node in &mut nodes {
-        node.arguments = vec![format!("--initial-cluster={members}"), format!("--authority-key={key}")];
+        node.arguments =
+            vec![format!("--initial-cluster={members}"), format!("--authority-key={key}")];
         node.start();
     }
     nodes.iter_mut().for_each(Node::wait_ready);

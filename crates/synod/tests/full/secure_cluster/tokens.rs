@@ -8,7 +8,7 @@ use super::nodes::{cluster, join_flags, read, ready, run, start, succeed};
 #[test]
 fn a_wrong_expired_or_revoked_token_joins_nothing_and_learns_nothing() {
     let folder = TempDir::new().unwrap();
-    let [first, other] = ["n1", "other"].map(|name| ready(name, folder.path(), "--secure"));
+    let [mut first, other] = ["n1", "other"].map(|name| ready(name, folder.path(), "--secure"));
     let (valid, revoked) = (read(&first, "join-token"), succeed(&first, "join-tokens create"));
     succeed(&first, &format!("join-tokens delete {revoked}"));
     let expired = succeed(&first, "join-tokens create --ttl 1s");
@@ -31,6 +31,9 @@ fn a_wrong_expired_or_revoked_token_joins_nothing_and_learns_nothing() {
         assert!(!node.data().join("pki").exists() && !node.data().join("identity.toml").exists());
     }
     assert_eq!(succeed(&first, "members list").lines().count(), 2);
+    wait_for("the audit event", TIMEOUT, || {
+        first.process().stderr().contains(r#""action":"join""#).then_some(())
+    });
 
     let mut second = ready("n2", folder.path(), &join_flags(&first, &valid));
     succeed(&second, &format!("join-tokens delete {valid}"));
