@@ -161,7 +161,8 @@ declare_settings! {
     /// Join the cluster that has members at these peer addresses; implies --secure
     pub JOIN: Vec<String> = "join", SettingType::ADDRESSES;
     /// Token for --join, from `synod join-tokens create`; needed only for the first start
-    pub JOIN_TOKEN: String = "join-token", SettingType::TEXT.named("TOKEN"), env: "SYNOD_JOIN_TOKEN";
+    pub JOIN_TOKEN: String = "join-token", SettingType::TEXT.named("TOKEN"),
+        env: "SYNOD_JOIN_TOKEN";
     /// Key of the cluster's authority (P-256, PEM), which replaces join tokens if all nodes get it;
     /// implies --secure [default: DATA/pki/authority.key]
     pub AUTHORITY_KEY: PathBuf = "authority-key", SettingType::PATH;
