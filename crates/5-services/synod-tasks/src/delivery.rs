@@ -39,6 +39,13 @@ impl TaskDelivery {
         TaskDelivery { queue: queue.into(), cursors: BTreeMap::new(), max_tasks: usize::MAX }
     }
 
+    /// The ID of an unnamed task. Tasks that are due at the same time run in the order of their IDs, and
+    /// the time tells a lookup where the task's key is.
+    #[must_use]
+    pub fn generated_id(group: GroupId, sequence: u64, due_ms: u64) -> String {
+        format!("{}-{sequence:016}@{due_ms}", group.0)
+    }
+
     /// The tasks of a partition must be in order, and all its earlier ones must have been delivered.
     pub async fn deliver<K: Kv>(
         &mut self,

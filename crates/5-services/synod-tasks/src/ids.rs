@@ -8,7 +8,7 @@ pub(crate) fn with_delay(id: String, delay_ms: u64) -> String {
     }
 }
 
-/// The time in a UUID, or in the `NAME@TIME` of a schedule's task.
+/// The time in a UUID, or in the `NAME@TIME` of a schedule's or a transaction's task.
 pub(crate) fn time_ms(id: &str) -> Option<u64> {
     uuid_time_ms(id).or_else(|| id.rsplit_once('@')?.1.parse().ok())
 }

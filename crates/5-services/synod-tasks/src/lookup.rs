@@ -1,8 +1,8 @@
 //! Finds a task by its ID, without reading other tasks.
 //!
 //! The key of a ready or delayed task starts with its due time. That is in a generated ID (`ids.rs`), or in
-//! the key `due/ID` if the task is named or was retried. Clients before 0.4.0 provide neither, nor do the
-//! unnamed tasks of transactions. So the last resort lists the queue's keys, without their values.
+//! the key `due/ID` if the task is named or was retried. Clients before 0.4.0 provide neither, and can
+//! write to a cluster of any format. So the last resort lists the queue's keys, without their values.
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;

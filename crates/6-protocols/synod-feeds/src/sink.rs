@@ -113,13 +113,13 @@ fn tasks(batches: Batches, now_ms: u64) -> Vec<SequencedTask> {
             Body::Record { .. } | Body::Change { .. } => unreachable!("{MISMATCH}"),
         };
         let TaskBody { payload, delay_ms, priority, attempts, backoff_ms, traceparent } = task;
+        let due_ms = now_ms + delay_ms.min(MAX_DELAY_MS);
         let task = TaskRecord {
             is_named: id.is_some(),
-            // Tasks that are due at the same time run in the order of their IDs.
-            id: id.unwrap_or_else(|| format!("{}-{sequence:016}", group.0)),
+            id: id.unwrap_or_else(|| TaskDelivery::generated_id(group, sequence, due_ms)),
             payload,
             priority: priority.min(9) as u8,
-            due_ms: now_ms + delay_ms.min(MAX_DELAY_MS),
+            due_ms,
             attempts: attempts.max(1),
             backoff_ms,
             timeout_ms: timeout_ms.unwrap_or(0),

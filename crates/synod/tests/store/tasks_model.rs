@@ -291,7 +291,8 @@ impl Run {
         for sequence in now_ms * 3..now_ms * 3 + 3 {
             let expected = Expected { is_named: self.rng.bool(), ..self.some_task().1 };
             let Expected { payload, is_named, due_ms, attempts, .. } = expected.clone();
-            let id = if is_named { self.some_name() } else { sequence.to_string() };
+            let generated = TaskDelivery::generated_id(GroupId(9), sequence, due_ms);
+            let id = if is_named { self.some_name() } else { generated };
             self.add(id.clone(), expected);
             let task = TaskRecord { id, payload, is_named, due_ms, attempts, ..Default::default() };
             tasks.push((GroupId(9), sequence, task));

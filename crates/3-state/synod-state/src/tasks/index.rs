@@ -1,10 +1,11 @@
 //! [`Index`]: the keys of a partition's ready and delayed tasks, by ID.
 //!
 //! A task's key ends with an increasing number, which tells without a read whether the task was stored
-//! after the index was started. Earlier tasks enter the index when they move.
+//! after the index was started. Earlier tasks are added in key order, or when they move.
 
 use bytes::Bytes;
 use synod_base::Wire;
+use synod_request::tasks::QueuedTask;
 use synod_storage::engine::EngineError;
 
 use super::lists::{Lists, decode};
@@ -12,12 +13,15 @@ use super::lists::{Lists, decode};
 pub(super) struct Index {
     /// The last number without an entry; `None` until the index is started.
     started_after: Option<u64>,
+    /// Earlier tasks have an entry too, up to this key.
+    filled_to: Bytes,
 }
 
 impl Index {
     pub fn load(lists: &Lists) -> Result<Self, EngineError> {
         let stored = lists.get(&Bytes::from_static(START))?;
-        Ok(Index { started_after: stored.map(decode).transpose()? })
+        let filled_to = lists.get(&Bytes::from_static(FILLED_TO))?.unwrap_or_default();
+        Ok(Index { started_after: stored.map(decode).transpose()?, filled_to })
     }
 
     pub fn start(&mut self, lists: &mut Lists, last_number: u64) {
@@ -25,6 +29,23 @@ impl Index {
             self.started_after = Some(last_number);
             lists.insert(Bytes::from_static(START), last_number.to_bytes());
         }
+    }
+
+    pub fn filled_to(&self) -> &[u8] {
+        &self.filled_to
+    }
+
+    /// Adds the tasks that directly follow `filled_to`.
+    pub fn fill(&mut self, lists: &mut Lists, page: Vec<(Bytes, Bytes)>) -> Result<(), EngineError> {
+        for (key, value) in page {
+            if !self.covers(&key) {
+                lists.insert(entry(&decode::<QueuedTask>(value)?.id, 0, &key), Bytes::new());
+            }
+            self.filled_to = key;
+        }
+        lists.take(&Bytes::from_static(FILLED_TO))?;
+        lists.insert(Bytes::from_static(FILLED_TO), self.filled_to.clone());
+        Ok(())
     }
 
     pub fn insert(&self, lists: &mut Lists, id: &str, key: &[u8]) {
@@ -41,7 +62,7 @@ impl Index {
 
     fn covers(&self, key: &[u8]) -> bool {
         let number = key.last_chunk().copied().map_or(0, u64::from_be_bytes);
-        self.started_after.is_some_and(|last| number > last)
+        self.started_after.is_some_and(|last| number > last) || key <= self.filled_to()
     }
 }
 
@@ -60,3 +81,4 @@ fn entry(id: &str, separator: u8, key: &[u8]) -> Bytes {
 /// The list that follows those of the tasks.
 pub(super) const ENTRIES: u8 = 13;
 const START: &[u8] = &[14];
+const FILLED_TO: &[u8] = &[14, 0];

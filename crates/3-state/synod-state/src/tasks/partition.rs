@@ -78,11 +78,12 @@ impl Machine for QueuePartition {
             Command::Noop => {}
             Command::Submit { tasks, now_ms } => return Ok(self.submit(tasks, *now_ms)),
             Command::SubmitIndexed { tasks, now_ms } => {
-                self.index.start(&mut self.lists, self.header.last_number);
+                self.extend_index()?;
                 return Ok(self.submit(tasks, *now_ms));
             }
             Command::Claim { id, limit, now_ms } => return self.claim(*id, *limit, *now_ms, None),
             Command::ClaimIsolated { id, limit, now_ms, suspects } => {
+                self.extend_index()?;
                 return self.claim(*id, *limit, *now_ms, Some(*suspects));
             }
             Command::Unclaim(id) => self.unclaim(*id)?,
@@ -169,6 +170,24 @@ impl QueuePartition {
         }
         tasks.iter().for_each(|task| self.enqueue(task, task.due_ms <= now_ms));
         Answer::Done
+    }
+
+    /// Starts the index, and adds one page of the tasks that were stored before that.
+    fn extend_index(&mut self) -> Result<()> {
+        self.index.start(&mut self.lists, self.header.last_number);
+        if self.is_indexed() {
+            return Ok(());
+        }
+        let (mut budget, mut page) = (PAGE, Vec::new());
+        for list in 0..=LATER {
+            page.extend(self.lists.page(list, self.index.filled_to(), &mut budget)?);
+        }
+        self.index.fill(&mut self.lists, page)
+    }
+
+    fn is_indexed(&self) -> bool {
+        let queued: u64 = (0..=LATER).map(|list| self.lists.count(list)).sum();
+        queued == self.lists.count(index::ENTRIES)
     }
 
     fn enqueue(&mut self, task: &QueuedTask, is_due: bool) {
@@ -298,9 +317,7 @@ impl QueuePartition {
         }
         let key = index::key_of(&self.lists, id)?.unwrap_or_else(|| dead_key(id));
         let Some(value) = self.lists.get(&key)? else {
-            let queued: u64 = (0..=LATER).map(|list| self.lists.count(list)).sum();
-            let is_complete = queued == self.lists.count(index::ENTRIES);
-            return Ok(if is_complete { Answer::Nothing } else { Answer::NotIndexed });
+            return Ok(if self.is_indexed() { Answer::Nothing } else { Answer::NotIndexed });
         };
         let state = match key[0] {
             DEAD => State::Dead,

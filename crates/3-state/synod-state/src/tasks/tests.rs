@@ -139,9 +139,10 @@ fn a_claim_of_large_tasks_is_limited_by_their_size() {
 fn the_index_follows_each_move_and_knows_whether_it_is_complete() {
     let mut queue = Replicas::new();
     queue.submit("old", 0, 0);
+    assert_eq!(queue.find("old"), Err(Answer::NotIndexed));
     let task = |id: &str, due_ms| QueuedTask { id: id.into(), due_ms, ..Default::default() };
     queue.run(&Command::SubmitIndexed { tasks: vec![task("a", 0), task("ab", 9)], now_ms: 0 });
-    assert_eq!(queue.find("old"), Err(Answer::NotIndexed));
+    assert_eq!(queue.find("old"), Ok(Place::Listed(State::Ready)));
     assert_eq!(queue.find("a"), Ok(Place::Listed(State::Ready)));
     assert_eq!(queue.find("ab"), Ok(Place::Listed(State::Later)));
     let claimed = queue.claim(1, 2, 9);
@@ -178,4 +179,20 @@ fn a_claim_takes_one_suspect_at_most_and_the_tasks_behind_the_others() {
     ] {
         assert!(matches!(queue.run(&command), Answer::Tasks(own) if names(&own) == expected));
     }
+}
+
+#[test]
+fn earlier_tasks_are_indexed_one_page_at_a_time() {
+    let mut queue = Replicas::new();
+    for number in 0..200 {
+        queue.submit(&format!("t{number}"), 0, if number < 100 { 0 } else { 9 });
+    }
+    for expected in [Answer::NotIndexed, Answer::Nothing] {
+        queue.run(&Command::SubmitIndexed { tasks: Vec::new(), now_ms: 0 });
+        assert_eq!(queue.find("unknown"), Err(expected));
+    }
+    assert_eq!(queue.find("t199"), Ok(Place::Listed(State::Later)));
+    queue.claim(1, 5, 9);
+    assert_eq!(queue.find("t199"), Ok(Place::Listed(State::Ready)));
+    assert_eq!(queue.find("unknown"), Err(Answer::Nothing));
 }

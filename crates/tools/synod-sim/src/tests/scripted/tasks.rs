@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use synod_base::GroupId;
 use synod_node::Request;
 use synod_request::kv::{Command, TxnOp};
-use synod_tasks::{NewTask, Queue, Task, TaskOptions, WorkerOptions};
+use synod_tasks::{NewTask, Queue, Task, TaskDelivery, TaskOptions, TaskRecord, WorkerOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
@@ -100,6 +101,13 @@ fn a_lookup_does_not_list_the_queue() {
             let task = (NewTask { delay, ..NewTask::new("") }, TaskOptions::default());
             ids.push(queue.submit_batch(vec![task; 300]).await.unwrap().remove(170));
         }
+        let (group, due_ms) = (GroupId(9), 1 << 41);
+        let delivered = Vec::from_iter((1..300).map(|sequence| {
+            let id = TaskDelivery::generated_id(group, sequence, due_ms);
+            (group, sequence, TaskRecord { id, due_ms, ..TaskRecord::default() })
+        }));
+        ids.push(delivered[170].2.id.clone());
+        TaskDelivery::new("work").deliver(link.router.store(), delivered, 1 << 40).await.unwrap();
         // A listing would get no response.
         let _listings = link.hold(|request| format!("{request:?}").contains("/ready0"));
         for id in ids {
