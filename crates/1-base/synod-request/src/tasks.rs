@@ -25,6 +25,19 @@ pub fn is_suspect(error: &str, ended: u32, attempts: u32) -> bool {
     error == WORKER_LOST && (ended >= 2 || ended == 1 && attempts == 2)
 }
 
+/// Whether the next attempt is a suspect's last, which shares its worker with no other task. A busy worker
+/// claims nothing behind such a task, because it might otherwise never become idle. Both end ten minutes
+/// after it is due, so that tasks that never end, or that wait for other tasks, cannot stop the queue.
+#[must_use]
+pub fn runs_alone(error: &str, ended: u32, attempts: u32, age_ms: u64) -> bool {
+    is_suspect(error, ended, attempts)
+        && ended.saturating_add(1) >= attempts
+        && age_ms < MAX_ALONE_MS
+}
+
+/// Replicas apply it, so it must never change.
+const MAX_ALONE_MS: u64 = 600_000;
+
 /// A request about the partitions of one queue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum QueueCall {
@@ -97,6 +110,8 @@ pub enum Suspects {
     Report,
     Skip,
     TakeOne,
+    /// Like `TakeOne`, for a worker that is not idle, and so cannot take a task that [`runs_alone`].
+    TakeOneBesideOthers,
 }
 
 /// A read-only request to a partition.
@@ -295,7 +310,7 @@ wire!(enum Command {
     8 => Close, 9 => SubmitIndexed { tasks, now_ms },
     10 => ClaimIsolated { id, limit, now_ms, suspects },
 });
-wire!(enum Suspects { 0 => Report, 1 => Skip, 2 => TakeOne });
+wire!(enum Suspects { 0 => Report, 1 => Skip, 2 => TakeOne, 3 => TakeOneBesideOthers });
 wire!(enum Query {
     0 => Status, 1 => List { state, after }, 2 => HeldBy { worker, after }, 3 => Find(id),
 });

@@ -15,7 +15,7 @@ use synod_request::tasks::{ClaimId, MAX_TASKS, Suspects};
 use synod_request::{Happened, RequestError};
 use tokio::time::Instant;
 
-use crate::claim::{Claim, ClaimOutcome, Running, claim, claims_of, runs_suspect};
+use crate::claim::{Claim, ClaimOutcome, Running, claim, claims_of, suspects_for};
 use crate::damaged::{has_valid_id, record_in};
 use crate::maintenance;
 use crate::polling::LongPoll;
@@ -54,14 +54,20 @@ impl<K: Kv> Queue<K> {
         self.kv.cluster_clock().wait().await?;
         let mut poll = LongPoll::new(self, deadline);
         loop {
-            self.register(lease).await?;
+            let may_claim = Box::pin(self.register(lease)).await?;
             let mut claimed = match known {
                 Some(known) => self.held_except(lease, known).await?,
                 None => Vec::new(),
             };
             if claimed.is_empty() && count > 0 {
+                let count = if may_claim { count } else { 0 };
                 let result = self.claim_due(lease, count, &mut claimed).await;
                 result.map_err(|error| error.after_changes(!claimed.is_empty()))?;
+            }
+            let now = self.now();
+            if claimed.iter().any(|one| one.runs_alone(now)) {
+                let result = Box::pin(self.put_worker(lease, RUNS_ALONE)).await;
+                result.map_err(|error| error.after_changes(true))?;
             }
             if !claimed.is_empty() || !poll.wait().await? {
                 return Ok(claimed.into_iter().map(|held| held.task).collect());
@@ -130,12 +136,25 @@ impl<K: Kv> Queue<K> {
         Ok(held)
     }
 
-    /// Fails if the lease has ended.
-    async fn register(&self, lease: LeaseId) -> Result<(), TaskError> {
-        let key = self.keys.worker(lease);
-        if self.kv.get(key.clone()).await?.1.is_none() {
-            self.kv.put(PutRequest { key, lease, ..PutRequest::default() }).await?;
+    /// Fails if the lease has ended. Returns false while it holds a task that runs alone.
+    async fn register(&self, lease: LeaseId) -> Result<bool, TaskError> {
+        if let Some(worker) = self.kv.get(self.keys.worker(lease)).await?.1 {
+            if worker.value.is_empty() {
+                return Ok(true);
+            }
+            let (held, now) = (self.held_by(lease).await?, self.now());
+            if held.iter().any(|one| one.runs_alone(now) && !one.task.is_overdue(now)) {
+                return Ok(false);
+            }
         }
+        self.put_worker(lease, "").await.map(|()| true)
+    }
+
+    async fn put_worker(&self, lease: LeaseId, value: &'static str) -> Result<(), TaskError> {
+        let key = self.keys.worker(lease);
+        self.kv
+            .put(PutRequest { key, value: value.into(), lease, ..PutRequest::default() })
+            .await?;
         Ok(())
     }
 
@@ -178,7 +197,7 @@ impl<K: Kv> Queue<K> {
         let first = crc32c(&(self.now() ^ worker.0 as u64).to_be_bytes()) as usize % sources.len();
         sources.rotate_left(first);
         for source in sources {
-            match (source, room(claimed, count)) {
+            match (source, room(claimed, count, self.now())) {
                 (_, 0) => break,
                 (None, _) => self.claim_from_keys(worker, count, claimed).await?,
                 (Some(partition), wanted) => {
@@ -202,8 +221,7 @@ impl<K: Kv> Queue<K> {
         {
             return Ok(claimed);
         }
-        let has_one = Box::pin(runs_suspect(self, worker)).await?;
-        let suspects = if has_one { Suspects::Skip } else { Suspects::TakeOne };
+        let suspects = suspects_for(Box::pin(self.held_by(worker)).await?.iter());
         Ok(self.partitions.claim(partition, id, wanted, suspects, now).await?.unwrap_or_default())
     }
 
@@ -214,7 +232,7 @@ impl<K: Kv> Queue<K> {
         claimed: &mut Vec<Claim>,
     ) -> Result<(), TaskError> {
         let (mut skip, mut conflicts) = (0, 0);
-        while let wanted @ 1.. = room(claimed, count) {
+        while let wanted @ 1.. = room(claimed, count, self.now()) {
             match claim(self, worker, wanted, skip, self.now()).await? {
                 ClaimOutcome::Tasks(tasks) => {
                     claimed.extend(tasks);
@@ -253,7 +271,11 @@ impl Claim {
 }
 
 /// How many more tasks an answer can take.
-fn room(claimed: &[Claim], count: usize) -> usize {
+fn room(claimed: &[Claim], count: usize, now: u64) -> usize {
     let bytes: usize = claimed.iter().map(|held| held.task.payload.len()).sum();
-    if bytes < MAX_BATCH_BYTES { count - claimed.len() } else { 0 }
+    let has_room = bytes < MAX_BATCH_BYTES && !claimed.iter().any(|one| one.runs_alone(now));
+    if has_room { count - claimed.len() } else { 0 }
 }
+
+/// The value of a worker's key. It saves the other workers a read of their running tasks for each claim.
+const RUNS_ALONE: &str = "true";

@@ -1,14 +1,15 @@
 //! Claiming: moves ready tasks to the running state, under a worker's lease.
 //!
 //! A task that crashes its worker also ends the attempts beside it. So that they do not fail together until
-//! all are dead, a worker gets one suspect at a time (`synod_request::tasks::is_suspect`).
+//! all are dead, a worker gets one suspect at a time (`synod_request::tasks::is_suspect`), and nothing beside
+//! the last attempt of one.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_base::{LeaseId, Revision};
 use synod_client::Kv;
 use synod_request::kv::KeyValue;
-use synod_request::tasks::{WORKER_LOST, is_suspect};
+use synod_request::tasks::{Suspects, WORKER_LOST, is_suspect, runs_alone};
 
 use crate::bundle::unpack;
 use crate::damaged::{has_valid_id, quarantine, record_in, task_in};
@@ -41,6 +42,12 @@ impl Claim {
     /// Whether the task was a suspect when it was claimed.
     pub(crate) fn is_suspect(&self) -> bool {
         is_suspect(&self.task.error, self.task.begun.saturating_sub(1), self.task.attempts)
+    }
+
+    /// Whether its worker may claim nothing else.
+    pub(crate) fn runs_alone(&self, now: u64) -> bool {
+        let TaskRecord { error, begun, attempts, due_ms, .. } = &self.task;
+        runs_alone(error, begun.saturating_sub(1), *attempts, now.saturating_sub(*due_ms))
     }
 }
 
@@ -130,10 +137,22 @@ async fn first_ready<K: Kv>(
         let page = read(&queue.kv, range.clone(), page_keys as i64).await?;
         let last = page.get(page_keys - 1).map(|last| last.key.clone());
         for found in page {
-            let is_skipped = has_suspect(&found)
-                && (std::mem::replace(&mut has_met_suspect, true)
-                    || Box::pin(runs_suspect(queue, worker)).await?);
-            if !is_skipped {
+            let Some(task) = suspect_in(&found) else {
+                first.push(found);
+                continue;
+            };
+            let suspects = match std::mem::replace(&mut has_met_suspect, true) {
+                true => Suspects::Skip,
+                false => suspects_for(Box::pin(queue.held_by(worker)).await?.iter()),
+            };
+            let age_ms = queue.now().saturating_sub(task.due_ms);
+            if runs_alone(&task.error, task.begun, task.attempts, age_ms) {
+                if suspects == Suspects::TakeOne && first.is_empty() {
+                    first.push(found);
+                }
+                return Ok(first);
+            }
+            if suspects != Suspects::Skip {
                 first.push(found);
             }
         }
@@ -142,18 +161,19 @@ async fn first_ready<K: Kv>(
     }
 }
 
-fn has_suspect(found: &KeyValue) -> bool {
+fn suspect_in(found: &KeyValue) -> Option<TaskRecord> {
     // The search avoids decoding every task twice.
-    str::from_utf8(&found.value).is_ok_and(|text| text.contains(WORKER_LOST))
-        && task_in(found).is_some_and(|task| is_suspect(&task.error, task.begun, task.attempts))
+    str::from_utf8(&found.value).ok()?.find(WORKER_LOST)?;
+    task_in(found).filter(|task| is_suspect(&task.error, task.begun, task.attempts))
 }
 
-/// Whether a worker runs a suspect, from the queue's keys or from a partition.
-pub(crate) async fn runs_suspect<K: Kv>(
-    queue: &Queue<K>,
-    worker: LeaseId,
-) -> Result<bool, TaskError> {
-    Ok(queue.held_by(worker).await?.iter().any(Claim::is_suspect))
+/// Which suspects a worker with these claims may take.
+pub(crate) fn suspects_for<'a>(held: impl Iterator<Item = &'a Claim>) -> Suspects {
+    match held.map(Claim::is_suspect).max() {
+        None => Suspects::TakeOne,
+        Some(false) => Suspects::TakeOneBesideOthers,
+        Some(true) => Suspects::Skip,
+    }
 }
 
 /// The tasks that a worker currently holds.

@@ -11,7 +11,7 @@
 //! | `result/ID` | the result of a named task, with the lease of its name |
 //! | `due/ID` | the TIME of a named or retried task (`lookup.rs`) |
 //! | `canceled/ID@TIME` | tells the worker of a canceled attempt to stop; expires |
-//! | `worker/LEASE` | empty; exists while the worker is alive |
+//! | `worker/LEASE` | exists while the worker is alive; empty unless it runs a task alone (`batch.rs`) |
 //! | `cron/NAME`, `cron2/NAME`, `limits`, `gate` | see `cron.rs` and `limits.rs` |
 //! | `partitions` | their number, if the queue has any (`partitions/`) |
 //!

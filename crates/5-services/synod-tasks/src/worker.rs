@@ -9,11 +9,10 @@ use std::time::Duration;
 use synod_base::LeaseId;
 use synod_client::{Advice, ClientError, Kv, Session, WatchSpec, Watcher};
 use synod_request::kv::PutRequest;
-use synod_request::tasks::Suspects;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::claim::{Claim, ClaimOutcome, claim, claims_of};
+use crate::claim::{Claim, ClaimOutcome, claim, claims_of, suspects_for};
 use crate::completion::TIMED_OUT;
 use crate::keys::KeyKind;
 use crate::maintenance;
@@ -286,8 +285,10 @@ impl<K: Kv> Worker<'_, K> {
         if free == 0 || free <= self.slots / 4 && !is_due {
             return Ok((Vec::new(), false));
         }
-        let has_suspect = self.known.values().any(Claim::is_suspect);
-        let suspects = if has_suspect { Suspects::Skip } else { Suspects::TakeOne };
+        if self.known.values().any(|held| held.runs_alone(now)) {
+            return Ok((Vec::new(), false));
+        }
+        let suspects = suspects_for(self.known.values());
         let (claimed, polls_again) = match self.rotation.claim(free, suspects).await? {
             Some(claimed) => (claimed, false),
             None => self.claim_from_keys(free, now).await?,

@@ -48,6 +48,34 @@ async fn random_calls_agree_with_a_model() {
     server.stop().unwrap();
 }
 
+#[tokio::test]
+async fn a_second_crash_does_not_end_the_last_attempt_of_a_healthy_task() {
+    let (kv, server, _data) = start();
+    let task = |payload: &str, priority| NewTask {
+        priority,
+        attempts: 2,
+        backoff: Duration::ZERO,
+        ..NewTask::new(payload)
+    };
+    for partitions in [0, 1] {
+        let queue = Queue::new(&kv, &format!("q{partitions}")).unwrap();
+        if partitions > 0 {
+            queue.set_partitions(partitions).await.unwrap();
+        }
+        queue.submit(task("healthy", 0)).await.unwrap();
+        kv.lease_revoke(queue.take(60).await.unwrap().unwrap().lease).await.unwrap();
+        // This records the loss.
+        assert_eq!(queue.retry("unknown").await, Ok(false));
+        queue.submit(task("crash", 1)).await.unwrap();
+        let (first, second) = (grant(&kv).await, grant(&kv).await);
+        for (lease, expected) in [(first, "healthy"), (first, ""), (second, "crash")] {
+            let tasks = queue.claim_batch(lease, 16, None, Instant::now()).await.unwrap();
+            assert_eq!(String::from_iter(tasks.into_iter().map(|own| own.payload)), expected);
+        }
+    }
+    server.stop().unwrap();
+}
+
 #[derive(Default)]
 struct Model {
     now_ms: u64,
@@ -102,6 +130,8 @@ impl Model {
         let has_suspect = self.held_by(lease).iter().any(|task| task.is_suspect);
         let mut ready = if has_room { self.ids(Ready) } else { Vec::new() };
         ready.retain(|id| !has_suspect || !self.tasks[id].is_suspect);
+        let held = self.held_by(lease);
+        ready.retain(|id| held.iter().all(|own| !own.runs_alone() && !self.tasks[id].runs_alone()));
         ready
     }
 
@@ -149,6 +179,10 @@ impl Model {
 }
 
 impl Expected {
+    fn runs_alone(&self) -> bool {
+        self.is_suspect && self.begun + u32::from(self.claim.is_none()) == self.attempts
+    }
+
     fn is_held_by(&self, lease: LeaseId) -> bool {
         self.claim.as_ref().is_some_and(|claim| claim.0 == lease)
     }
@@ -343,7 +377,12 @@ impl Run {
                 return;
             }
         }
-        assert_eq!(self.model.claimable(lease), Vec::<String>::new());
+        // A busy worker claims nothing behind a task that needs an idle one.
+        let model = &self.model;
+        let needs_idle = model.ids(Ready).iter().any(|id| model.tasks[id].runs_alone());
+        if !needs_idle || model.held_by(lease).is_empty() {
+            assert_eq!(model.claimable(lease), Vec::<String>::new());
+        }
     }
 
     async fn finish(&mut self) {

@@ -36,7 +36,11 @@ impl Index {
     }
 
     /// Adds the tasks that directly follow `filled_to`.
-    pub fn fill(&mut self, lists: &mut Lists, page: Vec<(Bytes, Bytes)>) -> Result<(), EngineError> {
+    pub fn fill(
+        &mut self,
+        lists: &mut Lists,
+        page: Vec<(Bytes, Bytes)>,
+    ) -> Result<(), EngineError> {
         for (key, value) in page {
             if !self.covers(&key) {
                 lists.insert(entry(&decode::<QueuedTask>(value)?.id, 0, &key), Bytes::new());

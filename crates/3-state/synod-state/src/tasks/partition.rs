@@ -12,7 +12,7 @@ use synod_base::{LeaseId, Wire, wire};
 use synod_request::rows::Summary;
 use synod_request::tasks::{
     Answer, ClaimId, Command, Ending, Failure, LAST_PRIORITY, MAX_TASKS, Place, Query, QueuedTask,
-    State, Status, Suspects, is_suspect,
+    State, Status, Suspects, is_suspect, runs_alone,
 };
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
@@ -218,7 +218,7 @@ impl QueuePartition {
         self.move_due(now_ms)?;
         let mut budget = Budget { records: MAX_TASKS.min(limit as usize), ..PAGE };
         let mut chosen = Vec::new();
-        for list in READY {
+        'lists: for list in READY {
             // A further page replaces the tasks that were skipped.
             let mut next = Some(Bytes::new());
             while let Some(after) = next.take() {
@@ -226,13 +226,22 @@ impl QueuePartition {
                 let page = self.lists.page(list, &after, &mut page_budget)?;
                 for (key, value) in &page {
                     let task: QueuedTask = decode(value.clone())?;
+                    let age_ms = now_ms.saturating_sub(task.due_ms);
                     match suspects.filter(|_| is_suspect(&task.error, task.begun, task.attempts)) {
                         Some(Suspects::Report) => return Ok(Answer::Suspect),
+                        Some(own) if runs_alone(&task.error, task.begun, task.attempts, age_ms) => {
+                            if own == Suspects::TakeOne && chosen.is_empty() {
+                                chosen.push((key.clone(), value.len(), task));
+                            }
+                            break 'lists;
+                        }
                         Some(Suspects::Skip) => {
                             has_skipped = true;
                             continue;
                         }
-                        Some(Suspects::TakeOne) => suspects = Some(Suspects::Skip),
+                        Some(Suspects::TakeOne | Suspects::TakeOneBesideOthers) => {
+                            suspects = Some(Suspects::Skip);
+                        }
                         None => {}
                     }
                     budget.spend(value.len());

@@ -166,7 +166,13 @@ fn a_claim_takes_one_suspect_at_most_and_the_tasks_behind_the_others() {
     let mut queue = Replicas::new();
     let tasks = ["a", "b", "c", "d", "e"].map(|id| {
         let error = if id < "d" { WORKER_LOST } else { "no" };
-        QueuedTask { id: id.into(), begun: 2, error: error.into(), ..Default::default() }
+        QueuedTask {
+            id: id.into(),
+            begun: 2,
+            attempts: 5,
+            error: error.into(),
+            ..Default::default()
+        }
     });
     queue.run(&Command::Submit { tasks: tasks.into(), now_ms: 0 });
     let id = ClaimId { worker: WORKER, number: 1 };
@@ -195,4 +201,28 @@ fn earlier_tasks_are_indexed_one_page_at_a_time() {
     queue.claim(1, 5, 9);
     assert_eq!(queue.find("t199"), Ok(Place::Listed(State::Ready)));
     assert_eq!(queue.find("unknown"), Err(Answer::Nothing));
+}
+
+#[test]
+fn the_last_attempt_of_a_suspect_waits_ten_minutes_for_an_idle_worker() {
+    let mut queue = Replicas::new();
+    let task = |id: &str| QueuedTask {
+        id: id.into(),
+        error: WORKER_LOST.into(),
+        begun: 1,
+        attempts: 2,
+        ..Default::default()
+    };
+    queue.run(&Command::Submit { tasks: vec![task("a"), task("b")], now_ms: 0 });
+    queue.submit("c", 0, 0);
+    for (suspects, now_ms, expected) in [
+        (Suspects::TakeOne, 0, "a2"),
+        (Suspects::TakeOneBesideOthers, 599_999, ""),
+        (Suspects::TakeOneBesideOthers, 600_000, "b2c1"),
+    ] {
+        let id = ClaimId { worker: WORKER, number: 1 };
+        let answer = queue.run(&Command::ClaimIsolated { id, limit: 9, now_ms, suspects });
+        let Answer::Tasks(tasks) = answer else { panic!("{answer:?}") };
+        assert_eq!(names(&tasks), expected);
+    }
 }
