@@ -1,5 +1,5 @@
 # Three nodes on one machine: docker compose -f packaging/compose.yaml up --wait
-# They use no TLS, so their ports are published only on 127.0.0.1.
+# They use no TLS, so their ports are published only on 127.0.0.1. compose-secure.yaml has TLS and users.
 name: synod
 
 x-node: &node

@@ -56,6 +56,28 @@ class Compose(IsolatedTest):
         wait_for("Redis", lambda: n1.exec("redis-cli", "get", "color") == "red\n")
         wait_for("the console", lambda: "3 of 3 up" in get(f"http://{n1.address}:2379/"))
 
+    def test_nodes_join_with_a_token_and_restart_without_it(self) -> None:
+        compose = [str(TOOLS / "containers/bin/docker-compose"), "-f", str(ROOT / "packaging/compose-secure.yaml")]
+        network, volumes = Network(self), {name: new_volume() for name in ["n1", "n2", "n3"]}
+
+        def start(name: str, token: str) -> Container:
+            rendered = run("env", f"SYNOD_JOIN_TOKEN={token}", *compose, "config", "--format=json")
+            service = json.loads(rendered)["services"][name]
+            mounts = {mount["target"]: volumes[mount["source"]] for mount in service["volumes"]}
+            mounts |= {path: new_volume() for path in service["tmpfs"]}
+            node = Container(network, name, service["entrypoint"] + service["command"], mounts, service["environment"])
+            wait_for("health", node.exec, *service["healthcheck"]["test"][1:])
+            return node
+
+        n1 = start("n1", "")
+        token = n1.synod("join-tokens create --ttl 1h").strip()
+        n2, n3 = start("n2", token), start("n3", token)
+        wait_for("three voters", lambda: n2.synod("members list").count("voter") == 3)
+        n2.synod("put greeting hello")
+        for name, node in [("n3", n3), ("n1", n1)]:
+            node.power_off()
+            self.assertIn("hello", start(name, "").synod("get greeting"))
+
 
 if __name__ == "__main__":
     main()

@@ -77,6 +77,25 @@ class Helm(IsolatedTest):
             members = wait_for("members", first.exec, "synod", "member", "list", "--user=root:a $b 'c")
             self.assertEqual(members.count("voter"), replicas)
 
+    def test_a_secure_cluster_keeps_its_authority_and_shrinks(self) -> None:
+        self.upgrade("replicas=4,secure.enabled=true,allowScaleDown=true")
+        authority = self.cluster.secret("synod-authority")
+        self.start(3, 2, 1, 0)
+        first, client = self.pods[0], "/var/lib/synod/pki/client"
+        anonymous = ["env", "-u", "SYNOD_CLIENT_CONFIG", "synod", "get", "a", f"--cacert={client}/ca.pem"]
+        self.assertRaisesRegex(CommandFailed, "user", first.exec, *anonymous)
+        first.exec(*first.spec["lifecycle"]["preStop"]["exec"]["command"])
+
+        self.upgrade("replicas=3")
+        self.assertEqual(self.cluster.secret("synod-authority"), authority)
+        self.assertRaisesRegex(CommandFailed, "config.toml", self.run_hook)
+        files = {name: first.exec("cat", f"{client}/{name}") for name in first.exec("ls", client).split()}
+        secret = {"metadata": {"name": "synod-root"}, "stringData": files}
+        self.cluster.request(f"/api/v1/namespaces/{NAMESPACE}/secrets", secret)
+        self.run_hook()
+        self.wait_for_voters()
+        self.assertRaisesRegex(CommandFailed, "Forbidden", self.upgrade, "secure.enabled=false")
+
     def test_a_single_node_runs_without_tls_and_unsafe_upgrades_are_rejected(self) -> None:
         self.upgrade("replicas=1,tls.enabled=false")
         self.start(0)

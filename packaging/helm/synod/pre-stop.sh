@@ -9,7 +9,7 @@ if [ -e /var/lib/synod/LOCK ] && [ ! -e /var/lib/synod/identity.toml ]; then exi
 synod can-stop --help >/dev/null 2>&1
 [ $? -ne 2 ] || exit 0
 
-unset SYNOD_CACERT SYNOD_CERT SYNOD_KEY
+unset SYNOD_CACERT SYNOD_CERT SYNOD_KEY SYNOD_CLIENT_CONFIG
 misses=0
 until synod can-stop --endpoints=http://127.0.0.1:2381 >/dev/null 2>&1; do
     # After an uninstall no pod returns. DNS then works, but no longer knows the pods' service.

@@ -22,6 +22,13 @@ storage:
   size: 10Gi
   className: ""
 
+secure:
+  # The nodes issue and renew their own certificates, and clients need a user from the start. It replaces the
+  # settings under `tls`, and `rootPasswordSecret`. Fixed after the installation.
+  enabled: false
+  # Your own secret, with a P-256 private key in PEM under `authority.key`. By default one is generated.
+  authoritySecret: ""
+
 tls:
   # Fixed after the installation. Without TLS, any pod that reaches a node has full access.
   enabled: true

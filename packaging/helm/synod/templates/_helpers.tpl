@@ -45,6 +45,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ get (first .).Values.tls.secrets (last .) | default (printf "%s-%s-tls" (include "synod.name" (first .)) (last .)) }}
 {{- end }}
 
+{{- define "synod.authoritySecret" -}}
+{{ .Values.secure.authoritySecret | default (printf "%s-authority" (include "synod.name" .)) }}
+{{- end }}
+
 {{/* What the pods of the nodes and of the job have in common. */}}
 {{- define "synod.pod" -}}
 automountServiceAccountToken: false

@@ -48,7 +48,15 @@ spec:
             - name: SYNOD_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password, optional: true}}
             {{- end }}
-      {{- if .Values.tls.enabled }}
+      {{- if (.Values.secure).enabled }}
+            - {name: SYNOD_CLIENT_CONFIG, value: /etc/synod/client/config.toml}
+          volumeMounts:
+            - {name: client, mountPath: /etc/synod/client, readOnly: true}
+      volumes:
+        - name: client
+          # The operator creates it. Without it, the job passes only if there is no pod to remove.
+          secret: {optional: true, secretName: {{ $name }}-root, defaultMode: 0440}
+      {{- else if .Values.tls.enabled }}
             - {name: SYNOD_CACERT, value: /etc/synod/client/ca.crt}
             - {name: SYNOD_CERT, value: /etc/synod/client/tls.crt}
             - {name: SYNOD_KEY, value: /etc/synod/client/tls.key}

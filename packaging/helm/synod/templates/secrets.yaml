@@ -1,6 +1,6 @@
 {{- $given := .Values.tls.secrets | values | compact | len }}
 {{- if has $given (list 1 2) }}{{ fail "set all of tls.secrets, or none" }}{{ end }}
-{{- if and .Values.tls.enabled (eq $given 0) }}
+{{- if and .Values.tls.enabled (eq $given 0) (not (.Values.secure).enabled) }}
 {{- $name := include "synod.name" . }}
 {{- $namespace := .Release.Namespace }}
 

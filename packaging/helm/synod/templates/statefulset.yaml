@@ -86,7 +86,11 @@ spec:
             - --advertise-{{ $protocol }}=$(POD_NAME).{{ $domain }}:{{ $port }}
             {{- end }}
             {{- end }}
-            {{- if .Values.tls.enabled }}
+            {{- if (.Values.secure).enabled }}
+            {{- $service := printf "%s.%s" $name .Release.Namespace }}
+            - --authority-key=/etc/synod/authority/authority.key
+            - --cert-hosts={{ $name }},{{ $service }},{{ $service }}.svc,{{ $service }}.svc.{{ .Values.clusterDomain }}
+            {{- else if .Values.tls.enabled }}
             - --cert=/etc/synod/server/tls.crt
             - --key=/etc/synod/server/tls.key
             {{- if .Values.tls.clientAuth }}
@@ -112,7 +116,10 @@ spec:
             - name: SYNOD_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $zoneLabel }}']"}}
             {{- end }}
-            {{- if .Values.tls.enabled }}
+            {{- if (.Values.secure).enabled }}
+            # For commands in `kubectl exec`.
+            - {name: SYNOD_CLIENT_CONFIG, value: /var/lib/synod/pki/client/config.toml}
+            {{- else if .Values.tls.enabled }}
             # For commands in `kubectl exec`.
             - {name: SYNOD_ENDPOINTS, value: "https://$(POD_NAME).{{ $domain }}:2379"}
             - {name: SYNOD_CACERT, value: /etc/synod/server/ca.crt}
@@ -166,7 +173,9 @@ spec:
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
-            {{- if .Values.tls.enabled }}
+            {{- if (.Values.secure).enabled }}
+            - {name: authority, mountPath: /etc/synod/authority, readOnly: true}
+            {{- else if .Values.tls.enabled }}
             - {name: server, mountPath: /etc/synod/server, readOnly: true}
             - {name: peer, mountPath: /etc/synod/peer, readOnly: true}
             {{- end }}
@@ -175,7 +184,10 @@ spec:
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
-        {{- if .Values.tls.enabled }}
+        {{- if (.Values.secure).enabled }}
+        - name: authority
+          secret: {secretName: {{ include "synod.authoritySecret" . | quote }}, defaultMode: 0440}
+        {{- else if .Values.tls.enabled }}
         {{- range list "server" "peer" }}
         - name: {{ . }}
           secret: {secretName: {{ include "synod.secret" (list $ .) | quote }}, defaultMode: 0440}
@@ -187,6 +199,9 @@ spec:
         annotations:
           # Kubernetes rejects changes here, and so an upgrade that would split or disconnect the cluster.
           synod/initial-cluster: {{ join "," $members | quote }}
+          {{- if (.Values.secure).enabled }}
+          synod/secure: "true"
+          {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
