@@ -13,6 +13,7 @@ use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 use rustls::pki_types::CertificateDer;
 use synod_client::system_time;
+use synod_net::expiry::validity;
 use synod_net::tls::Stream;
 use synod_routing::mesh::names;
 use tokio::net::TcpStream;
@@ -23,7 +24,6 @@ use super::credentials::spiffe_id;
 use super::{Credentials, Member};
 use crate::proxy::Rejection;
 use crate::upstream::keep_alive;
-use crate::validity::validity;
 
 /// Times are Unix time.
 pub(crate) struct Caller {
