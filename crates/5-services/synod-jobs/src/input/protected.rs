@@ -69,6 +69,7 @@ impl InputStore for Confinement {
     }
 
     fn check_unchanged(&self, input: &InputFile) -> Result<(), JobError> {
+        self.check(&input.path)?;
         LocalFiles.check_unchanged(input)
     }
 }
@@ -115,6 +116,8 @@ mod tests {
         for name in outside.into_iter().chain(["in/key", "in/up/in/key", "in/backups/1"]) {
             assert!(confinement.check(&at(name)).is_err(), "{name}");
         }
+        let key = LocalFiles.list(&at("in/key"), &InputFormat::default(), &Progress::new());
+        confinement.check_unchanged(&key.unwrap()[0]).unwrap_err();
         confinement.check_url(Path::new("s3://b/books")).unwrap();
         confinement.check_url(Path::new("s3://b//backups/1")).unwrap_err();
     }

@@ -132,7 +132,7 @@ async fn a_job_cannot_use_the_files_of_the_node() {
     ] {
         let id = submit_job(&it.joe, &it.spec(&[&input], &output)).await.unwrap();
         let failure = it.failure_of(id).await;
-        assert!(failure.contains("files of a node's data directory"), "{input}: {failure}");
+        assert!(failure.contains("cannot access a node's data directory"), "{input}: {failure}");
     }
 }
 
