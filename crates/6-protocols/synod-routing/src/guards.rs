@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use hyper::Method;
 use hyper::http::request::Parts;
 
+use crate::actions::ForwardAuth;
 use crate::route::Route;
 use crate::table::{
     Listener, RouteTable, lenient_path, matches_host, matches_method, matches_path, matches_source,
@@ -31,14 +32,21 @@ impl RouteTable {
             is_guard(&routes[at]) && own.is_none_or(|own| !admit_alike(&routes[own], &routes[at]))
         };
         let resembles_earlier = |path: &str, method: &str| {
-            let mut earlier = self.guards.iter().take_while(|at| own.is_none_or(|own| **at < own));
-            earlier.any(|&at| {
-                matches_source(&routes[at], listener, host, request)
+            self.candidates_before(host, own.unwrap_or(routes.len())).any(|at| {
+                is_guard(&routes[at])
+                    && matches_source(&routes[at], listener, host, request)
                     && resembles(&routes[at], path, method)
                     && is_other_guard(at)
             })
         };
         let (paths, methods) = (other_paths(path, request), other_methods(request));
+        // Each method costs further searches, and no ordinary client names several.
+        if methods.len() > MAX_OTHER_METHODS
+            || before_query(path)
+                .is_some_and(|path| resembles_earlier(path, request.method.as_str()))
+        {
+            return true;
+        }
         if paths.is_empty() && methods.is_empty() {
             return resembles_earlier(path, request.method.as_str());
         }
@@ -110,7 +118,8 @@ fn admit_alike(one: &Route, other: &Route) -> bool {
         && one.allow_clients == other.allow_clients
         && one.deny_clients == other.deny_clients
         && one.basic_auth == other.basic_auth
-        && one.forward_auth == other.forward_auth
+        && one.forward_auth.as_ref().map(ForwardAuth::authority)
+            == other.forward_auth.as_ref().map(ForwardAuth::authority)
 }
 
 /// Matches as Express does: without regard to case or a final slash, and with HEAD as GET.
@@ -129,6 +138,12 @@ fn resembles(route: &Route, path: &str, method: &str) -> bool {
             let spellings = [path, bare, lower.as_str(), lower.trim_end_matches('/')];
             spellings.into_iter().any(|own| pattern.0.is_match(own))
         })
+}
+
+/// A proxy that forwards the decoded path ends it at `?` or `#`. A name may start with them, as in `/tags/#a`.
+fn before_query(path: &str) -> Option<&str> {
+    let (start, _) = path.split_once(['?', '#'])?;
+    (!start.ends_with('/')).then_some(start)
 }
 
 /// C ends a path at NUL, Python's `$` matches before a final newline, and some routers trim each segment.
@@ -162,4 +177,5 @@ fn other_methods(request: &Parts) -> BTreeSet<String> {
     methods
 }
 
+const MAX_OTHER_METHODS: usize = 2;
 const METHOD_HEADERS: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];

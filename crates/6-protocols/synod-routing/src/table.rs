@@ -130,6 +130,12 @@ impl RouteTable {
         self.by_host.get(host).and_then(first).into_iter().chain(first(&self.any_host)).min()
     }
 
+    /// The positions below `end` of the HTTP routes that name no other host.
+    pub(crate) fn candidates_before(&self, host: &str, end: usize) -> impl Iterator<Item = usize> {
+        let lists = self.by_host.get(host).into_iter().chain([&self.any_host]);
+        lists.flat_map(move |list| list.iter().copied().take_while(move |at| *at < end))
+    }
+
     /// Whether a request would take an earlier or a guarded route, or have one at all, if its path were read
     /// leniently. Services differ in that, so neither route is safe.
     #[must_use]

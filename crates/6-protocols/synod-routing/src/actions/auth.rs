@@ -117,6 +117,11 @@ impl ForwardAuth {
         Ok(Some(response))
     }
 
+    /// The settings that choose who decides on a request. `route` is left out, because it has a route's name.
+    pub(crate) fn authority(&self) -> (Option<&str>, &[String], Option<&str>, bool) {
+        (self.service.as_deref(), self.addresses.as_slice(), self.path.as_deref(), self.tls)
+    }
+
     pub(super) fn validate(&mut self, name: &str) -> Checked {
         ensure(
             self.service.is_some() == self.addresses.is_empty(),

@@ -101,6 +101,33 @@ fn no_other_spelling_of_a_path_or_method_evades_a_guard() {
 }
 
 #[test]
+fn only_a_different_guard_of_the_same_host_rejects_a_similar_request() {
+    let table = parse(&[
+        "host = 'a', path_prefix = '/admin', forward_auth.service = 'sso'",
+        "host = 'a', path = '/tags', forward_auth = { service = 'sso', path = '/staff' }",
+        "host = 'a', forward_auth.service = 'sso'",
+        "host = 'b'",
+    ])
+    .unwrap();
+    let evades = |host: &str, target: &str, methods: &[&str]| {
+        let mut request = Request::builder().uri(target);
+        for method in methods {
+            request = request.header("x-http-method", *method);
+        }
+        let request = request.body(()).unwrap().into_parts().0;
+        let path = normalize_path(target).unwrap();
+        table.evades_guard(table.find(HTTP, host, &path, &request), HTTP, host, &path, &request)
+    };
+    for path in ["/Tags", "/tags/", "/tags%3Fa", "/tags%23"] {
+        assert!(evades("a", path, &[]) && !evades("b", path, &[]), "{path}");
+    }
+    for path in ["/Admin", "/tags/%23a", "/why%3F", "/projects/a%2Fb"] {
+        assert!(!evades("a", path, &["PUT"]), "{path}");
+    }
+    assert!(evades("a", "/", &["A", "B", "C"]));
+}
+
+#[test]
 fn a_guard_for_one_host_ends_the_implicit_route_and_reports_other_hosts() {
     let guard = "host = 'a', path = '/admin', allow_clients = []";
     for (routes, services, warnings) in [
