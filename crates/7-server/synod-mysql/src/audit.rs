@@ -23,24 +23,33 @@ pub(crate) fn finish(change: Change, error: Option<&SqlError>) {
     }
 }
 
-/// The text after any leading comments, and before the first place where a literal could be.
+/// The words before the first place where a literal could be, without comments.
 fn leading_words(mut sql: &str) -> String {
-    loop {
-        sql = sql.trim_start();
-        let end = match sql.as_bytes() {
+    let mut text = String::new();
+    while let Some(next) = sql.chars().next().filter(|_| text.len() < MAX_BYTES) {
+        let after =
+            move |start: usize, end: &str| sql[start..].split_once(end).unwrap_or_default().1;
+        let (kept, rest) = match sql.as_bytes() {
             // The server executes these.
-            [b'/', b'*', b'!', ..] | [b'/', b'*', b'M', b'!', ..] => "!",
-            [b'/', b'*', ..] => "*/",
-            [b'#', ..] | [b'-', b'-', ..] => "\n",
-            _ => break,
+            [b'/', b'*', b'!', ..] | [b'/', b'*', b'M', b'!', ..] => (" ", after(2, "!")),
+            [b'/', b'*', ..] => (" ", after(2, "*/")),
+            [b'#', ..] | [b'-', b'-', ..] => (" ", after(1, "\n")),
+            [b'`', ..] => sql.split_at(sql.len() - after(1, "`").len()),
+            [b'\'' | b'"' | b'(' | b'=', ..] => break,
+            _ if next.is_whitespace() => (" ", sql.trim_start()),
+            _ => sql.split_at(next.len_utf8()),
         };
-        sql = sql.split_once(end).unwrap_or_default().1;
+        if kept != " " || !text.ends_with(' ') {
+            text.push_str(kept);
+        }
+        sql = rest;
     }
-    let words = sql.split(['\'', '"', '(', '=']).next().unwrap_or_default().split_whitespace();
-    Vec::from_iter(words.take_while(|word| !word.starts_with("0x")).take(MAX_WORDS)).join(" ")
+    // By mistake, a password may have no quotes or the wrong ones.
+    let is_safe = |word: &&str| !word.starts_with("0x") && !word.eq_ignore_ascii_case("identified");
+    Vec::from_iter(text.split_whitespace().take_while(is_safe)).join(" ")
 }
 
-const MAX_WORDS: usize = 32;
+const MAX_BYTES: usize = 1024;
 
 #[cfg(test)]
 mod tests {
@@ -48,8 +57,10 @@ mod tests {
     fn no_literal_reaches_the_audit_log() {
         for (sql, kept) in [
             ("/* it's */ -- old\n DROP\nTABLE `orders`", "DROP TABLE `orders`"),
-            ("CREATE USER a IDENTIFIED BY 'secret'", "CREATE USER a IDENTIFIED BY"),
-            ("ALTER USER a IDENTIFIED WITH p AS 0x12", "ALTER USER a IDENTIFIED WITH p AS"),
+            ("CREATE USER a IDENTIFIED BY 'secret'", "CREATE USER a"),
+            ("CREATE USER a identified BY `secret`", "CREATE USER a"),
+            ("DROP/* it's */TABLE `a(#`, orders -- secret", "DROP TABLE `a(#`, orders"),
+            ("CREATE VIEW v AS SELECT 0x12", "CREATE VIEW v AS SELECT"),
             ("/*!50001 DROP VIEW v */", "50001 DROP VIEW v */"),
         ] {
             assert_eq!(super::leading_words(sql), kept);

@@ -134,8 +134,9 @@ impl Shell {
             let is_done = self.directory.path().join(format!("{run}.done")).exists();
             let output = fs::read_to_string(self.directory.path().join(format!("{run}.out")));
             let output = output.unwrap_or_default();
-            // A node on a busy machine may log a warning at any time.
-            let lines: Vec<&str> = output.lines().filter(|line| !line.contains(" WARN ")).collect();
+            // A node on a busy machine may log a warning at any time, and any node an audit event.
+            let is_log = |line: &str| line.contains(" WARN ") || line.contains(" INFO audit: ");
+            let lines: Vec<&str> = output.lines().filter(|line| !is_log(line)).collect();
             if is_done && matches(expected, &lines) {
                 return;
             }

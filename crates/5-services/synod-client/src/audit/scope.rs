@@ -114,10 +114,13 @@ pub fn note_object(object: &[u8]) {
     });
 }
 
-/// Has the port record this HTTP request as a change, with the status of its response.
+/// Has the port record this HTTP request as a change, with the status of its response. A later call
+/// replaces the object.
 pub fn mark_change(object: &str) {
-    note_object(object.as_bytes());
-    update(|scope| scope.is_change = true);
+    update(|scope| {
+        scope.object = Some(Bytes::copy_from_slice(object.as_bytes()));
+        scope.is_change = true;
+    });
 }
 
 fn update(change: impl FnOnce(&mut Scope)) {

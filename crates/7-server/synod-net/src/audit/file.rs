@@ -2,16 +2,23 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// Opens the file each time, so that other programs can move it away.
 pub(super) fn append(path: &Path, text: &str) -> io::Result<()> {
     // A link or a device, such as /dev/stdout, must not be renamed.
-    if fs::symlink_metadata(path).is_ok_and(|file| file.is_file() && file.len() >= MAX_FILE_BYTES) {
+    let full =
+        fs::symlink_metadata(path).ok().filter(|own| own.is_file() && own.len() >= MAX_FILE_BYTES);
+    if full.is_some() {
         fs::rename(path, rotated_path(path))?;
     }
     let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
+    if let Some(full) = full {
+        // A collector that could read the full file must be able to read the next one.
+        fchown(&file, None, Some(full.gid()))?;
+        file.set_permissions(full.permissions())?;
+    }
     let before = file.metadata()?;
     let written = file.write_all(text.as_bytes());
     if written.is_err() && before.is_file() {

@@ -1,4 +1,5 @@
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -64,7 +65,9 @@ fn a_full_file_is_rotated() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("audit.log");
     std::fs::File::create(&path).unwrap().set_len(file::MAX_FILE_BYTES).unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).unwrap();
     file::append(&path, "{}\n").unwrap();
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "{}\n");
     assert!(folder.path().join("audit.log.1").exists());
 }

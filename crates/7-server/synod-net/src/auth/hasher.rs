@@ -2,7 +2,8 @@
 //!
 //! - A password is compared with a user's hashes once. Repeating it, right or wrong, costs no bcrypt.
 //! - A name has one comparison at a time, and all users whose last one failed have one together.
-//! - An unknown name costs no bcrypt. It waits as long as the last comparison took.
+//! - An unknown name costs no bcrypt. It waits in the same queues without holding them, and then as long as
+//!   the last comparison took.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -28,8 +29,8 @@ pub(super) struct Hasher {
 #[derive(Default)]
 struct State {
     queues: HashMap<Digest, Arc<Queue<()>>>,
-    /// Users whose last comparison has not succeeded.
-    failing: HashSet<Digest>,
+    /// Users whose last comparison has not succeeded, and unknown names that have been tried.
+    failing: [HashSet<Digest>; 2],
     /// By name, password and hashes. Unknown names have the second map, so they displace no user.
     results: [HashMap<Digest, Option<usize>>; 2],
     last_duration: Option<Duration>,
@@ -94,24 +95,36 @@ impl Hasher {
         queues.entry(user).or_default().clone()
     }
 
+    /// Returns whether the name was marked already.
+    fn mark_failing(&self, user: Digest, set: usize) -> bool {
+        let mut state = lock(&self.state);
+        if state.failing[set].len() >= MAX_RESULTS {
+            state.failing[set].clear();
+        }
+        !state.failing[set].insert(user)
+    }
+
     async fn compare(
         &self,
         user: Digest,
         password: &str,
         hashes: &[&str],
     ) -> Result<Option<usize>, RequestError> {
+        // It is marked first, because its client may disconnect before the result.
+        let has_failed = self.mark_failing(user, usize::from(hashes.is_empty()));
+        let turn = if has_failed { Some(self.after_failure.lock().await) } else { None };
         if hashes.is_empty() {
+            // Otherwise a busy node would refuse an unknown name much sooner than a user.
+            drop(turn);
+            drop(self.permits.acquire().await);
             let duration = lock(&self.state).last_duration;
             sleep(duration.unwrap_or(FAILURE_DELAY)).await;
             return Ok(None);
         }
-        // It is marked first, because its client may disconnect before the result.
-        let has_failed = !lock(&self.state).failing.insert(user);
-        let _turn = if has_failed { Some(self.after_failure.lock().await) } else { None };
         for (index, &hash) in hashes.iter().enumerate() {
             let (password, hash) = (password.to_owned(), hash.to_owned());
             if self.run(move || bcrypt::verify(password, &hash)).await? {
-                lock(&self.state).failing.remove(&user);
+                lock(&self.state).failing[0].remove(&user);
                 return Ok(Some(index));
             }
         }
@@ -182,6 +195,18 @@ mod tests {
         assert_eq!(hasher.find("nobody", "new", &[]).await, Ok(None));
         // A result does not outlive a change of the hashes.
         assert_eq!(hasher.find("ann", "old", &hashes[..1]).await, Err(RequestError::Stopped));
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn an_unknown_name_waits_in_the_same_queues_as_a_user() {
+        let hasher = Hasher { permits: Arc::new(Semaphore::new(0)), ..Hasher::new(4) };
+        let first = hasher.find("nobody", "first", &[]);
+        assert!(tokio::time::timeout(FAILURE_DELAY * 2, first).await.is_err());
+        hasher.permits.add_permits(1);
+        let _turn = hasher.after_failure.lock().await;
+        let second = hasher.find("nobody", "second", &[]);
+        assert!(tokio::time::timeout(FAILURE_DELAY * 2, second).await.is_err());
+        assert_eq!(hasher.find("another", "first", &[]).await, Ok(None));
     }
 
     #[tokio::test(flavor = "current_thread")]

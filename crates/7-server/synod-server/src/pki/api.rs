@@ -10,6 +10,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_client::audit::mark_change;
 use synod_net::auth::Passwords;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, Service, json_response};
@@ -74,10 +75,15 @@ impl Api {
         match serde_json::from_slice::<TokenChange>(&body).map_err(invalid)? {
             TokenChange::Create { ttl_seconds } => {
                 let (token, expires_ms) = self.tokens()?.create(lifetime(ttl_seconds)?).await?;
+                mark_change(&format!("create the join token {} for {ttl_seconds} s", token.id));
                 Ok(json!({ "id": token.id, "token": token.to_string(), "expires_ms": expires_ms }))
             }
             TokenChange::Delete(id) => match self.tokens()?.delete(&id).await? {
-                true => Ok(json!({ "id": id })),
+                true => {
+                    // An unknown ID is not recorded, because it may be a whole token.
+                    mark_change(&format!("delete the join token {id}"));
+                    Ok(json!({ "id": id }))
+                }
                 false => Err(ObjectError::new(StatusCode::NOT_FOUND, "no join token has this ID")),
             },
         }
