@@ -21,6 +21,8 @@ struct Loaded<T> {
     value: Arc<T>,
     /// As the files were when it was made, or could not be made anew.
     stamps: Vec<Option<Stamp>>,
+    /// The cause, such as a lack of file descriptors, can end without a change of the files.
+    was_unreadable: bool,
 }
 
 /// What changes with a file: another one in its place has another number.
@@ -39,7 +41,7 @@ impl<T> Reloadable<T> {
     ) -> Result<Self, TlsError> {
         // Before they are read: a change in between is noticed.
         let stamps = stamps(&files);
-        let loaded = Loaded { value: Arc::new(make()?), stamps };
+        let loaded = Loaded { value: Arc::new(make()?), stamps, was_unreadable: false };
         Ok(Reloadable { files, make: Box::new(make), loaded: Mutex::new(loaded) })
     }
 
@@ -48,13 +50,18 @@ impl<T> Reloadable<T> {
     pub(super) fn current(&self) -> Arc<T> {
         let now = stamps(&self.files);
         let mut loaded = lock(&self.loaded);
-        if loaded.stamps != now {
+        let has_changed = loaded.stamps != now;
+        if has_changed || loaded.was_unreadable {
             loaded.stamps = now;
-            match (self.make)() {
+            let made = (self.make)();
+            loaded.was_unreadable = matches!(made, Err(TlsError::Unreadable { .. }));
+            match made {
                 Ok(value) => {
                     loaded.value = Arc::new(value);
                     tracing::info!("certificates changed and were reloaded");
                 }
+                // The first attempt has logged it.
+                Err(TlsError::Unreadable { .. }) if !has_changed => {}
                 Err(error) => {
                     tracing::warn!(
                         "cannot reload the changed certificates, so the previous ones remain in \
@@ -85,4 +92,24 @@ pub(super) fn read<T>(
         fs::read(path).map_err(|source| TlsError::Unreadable { path: path.to_owned(), source })?;
     read(&text)
         .map_err(|error| TlsError::Unusable { path: path.to_owned(), what: error.to_string() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reload_that_could_not_read_is_repeated_without_another_change() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let [watched, content] = ["watched", "content"].map(|name| folder.path().join(name));
+        fs::write(&content, "old").unwrap();
+        let path = content.clone();
+        let make = move || read(&path, |text| Ok(text.to_vec()));
+        let source = Reloadable::new(vec![watched.clone()], make).unwrap();
+        fs::remove_file(&content).unwrap();
+        fs::write(&watched, "changed").unwrap();
+        assert_eq!(*source.current(), b"old");
+        fs::write(&content, "new").unwrap();
+        assert_eq!(*source.current(), b"new");
+    }
 }
