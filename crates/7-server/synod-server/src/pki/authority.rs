@@ -15,11 +15,11 @@ use rcgen::{
 };
 use ring::hmac;
 use rustls::SignatureScheme;
+use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::Signer;
 use synod_base::readable::hex;
-use synod_client::tls::provider;
+use synod_client::tls::{authorities, provider};
 
 pub(crate) struct Authority {
     pub(super) key_pem: String,
@@ -64,10 +64,11 @@ impl Authority {
         Ok(self.parameters(ca).self_signed(self)?.pem())
     }
 
-    /// Whether the certificate has this authority's public key.
-    pub(super) fn is_subject_of(&self, pem: &[u8]) -> bool {
-        CertificateDer::from_pem_slice(pem)
-            .is_ok_and(|der| der.windows(self.public_key.len()).any(|part| part == self.public_key))
+    /// Whether a verifier can read the file, and finds this CA's name and key in it.
+    pub(super) fn is_trusted_by(&self, ca: Ca, pem: &[u8]) -> bool {
+        let anchor = |pem: &[u8]| authorities(pem).ok()?.roots().roots.first().cloned();
+        let own = self.certificate(ca).ok().and_then(|own| anchor(own.as_bytes()));
+        own.is_some() && own == anchor(pem)
     }
 
     /// A certificate without `user` admits a connection, but grants no rights.
@@ -159,9 +160,8 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_hours(24);
 
 #[cfg(test)]
 mod tests {
-    use rustls::pki_types::UnixTime;
+    use rustls::pki_types::{CertificateDer, UnixTime};
     use rustls::server::WebPkiClientVerifier;
-    use synod_client::tls::authorities;
 
     use super::*;
 

@@ -18,6 +18,11 @@ pub(crate) enum PkiError {
          --join-token, or give all members the same --authority-key"
     )]
     NoKey,
+    #[error(
+        "{0} is missing, but this node has used an authority's key; copy it from another member, \
+         or give --authority-key"
+    )]
+    LostKey(PathBuf),
     #[error("--join-token is incomplete, or is not from `synod join-tokens create`")]
     BadToken,
     #[error("{0} is the key of another cluster than that of --join-token; use a new --data")]

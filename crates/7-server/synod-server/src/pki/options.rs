@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use synod_base::address::host_and_port;
+use synod_base::address::{self, Scheme, host_and_port};
 use synod_net::tls::{IdentityFiles, TlsOptions};
 use synod_protocol::{Protocol, Settings};
 
@@ -84,9 +84,14 @@ fn find_conflict(options: &ServerOptions, given: &Settings) -> Option<&'static s
     let is_wildcard = |url: &String| {
         host_and_port(url).parse::<SocketAddr>().is_ok_and(|own| own.ip().is_unspecified())
     };
+    let peer_urls = [&options.listen_peer[..], &options.advertised_peer_urls()].concat();
     let no_tls = TlsOptions::default();
     let conflicts = [
         (options.insecure, "--insecure cannot be used with --secure, --join or --authority-key"),
+        (
+            peer_urls.iter().any(|url| address::scheme(url) == Ok(Some(Scheme::Plain))),
+            "with --secure, peers need TLS; remove http:// from the peer addresses",
+        ),
         (
             options.peer_tls != no_tls,
             "--secure makes the peer certificates; remove the --peer-* flags",
@@ -129,3 +134,23 @@ fn check_ports(options: &ServerOptions, extra: &ExtraOptions) -> Result<(), Conf
 
 /// Certificates count in whole seconds.
 const MIN_LIFETIME: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use crate::Builder;
+
+    #[test]
+    fn a_secure_node_has_no_peer_address_without_tls() {
+        for flag in ["--listen-peer", "--advertise-peer"] {
+            let is_valid = |url: &str| {
+                Builder::standalone()
+                    .args(["server", "--secure", flag, url])
+                    .unwrap()
+                    .into_options()
+                    .is_ok()
+            };
+            let urls = ["127.0.0.1:1", "https://127.0.0.1:1", "http://127.0.0.1:1"];
+            assert_eq!(urls.map(is_valid), [true, true, false]);
+        }
+    }
+}

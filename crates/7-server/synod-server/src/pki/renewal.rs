@@ -23,7 +23,7 @@ impl Renewal {
     pub fn issue(&self) -> Result<SystemTime, PkiError> {
         let now = SystemTime::now();
         for (name, ca) in [(PEER_CA, Ca::Peers), (CLIENT_CA, Ca::Clients)] {
-            if !self.files.read(name)?.is_some_and(|pem| self.authority.is_subject_of(&pem)) {
+            if !self.has_ca(name, ca) {
                 self.files.write(name, &self.authority.certificate(ca)?)?;
             }
         }
@@ -34,6 +34,12 @@ impl Renewal {
             self.files.write(name, &format!("{certificate}{key}"))?;
         }
         Ok(now)
+    }
+
+    /// False also for an unreadable file, which must not prevent renewals.
+    pub fn has_ca(&self, name: &str, ca: Ca) -> bool {
+        let read = self.files.read(name).inspect_err(|error| tracing::warn!("{error}"));
+        read.ok().flatten().is_some_and(|pem| self.authority.is_trusted_by(ca, &pem))
     }
 
     /// Follows the wall clock, as verifiers do, so it also renews after that clock has jumped.

@@ -9,6 +9,7 @@ use synod_base::address::{self, host_and_port};
 use synod_client::background::essential;
 use synod_protocol::Settings;
 
+use super::authority::Ca;
 use super::directory::{CLIENT_CONFIG, Directory, KEY, PEER_CA, SERVER};
 use super::renewal::Renewal;
 use super::{Authority, JoinToken, PkiError, is_secure};
@@ -34,19 +35,22 @@ pub(crate) async fn prepare(
         hosts: hosts(options, extra, &client_urls),
         lifetime: extra.settings.value(&CERT_LIFETIME).unwrap_or(DEFAULT_LIFETIME),
     };
-    let has_same_key = files.read(PEER_CA)?.is_some_and(|pem| authority.is_subject_of(&pem));
-    let issued_at = match renewal.issue() {
+    let has_same_key = renewal.has_ca(PEER_CA, Ca::Peers);
+    let written = renewal.issue().and_then(|issued_at| {
+        // The operator may have entered a new password.
+        if files.read(CLIENT_CONFIG)?.is_none_or(|text| text.is_empty()) {
+            files.write(CLIENT_CONFIG, &client_config(options, &authority, &client_urls))?;
+        }
+        Ok(issued_at)
+    });
+    let issued_at = match written {
         // A node must be able to restart on a full disk.
         Err(error @ PkiError::File { .. }) if has_same_key => {
-            tracing::warn!("starting with the previous certificates: {error}");
+            tracing::warn!("starting with the existing certificates: {error}");
             None
         }
-        issued => Some(issued?),
+        written => Some(written?),
     };
-    // The operator may have entered a new password.
-    if files.read(CLIENT_CONFIG)?.is_none() {
-        files.write(CLIENT_CONFIG, &client_config(options, &authority, &client_urls))?;
-    }
     tokio::spawn(essential("certificate-renewal", renewal.run(issued_at)));
     Ok(Some(authority))
 }
@@ -76,6 +80,8 @@ async fn find_authority(
             let peers = given.value(&JOIN).unwrap_or_default();
             fetch_authority(&token, &peers, options.join_timeout).await?
         }
+        // Clients trust the previous key.
+        None if files.path(PEER_CA).exists() => return Err(PkiError::LostKey(files.path(KEY))),
         None if is_only_member(options) => Authority::generate()?,
         None => return Err(PkiError::NoKey),
     };

@@ -1,5 +1,6 @@
 //! `--secure`: the set-up, join tokens, renewals, and client certificates for single ports.
 
+mod damage;
 mod nodes;
 mod ports;
 mod renewal;
