@@ -10,7 +10,7 @@ use chrono::DateTime;
 use serde_json::{Value, json};
 use synod_base::lock;
 use synod_base::readable::cut;
-use synod_client::audit::{Event, Kind, Outcome, Sink};
+use synod_client::audit::{Event, Kind, Sink};
 
 use super::file;
 use super::limits::{Limits, Source};
