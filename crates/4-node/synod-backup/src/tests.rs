@@ -111,7 +111,7 @@ fn origin() -> Origin {
             users: vec![AuthUser {
                 name: "root".into(),
                 password_hash: "hash".into(),
-earlier_hashes: vec!["original".into()],
+                earlier_hashes: vec!["original".into()],
                 roles: vec!["root".into()],
                 no_password: false,
             }],

@@ -140,7 +140,7 @@ fn resembles(route: &Route, path: &str, method: &str) -> bool {
         })
 }
 
-/// A proxy that forwards the decoded path ends it at `?` or `#`. A name may start with them, as in `/tags/#a`.
+/// A proxy that forwards the decoded path ends it at `?` or `#`. A name may start with them: `/tags/#a`.
 fn before_query(path: &str) -> Option<&str> {
     let (start, _) = path.split_once(['?', '#'])?;
     (!start.ends_with('/')).then_some(start)

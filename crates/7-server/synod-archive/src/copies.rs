@@ -64,13 +64,16 @@ pub struct Claim {
 }
 
 impl Claim {
+    /// Where the last scheduled backup has stored its claim.
     pub const KEY: &str = "synod/backup/claim";
 
+    /// The value of [`Self::KEY`].
     #[must_use]
     pub fn encode(&self) -> String {
         format!("{} {} {}", self.last_seconds, self.keep, self.interval.as_millis())
     }
 
+    /// `None` if the value is not a claim.
     #[must_use]
     pub fn decode(value: &[u8]) -> Option<Self> {
         let mut words = str::from_utf8(value).ok()?.split(' ');

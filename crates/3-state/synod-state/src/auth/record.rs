@@ -5,8 +5,8 @@ use bytes::Bytes;
 use synod_base::{DecodeError, Decoder, Encoder, Wire, wire};
 use synod_storage::engine::EngineError;
 
-use super::{Permission, Rotation};
 use super::machine::{State, User};
+use super::{Permission, Rotation};
 
 /// All records begin with this.
 pub const PREFIX: &[u8] = b"auth/";

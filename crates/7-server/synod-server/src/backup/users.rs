@@ -22,7 +22,7 @@ pub(super) fn export(engine: &dyn EngineRead) -> Result<records::Auth, EngineErr
             no_password: password.is_none(),
             password_hash: password.unwrap_or_default().into(),
             roles: user.roles.iter().cloned().collect(),
-earlier_hashes: earlier.map(|hash| hash.0.clone()).collect(),
+            earlier_hashes: earlier.map(|hash| hash.0.clone()).collect(),
         }
     });
     let roles = auth.roles().iter().map(|(name, permissions)| AuthRole {
@@ -129,7 +129,8 @@ fn commands(from: &records::Auth) -> Vec<AuthCommand> {
         }));
     }
     for AuthUser { name, password_hash, roles, no_password, earlier_hashes } in &from.users {
-        let mut hashes = earlier_hashes.iter().cloned().chain([text(password_hash)]).map(PasswordHash);
+        let mut hashes =
+            earlier_hashes.iter().cloned().chain([text(password_hash)]).map(PasswordHash);
         let password = hashes.next().filter(|_| !no_password);
         commands.push(AuthCommand::UserAdd { name: text(name), password });
         for (index, password) in hashes.enumerate() {
@@ -162,7 +163,7 @@ mod tests {
         let user = AuthUser {
             name: "ann".into(),
             password_hash: "hash".into(),
-earlier_hashes: Vec::new(),
+            earlier_hashes: Vec::new(),
             roles: roles.iter().map(|&role| role.to_owned()).collect(),
             no_password: false,
         };

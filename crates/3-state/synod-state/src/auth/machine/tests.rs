@@ -264,14 +264,16 @@ fn with_users_not_asked_for_everybody_may_everything() {
 fn a_rotation_ends_only_the_logins_with_the_old_password() {
     let mut fixture = Fixture::new();
     let hash = |text: &str| PasswordHash(text.into());
-    let add = |text: &str| AuthCommand::UserAddPassword { name: "ann".into(), password: hash(text) };
+    let add =
+        |text: &str| AuthCommand::UserAddPassword { name: "ann".into(), password: hash(text) };
     let stored = |fixture: &Fixture| Auth::open(&*fixture.engine).unwrap().users["ann"].clone();
     for new in ["second", "third"] {
         fixture.change(add(new)).unwrap();
         assert_eq!(fixture.change(add("another")), Err(AuthRefusal::InvalidManagement));
         let passwords = stored(&fixture).passwords(fixture.auth.revision());
         assert_eq!(passwords[0].0, hash(new));
-        let logins = [0, 1].map(|at| Identity::User { name: "ann".into(), proved_at: passwords[at].1 });
+        let logins =
+            [0, 1].map(|at| Identity::User { name: "ann".into(), proved_at: passwords[at].1 });
         assert!(logins.iter().all(|who| fixture.auth.check_known(who).is_ok()));
         fixture.change(AuthCommand::UserDropOldPassword { name: "ann".into() }).unwrap();
         let checked = logins.map(|who| fixture.auth.check_known(&who));
