@@ -64,9 +64,7 @@ impl TcpPort {
             AcceptError::TooMany => self.warn("too many connections"),
         };
         let serve = move |socket: TcpStream| {
-            let address = socket.peer_addr().ok().map(|address| address.ip());
-            let scope = Scope::new(self.audit_log.sink(self.name, address));
-            scope.run(serve(socket, self.acceptor.clone().filter(|_| is_tls)))
+            self.audit_scope(&socket).run(serve(socket, self.acceptor.clone().filter(|_| is_tls)))
         };
         let shutdown = async {
             self.stopped().await;
@@ -77,6 +75,13 @@ impl TcpPort {
             () = shutdown => {}
             () = accept_on(&threads, socket, slots, stopped, on_refused, serve) => {}
         }
+    }
+
+    /// The scope in which a connection must run, for a port that does not use `listen`.
+    #[doc(hidden)]
+    pub fn audit_scope(&self, socket: &TcpStream) -> Scope {
+        let address = socket.peer_addr().ok().map(|address| address.ip());
+        Scope::new(self.audit_log.sink(self.name, address))
     }
 
     /// False if the node does not catch up soon. Until then it may not know that clients must authenticate.
