@@ -100,7 +100,9 @@ impl RedisServer {
                 self.port.warn("too many connections")
             }
         };
-        let serve = |socket: TcpStream| self.port.audit_scope(&socket).run(self.clone().serve(socket, is_tls));
+        let serve = |socket: TcpStream| {
+            self.port.audit_scope(&socket).run(self.clone().serve(socket, is_tls))
+        };
         let shutdown = async {
             self.port.stopped().await;
             self.service.stop();

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use synod::client::{ClientError, Remote, RequestError};
+use synod::client::Remote;
 use synod_routing::route::Route;
 use synod_routing::status::GatewayStatus;
 use synod_routing::store::{MAX_FILE_BYTES, RouteStore, StoreError, Version};
@@ -97,9 +97,9 @@ async fn store(kv: &Remote, text: String, source: String) -> Outcome {
     let applied_at_ms = synod_client::system_time_ms();
     let version = Version { number: 0, applied_at_ms, source, text };
     let (number, has_changed) = match RouteStore::new(kv).apply(version).await {
-        Err(StoreError::Client(ClientError::Request(RequestError::Forbidden(
-            PermissionDenied,
-        )))) => {
+        Err(StoreError::Client(error))
+            if error.to_string().contains(&PermissionDenied.to_string()) =>
+        {
             return Err(Failure::Failed(DENIED.into()));
         }
         applied => applied?,

@@ -41,9 +41,14 @@ fn every_port_refuses_strangers_and_other_teams() {
     );
 
     let ports = Ports::claim(PORTS.len() as u16);
-    let addresses = Vec::from_iter((0..PORTS.len()).map(|index| ports.address(index as u16)));
+    let mut addresses = Vec::from_iter((0..PORTS.len()).map(|index| ports.address(index as u16)));
+    // DNS cannot use a claimed port, because the claim is a UDP socket.
+    let dns = PORTS.iter().position(|row| row.0 == "--listen-dns").unwrap();
+    addresses[dns] = "127.0.0.1:0".into();
     let arguments = PORTS.iter().zip(&addresses).flat_map(|(row, at)| [row.0, at.as_str()]);
-    let teams = Teams::start(&Vec::from_iter(arguments));
+    let mut teams = Teams::start(&Vec::from_iter(arguments));
+    let output = teams.cluster.nodes[0].process().wait_for_output(|all| all.contains("DNS at "));
+    addresses[dns] = output.split("DNS at ").nth(1).unwrap().lines().next().unwrap().into();
     teams.add_data();
     let before = teams.data();
     client(&teams);
