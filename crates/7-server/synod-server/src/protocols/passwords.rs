@@ -86,8 +86,11 @@ impl PasswordApi {
 
     async fn command(&self, body: &[u8]) -> Result<AuthCommand, ObjectError> {
         let invalid = |why: &str| ObjectError::new(StatusCode::BAD_REQUEST, why);
-        // The parser's message could quote the password.
-        let change: Change = serde_json::from_slice(body).map_err(|_| invalid(EXPECTED))?;
+        let change: Change = serde_json::from_slice(body).map_err(|error| {
+            // The parser's message about a value could quote the password.
+            let text = error.to_string();
+            invalid(if text.starts_with("unknown ") { &text } else { EXPECTED })
+        })?;
         match change {
             Change::DropOld { user } => Ok(AuthCommand::UserDropOldPassword { name: user }),
             Change::Add { password, .. } if password.is_empty() => Err(invalid(WRONG_LENGTH)),
