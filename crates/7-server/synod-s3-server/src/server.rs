@@ -62,7 +62,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     };
     console::register(context, server.counters.clone());
     let options = PortOptions {
-        name: LISTENER.name,
+        name: "S3 port",
         origin_guard: OriginGuard::new(&[domains, advertised].concat()).deferred(),
         bypass: None,
         authenticator: None,

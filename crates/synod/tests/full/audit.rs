@@ -137,7 +137,7 @@ fn every_port_records_failed_logins_denials_and_changes() {
         "login failed ann client",
         "login failed ann redis",
         "login failed ann kafka",
-        "login failed ann s3",
+        "login failed ann s3 login",
         "login failed consul client",
         "denial failed ann client put k",
         "denial failed ann client watch w",
