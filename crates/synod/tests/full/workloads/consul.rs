@@ -18,8 +18,15 @@ impl Workload for Keys {
     }
 
     fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {
-        let path = format!("/v1/kv/{}?recurse&consistent", from.name);
-        let Some(pairs) = from.address.request("GET", &path, "")? else { return Ok(Vec::new()) };
+        let get = |path: String| -> Result<Vec<Value>> {
+            let body = from.address.request("GET", &format!("/v1/kv/{path}"), "")?;
+            Ok(body.map_or_else(Vec::new, |body| array(body.parse().unwrap())))
+        };
+        // The values that fill a disk exceed the limit of one response.
+        let mut pairs = Vec::new();
+        for key in get(format!("{}?keys&consistent", from.name))? {
+            pairs.extend(get(format!("{}?consistent", key.as_str().unwrap()))?);
+        }
         let number = |pair: Value| {
             let value = BASE64_STANDARD.decode(text(&pair, "Value")).unwrap();
             let number = from.number(str::from_utf8(&value).unwrap()).unwrap();
@@ -27,7 +34,7 @@ impl Workload for Keys {
             assert_eq!(pair["CreateIndex"], pair["ModifyIndex"], "{number} was written twice");
             number
         };
-        Ok(array(pairs.parse().unwrap()).into_iter().map(number).collect())
+        Ok(pairs.into_iter().map(number).collect())
     }
 
     fn delete(&mut self, from: &Target, mut numbers: Range<usize>) -> Result<()> {
