@@ -52,9 +52,14 @@ fn a_user_is_who_knows_the_password_or_has_the_certificate() {
     // Whoever may no longer read gets no more events.
     let watch = with(&nobody, &["--user", "bob:b", "watch", "soup/", "--prefix"]);
     let watch: Vec<_> = watch.iter().map(String::as_str).collect();
-    let watching = etcdctl.start(&watch, folder.path());
-    run(with(&nobody, &["--user", "root:r", "user", "revoke-role", "bob", "cook"]));
-    wait_for("the watch to end", TIMEOUT, || {
-        watching.stderr().contains("permission denied").then_some(())
+    let mut watching = etcdctl.start(&watch, folder.path());
+    wait_for("the watch to start", TIMEOUT, || {
+        run(with(&ann, &["put", "soup/pea", "2"]));
+        watching.stdout().contains("soup/pea").then_some(())
     });
+    run(with(&nobody, &["--user", "root:r", "user", "revoke-role", "bob", "cook"]));
+    assert!(!watching.wait(TIMEOUT).success());
+    assert!(watching.stderr().contains("canceled"), "{}", watching.stderr());
+    // etcdctl prints the reason only for a watch that has not started.
+    assert!(etcdctl.fail(&watch).contains("permission denied"));
 }
