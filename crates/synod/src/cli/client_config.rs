@@ -24,8 +24,14 @@ pub fn apply() -> Outcome {
     // The whole error would quote the line, which may have the password.
     let table = text.parse::<toml::Table>().map_err(|error| invalid(&error.message()))?;
     let mut again = Command::new(env::current_exe()?);
+    let mut flags = env::args_os().take_while(|argument| argument != "--");
+    let has_password = env::var_os("SYNOD_PASSWORD").is_some()
+        || flags.any(|flag| flag.to_string_lossy().starts_with("--password"));
     for (key, value) in &table {
         let value: OsString = match (key.as_str(), value.as_str()) {
+            ("user", Some(text)) if has_password => {
+                text.split_once(':').map_or(text, |(name, _)| name).into()
+            }
             ("endpoints" | "user", Some(text)) => text.into(),
             ("cacert" | "cert" | "key", Some(file)) => path.with_file_name(file).into(),
             _ => {

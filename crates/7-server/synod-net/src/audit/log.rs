@@ -60,7 +60,11 @@ impl Sink for Connection {
     fn record(&self, user: Option<&str>, event: Event<'_>) {
         let Event { kind, action, object, outcome, reason } = event;
         let AuditLog { shared, queue } = &self.log;
-        let user = user.map(|user| cut(user, MAX_USER_CHARS));
+        let user = user.map(|user| match user.split_once(':') {
+            // A client that is given NAME:PASSWORD and a second password sends the former as the name.
+            Some((name, _)) if kind == Kind::Login => format!("{}:...", cut(name, MAX_USER_CHARS)),
+            _ => cut(user, MAX_USER_CHARS),
+        });
         if !lock(&shared.limits).pass(kind, outcome, self.address, user.as_deref().unwrap_or("")) {
             return;
         }

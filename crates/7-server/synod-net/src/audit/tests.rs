@@ -27,7 +27,7 @@ fn lines(count: usize, report: &dyn Fn()) -> Vec<Value> {
 
 #[test]
 fn a_name_cannot_forge_a_line_or_make_it_long() {
-    let name = "a\"}\n{\"user\":\"root\u{2028}\u{85}\x1b[2J\u{1f600}";
+    let name = "a\"}\n{\"user\"=\"root\u{2028}\u{85}\x1b[2J\u{1f600}";
     let lines = lines(2, &|| {
         login_failed(name, "wrong");
         denied("get", &vec![b'k'; 1 << 20], "");
@@ -35,6 +35,11 @@ fn a_name_cannot_forge_a_line_or_make_it_long() {
     assert_eq!(lines[0]["user"], name);
     assert_eq!(lines[0]["port"], "redis");
     assert!(lines[1]["user"].is_null() && lines[1].to_string().len() < 1000);
+}
+
+#[test]
+fn a_password_in_the_name_of_a_failed_login_is_left_out() {
+    assert_eq!(lines(1, &|| login_failed("root:secret", "wrong"))[0]["user"], "root:...");
 }
 
 #[test]

@@ -177,7 +177,8 @@ pub(super) fn report_login(
 ) -> Result<Identity, RequestError> {
     match &result {
         Ok(who) => audit::set_user(who),
-        Err(RequestError::Forbidden(AuthRefusal::Failed)) => {
+        // With an empty name, a client asks whether authentication is enabled.
+        Err(RequestError::Forbidden(AuthRefusal::Failed)) if !name.is_empty() => {
             audit::login_failed(name, WRONG_PASSWORD)
         }
         Err(_) => {}
