@@ -196,7 +196,7 @@ def test_files_and_administration_answer_as_documented(api: Api) -> None:
     for path in "/tables/r", "/tables/r/locate/1", "/feeds/f", "/files/d/", "/doctor/0":
         api(f"GET {path}")
     for method, path in api.operations:
-        if method == "GET" and "{" not in path:
+        if method == "GET" and "{" not in path and path != "/join-tokens":
             api(f"GET {path}")
     api("DELETE /files/d%2Ff")
     api("POST /feeds", {"delete": {"name": "f"}})

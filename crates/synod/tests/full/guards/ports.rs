@@ -110,7 +110,11 @@ fn kafka(_: &Teams, address: &str) {
     assert_eq!(log_in("joe").read("ann", 0).err(), Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
 }
 
-fn mysql(_: &Teams, address: &str) {
+fn mysql(teams: &Teams, address: &str) {
+    let Some(server) = sql_support::Server::start() else { return };
+    teams.run("root", &format!("sql add-shard {}", server.create_database("ann"))).unwrap();
+    let as_root = || sql_support::Client::open(&format!("mysql://root:pw@{address}/ann")).ok();
+    synod_testkit::wait_for("the shard", TIMEOUT, as_root);
     for login in ["nobody:x", "joe:pw"] {
         let error = sql_support::Client::open(&format!("mysql://{login}@{address}/ann")).err();
         assert!(format!("{error:?}").contains("Access denied"), "{login}: {error:?}");
