@@ -28,6 +28,7 @@ pub struct TcpPort {
     stop: watch::Receiver<bool>,
     log_limit: Mutex<LogLimit>,
     audit_log: AuditLog,
+    on_too_many: Box<dyn Fn() + Send + Sync>,
 }
 
 impl TcpPort {
@@ -43,7 +44,19 @@ impl TcpPort {
             stop: context.stop.clone(),
             log_limit: Mutex::new(LogLimit::new()),
             audit_log: context.port_options.audit_log.clone(),
+            on_too_many: Box::new(|| {}),
         }
+    }
+
+    /// For a protocol that enforces the limit with an error message: accepts `spare` connections more, and
+    /// calls `on_too_many` for each that it closes beyond those.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_spare(self, spare: usize, on_too_many: impl Fn() + Send + Sync + 'static) -> Self {
+        let max_connections =
+            self.max_connections.saturating_add(spare).min(Semaphore::MAX_PERMITS);
+        let slots = Arc::new(Semaphore::new(max_connections));
+        TcpPort { max_connections, slots, on_too_many: Box::new(on_too_many), ..self }
     }
 
     /// Serves connections until the server stops. `serve` gets an acceptor if the socket requires TLS.
@@ -61,10 +74,15 @@ impl TcpPort {
         };
         let on_refused = |refused| match refused {
             AcceptError::CannotAccept(error) => self.warn(&format!("cannot accept: {error}")),
-            AcceptError::TooMany => self.warn("too many connections"),
+            AcceptError::TooMany => {
+                (self.on_too_many)();
+                self.warn("too many connections");
+            }
         };
         let serve = move |socket: TcpStream| {
-            self.audit_scope(&socket).run(serve(socket, self.acceptor.clone().filter(|_| is_tls)))
+            let address = socket.peer_addr().ok().map(|address| address.ip());
+            let scope = Scope::new(self.audit_log.sink(self.name, address));
+            scope.run(serve(socket, self.acceptor.clone().filter(|_| is_tls)))
         };
         let shutdown = async {
             self.stopped().await;
@@ -75,13 +93,6 @@ impl TcpPort {
             () = shutdown => {}
             () = accept_on(&threads, socket, slots, stopped, on_refused, serve) => {}
         }
-    }
-
-    /// The scope in which a connection must run, for a port that does not use `listen`.
-    #[doc(hidden)]
-    pub fn audit_scope(&self, socket: &TcpStream) -> Scope {
-        let address = socket.peer_addr().ok().map(|address| address.ip());
-        Scope::new(self.audit_log.sink(self.name, address))
     }
 
     /// False if the node does not catch up soon. Until then it may not know that clients must authenticate.
@@ -119,4 +130,4 @@ async fn wait_until_true(flag: &watch::Receiver<bool>) -> bool {
 
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 /// For the last responses when the server stops.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use synod_client::NodeHandle;
-use synod_client::background::fail_essential;
-use synod_net::accept::{AcceptError, accept_on};
 use synod_net::auth::logins::Logins;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_net::listen::Bound;
@@ -18,8 +16,8 @@ use synod_protocol::{Context, Service, Sockets, TcpPort};
 use synod_redis::{ConnectionAddrs, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::addresses::Addresses;
 use crate::client::Client;
@@ -36,7 +34,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let service = RedisService::new(context.tables.clone(), context.node_id, most);
     context.apis.register("redis", service.requests.clone());
     context.metrics.with(|registry| metrics::register(registry, &service));
-    let slots = most.saturating_add(MAX_REJECTING).min(Semaphore::MAX_PERMITS);
+    let counted = service.clone();
+    let port = TcpPort::new("Redis", context).with_spare(MAX_REJECTING, move || {
+        counted.on_rejected();
+    });
     let server = Arc::new(RedisServer {
         service,
         mode: mode(&context.settings),
@@ -49,14 +50,11 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         passwords: context.passwords.clone(),
         logins: Logins::new(context.passwords.clone()),
         users: context.users.clone(),
-        port: TcpPort::new("Redis", context),
-        acceptor: context.acceptor.clone(),
-        dispatcher: context.port_options.dispatcher.clone(),
-        slots: Arc::new(Semaphore::new(slots)),
+        port,
         started: Instant::now(),
         run_id: std::iter::repeat_with(|| fastrand::digit(16)).take(40).collect(),
     });
-    let listen = |socket| server.clone().listen(socket);
+    let listen = |socket| server.clone().listen(socket, context.port_options.dispatcher.clone());
     Ok(sockets
         .into_iter()
         .map(listen)
@@ -77,49 +75,25 @@ pub(crate) struct RedisServer {
     pub logins: Logins,
     pub users: watch::Receiver<AuthSnapshot>,
     port: TcpPort,
-    acceptor: Option<Acceptor>,
-    slots: Arc<Semaphore>,
-    dispatcher: Dispatcher,
     pub started: Instant,
     pub run_id: String,
 }
 
 impl RedisServer {
     /// The socket and its connections belong to the runtime that runs this task.
-    async fn listen(self: Arc<Self>, bound: Bound) {
-        let Bound { socket, is_tls } = match bound.into_tokio() {
-            Ok(bound) => bound,
-            Err(error) => return fail_essential("redis-port", format!("cannot listen: {error}")),
-        };
-        let on_refused = |refused| match refused {
-            AcceptError::CannotAccept(error) => {
-                self.port.warn(&format!("cannot accept a connection: {error}"))
-            }
-            AcceptError::TooMany => {
-                self.service.on_rejected();
-                self.port.warn("too many connections")
-            }
-        };
-        let serve = |socket: TcpStream| {
-            self.port.audit_scope(&socket).run(self.clone().serve(socket, is_tls))
-        };
-        let shutdown = async {
+    async fn listen(self: Arc<Self>, bound: Bound, threads: Dispatcher) {
+        let serve = |socket, acceptor| self.clone().serve(socket, acceptor);
+        let stop = async {
             self.port.stopped().await;
             self.service.stop();
-            sleep(CLOSE_TIMEOUT).await;
         };
-        let (slots, stopped) = (self.slots.clone(), self.port.stopped());
-        tokio::select! {
-            biased;
-            () = shutdown => {}
-            _ = accept_on(&self.dispatcher, socket, slots, stopped, on_refused, serve) => {}
-        }
+        tokio::join!(stop, self.port.listen(bound, threads, serve));
     }
 
-    async fn serve(self: Arc<Self>, socket: TcpStream, is_tls: bool) {
+    async fn serve(self: Arc<Self>, socket: TcpStream, acceptor: Option<Acceptor>) {
         // It fails if the client is gone already.
         let Ok((ends, port)) = prepare(&socket) else { return };
-        let (mut stream, certified) = match self.acceptor.as_ref().filter(|_| is_tls) {
+        let (mut stream, certified) = match &acceptor {
             None => (Stream::Plain(socket), None),
             // Boxed, so that connections without TLS do not carry its room.
             Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
