@@ -31,8 +31,8 @@
 
 use bytes::Bytes;
 use synod_base::{
-    ConsensusProtocol, DecodeError, Decoder, Encoder, Entry, HardState, LogIndex, LogStart, NodeId,
-    Term, Wire,
+    ConsensusProtocol, DecodeError, Decoder, Encoder, Entry, HardState, Instant, LogIndex,
+    LogStart, NodeId, Term, Wire,
 };
 use thiserror::Error;
 
@@ -421,6 +421,10 @@ pub trait Core {
     /// Starts one round that proves leadership. Followers ask the leader; the request may be lost:
     /// the host asks again with a *new* context.
     fn read_index(&mut self, context: ReadContext) -> Result<(), ReadRefused>;
+
+    /// The index at which a linearizable read may be served without a round, if this leader knows that it
+    /// has no successor. `now` must have been read from the clock after the request arrived.
+    fn local_read_index(&self, now: Instant) -> Option<LogIndex>;
 
     /// Starts an election now, without waiting for the timeout (a lone voter after its start).
     fn campaign(&mut self);

@@ -9,6 +9,10 @@ impl Membership {
         self.voters.contains(&node) || self.voters_outgoing.contains(&node)
     }
 
+    pub(crate) fn is_sole_voter(&self, node: NodeId) -> bool {
+        self.voters == [node] && !self.is_joint()
+    }
+
     /// When a voter campaigns after its leader has stepped down. They take turns to avoid a split vote.
     pub(crate) fn campaign_delay_ticks(&self, me: NodeId, leader: NodeId, heartbeat: u32) -> u32 {
         let earlier = self.voters.iter().filter(|voter| **voter < me && **voter != leader);

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use synod_base::{ConsensusProtocol, Entry, HardState, LogIndex, LogStart, NodeId, Term};
+use synod_base::{ConsensusProtocol, Entry, HardState, Instant, LogIndex, LogStart, NodeId, Term};
 
 use crate::core::{
     Core, CoreStart, CoreStartError, CoreStatus, CoreTicks, Membership, MembershipChange, Message,
@@ -217,6 +217,10 @@ impl Core for SwitchingCore {
 
     fn read_index(&mut self, context: ReadContext) -> Result<(), ReadRefused> {
         self.active.read_index(context).inspect(|()| self.unanswered_read = Some(context))
+    }
+
+    fn local_read_index(&self, now: Instant) -> Option<LogIndex> {
+        self.active.local_read_index(now)
     }
 
     fn on_persisted(&mut self, number: u64) {

@@ -4,7 +4,9 @@
 //! and a lower one is rejected. Apart from probes, the roles see only messages of the promised ballot.
 
 use bytes::Bytes;
-use synod_base::{ConsensusProtocol, EntryKind, HardState, LogIndex, LogStart, NodeId, Term};
+use synod_base::{
+    ConsensusProtocol, EntryKind, HardState, Instant, LogIndex, LogStart, NodeId, Term,
+};
 
 use super::accepted::AcceptedLog;
 use super::leader::Leading;
@@ -232,6 +234,11 @@ impl Core for PaxosCore {
             _ => return Err(ReadRefused::NotYet),
         }
         Ok(())
+    }
+
+    fn local_read_index(&self, _now: Instant) -> Option<LogIndex> {
+        (self.membership.is_sole_voter(self.node) && self.has_decided_own_entry())
+            .then(|| self.log.decided())
     }
 
     fn campaign(&mut self) {

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use raft::eraftpb::{self as pb, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole};
 use synod_base::{
-    ConsensusProtocol, Entry, EntryKind, HardState, LogIndex, LogStart, NodeId, Term,
+    ConsensusProtocol, Entry, EntryKind, HardState, Instant, LogIndex, LogStart, NodeId, Term,
 };
 
 use super::admission::{self, Admission};
@@ -318,6 +318,12 @@ impl Core for RaftCore {
         }
         self.node.read_index(context.to_bytes().to_vec());
         Ok(())
+    }
+
+    fn local_read_index(&self, _now: Instant) -> Option<LogIndex> {
+        let raft = &self.node.raft;
+        let is_alone = self.is_leader() && self.membership.is_sole_voter(NodeId(raft.id));
+        (is_alone && raft.commit_to_current_term()).then_some(LogIndex(raft.raft_log.committed))
     }
 
     fn campaign(&mut self) {
