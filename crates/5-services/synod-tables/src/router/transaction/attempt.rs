@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, join};
 use synod_base::{GroupId, lock};
 use synod_request::rows::{
     Answer, Command, Expect, LastPart, MAX_TXN_BYTES, Part, PartResult, Query, RequestId, Txn,
@@ -51,12 +52,13 @@ impl<'a> Attempt<'a> {
         Attempt { context, primary, can_lock_primary, id: None, prepared, last_asked }
     }
 
-    /// Answers as a single partition would.
+    /// Answers as a single partition would. `may_decide` runs beside the prepares.
     pub async fn run(
         &mut self,
         mut parts: Parts<'a>,
         request: Option<&RequestId>,
         has_met_lock: bool,
+        may_decide: BoxFuture<'_, Result<bool, TableError>>,
     ) -> Result<Answer, TableError> {
         let (_, part) = parts.remove(&self.primary).unwrap_or_default();
         let at_primary = self.at_primary(&part, &parts, has_met_lock);
@@ -66,16 +68,15 @@ impl<'a> Attempt<'a> {
             parts.insert(self.primary, (self.context.name, rows));
         }
         let limit = if request.is_some() { MAX_RECEIPT_READ_BYTES } else { MAX_TXN_BYTES as u64 };
-        let mut earlier = PartResult::default();
-        if !parts.is_empty() {
-            match Box::pin(self.prepare(parts, limit)).await {
-                Ok(Answer::Evaluated(result)) => earlier = result,
-                refusal => {
-                    self.release(false);
-                    return refusal.map_err(TableError::into_retryable);
-                }
+        let mut earlier = match join(may_decide, Box::pin(self.prepare(parts, limit))).await {
+            (Ok(true), Ok(Answer::Evaluated(result))) => result,
+            (may_decide, refusal) => {
+                self.release(false);
+                let refusal =
+                    may_decide.and_then(|may| if may { refusal } else { Ok(Answer::Retry) });
+                return refusal.map_err(TableError::into_retryable);
             }
-        }
+        };
         let max_read_bytes = limit - earlier.read_bytes();
         let kept = if request.is_some() { Vec::new() } else { std::mem::take(&mut earlier.values) };
         let others = self.id.map(|id| (id, others));
@@ -123,6 +124,9 @@ impl<'a> Attempt<'a> {
     }
 
     async fn prepare(&mut self, parts: Parts<'a>, limit: u64) -> Result<Answer, TableError> {
+        if parts.is_empty() {
+            return Ok(Answer::Evaluated(PartResult::default()));
+        }
         let Some(number) = self.next_number().await? else { return Ok(Answer::Moved) };
         let id = *self.id.insert(TxnId { primary: self.primary, number });
         let mut all = PartResult::default();

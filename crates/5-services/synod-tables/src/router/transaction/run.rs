@@ -1,10 +1,11 @@
 //! Checks a transaction, finds the row that decides it, and repeats it while it is known not to be applied.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use futures_util::FutureExt;
 use synod_base::{FormatVersion, GroupId};
-use synod_request::rows::{Answer, PartResult, RequestId};
+use synod_request::rows::{Answer, Key, PartResult, RequestId};
 
 use super::attempt::{Attempt, MAX_RECEIPT_READ_BYTES};
 use super::messages::home_of_messages;
@@ -85,18 +86,7 @@ impl Run<'_> {
         if registered_id.is_some() || plan.has_shared_part() {
             self.router.ensure_shared_table().await?;
         }
-        let context = self.router.retry_context(self.own_row.table);
-        let (table, key) = match registered_id {
-            Some(id) => {
-                // A row that cannot exist must not be registered.
-                context.check_key(&self.own_row).await?;
-                context.register(id, &self.own_row).await.map_err(TableError::into_retryable)?
-            }
-            None => (self.own_row.table.to_owned(), self.own_row.key.clone()),
-        };
-        let deciding = Row { table: &table, key };
-        let context = RetryContext { name: &table, ..context };
-        match self.repeat(context, &plan, &deciding, &identity).await {
+        match self.repeat(&plan, &identity, registered_id).await {
             Err(TableError::NoSuchTable(name))
                 if self.txn.steps.iter().all(|step| step.table != name) =>
             {
@@ -134,19 +124,35 @@ impl Run<'_> {
         Ok(Plan { txn, positions, messages, marker, has_format_5, now_ms: router.clock().now_ms() })
     }
 
-    async fn repeat<'a>(
+    /// The first attempt assumes that `unregistered_id` is new, and registers it while it prepares.
+    async fn repeat(
         &self,
-        context: RetryContext<'a>,
-        plan: &Plan<'a>,
-        deciding: &Row<'a>,
+        plan: &Plan<'_>,
         identity: &Identity,
+        mut unregistered_id: Option<&str>,
     ) -> Result<TransactionResult, TableError> {
-        let request = self.request_id.map(|id| request_of(id, identity, deciding));
-        let mut has_met_lock = false;
+        let context = self.router.retry_context(self.own_row.table);
+        let (other_row, mut has_met_lock) = (OnceLock::<(String, Key)>::new(), false);
         loop {
-            let (parts, primary) = plan.divide(context, deciding).await?;
+            let deciding = match other_row.get() {
+                Some((table, key)) => Row { table, key: key.clone() },
+                None => self.own_row.clone(),
+            };
+            let context = RetryContext { name: deciding.table, ..context };
+            let request = self.request_id.map(|id| request_of(id, identity, &deciding));
+            // This fails for a row that cannot exist, which must not be registered.
+            let (parts, primary) = plan.divide(context, &deciding).await?;
+            let may_decide = async {
+                let Some(id) = unregistered_id.take() else { return Ok(true) };
+                let (table, key) = context.register(id, &deciding).await?;
+                let is_own = table == deciding.table && key == deciding.key;
+                if !is_own {
+                    other_row.get_or_init(|| (table, key));
+                }
+                Ok(is_own)
+            };
             let mut attempt = Attempt::new(context, primary, self.has_format_5);
-            match attempt.run(parts, request.as_ref(), has_met_lock).await? {
+            match attempt.run(parts, request.as_ref(), has_met_lock, may_decide.boxed()).await? {
                 Answer::Evaluated(all) => return self.result(identity, all, false),
                 Answer::Repeated(all) => return self.result(identity, all, true),
                 Answer::Locked(_) if !has_met_lock => has_met_lock = true,
@@ -194,13 +200,6 @@ impl Run<'_> {
 }
 
 impl RetryContext<'_> {
-    async fn check_key(self, row: &Row<'_>) -> Result<(), TableError> {
-        if self.table().await?.locate(&row.key).is_err() {
-            Box::pin(self.router.refresh(self.name)).await?.locate(&row.key)?;
-        }
-        Ok(())
-    }
-
     /// Returns when another attempt may succeed.
     async fn on_refusal(
         self,
