@@ -49,6 +49,11 @@ pub(crate) const NO_PERMISSION: CommandError =
 pub(crate) const DISK_FULL: CommandError =
     error("OOM command not allowed when the disk is full. Bytes, inodes or the quota are used up.");
 
+/// Ends a direct read. No client sees this error, because the command runs again in a turn.
+pub(crate) fn needs_turn() -> CommandError {
+    Halt::Exceeded(String::new()).into()
+}
+
 pub(crate) fn ensure(holds: bool, failure: impl Into<CommandError>) -> Result<()> {
     if holds { Ok(()) } else { Err(failure.into()) }
 }

@@ -13,6 +13,7 @@
 //! batch is written; then `on_written`, `query` for each read, `execute`, `status`. These may take any time.
 //! The other functions run on the node's thread and must return quickly.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -83,6 +84,13 @@ pub trait Partition: Send {
         Ok(None)
     }
 
+    /// Answers a read on its connection's thread, while this leader is idle and all its changes are
+    /// committed. It must return `None` rather than read the disk, take long or change replicated state.
+    /// Needs [`Kind::with_direct_reads`].
+    fn read_directly(&mut self, _request: &dyn Any, _wall_clock_ms: u64) -> Option<Vec<u8>> {
+        None
+    }
+
     /// A handle for reading the applied state on other threads. It is listed in
     /// [`Readers`](crate::Readers) while the replica is open.
     fn reader(&self) -> Option<Reader> {
@@ -141,6 +149,7 @@ pub trait Partition: Send {
 pub struct Kind {
     pub(crate) id: PartitionKind,
     pub(crate) executes_on_leader: bool,
+    pub(crate) has_direct_reads: bool,
     /// Nothing reads from its followers, so they learn of commits late and apply in batches.
     pub(crate) has_lazy_followers: bool,
     pub(crate) max_command_bytes: usize,
@@ -171,6 +180,7 @@ impl Kind {
         Kind {
             id,
             executes_on_leader: false,
+            has_direct_reads: false,
             has_lazy_followers: false,
             busy_rules: None,
             loss_command: None,
@@ -186,6 +196,12 @@ impl Kind {
     #[must_use]
     pub const fn executes_on_leader(self) -> Self {
         Kind { executes_on_leader: true, ..self }
+    }
+
+    /// Declares that it implements [`Partition::read_directly`].
+    #[must_use]
+    pub const fn with_direct_reads(self) -> Self {
+        Kind { has_direct_reads: true, ..self }
     }
 
     /// Allows commands that need a larger log entry of their own.

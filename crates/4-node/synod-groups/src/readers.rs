@@ -2,18 +2,23 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::time::Duration;
 
-use synod_base::{GroupId, lock};
+use synod_base::{GroupId, Instant, lock};
 
 use crate::led_outboxes::LedOutboxes;
+use crate::replica::ReadSlot;
 
 /// The result of [`Partition::reader`](crate::Partition::reader).
 pub type Reader = Arc<dyn Any + Send + Sync>;
 
 /// The readers of a node's replicas. Clones share them.
 #[derive(Clone, Default)]
-pub struct Readers(Arc<RwLock<BTreeMap<GroupId, Reader>>>, LedOutboxes, NextExpiries);
+pub struct Readers(Arc<RwLock<BTreeMap<GroupId, Reader>>>, LedOutboxes, NextExpiries, ReadSlots);
+
+/// Weak, so that no partition outlives its node.
+type ReadSlots = Arc<RwLock<BTreeMap<GroupId, Weak<ReadSlot>>>>;
 
 /// Of the partitions that the node leads.
 type NextExpiries = Arc<Mutex<BTreeMap<GroupId, u64>>>;
@@ -30,6 +35,19 @@ impl Readers {
     pub fn find<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
         let readers = self.0.read().unwrap_or_else(PoisonError::into_inner);
         readers.values().find(|reader| reader.is::<T>())?.clone().downcast().ok()
+    }
+
+    /// A linearizable read on the caller's thread, by
+    /// [`Partition::read_directly`](crate::Partition::read_directly). After `None`, which has no effect, the
+    /// caller must send a call to the leader. `read_clocks` returns the node's clock and the wall clock.
+    pub fn read_directly(
+        &self,
+        group: GroupId,
+        request: &dyn Any,
+        read_clocks: impl FnOnce() -> (Instant, Duration),
+    ) -> Option<Vec<u8>> {
+        let slot = self.3.read().unwrap_or_else(PoisonError::into_inner).get(&group)?.upgrade()?;
+        slot.read(request, read_clocks)
     }
 
     /// The messages that this node has to deliver.
@@ -55,9 +73,14 @@ impl Readers {
         };
     }
 
+    pub(crate) fn set_slot(&self, group: GroupId, slot: &Arc<ReadSlot>) {
+        self.3.write().unwrap_or_else(PoisonError::into_inner).insert(group, Arc::downgrade(slot));
+    }
+
     pub(crate) fn set(&self, group: GroupId, reader: Option<Reader>) {
         self.1.set(group, None);
         self.set_next_expiry(group, None);
+        self.3.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
         let mut readers = self.0.write().unwrap_or_else(PoisonError::into_inner);
         match reader {
             Some(reader) => readers.insert(group, reader),

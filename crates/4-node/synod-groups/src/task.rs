@@ -47,7 +47,7 @@ pub(crate) fn run_replica_tasks(tasks: &mut [&mut ReplicaTask]) {
 /// A partition, its record, and the input and output of its current task.
 pub(crate) struct StateMachine {
     pub group: GroupId,
-    /// `None` once the replica is closed.
+    /// `None` once the replica is closed, and between tasks while it allows direct reads.
     pub partition: Option<Box<dyn Partition>>,
     /// Between tasks, its position and membership are those in the engine.
     pub record: ReplicaRecord,

@@ -1,6 +1,7 @@
 //! One host without a node: a new kind of partition, and the groups and peers of format version 2.
 
 mod damage;
+mod direct_reads;
 mod file_space;
 mod transfers;
 

@@ -238,6 +238,7 @@ struct BootedNode {
     handle: NodeHandle,
     storage: Storage,
     readers: Readers,
+    clock: Clock,
     metrics: Arc<Metrics>,
     users: watch::Receiver<AuthSnapshot>,
     peers: PeerPort,
@@ -353,7 +354,7 @@ impl Startup<'_> {
             directories.run(folder.path().into(), metrics.clone(), node_loop.has_leader()),
         ));
         let peers = PeerPort { local, dialer, listener: peers };
-        Ok(BootedNode { node_loop, handle, storage, readers, metrics, users: known, peers })
+        Ok(BootedNode { node_loop, handle, storage, readers, clock, metrics, users: known, peers })
     }
 
     fn start_protocols(
@@ -425,6 +426,10 @@ impl Startup<'_> {
         let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
         let keep_deleted = protocols::keep_deleted(&self.extra.settings);
         let tables = synod_tables::Router::new(handle.clone()).with_keep_deleted(keep_deleted);
+        let (readers, clock) = (node.readers.clone(), node.clock);
+        let tables = tables.with_direct_reads(move |group, request| {
+            readers.read_directly(group, request, || (clock.now(), synod_client::system_time()))
+        });
         let broker =
             broker_options(&self.extra.settings, node.peers.local.node, node.readers.clone());
         let broker = Broker::new(tables.clone(), broker);

@@ -51,7 +51,7 @@ pub(crate) fn run(db: &mut Db, words: &[Bytes], forbidden_flags: u16) -> Result<
     commands::find(words).map_or_else(Ok, |spec| run_spec(db, spec, words, forbidden_flags))
 }
 
-pub(super) fn run_spec(
+pub(crate) fn run_spec(
     db: &mut Db,
     spec: &'static Spec,
     words: &[Bytes],

@@ -28,6 +28,6 @@ mod streams;
 mod strings;
 
 pub(crate) use admission::admit_transaction;
-pub(crate) use dispatch::run;
+pub(crate) use dispatch::{run, run_spec};
 pub(crate) use merging::{Changed, show};
 pub(crate) use rdb::RdbKey;

@@ -30,7 +30,7 @@ use synod_resp::partition::{DbKey, Permissions, TxnId};
 use synod_resp::stats::CommandStats;
 use synod_resp::{Protocol, slot};
 
-use crate::error::{Halt, Result, WRONG_TYPE, corruption};
+use crate::error::{Halt, Result, WRONG_TYPE, corruption, needs_turn};
 use crate::hashing::scan_hash_of;
 use crate::header::{Database, KEY};
 use crate::kind::Kind;
@@ -306,6 +306,9 @@ impl Db {
 
     /// Deletes an expired key, or up to `max_count` expired fields.
     fn expire(&mut self, name: &Bytes, object: Object, max_count: u64) -> Result<()> {
+        if self.is_cache_only {
+            return Err(needs_turn());
+        }
         self.expirations += 1;
         if object.expires_at.is_none_or(|at| at >= self.now()) {
             return self.expire_fields(name, object, max_count);

@@ -8,6 +8,7 @@ mod batches;
 mod blocking;
 mod buffers;
 pub(crate) mod cross_partition;
+mod direct_reads;
 mod invalidations;
 mod listings;
 mod long_replies;

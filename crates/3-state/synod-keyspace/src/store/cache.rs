@@ -80,6 +80,17 @@ impl Cache {
         Ok((slot.into_mut(), &mut shard.load))
     }
 
+    /// The cell's value, if that is known without the engine. It neither adds nor evicts a slot.
+    pub(super) fn cached(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
+        let hash = self.seed.hash(key);
+        let slots = &mut self.shards[shard_of(hash)].slots[usize::from(key[0] == KEY)];
+        let Some(slot) = slots.find_mut(hash, |slot| slot.cell.has_key(key)) else {
+            return self.filter.rules_out(key).then_some(None);
+        };
+        slot.is_used = true;
+        Some(slot.cell.value())
+    }
+
     /// Whether there is such a cell, if that is known without the engine.
     pub(super) fn has(&self, key: &[u8]) -> Option<bool> {
         let hash = self.seed.hash(key);

@@ -13,7 +13,7 @@ use synod_base::Wire;
 use synod_storage::engine::{Engine, EngineError};
 
 use crate::cell::Cell;
-use crate::error::{CommandError, Halt, Result, corruption};
+use crate::error::{CommandError, Halt, Result, corruption, needs_turn};
 use crate::header::{HEADER, Header, KEY};
 use crate::patch::{Edit, LAST_FRAGMENT, PARTIAL_FRAGMENT};
 use crate::settings::Settings;
@@ -38,6 +38,8 @@ pub(crate) struct Store {
     cost_limit: usize,
     /// Whether the per-command limits apply.
     pub has_limits: bool,
+    /// Set during a direct read, which may neither read the engine nor change a cell.
+    pub is_cache_only: bool,
 }
 
 /// A state within the current command that `roll_back` can restore.
@@ -63,6 +65,7 @@ impl Store {
             cost: 0,
             command_start: (0, 0),
             has_limits: true,
+            is_cache_only: false,
             cost_limit: Settings::default().access_bytes,
             settings: Settings::default(),
         })
@@ -70,6 +73,9 @@ impl Store {
 
     pub fn cell(&mut self, key: &[u8]) -> Result<Option<&[u8]>> {
         self.charge(CELL_COST)?;
+        if self.is_cache_only {
+            return self.cache.cached(key).ok_or_else(needs_turn);
+        }
         Ok(self.cache.slot(key)?.0.cell.value())
     }
 

@@ -341,6 +341,7 @@ impl PartitionHost {
         let mut replica = Replica::new(&self.config, core, kind, machine);
         replica.on_appended(&log.entries);
         replica.campaign_if_designated();
+        self.readers.set_slot(group, &replica.read_slot);
         self.replicas.insert(group, Box::new(replica));
         self.wake(group);
         Ok(())

@@ -328,6 +328,7 @@ impl PartitionHost {
             if replica.has_callers() && replica.is_leader() {
                 self.awake.insert(group);
             }
+            replica.end_direct_reads();
             replica.turn(now, &mut self.out)?;
             let outbox = replica.status.outbox.as_ref().filter(|_| replica.is_leader());
             self.readers.outboxes().set(group, outbox);
@@ -340,6 +341,8 @@ impl PartitionHost {
             }
             if replica.wants_task() {
                 self.tasks.runnable.insert(group);
+            } else if !self.awaits_time {
+                replica.allow_direct_reads(now, self.wall_clock_ms);
             }
         }
         self.out.round.end_turn(now);

@@ -1,5 +1,6 @@
 //! A Redis partition: the leader executes commands, and the log carries their effects as patches.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use crate::partition::{
 
 pub(super) const KIND: Kind = Kind {
     busy_rules: Some(BusyRules { may_run_long: busy::runs_script, refusal: busy::refusal }),
-    ..Kind::new::<RedisPartition>(PartitionKind::REDIS).executes_on_leader()
+    ..Kind::new::<RedisPartition>(PartitionKind::REDIS).executes_on_leader().with_direct_reads()
 };
 
 struct RedisPartition {
@@ -71,6 +72,10 @@ impl Partition for RedisPartition {
         if let Some(leader) = &mut self.leader {
             leader.on_stored(self.cells.stored_patches());
         }
+    }
+
+    fn read_directly(&mut self, request: &dyn Any, wall_clock_ms: u64) -> Option<Vec<u8>> {
+        self.leader.as_mut()?.read_directly(request.downcast_ref()?, wall_clock_ms)
     }
 
     fn execute(&mut self, input: LeaderInput) -> Result<Execution, EngineError> {

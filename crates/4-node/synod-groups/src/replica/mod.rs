@@ -5,6 +5,7 @@
 
 mod apply_queue;
 mod capture;
+mod direct_reads;
 mod hold;
 mod lag;
 mod leader;
@@ -16,6 +17,10 @@ mod thrifty;
 mod turn;
 mod unapplied;
 mod writes;
+
+pub(crate) use direct_reads::ReadSlot;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
@@ -63,6 +68,7 @@ pub(crate) struct Replica {
     pub marks: Marks,
     pub thrifty: ThriftyQuorum,
     pub placement: Placement,
+    pub read_slot: Arc<ReadSlot>,
 
     group: GroupId,
     me: NodeId,
@@ -128,6 +134,7 @@ impl Replica {
             marks: Marks::default(),
             thrifty: ThriftyQuorum::default(),
             placement: Placement::default(),
+            read_slot: Arc::default(),
             group: machine.group,
             me: config.node,
             kind,

@@ -32,6 +32,7 @@ impl Replica {
 
     /// Returns whether the partition's timers need a task, or a hold may have to end.
     pub fn tick_partition(&mut self, wall_clock_ms: u64) -> bool {
+        self.end_direct_reads();
         let partition = self.machine.as_mut().and_then(|machine| machine.partition.as_mut());
         if partition.is_some_and(|partition| partition.tick(wall_clock_ms)) {
             self.is_due = true;
@@ -46,6 +47,7 @@ impl Replica {
     }
 
     pub fn limit_memory(&mut self, limits: MemoryLimits) {
+        self.end_direct_reads();
         let partition = self.machine.as_mut().and_then(|machine| machine.partition.as_mut());
         partition.into_iter().for_each(|partition| partition.limit_memory(limits));
     }
@@ -83,6 +85,7 @@ impl Replica {
         is_full: bool,
         room_bytes: u64,
     ) -> Option<ReplicaTask> {
+        self.end_direct_reads();
         let needs_apply = self.needs_apply();
         let limit = self.apply_limit();
         self.apply_queue.fill(&mut self.machine.as_mut()?.input, limit);
@@ -125,6 +128,7 @@ impl Replica {
     /// Ends a replica that was removed, or replaced by a snapshot. Returns its last task.
     /// `blocked` is its unfinished task, if it has one.
     pub fn close(mut self, blocked: Option<ReplicaTask>, out: &mut Outbox) -> ReplicaTask {
+        self.end_direct_reads();
         let machine = self.machine.take().or(blocked.map(|task| task.0));
         let mut machine = machine.expect("a replica is closed between tasks");
         machine.input.capture = None;
@@ -135,6 +139,7 @@ impl Replica {
 
     /// Rejects the calls that wait for this replica.
     pub fn abandon(mut self, out: &mut Outbox) {
+        self.end_direct_reads();
         self.step_down(NodeId::NONE, out);
         self.writes.abandon(out);
         self.apply_queue.abandon(out);

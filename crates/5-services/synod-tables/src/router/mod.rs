@@ -8,6 +8,7 @@ mod capture;
 mod commit;
 mod configs;
 pub(crate) mod deletion;
+mod direct_reads;
 mod expiry;
 mod feeds;
 mod give_up;
@@ -53,6 +54,7 @@ pub use topics::{NewTopic, TopicCatalog, TopicConfig};
 pub struct Router {
     pub(crate) kv: Embedded,
     cache: Arc<Mutex<RouteCache>>,
+    direct_reads: Option<direct_reads::DirectReads>,
     quotas: Arc<quotas::QuotaCache>,
     transactions: Arc<transaction::TransactionCache>,
     pub(crate) keep_deleted: Duration,
@@ -81,6 +83,7 @@ impl Router {
         Router {
             kv: Embedded::new(node),
             cache: Arc::default(),
+            direct_reads: None,
             quotas: Arc::default(),
             transactions: Arc::default(),
             keep_deleted: DEFAULT_KEEP_DELETED,

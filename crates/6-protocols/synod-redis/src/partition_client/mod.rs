@@ -157,17 +157,29 @@ impl PartitionClient {
 
     fn encode(&self, partition: u32, batch: &mut Batch) -> Bytes {
         let bytes: usize = batch.commands.iter().flatten().map(|word| word.len() + 5).sum();
+        let mut out = Encoder::with_capacity(256 + bytes);
+        self.with_call(partition, batch, |call| call.put(&mut out));
+        out.into_bytes()
+    }
+
+    /// Runs reads on this thread, if the partition's leader is on this node and can answer at once.
+    pub fn read_directly(&self, partition: u32, batch: &mut Batch) -> Option<Executed> {
+        let read = |call: &Call| self.service.router.read_directly(self.group(partition), call);
+        let replies = self.with_call(partition, batch, read)?.into();
+        Some(Executed { count: batch.commands.len() as u32, replies, has_more: false })
+    }
+
+    fn with_call<T>(&self, partition: u32, batch: &mut Batch, run: impl FnOnce(&Call) -> T) -> T {
         let call = Call {
             partition,
             partitions: self.partitions(),
             request: Request::Run(std::mem::take(batch)),
         };
-        let mut out = Encoder::with_capacity(256 + bytes);
-        call.put(&mut out);
+        let result = run(&call);
         if let Request::Run(lent) = call.request {
             *batch = lent;
         }
-        out.into_bytes()
+        result
     }
 
     pub fn group(&self, partition: u32) -> GroupId {

@@ -160,9 +160,21 @@ impl Session<'_> {
         *count = length;
         let mut behind = all.split_off(length);
         let mut batch = self.batch(Mode::Each, std::mem::take(all));
-        let answer = match partition {
-            Some(partition) => partition_client.run_batched(partition, &mut batch).await,
-            None => Box::pin(partition_client.run_cross_partition(&batch, Vec::new())).await,
+        let is_short_read =
+            length <= MAX_DIRECT_READS && specs[..length].iter().all(|spec| spec.only_reads());
+        let direct = partition
+            .filter(|_| is_short_read)
+            .and_then(|partition| partition_client.read_directly(partition, &mut batch));
+        let answer = match (direct, partition) {
+            (Some(executed), _) => {
+                // A long pipeline over many partitions must let the other tasks of this thread run.
+                tokio::task::coop::consume_budget().await;
+                Ok(Answer::Executed(executed))
+            }
+            (None, Some(partition)) => partition_client.run_batched(partition, &mut batch).await,
+            (None, None) => {
+                Box::pin(partition_client.run_cross_partition(&batch, Vec::new())).await
+            }
         };
         *all = batch.commands;
         all.append(&mut behind);
@@ -352,5 +364,8 @@ pub(super) fn expect_executed(answer: Answer) -> Result<Executed, CommandError> 
         Err(CommandError::unexpected())
     }
 }
+
+/// A longer batch gains little from a direct read, and loses more if that fails.
+const MAX_DIRECT_READS: usize = 32;
 
 const MAX_LOADED_SCRIPT_BYTES: usize = 1024 * 1024;

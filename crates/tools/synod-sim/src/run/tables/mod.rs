@@ -22,9 +22,10 @@ mod work;
 mod wrong_clocks;
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_base::NodeId;
+use synod_base::{Instant, NodeId, lock};
 use synod_client::{ClusterClock, Inbound, NodeHandle};
 use synod_node::{Reply, RequestToken};
 use synod_tables::{Healing, Router, reconcile_with};
@@ -54,6 +55,8 @@ pub(super) struct Tables {
 /// What runs in one process beside its node.
 struct Site {
     clock: ClusterClock,
+    /// The host's monotonic clock and wall clock during the current step, also if its node is paused.
+    host_clocks: Arc<Mutex<(Instant, Duration)>>,
     inbox: mpsc::Receiver<Inbound>,
     waiting: BTreeMap<RequestToken, oneshot::Sender<Reply>>,
     tasks: JoinSet<()>,
@@ -105,6 +108,12 @@ impl Run {
                     corruption::on_event(&mut counts.open(), &event);
                 }));
                 let readers = host.process.as_ref().expect("the host is up").node.readers();
+                let host_clocks = Arc::new(Mutex::new((Instant::ZERO, Duration::ZERO)));
+                let (own, clocks, counts) = (readers.clone(), host_clocks.clone(), checker.clone());
+                let router = router.with_direct_reads(move |group, request| {
+                    let answer = own.read_directly(group, request, || *lock(&clocks));
+                    answer.inspect(|_| counts.open().count("direct-reads"))
+                });
                 tasks.spawn(
                     router
                         .clone()
@@ -161,7 +170,7 @@ impl Run {
                 if host.id == NodeId(1) {
                     tasks.spawn(convergence::inspect(node, router, checker.clone(), workload));
                 }
-                Site { clock, inbox, waiting: BTreeMap::new(), tasks }
+                Site { clock, host_clocks, inbox, waiting: BTreeMap::new(), tasks }
             });
             if let Some((at, time)) = host.process.as_ref().and_then(|own| own.cluster_time) {
                 site.clock.set(
@@ -245,6 +254,10 @@ impl Run {
     fn step_tables(&mut self) {
         let passed =
             self.world.now - std::mem::replace(&mut self.tables.advanced_to, self.world.now);
+        for (id, site) in &self.tables.sites {
+            let (host, now) = (&self.world.hosts[id], self.world.now);
+            *lock(&site.host_clocks) = (host.clock.at(now), host.read_wall_clock(now));
+        }
         self.tables.runtime.block_on(async {
             tokio::time::advance(Duration::from_nanos(passed)).await;
             tokio::task::yield_now().await;
