@@ -18,6 +18,7 @@ pub struct Passwords {
     node: NodeHandle,
     authenticator: Arc<Authenticator>,
     hasher: Hasher,
+    is_mandatory: bool,
     observer: OnceLock<Box<Observer>>,
 }
 
@@ -50,7 +51,15 @@ impl Passwords {
 
     /// For the users of this node.
     pub fn new(node: NodeHandle, authenticator: Arc<Authenticator>, cost: u32) -> Self {
-        Passwords { node, authenticator, hasher: Hasher::new(cost), observer: OnceLock::new() }
+        Passwords { node, authenticator, hasher: Hasher::new(cost), is_mandatory: false, observer: OnceLock::new() }
+    }
+
+    /// With `--secure`, authentication cannot be disabled: anyone could then become root, create a join token
+    /// and keep the authority's key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_mandatory(self, is_mandatory: bool) -> Self {
+        Passwords { is_mandatory, ..self }
     }
 
     pub(super) fn revision(&self) -> AuthRevision {
@@ -60,6 +69,10 @@ impl Passwords {
 
 #[tonic::async_trait]
 impl Credentials for Passwords {
+    fn is_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
     fn new_token_key(&self) -> Result<TokenKey, Rejection> {
         let mut key = vec![0; TOKEN_KEY_BYTES];
         let rng = ring::rand::SystemRandom::new();

@@ -1,6 +1,7 @@
 //! Join tokens: `synod1.ID.SECRET.PUBLIC_KEY`, with which a new node verifies the cluster and gets its key.
 //!
-//! The secret is a MAC of the ID. The store has only IDs and expiry times, from which no token can be made.
+//! The secret is a MAC of the ID, and a MAC of the stored record with its revision. No token can be made from
+//! the store, and a record that is changed or written back matches no token.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +9,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use ring::digest::SHA256_OUTPUT_LEN;
 use ring::hmac;
+use synod_base::Revision;
 use synod_client::tls::{Tls, Trust, authorities};
 use synod_client::{ClientError, Consistency, Embedded, Kv};
 use synod_net::audit::AuditLog;
@@ -31,10 +34,22 @@ pub(crate) struct JoinToken {
     pub(super) public_key: [u8; 65],
 }
 
+struct Record {
+    id: String,
+    expires_ms: u64,
+    revision: Revision,
+}
+
+impl Record {
+    fn signed_text(&self) -> String {
+        format!("join record {} {} {}", self.id, self.expires_ms, self.revision.0)
+    }
+}
+
 impl JoinTokens {
     /// Returns the token and its expiry in Unix milliseconds. It also deletes the expired ones.
     pub(super) async fn create(&self, ttl: Duration) -> Result<(JoinToken, u64), ClientError> {
-        for (id, expires_ms) in self.stored().await? {
+        for Record { id, expires_ms, .. } in self.stored().await? {
             if expires_ms <= self.now_ms() {
                 self.delete(&id).await?;
             }
@@ -42,16 +57,17 @@ impl JoinTokens {
         let id = format!("{:016x}", fastrand::u64(..));
         let expires_ms = self.now_ms() + ttl.as_millis() as u64;
         let (key, value) = (key_of(&id).into(), expires_ms.to_string().into());
-        self.kv.put(PutRequest { key, value, ..PutRequest::default() }).await?;
-        let secret = hmac::sign(&self.authority.secrets, key_of(&id).as_bytes()).as_ref().to_vec();
+        let (header, _) = self.kv.put(PutRequest { key, value, ..PutRequest::default() }).await?;
+        let record = Record { id: id.clone(), expires_ms, revision: header.revision };
+        let sign = |text: String| hmac::sign(&self.authority.secrets, text.as_bytes());
+        let secret = [sign(key_of(&id)).as_ref(), sign(record.signed_text()).as_ref()].concat();
         Ok((JoinToken { id, secret, public_key: self.authority.public_key }, expires_ms))
     }
 
     /// The IDs and expiry times of the valid tokens.
     pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, ClientError> {
-        let mut tokens = self.stored().await?;
-        tokens.retain(|(_, expires_ms)| *expires_ms > self.now_ms());
-        Ok(tokens)
+        let tokens = self.stored().await?.into_iter().map(|own| (own.id, own.expires_ms));
+        Ok(tokens.filter(|(_, expires_ms)| *expires_ms > self.now_ms()).collect())
     }
 
     /// Returns whether the token existed.
@@ -60,23 +76,28 @@ impl JoinTokens {
         Ok(self.kv.delete(request).await?.1.deleted > 0)
     }
 
-    /// The authority's key, if the token is valid. A wrong secret causes no request to the store.
+    /// The authority's key, if the token is valid. A guessed secret causes no request to the store.
     pub(crate) async fn redeem(&self, token: &JoinToken) -> Result<Option<&str>, ClientError> {
-        let signed = key_of(&token.id);
-        if hmac::verify(&self.authority.secrets, signed.as_bytes(), &token.secret).is_err() {
+        let is_signed = |text: String, mac: &[u8]| {
+            hmac::verify(&self.authority.secrets, text.as_bytes(), mac).is_ok()
+        };
+        let (of_id, of_record) = token.secret.split_at_checked(SHA256_OUTPUT_LEN).unwrap_or_default();
+        if !is_signed(key_of(&token.id), of_id) {
             return Ok(None);
         }
-        let is_valid = self.list().await?.iter().any(|(id, _)| *id == token.id);
+        let record = self.stored().await?.into_iter().find(|own| own.id == token.id);
+        let is_valid = record.is_some_and(|own| own.expires_ms > self.now_ms() && is_signed(own.signed_text(), of_record));
         Ok(is_valid.then_some(self.authority.key_pem.as_str()))
     }
 
     /// An unreadable expiry counts as past.
-    async fn stored(&self) -> Result<Vec<(String, u64)>, ClientError> {
+    async fn stored(&self) -> Result<Vec<Record>, ClientError> {
         let request = RangeRequest { range: KeyRange::prefix(PREFIX), ..RangeRequest::default() };
         let (_, found) = self.kv.range(request, Consistency::Linearizable).await?;
         let tokens = found.kvs.iter().map(|own| {
             let id = String::from_utf8_lossy(&own.key[PREFIX.len()..]).into_owned();
-            (id, String::from_utf8_lossy(&own.value).parse::<u64>().unwrap_or(0))
+            let expires_ms = String::from_utf8_lossy(&own.value).parse::<u64>().unwrap_or(0);
+Record { id, expires_ms, revision: own.mod_revision }
         });
         Ok(tokens.collect())
     }

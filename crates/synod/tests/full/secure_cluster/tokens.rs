@@ -1,9 +1,12 @@
 //! Which tokens let a node join.
 
+use std::process::Command;
+
+use synod_testkit::shell::page;
 use synod_testkit::{TIMEOUT, wait_for};
 use tempfile::TempDir;
 
-use super::nodes::{cluster, join_flags, read, ready, run, start, succeed};
+use super::nodes::{assert_refused, cluster, join_flags, path, read, ready, run, run_anonymously, start, succeed};
 
 #[test]
 fn a_wrong_expired_or_revoked_token_joins_nothing_and_learns_nothing() {
@@ -41,6 +44,42 @@ fn a_wrong_expired_or_revoked_token_joins_nothing_and_learns_nothing() {
     second.start();
     second.wait_ready();
     succeed(&second, "put key value");
+}
+
+#[test]
+fn a_record_that_is_written_back_or_extended_matches_no_token() {
+    let folder = TempDir::new().unwrap();
+    let first = ready("n1", folder.path(), "--secure");
+    for is_revoked in [true, false] {
+        let token = succeed(&first, "join-tokens create");
+        let key = format!("synod/join-tokens/{}", token.split('.').nth(1).unwrap());
+        let saved = succeed(&first, &format!("get {key}"));
+        let expiry: u64 = saved.split_whitespace().next_back().unwrap().parse().unwrap();
+        if is_revoked {
+            succeed(&first, &format!("join-tokens delete {token}"));
+        }
+        succeed(&first, &format!("put {key} {}", expiry + u64::from(!is_revoked)));
+        let mut node = start("n2", folder.path(), &join_flags(&first, &token));
+        assert!(!node.process().wait(TIMEOUT).success());
+        assert!(node.process().stderr().contains("wrong, expired or revoked"));
+    }
+}
+
+#[test]
+fn authentication_stays_enabled_and_the_key_replaces_a_lost_password() {
+    let folder = TempDir::new().unwrap();
+    let node = ready("n1", folder.path(), "--secure --client-cert-ports client");
+    assert_refused(&run(&node, "auth disable"), "cannot be disabled");
+    let manual = page("docs/operations/secure-cluster.md");
+    let recipe = manual.lines().find(|line| line.contains("/CN=root")).unwrap();
+    let signed = Command::new("bash").args(["-c", recipe]).current_dir(path(&node, "")).output();
+    assert!(signed.unwrap().status.success());
+    let create = |cert: &str, key: &str| {
+        let (cert, key) = (path(&node, cert), path(&node, key));
+        run_anonymously(&node, &format!("join-tokens create --cert {cert} --key {key}"))
+    };
+    assert!(!create("client/client.pem", "client/client.pem").status.success());
+    assert!(create("root.pem", "root.key").status.success());
 }
 
 #[test]

@@ -26,6 +26,12 @@ pub trait Credentials: Send + Sync + 'static {
 
     /// Verifies a password and issues a token.
     async fn authenticate(&self, name: String, password: String) -> Result<String, Rejection>;
+
+    /// Whether authentication must stay enabled.
+    #[doc(hidden)]
+    fn is_mandatory(&self) -> bool {
+        false
+    }
 }
 
 /// The gRPC service for users and roles.
@@ -62,7 +68,6 @@ macro_rules! calls {
 
 calls! {
     changes {
-        auth_disable(AuthDisableRequest) -> AuthDisableResponse: |_| AuthCommand::Disable;
         user_delete(AuthUserDeleteRequest) -> AuthUserDeleteResponse:
             |request| AuthCommand::UserDelete { name: request.name };
         user_grant_role(AuthUserGrantRoleRequest) -> AuthUserGrantRoleResponse:
@@ -100,6 +105,20 @@ calls! {
         let enable = NodeRequest::ChangeAuth(AuthCommand::Enable { token_key });
         let from = auth::done(node.request(enable).await)?;
         Ok(Response::new(pb::AuthEnableResponse { header: header(&from) }))
+    }
+
+    async fn auth_disable(
+        &self,
+        request: Request<pb::AuthDisableRequest>,
+    ) -> Result<Response<pb::AuthDisableResponse>, Status> {
+        let node = node_for(&self.node, request.extensions())?;
+        if self.credentials.is_mandatory() {
+            node.authorize(AuthQuestion::IsRoot).await.map_err(Rejection::from)?;
+            let why = "synod: authentication cannot be disabled in a cluster with --secure";
+            return Err(Status::failed_precondition(why));
+        }
+        let from = auth::done(node.request(NodeRequest::ChangeAuth(AuthCommand::Disable)).await)?;
+        Ok(Response::new(pb::AuthDisableResponse { header: header(&from) }))
     }
 
     async fn authenticate(
