@@ -9,7 +9,7 @@ use hyper::http::request::Parts;
 use crate::actions::ForwardAuth;
 use crate::route::Route;
 use crate::table::{
-    Listener, RouteTable, lenient_path, matches_host, matches_method, matches_path, matches_source,
+    Listener, RouteTable, lenient_path, matches_host, matches_method, matches_path, matches_source, normalize_path,
 };
 
 impl RouteTable {
@@ -31,31 +31,32 @@ impl RouteTable {
         let is_other_guard = |at: usize| {
             is_guard(&routes[at]) && own.is_none_or(|own| !admit_alike(&routes[own], &routes[at]))
         };
-        let resembles_earlier = |path: &str, method: &str| {
-            self.candidates_before(host, own.unwrap_or(routes.len())).any(|at| {
-                is_guard(&routes[at])
-                    && matches_source(&routes[at], listener, host, request)
-                    && resembles(&routes[at], path, method)
-                    && is_other_guard(at)
+        let other_guards = |end: usize| {
+            self.candidates_before(host, end).filter(move |at| {
+                is_other_guard(*at) && matches_source(&routes[*at], listener, host, request)
             })
         };
-        let (paths, methods) = (other_paths(path, request), other_methods(request));
+        let resembles_before = |end: usize, path: &str, method: &str| {
+            other_guards(end).any(|at| resembles(&routes[at], path, method))
+        };
+        let (mut paths, methods) = (other_paths(path, request.uri.path()), other_methods(request));
         // Each method costs further searches, and no ordinary client names several.
-        if methods.len() > MAX_OTHER_METHODS
-            || before_query(path)
-                .is_some_and(|path| resembles_earlier(path, request.method.as_str()))
-        {
+        if methods.len() > MAX_OTHER_METHODS {
             return true;
         }
+        match forwarded_paths(path) {
+            Some(forwarded) => paths.extend(forwarded),
+            None => return other_guards(routes.len()).next().is_some(),
+        }
+        let end = own.unwrap_or(routes.len());
         if paths.is_empty() && methods.is_empty() {
-            return resembles_earlier(path, request.method.as_str());
+            return resembles_before(end, path, request.method.as_str());
         }
         paths.iter().map(String::as_str).chain([path]).any(|path| {
             methods.iter().map(String::as_str).chain([request.method.as_str()]).any(|method| {
-                resembles_earlier(path, method)
-                    || self
-                        .find_as(listener, host, path, method, request)
-                        .is_some_and(is_other_guard)
+                let found = self.find_as(listener, host, path, method, request);
+                found.is_some_and(is_other_guard)
+                    || resembles_before(end.max(found.unwrap_or(routes.len())), path, method)
             })
         })
     }
@@ -140,14 +141,29 @@ fn resembles(route: &Route, path: &str, method: &str) -> bool {
         })
 }
 
-/// A proxy that forwards the decoded path ends it at `?` or `#`. A name may start with them: `/tags/#a`.
-fn before_query(path: &str) -> Option<&str> {
-    let (start, _) = path.split_once(['?', '#'])?;
-    (!start.ends_with('/')).then_some(start)
+/// What a service reads behind proxies that forward the decoded path: after each, it ends at `?` or `#` and
+/// is decoded again. `None` if it could be any path.
+fn forwarded_paths(path: &str) -> Option<Vec<String>> {
+    let mut paths = Vec::<String>::new();
+    if !path.contains(['?', '#', '%']) {
+        return Some(paths);
+    }
+    for _ in 0..MAX_DECODINGS {
+        let last = paths.last().map_or(path, String::as_str);
+        let sent = last.split(['?', '#']).next().unwrap_or_default();
+        let read = normalize_path(sent)?.into_owned();
+        if read == last {
+            return Some(paths);
+        }
+        let others = other_paths(&read, sent);
+        paths.extend(others);
+        paths.push(read);
+    }
+    None
 }
 
 /// C ends a path at NUL, Python's `$` matches before a final newline, and some routers trim each segment.
-fn other_paths(path: &str, request: &Parts) -> Vec<String> {
+fn other_paths(path: &str, encoded: &str) -> Vec<String> {
     let is_blank = |own: char| own.is_whitespace() || own.is_control() || own == '\u{feff}';
     if !path.contains(|own: char| is_blank(own) || matches!(own, ';' | '\\')) {
         return Vec::new();
@@ -156,7 +172,7 @@ fn other_paths(path: &str, request: &Parts) -> Vec<String> {
         let segments = path.split('\0').next().unwrap_or_default().split('/');
         Vec::from_iter(segments.map(|segment| segment.trim_matches(is_blank))).join("/")
     };
-    vec![trimmed(path), trimmed(&lenient_path(request.uri.path()))]
+    vec![trimmed(path), trimmed(&lenient_path(encoded))]
 }
 
 /// Some servers convert the method to uppercase, and some take it from a header.
@@ -177,5 +193,6 @@ fn other_methods(request: &Parts) -> BTreeSet<String> {
     methods
 }
 
+const MAX_DECODINGS: usize = 4;
 const MAX_OTHER_METHODS: usize = 2;
 const METHOD_HEADERS: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];

@@ -118,13 +118,39 @@ fn only_a_different_guard_of_the_same_host_rejects_a_similar_request() {
         let path = normalize_path(target).unwrap();
         table.evades_guard(table.find(HTTP, host, &path, &request), HTTP, host, &path, &request)
     };
-    for path in ["/Tags", "/tags/", "/tags%3Fa", "/tags%23"] {
+    for path in ["/Tags", "/tags/", "/tags%3Fa", "/tags%23", "/tags/%23a"] {
         assert!(evades("a", path, &[]) && !evades("b", path, &[]), "{path}");
     }
-    for path in ["/Admin", "/tags/%23a", "/why%3F", "/projects/a%2Fb"] {
+    for path in ["/Admin", "/tags/c%23", "/100%25", "/why%3F", "/projects/a%2Fb"] {
         assert!(!evades("a", path, &["PUT"]), "{path}");
     }
     assert!(evades("a", "/", &["A", "B", "C"]));
+}
+
+#[test]
+fn no_random_spelling_reaches_a_guard_through_proxies_that_decode_the_path() {
+    let seed = std::env::var("SYNOD_SEED").map_or(0, |seed| seed.parse::<u64>().unwrap());
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let pieces = ["/admin", "/ADMIN", "/%2561dmin", "/", "/..", "%3F", "%23", "%253F", ".css"];
+    for guard in ["path = '/admin'", "path_prefix = '/admin'"] {
+        let guard = format!("{guard}, allow_clients = []");
+        let table = parse(&["path_regex = 'css$'", &guard, "path_prefix = '/'"]).unwrap();
+        let is_open = |target: &str| {
+            let Some(path) = normalize_path(target) else { return false };
+            let request = Request::get(target).body(()).unwrap().into_parts().0;
+            let own = table.find(HTTP, "web", &path, &request);
+            own != Some(1) && !table.evades_guard(own, HTTP, "web", &path, &request)
+        };
+        assert!(is_open("/a%3F.css") && !is_open("/admin%3F.css") && !is_open("/admin/%23.css"));
+        for _ in 0..2_000 {
+            let rest = String::from_iter((0..4).map(|_| pieces[rng.usize(..pieces.len())]));
+            let target = format!("/{}", rest.trim_start_matches('/'));
+            if is_open(&target) {
+                let decoded = normalize_path(&target).unwrap();
+                assert!(is_open(decoded.split(['?', '#']).next().unwrap()), "{guard}: {target}");
+            }
+        }
+    }
 }
 
 #[test]
