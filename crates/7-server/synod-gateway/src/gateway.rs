@@ -193,6 +193,7 @@ impl Gateway {
             spans: self.spans,
             acme: self.acme,
             sidecar: self.sidecar,
+            failed_calls: Default::default(),
             supervisor: self.supervisor,
             files: self.files,
             secrets: LiveSecrets::default(),

@@ -18,6 +18,7 @@ use crate::acme::Acme;
 use crate::mesh::Sidecar;
 use crate::metrics::Metrics;
 use crate::options::{FileSource, GatewayOptions};
+use crate::proxy::FailedCalls;
 use crate::routes::LiveRoutes;
 use crate::secrets::LiveSecrets;
 use crate::spans::Exporter;
@@ -44,6 +45,7 @@ pub(crate) struct State {
     pub acme: Option<Arc<Acme>>,
     /// Makes it a mesh proxy, which does not use `routes`.
     pub sidecar: Option<Sidecar>,
+    pub failed_calls: FailedCalls,
     /// `None` in a node.
     pub supervisor: Option<Supervisor>,
     pub log_limit: Mutex<LogLimit>,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | no instance received it | always, at once |
 //! | a broken connection, 502, 503, 504 or `UNAVAILABLE` | if idempotent, within the budget |
+//! | the instance's own call through this gateway has failed | never |
 //! | a timeout, `Synod-No-Retry`, or the client has part of the response | never |
 
 use std::future::poll_fn;
@@ -91,11 +92,15 @@ pub(super) async fn send(
             }
         };
         tried.push(attempt.endpoint().id());
+        let instance = attempt.endpoint().ip();
         drop(attempt);
 
         let delay = if may_have_executed {
             retries += 1;
-            let may_help = on_failure(outgoing, result.as_mut().ok(), &tried);
+            let may_help = on_failure(outgoing, result.as_mut().ok(), &tried)
+                && !state.failed_calls.explain(instance, &route.config.name, now);
+            relay.exchange.has_spent_retries =
+                !may_help || (outgoing.is_idempotent && route.config.retries > 0);
             let headers = result.as_ref().ok().map(|response| &response.headers);
             backoff(retries, headers).filter(|delay| {
                 may_help
@@ -133,15 +138,27 @@ fn on_failure(outgoing: &Outgoing<'_>, response: Option<&mut Parts>, tried: &[u6
         && (!needs_other_instance || outgoing.route.has_untried(state, tried))
 }
 
-/// Marks a failed inbound request that its caller must not repeat, so that only the proxy next to a fault
-/// retries.
+/// Marks a failed request that its caller must not repeat, so that only the proxy next to a fault retries.
 pub(super) fn forbid_further_retries(exchange: &Exchange, response: &mut Parts) {
-    if let Some(sidecar) = &exchange.client.state.sidecar
-        && exchange.rejection != Some(Rejection::Unreachable)
-        && outcome_of(response, exchange.is_grpc) == Outcome::Failure
-        && (exchange.rejection == Some(Rejection::Timeout)
-            || sidecar.has_failed_call_since(exchange.started))
-    {
+    if outcome_of(response, exchange.is_grpc) != Outcome::Failure {
+        return;
+    }
+    let client = &exchange.client;
+    let is_final = match (&client.state.sidecar, &exchange.route) {
+        (Some(sidecar), _) => {
+            client.caller.get().is_some()
+                && exchange.rejection != Some(Rejection::Unreachable)
+                && (exchange.rejection == Some(Rejection::Timeout)
+                    || sidecar.has_failed_call_since(exchange.started))
+        }
+        (None, Some(route)) if exchange.has_spent_retries => {
+            let from = client.peer.client_ip(&HeaderMap::new(), &[]);
+            client.state.failed_calls.record(from, &route.config.name, exchange.started);
+            true
+        }
+        (None, _) => false,
+    };
+    if is_final {
         response.headers.insert(NO_RETRY, 1.into());
     }
 }

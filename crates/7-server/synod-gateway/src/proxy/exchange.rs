@@ -35,6 +35,8 @@ pub(super) struct Exchange {
     pub span: Option<Box<Span>>,
     /// The position in the route's `calls`, once it has tried to call a service.
     pub target: Option<usize>,
+    /// Its failure has had the retries that it may get, here or further down.
+    pub has_spent_retries: bool,
     client_id: Option<HeaderValue>,
     status: Option<u16>,
     attempts: u32,
@@ -59,6 +61,7 @@ impl Exchange {
             new_id,
             span,
             target: None,
+            has_spent_retries: false,
             client,
             started: Instant::now(),
             has_valid_framing,
@@ -79,7 +82,7 @@ impl Exchange {
 
     /// After a call to an authentication service, which is not an attempt of the request itself.
     pub fn forget_attempts(&mut self) {
-        (self.attempts, self.target) = (0, None);
+        (self.attempts, self.target, self.has_spent_retries) = (0, None, false);
         if let Some(entry) = &mut self.entry {
             entry.instance = None;
         }

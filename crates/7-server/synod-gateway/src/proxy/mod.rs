@@ -6,6 +6,7 @@ mod actions;
 mod attempts;
 mod buffer_file;
 mod exchange;
+mod failed_calls;
 mod grpc;
 pub(crate) mod limits;
 mod memory;
@@ -19,6 +20,7 @@ mod tcp;
 mod tunnel;
 mod upgrade;
 
+pub(crate) use failed_calls::FailedCalls;
 pub(crate) use outgoing::Outgoing;
 pub(crate) use rejection::Rejection;
 pub(crate) use response_body::OpenResponses;

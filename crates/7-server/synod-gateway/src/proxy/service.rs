@@ -259,8 +259,8 @@ fn respond(
             Some(Rejection::Unreachable) => response.headers.insert(UNSENT, 1.into()),
             _ => response.headers.remove(UNSENT),
         };
-        attempts::forbid_further_retries(exchange, &mut response);
     }
+    attempts::forbid_further_retries(exchange, &mut response);
     response.version = version;
     if version != Version::HTTP_2
         && (exchange.rejection.is_some_and(Rejection::closes_connection)

@@ -1,6 +1,7 @@
 //! One process of an instance: its address, connection pools and open requests. Routes share it.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -122,6 +123,11 @@ impl Routes for Endpoints {
 impl Endpoint {
     pub fn instance(&self) -> &str {
         &self.identity.instance
+    }
+
+    /// `None` if its address has a host name.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.identity.address.parse::<SocketAddr>().ok().map(|address| address.ip())
     }
 
     pub fn requires_http2(&self) -> bool {

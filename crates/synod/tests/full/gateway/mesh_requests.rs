@@ -45,6 +45,30 @@ fn only_the_proxy_next_to_a_failing_service_retries() {
 }
 
 #[test]
+fn only_the_last_route_of_a_chain_of_gateways_retries() {
+    let setup = Setup::new();
+    let (app, inner) = (setup.backend("a", ""), setup.gateway("--name inner"));
+    app.set_status(503);
+    let address = inner.address.clone();
+    let middle = serve(move |_, stream| {
+        let status = Connection::open(&address).send("GET /", "", "").reply().status;
+        let head = format!("HTTP/1.1 {status} No\r\nconnection: close\r\n\r\n");
+        stream.get_mut().write_all(head.as_bytes()).unwrap();
+    });
+    setup.apply(&format!(
+        "[[route]]\nname = 'hop'\npath_prefix = '/hop'\nstrip_prefix = true\naddresses = ['{}']
+        [[route]]\nname = 'middle'\npath = '/middle'\naddresses = ['{middle}']
+        [[route]]\nname = 'web'\nservice = 'web'\ncircuit_breaker.failures = 0",
+        inner.address
+    ));
+    let outer = setup.gateway("--name outer");
+    for (gateway, path) in [(&inner, "/middle"), (&outer, "/hop"), (&outer, "/hop/hop/middle")] {
+        let before = app.requests();
+        assert_eq!((gateway.get(path).status, app.requests() - before), (503, 3), "{path}");
+    }
+}
+
+#[test]
 fn streams_paths_and_upgrades_arrive_as_they_were_sent() {
     let (setup, app) = (Setup::new(), Backend::start("a"));
     setup.run("mesh allow * *");
