@@ -1,9 +1,10 @@
-//! Runs bcrypt on at most half of the cores, and keeps failing logins from using them up.
+//! Runs bcrypt so that failing logins neither delay other users nor show which names exist.
 //!
 //! - A password is compared with a user's hashes once. Repeating it, right or wrong, costs no bcrypt.
-//! - A name has one comparison at a time, and all users whose last one failed have one together.
-//! - An unknown name costs no bcrypt. It waits in the same queues without holding them, and then as long as
-//!   the last comparison took.
+//! - A name has one comparison at a time. Logins use at most half of the cores. Users whose last comparison
+//!   failed have one further thread together, and so have new passwords.
+//! - A refusal takes a whole number of periods, whatever work it needed. An unknown name costs no bcrypt, and
+//!   waits in the same queues without holding them.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -21,8 +22,8 @@ pub(super) struct Hasher {
     cost: u32,
     permits: Arc<Semaphore>,
     /// New passwords are hashed before their requests are authorized, so they wait in a queue of their own.
-    new_passwords: Queue<()>,
-    after_failure: Queue<()>,
+    new_passwords: Arc<Semaphore>,
+    after_failure: Arc<Semaphore>,
     state: Mutex<State>,
 }
 
@@ -31,7 +32,7 @@ struct State {
     queues: HashMap<Digest, Arc<Queue<()>>>,
     /// Users whose last comparison has not succeeded, and unknown names that have been tried.
     failing: [HashSet<Digest>; 2],
-    /// By name, password and hashes. Unknown names have the second map, so they displace no user.
+    /// By name, password and hashes. Refusals have the second map, so they displace no success.
     results: [HashMap<Digest, Option<usize>>; 2],
     last_duration: Option<Duration>,
 }
@@ -43,15 +44,15 @@ impl Hasher {
         Hasher {
             cost,
             permits: Arc::new(Semaphore::new(max_concurrent_hashes())),
-            new_passwords: Queue::new(()),
-            after_failure: Queue::new(()),
+            new_passwords: Arc::new(Semaphore::new(1)),
+            after_failure: Arc::new(Semaphore::new(1)),
             state: Mutex::default(),
         }
     }
 
     pub async fn hash(&self, password: String) -> Result<PasswordHash, RequestError> {
-        let (_turn, cost) = (self.new_passwords.lock().await, self.cost);
-        self.run(move || bcrypt::hash(password, cost)).await.map(PasswordHash)
+        let cost = self.cost;
+        self.run(&self.new_passwords, move || bcrypt::hash(password, cost)).await.map(PasswordHash)
     }
 
     /// The index of the hash that matches. An unknown name has no hashes.
@@ -63,16 +64,19 @@ impl Hasher {
     ) -> Result<Option<usize>, RequestError> {
         let (user, attempt) =
             (digest_of(&[name]), digest_of(&[&[name, password][..], hashes].concat()));
-        let map = usize::from(hashes.is_empty());
-        let cached = || lock(&self.state).results[map].get(&attempt).copied();
+        let cached = || lock(&self.state).results.iter().find_map(|map| map.get(&attempt).copied());
         let mut known = cached();
         if known.is_none() {
             let queue = self.queue_of(user);
             let _turn = queue.lock().await;
             known = cached();
             if known.is_none() {
+                let started_at = Instant::now();
                 let found = self.compare(user, password, hashes).await?;
-                let mut state = lock(&self.state);
+                if found.is_none() {
+                    sleep(self.rest_of_period(started_at.elapsed())).await;
+                }
+                let (mut state, map) = (lock(&self.state), usize::from(found.is_none()));
                 if state.results[map].len() >= MAX_RESULTS {
                     state.results[map].clear();
                 }
@@ -84,6 +88,12 @@ impl Hasher {
             sleep(FAILURE_DELAY).await;
         }
         Ok(known.flatten())
+    }
+
+    /// A period is ample for the two comparisons of a user in a rotation.
+    fn rest_of_period(&self, elapsed: Duration) -> Duration {
+        let period = (PERIOD_PER_ROUND * 2_u32.saturating_pow(self.cost)).max(FAILURE_DELAY);
+        period.saturating_sub(Duration::from_nanos((elapsed.as_nanos() % period.as_nanos()) as u64))
     }
 
     fn queue_of(&self, user: Digest) -> Arc<Queue<()>> {
@@ -112,18 +122,17 @@ impl Hasher {
     ) -> Result<Option<usize>, RequestError> {
         // It is marked first, because its client may disconnect before the result.
         let has_failed = self.mark_failing(user, usize::from(hashes.is_empty()));
-        let turn = if has_failed { Some(self.after_failure.lock().await) } else { None };
+        let permits = if has_failed { &self.after_failure } else { &self.permits };
         if hashes.is_empty() {
             // Otherwise a busy node would refuse an unknown name much sooner than a user.
-            drop(turn);
-            drop(self.permits.acquire().await);
+            drop(permits.acquire().await);
             let duration = lock(&self.state).last_duration;
-            sleep(duration.unwrap_or(FAILURE_DELAY)).await;
+            sleep(duration.unwrap_or_default()).await;
             return Ok(None);
         }
         for (index, &hash) in hashes.iter().enumerate() {
             let (password, hash) = (password.to_owned(), hash.to_owned());
-            if self.run(move || bcrypt::verify(password, &hash)).await? {
+            if self.run(permits, move || bcrypt::verify(password, &hash)).await? {
                 lock(&self.state).failing[0].remove(&user);
                 return Ok(Some(index));
             }
@@ -133,9 +142,10 @@ impl Hasher {
 
     async fn run<T: Send + 'static>(
         &self,
+        permits: &Arc<Semaphore>,
         work: impl FnOnce() -> Result<T, bcrypt::BcryptError> + Send + 'static,
     ) -> Result<T, RequestError> {
-        let permit = self.permits.clone().acquire_owned().await;
+        let permit = permits.clone().acquire_owned().await;
         let (permit, started_at) = (permit.map_err(|_| RequestError::Stopped)?, Instant::now());
         let done = tokio::task::spawn_blocking(move || {
             let done = work();
@@ -172,6 +182,8 @@ pub fn max_concurrent_hashes() -> usize {
 
 /// Slows a client that retries in a loop, as bcrypt would.
 pub(super) const FAILURE_DELAY: Duration = Duration::from_millis(100);
+/// 0.4 s at the default cost.
+const PERIOD_PER_ROUND: Duration = Duration::from_micros(400);
 const MAX_RESULTS: usize = 10_000;
 
 #[cfg(test)]
@@ -191,6 +203,7 @@ mod tests {
                 assert_eq!(hasher.find("ann", password, &hashes).await, Ok(found));
             }
             hasher.permits.close();
+hasher.after_failure.close();
         }
         assert_eq!(hasher.find("nobody", "new", &[]).await, Ok(None));
         // A result does not outlive a change of the hashes.
@@ -203,10 +216,32 @@ mod tests {
         let first = hasher.find("nobody", "first", &[]);
         assert!(tokio::time::timeout(FAILURE_DELAY * 2, first).await.is_err());
         hasher.permits.add_permits(1);
-        let _turn = hasher.after_failure.lock().await;
+        let _turn = hasher.after_failure.acquire().await.unwrap();
         let second = hasher.find("nobody", "second", &[]);
         assert!(tokio::time::timeout(FAILURE_DELAY * 2, second).await.is_err());
         assert_eq!(hasher.find("another", "first", &[]).await, Ok(None));
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn failing_users_and_new_passwords_take_no_turn_from_other_logins() {
+        let (hasher, hash) = (Hasher::new(4), bcrypt::hash("right", 4).unwrap());
+        assert_eq!(hasher.find("old", "first", &[&hash]).await, Ok(None));
+        hasher.permits.close();
+        assert_eq!(hasher.find("old", "second", &[&hash]).await, Ok(None));
+        hasher.hash("new".to_owned()).await.unwrap();
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_refusal_takes_whole_periods_with_any_number_of_hashes() {
+        let (hasher, hash) = (Hasher::new(4), bcrypt::hash("right", 4).unwrap());
+        let hashes = [hash.as_str(); 2];
+        for count in [2, 1, 0] {
+            let started_at = Instant::now();
+            assert_eq!(hasher.find("ann", "wrong", &hashes[..count]).await, Ok(None));
+            assert!(started_at.elapsed() >= FAILURE_DELAY);
+        }
+        let total = |ms| Duration::from_millis(ms) + hasher.rest_of_period(Duration::from_millis(ms));
+        assert_eq!([0, 99, 101].map(total), [FAILURE_DELAY, FAILURE_DELAY, FAILURE_DELAY * 2]);
     }
 
     #[tokio::test(flavor = "current_thread")]
