@@ -7,6 +7,7 @@ use std::time::Duration;
 use chrono::DateTime;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use synod_client::system_time;
 
 use super::validity;
 use crate::tls::IdentityFiles;
@@ -25,8 +26,10 @@ pub struct Certificate {
 impl Certificate {
     /// Of several certificates, the one that expires first counts.
     pub fn from_pem(name: &str, pem: &[u8]) -> Certificate {
-        let all = CertificateDer::pem_slice_iter(pem).map_while(Result::ok);
-        let all = Vec::from_iter(all.filter_map(|der| validity(&der)));
+        let all = match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
+            Ok(all) => Vec::from_iter(all.iter().filter_map(|der| validity(der))),
+            Err(_) => return Certificate::failing(name, "its PEM text is damaged".to_owned()),
+        };
         let error = all.is_empty().then(|| "no certificate in PEM format was found".to_owned());
         let first = all.iter().min_by_key(|valid| valid.end).filter(|_| all.len() <= MAX_OWN_CAS);
         Certificate { name: name.to_owned(), valid: first.cloned(), error }
@@ -43,7 +46,7 @@ impl Certificate {
     /// Also checks the key: while it does not match, a port keeps its previous certificate.
     pub fn from_identity(name: &str, files: &IdentityFiles) -> Certificate {
         match files.read() {
-            Ok(_) => Certificate::from_file(name, &files.certificate),
+            Ok(_) => Certificate::from_file(name, &files.certificate).in_use_at(system_time()),
             Err(error) => Certificate::failing(name, error.to_string()),
         }
     }
@@ -71,6 +74,12 @@ impl Certificate {
             _ => return None,
         };
         Some((status, format!("the certificate `{}` {what}", self.name)))
+    }
+
+    fn in_use_at(self, now: Duration) -> Certificate {
+        let is_early = self.valid.as_ref().is_some_and(|valid| valid.start > now);
+        let early = is_early.then(|| "it is not valid yet by this machine's clock".to_owned());
+        Certificate { error: self.error.or(early), ..self }
     }
 
     fn failing(name: &str, error: String) -> Certificate {
@@ -119,6 +128,10 @@ mod tests {
         let expected = "the certificate `a` expired at 2000-01-01 00:00:00 UTC";
         assert_eq!(problem(&chain).unwrap().1, expected);
         assert_eq!(problem(&chain.repeat(7)), None);
+        let truncated = format!("{}{}", until(2100), &until(2100)[..100]);
+        assert_eq!(problem(&truncated).unwrap().0, "failing");
+        let early = Certificate::from_pem("a", until(2100).as_bytes()).in_use_at(Duration::ZERO);
+        assert_eq!(early.problem(Duration::ZERO).unwrap().0, "failing");
         assert_eq!(problem("").unwrap().0, "failing");
     }
 }

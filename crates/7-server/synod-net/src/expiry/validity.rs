@@ -23,8 +23,13 @@ pub fn validity(certificate: &[u8]) -> Option<Range<Duration>> {
 fn time(der: &[u8]) -> Option<(Duration, &[u8])> {
     let kind = *der.first()?;
     let (text, rest) = value(der, kind)?;
-    let format = if kind == UTC_TIME { "%y%m%d%H%M%SZ" } else { "%Y%m%d%H%M%SZ" };
-    let parsed = NaiveDateTime::parse_from_str(str::from_utf8(text).ok()?, format).ok()?;
+    let text = str::from_utf8(text).ok()?;
+    let century = match kind {
+        UTC_TIME if text < "50" => "20",
+        UTC_TIME => "19",
+        _ => "",
+    };
+    let parsed = NaiveDateTime::parse_from_str(&format!("{century}{text}"), "%Y%m%d%H%M%SZ").ok()?;
     Some((Duration::from_secs(parsed.and_utc().timestamp().try_into().unwrap_or(0)), rest))
 }
 
@@ -34,6 +39,12 @@ const VERSION: u8 = 0xa0;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_digits_stand_for_the_years_from_1950_to_2049() {
+        assert_eq!(time(b"\x17\x0d500101000000Z").unwrap().0.as_secs(), 0);
+        assert_eq!(time(b"\x17\x0d491231235959Z").unwrap().0.as_secs(), 2_524_607_999);
+    }
 
     #[test]
     fn both_forms_of_a_time_are_read_and_a_truncated_certificate_has_none() {
