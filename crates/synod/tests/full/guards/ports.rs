@@ -1,10 +1,13 @@
 //! Tries every port as a stranger and as another team. A listener without a row fails the test.
 
 use std::collections::BTreeSet;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
 
+use rustls::{ClientConnection, StreamOwned};
 use serde_json::Value;
+use synod_base::checksum::crc32c;
+use synod_client::tls::{Tls, Trust, certified_key, server_name};
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use synod_testkit::kafka_connection::Connection;
@@ -13,6 +16,7 @@ use synod_testkit::web_client::WebClient;
 use synod_testkit::{TIMEOUT, redis, succeed};
 
 use super::teams::{SECRET, Teams, curl, has_secret};
+use crate::secure_cluster::nodes;
 use crate::sql_support;
 
 type Check = fn(&Teams, &str);
@@ -33,7 +37,7 @@ const PORTS: [(&str, Check); 9] = [
 fn every_port_refuses_strangers_and_other_teams() {
     let help = succeed(&["server", "--help"]);
     let flags = help.lines().filter_map(|line| Some(line.trim().split_once(" <")?.0));
-    // The peer port knows no users. The tests of TLS cover its certificates.
+    // The peer port knows no users, so it gets a node with certificates.
     let known = PORTS.iter().map(|row| row.0).chain(["--listen-client", "--listen-peer"]);
     assert_eq!(
         BTreeSet::from_iter(flags.filter(|flag| flag.starts_with("--listen-"))),
@@ -52,6 +56,7 @@ fn every_port_refuses_strangers_and_other_teams() {
     teams.add_data();
     let before = teams.data();
     client(&teams);
+    peer();
     for ((_, check), address) in PORTS.iter().zip(&addresses) {
         check(&teams, address);
     }
@@ -70,6 +75,33 @@ fn client(teams: &Teams) {
         for user in ["", "joe"] {
             assert!(!has_secret(&teams.run(user, line).expect_err(line)));
         }
+    }
+}
+
+/// Whoever is admitted gets a response to any hello, even to a malformed one.
+fn peer() {
+    let folder = tempfile::TempDir::new().unwrap();
+    let node = nodes::ready("n1", folder.path(), "--secure");
+    for (file, flag) in [("user.pem", ""), ("worker.pem", "--worker")] {
+        let file = nodes::path(&node, file);
+        nodes::succeed(&node, &format!("certificates create root {file} {flag}"));
+    }
+    let hello = [&5_u32.to_le_bytes()[..], &crc32c(b"hello").to_le_bytes(), b"hello"].concat();
+    for (file, is_admitted) in [
+        (Some("peer.pem"), true),
+        (None, false),
+        (Some("client/client.pem"), false),
+        (Some("user.pem"), false),
+        (Some("worker.pem"), false),
+    ] {
+        let pem = file.map(|file| nodes::read(&node, file).into_bytes());
+        let identity = pem.map(|pem| certified_key(&pem, &pem).unwrap());
+        let config = Tls::new(&Trust::Anybody, identity).unwrap().config(&[]);
+        let session = ClientConnection::new(config, server_name(&node.peer()).unwrap()).unwrap();
+        let mut stream = StreamOwned::new(session, TcpStream::connect(node.peer()).unwrap());
+        stream.sock.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let response = stream.write_all(&hello).and_then(|()| stream.read_exact(&mut [0; 8]));
+        assert_eq!(response.is_ok(), is_admitted, "{file:?}: {response:?}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! `--secure`: the set-up, join tokens, renewals, and client certificates for single ports.
 
 mod damage;
-mod nodes;
+pub mod nodes;
 mod ports;
 mod renewal;
 mod setup;
