@@ -9,7 +9,8 @@ use hyper::http::request::Parts;
 use crate::actions::ForwardAuth;
 use crate::route::Route;
 use crate::table::{
-    Listener, RouteTable, lenient_path, matches_host, matches_method, matches_path, matches_source, normalize_path,
+    Listener, RouteTable, lenient_path, matches_host, matches_method, matches_path, matches_source,
+    normalize_path,
 };
 
 impl RouteTable {

@@ -423,7 +423,8 @@ impl Startup<'_> {
             Authenticator::new(users.clone(), options.auth_token_ttl, jwt)
                 .with_clock(handle.clock().clone()),
         );
-        let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost).with_mandatory(self.authority.is_some());
+        let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost)
+            .with_mandatory(self.authority.is_some());
         let keep_deleted = protocols::keep_deleted(&self.extra.settings);
         let tables = synod_tables::Router::new(handle.clone()).with_keep_deleted(keep_deleted);
         let (readers, clock) = (node.readers.clone(), node.clock);

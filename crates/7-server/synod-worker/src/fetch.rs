@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use rustls::{ClientConnection, StreamOwned};
 use synod_base::address::{self, Scheme, host_and_port};
 use synod_base::lock;
-use synod_client::tls::{Tls, reason_of_io, server_name};
+use synod_client::tls::{Tls, WORKER_NAME, reason_of_io, server_name};
 use synod_jobs::Progress;
 use synod_jobs::cluster::JobId;
 use synod_jobs::cluster::shuffle::{Fetch, FetchError, MapLocation};
@@ -177,7 +177,8 @@ fn secure(
 ) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
     let tls = tls
         .ok_or_else(|| io::Error::other("the peer uses TLS, but this worker has no certificate"))?;
-    let name = server_name(address).map_err(io::Error::other)?;
+    let name = if tls.is_worker() { WORKER_NAME } else { address };
+    let name = server_name(name).map_err(io::Error::other)?;
     let session = ClientConnection::new(tls.config(&[]), name).map_err(io::Error::other)?;
     Ok(StreamOwned::new(session, stream))
 }

@@ -36,9 +36,9 @@ enum Command {
         #[arg(long, value_name = "DURATION", default_value = "365d")]
         #[arg(value_parser = parse::seconds::<u64>)]
         ttl: u64,
-        /// Also make it a server certificate for these names and addresses, as a worker needs
-        #[arg(long, value_name = "HOST,..", value_delimiter = ',')]
-        hosts: Vec<String>,
+        /// Also let `synod worker` serve its results with it
+        #[arg(long)]
+        worker: bool,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -46,8 +46,8 @@ enum Command {
 
 impl Certificates {
     pub fn run(self) -> Outcome {
-        let Command::Create { owner, file, ttl, hosts, cluster } = self.command;
-        let request = json!({ "user": owner, "hosts": hosts, "ttl_seconds": ttl });
+        let Command::Create { owner, file, ttl, worker, cluster } = self.command;
+        let request = json!({ "user": owner, "worker": worker, "ttl_seconds": ttl });
         let issued: Value =
             block_on(async { Api::new(&cluster)?.apply(&CERTIFICATES, request).await })?;
         let pem = ["certificate", "key"].map(|part| issued[part].as_str().unwrap_or_default());

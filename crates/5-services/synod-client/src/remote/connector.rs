@@ -21,7 +21,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
 use super::Access;
-use crate::tls::{Tls, reason_of_io, server_name};
+use crate::tls::{Tls, reason_of_io};
 
 /// Connects to one address.
 #[derive(Clone, Debug)]
@@ -103,8 +103,8 @@ async fn connect_for(
         stream.set_nodelay(true)?;
         return Ok(Box::new(stream));
     }
-    let name = server_name(address).map_err(io::Error::other)?;
     let tls = access.tls_or_system().map_err(io::Error::other)?;
+    let name = tls.name_at(address).map_err(io::Error::other)?;
     Ok(Box::new(connect_tls(address, name, &tls, protocols).await?))
 }
 

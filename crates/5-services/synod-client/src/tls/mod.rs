@@ -27,6 +27,7 @@ pub use trust::{Authorities, Trust, system_authorities};
 #[derive(Clone)]
 pub struct Tls {
     config: Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>,
+    expects_worker: bool,
 }
 
 impl Tls {
@@ -38,7 +39,29 @@ impl Tls {
 
     /// Calls `source` for each new connection, so that certificates can be rotated.
     pub fn from_source(source: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static) -> Tls {
-        Tls { config: Arc::new(source) }
+        Tls { config: Arc::new(source), expects_worker: false }
+    }
+
+    /// Accepts only certificates for [`WORKER_NAME`], at any address.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expecting_worker(self) -> Tls {
+        Tls { expects_worker: true, ..self }
+    }
+
+    /// Whether its own certificate is for [`WORKER_NAME`], as those of the other workers then are.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_worker(&self) -> bool {
+        let schemes = provider().signature_verification_algorithms.supported_schemes();
+        let own = (self.config)().client_auth_cert_resolver.resolve(&[], &schemes);
+        own.is_some_and(|own| own.cert.first().is_some_and(trust::has_worker_name))
+    }
+
+    /// The name to verify at this address.
+    #[doc(hidden)]
+    pub fn name_at(&self, address: &str) -> Result<ServerName<'static>, InvalidDnsNameError> {
+        server_name(if self.expects_worker { WORKER_NAME } else { address })
     }
 
     /// The configuration for a new connection, with these ALPN protocols. gRPC servers require `h2`.
@@ -94,5 +117,9 @@ pub fn provider() -> Arc<CryptoProvider> {
     PROVIDER.get_or_init(|| Arc::new(ring::default_provider())).clone()
 }
 
+/// With `--secure`, the name in the certificates of all that serve the results of jobs. A worker's is only a
+/// client certificate, so that even a client that checks no names does not take it for a node's.
+#[doc(hidden)]
+pub const WORKER_NAME: &str = "worker.synod.invalid";
 /// Bounds the cache for TLS session resumption.
 const SESSION_CACHE_SIZE: usize = 64;

@@ -6,11 +6,11 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use super::version1::upgrade_certificate;
-use super::{PemError, provider};
+use super::{PemError, WORKER_NAME, provider};
 
 /// Which servers to trust.
 #[derive(Clone, Debug, Default)]
@@ -133,6 +133,14 @@ impl ServerCertVerifier for CaVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if name.to_str() == WORKER_NAME {
+            WebPkiClientVerifier::builder_with_provider(self.authorities.roots(), provider())
+                .build()
+                .map_err(|error| Error::General(error.to_string()))?
+                .verify_client_cert(certificate, intermediates, now)?;
+            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+            return Ok(ServerCertVerified::assertion());
+        }
         let verified =
             self.verifier.verify_server_cert(certificate, intermediates, name, ocsp, now);
         match verified {
@@ -145,6 +153,13 @@ impl ServerCertVerifier for CaVerifier {
     }
 
     delegate_signature_checks!();
+}
+
+pub(super) fn has_worker_name(certificate: &CertificateDer<'_>) -> bool {
+    match (ParsedCertificate::try_from(certificate), ServerName::try_from(WORKER_NAME)) {
+        (Ok(parsed), Ok(name)) => verify_server_name(&parsed, &name).is_ok(),
+        _ => false,
+    }
 }
 
 /// Trusts every certificate, if the server has its key.

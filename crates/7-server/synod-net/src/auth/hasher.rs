@@ -203,7 +203,7 @@ mod tests {
                 assert_eq!(hasher.find("ann", password, &hashes).await, Ok(found));
             }
             hasher.permits.close();
-hasher.after_failure.close();
+            hasher.after_failure.close();
         }
         assert_eq!(hasher.find("nobody", "new", &[]).await, Ok(None));
         // A result does not outlive a change of the hashes.
@@ -240,7 +240,8 @@ hasher.after_failure.close();
             assert_eq!(hasher.find("ann", "wrong", &hashes[..count]).await, Ok(None));
             assert!(started_at.elapsed() >= FAILURE_DELAY);
         }
-        let total = |ms| Duration::from_millis(ms) + hasher.rest_of_period(Duration::from_millis(ms));
+        let total =
+            |ms| Duration::from_millis(ms) + hasher.rest_of_period(Duration::from_millis(ms));
         assert_eq!([0, 99, 101].map(total), [FAILURE_DELAY, FAILURE_DELAY, FAILURE_DELAY * 2]);
     }
 

@@ -51,7 +51,13 @@ impl Passwords {
 
     /// For the users of this node.
     pub fn new(node: NodeHandle, authenticator: Arc<Authenticator>, cost: u32) -> Self {
-        Passwords { node, authenticator, hasher: Hasher::new(cost), is_mandatory: false, observer: OnceLock::new() }
+        Passwords {
+            node,
+            authenticator,
+            hasher: Hasher::new(cost),
+            is_mandatory: false,
+            observer: OnceLock::new(),
+        }
     }
 
     /// With `--secure`, authentication cannot be disabled: anyone could then become root, create a join token

@@ -29,7 +29,8 @@ fn time(der: &[u8]) -> Option<(Duration, &[u8])> {
         UTC_TIME => "19",
         _ => "",
     };
-    let parsed = NaiveDateTime::parse_from_str(&format!("{century}{text}"), "%Y%m%d%H%M%SZ").ok()?;
+    let parsed =
+        NaiveDateTime::parse_from_str(&format!("{century}{text}"), "%Y%m%d%H%M%SZ").ok()?;
     Some((Duration::from_secs(parsed.and_utc().timestamp().try_into().unwrap_or(0)), rest))
 }
 

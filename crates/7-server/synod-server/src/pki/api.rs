@@ -11,6 +11,7 @@ use axum::routing::{get, post};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_client::audit::mark_change;
+use synod_client::tls::WORKER_NAME;
 use synod_net::auth::Passwords;
 use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, Service, json_response};
@@ -38,7 +39,7 @@ enum TokenChange {
 struct CertificateRequest {
     user: String,
     #[serde(default)]
-    hosts: Vec<String>,
+    worker: bool,
     ttl_seconds: u64,
 }
 
@@ -91,12 +92,13 @@ impl Api {
 
     async fn issue(&self, request: Request) -> Result<Value, ObjectError> {
         let body = self.guard.admit_root(request).await?;
-        let CertificateRequest { user, hosts, ttl_seconds } =
+        let CertificateRequest { user, worker, ttl_seconds } =
             serde_json::from_slice(&body).map_err(invalid)?;
         if user.is_empty() {
             return Err(invalid("the user name is empty"));
         }
         let authority = &self.tokens()?.authority;
+        let hosts = Vec::from_iter(worker.then(|| WORKER_NAME.to_owned()));
         let issued = authority.issue(Ca::Clients, Some(&user), &hosts, lifetime(ttl_seconds)?);
         let issued = issued.map_err(invalid)?;
         Ok(json!({ "certificate": issued.certificate, "key": issued.key }))

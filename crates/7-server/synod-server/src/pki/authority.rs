@@ -71,7 +71,8 @@ impl Authority {
         own.is_some() && own == anchor(pem)
     }
 
-    /// A certificate without `user` admits a connection, but grants no rights.
+    /// A certificate without `user` admits a connection, but grants no rights. One with a user is never a
+    /// server certificate.
     pub(super) fn issue(
         &self,
         ca: Ca,
@@ -84,8 +85,11 @@ impl Authority {
         own.is_ca = IsCa::ExplicitNoCa;
         own.use_authority_key_identifier_extension = true;
         own.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        own.extended_key_usages =
-            if hosts.is_empty() { vec![ClientAuth] } else { vec![ServerAuth, ClientAuth] };
+        own.extended_key_usages = if hosts.is_empty() || user.is_some() {
+            vec![ClientAuth]
+        } else {
+            vec![ServerAuth, ClientAuth]
+        };
         let now = SystemTime::now();
         own.not_before = (now - MAX_CLOCK_SKEW).into();
         own.not_after = (now + lifetime).into();
@@ -162,8 +166,32 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_hours(24);
 mod tests {
     use rustls::pki_types::{CertificateDer, UnixTime};
     use rustls::server::WebPkiClientVerifier;
+    use synod_client::tls::{Tls, Trust, WORKER_NAME, certified_key, server_name};
 
     use super::*;
+
+    #[test]
+    fn a_worker_does_not_pass_as_a_node_nor_a_user_as_a_worker() {
+        let (own, other) = (Authority::generate().unwrap(), Authority::generate().unwrap());
+        let trusted = authorities(own.certificate(Ca::Clients).unwrap().as_bytes()).unwrap();
+        let trust = Trust::Authorities(trusted);
+        let (verifier, names) = (trust.verifier().unwrap(), ["n1", WORKER_NAME].map(String::from));
+        for (authority, user, hosts, expected) in [
+            (&own, None, &names[..], [true, true]),
+            (&own, Some("worker"), &names[..], [false, true]),
+            (&own, Some(WORKER_NAME), &names[..0], [false, false]),
+            (&other, Some("worker"), &names[..], [false, false]),
+        ] {
+            let issued = authority.issue(Ca::Clients, user, hosts, MAX_LIFETIME).unwrap();
+            let key = certified_key(issued.certificate.as_bytes(), issued.key.as_bytes()).unwrap();
+            let passes = names.each_ref().map(|name| {
+                let name = server_name(name).unwrap();
+                verifier.verify_server_cert(&key.cert[0], &[], &name, &[], UnixTime::now()).is_ok()
+            });
+            assert_eq!(passes, expected, "{user:?}");
+            assert_eq!(Tls::new(&trust, Some(key)).unwrap().is_worker(), !hosts.is_empty());
+        }
+    }
 
     #[test]
     fn only_a_peer_certificate_of_the_same_key_passes_as_a_peer() {

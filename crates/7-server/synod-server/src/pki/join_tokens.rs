@@ -81,12 +81,15 @@ impl JoinTokens {
         let is_signed = |text: String, mac: &[u8]| {
             hmac::verify(&self.authority.secrets, text.as_bytes(), mac).is_ok()
         };
-        let (of_id, of_record) = token.secret.split_at_checked(SHA256_OUTPUT_LEN).unwrap_or_default();
+        let (of_id, of_record) =
+            token.secret.split_at_checked(SHA256_OUTPUT_LEN).unwrap_or_default();
         if !is_signed(key_of(&token.id), of_id) {
             return Ok(None);
         }
         let record = self.stored().await?.into_iter().find(|own| own.id == token.id);
-        let is_valid = record.is_some_and(|own| own.expires_ms > self.now_ms() && is_signed(own.signed_text(), of_record));
+        let is_valid = record.is_some_and(|own| {
+            own.expires_ms > self.now_ms() && is_signed(own.signed_text(), of_record)
+        });
         Ok(is_valid.then_some(self.authority.key_pem.as_str()))
     }
 
@@ -97,7 +100,7 @@ impl JoinTokens {
         let tokens = found.kvs.iter().map(|own| {
             let id = String::from_utf8_lossy(&own.key[PREFIX.len()..]).into_owned();
             let expires_ms = String::from_utf8_lossy(&own.value).parse::<u64>().unwrap_or(0);
-Record { id, expires_ms, revision: own.mod_revision }
+            Record { id, expires_ms, revision: own.mod_revision }
         });
         Ok(tokens.collect())
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use synod_base::address::{self, host_and_port};
 use synod_client::background::essential;
+use synod_client::tls::WORKER_NAME;
 use synod_protocol::Settings;
 
 use super::authority::Ca;
@@ -104,7 +105,7 @@ fn hosts(options: &ServerOptions, extra: &ExtraOptions, client_urls: &[String]) 
         urls.extend(listener.listen_urls(&extra.settings));
         urls.extend(listener.advertised_url(&extra.settings));
     }
-    let mut hosts = Vec::from(["localhost", "127.0.0.1", "::1"].map(String::from));
+    let mut hosts = Vec::from(["localhost", "127.0.0.1", "::1", WORKER_NAME].map(String::from));
     for (host, _) in urls.iter().filter_map(|url| host_and_port(url).rsplit_once(':')) {
         hosts.push(host.trim_matches(['[', ']']).to_owned());
     }

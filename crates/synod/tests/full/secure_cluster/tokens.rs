@@ -6,7 +6,9 @@ use synod_testkit::shell::page;
 use synod_testkit::{TIMEOUT, wait_for};
 use tempfile::TempDir;
 
-use super::nodes::{assert_refused, cluster, join_flags, path, read, ready, run, run_anonymously, start, succeed};
+use super::nodes::{
+    assert_refused, cluster, join_flags, path, read, ready, run, run_anonymously, start, succeed,
+};
 
 #[test]
 fn a_wrong_expired_or_revoked_token_joins_nothing_and_learns_nothing() {
