@@ -20,7 +20,7 @@ mod tests;
 mod transactions;
 
 pub use call::{
-    Call, Client, Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, Markers, Offset,
+    Call, Client, Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Markers, Offset,
     Offsets, PartitionId, Subscription, TopicId, TxnCall, TxnReply,
 };
 pub use catalog::{Catalog, CatalogEntries, GroupSettings};
