@@ -78,9 +78,22 @@ impl History {
         for (stamp, _) in &own[..released.map_or(0, |last| last + 1)] {
             self.known_until = self.known_until.max(*stamp);
         }
-        let is_known =
-            |entry: &(Stamp, u32)| entry.0 <= self.known_until || self.recent.contains(entry);
-        own.iter().all(is_known).then_some(self)
+        own.iter().all(|entry| self.knows(entry)).then_some(self)
+    }
+
+    /// Whether this name is in its series, and recorded.
+    pub fn has(&self, name: &str) -> bool {
+        name::series(name) == Some(self.series) && self.knows(&entry(name))
+    }
+
+    /// Whether this name shows that another cluster has used its series, or has left it.
+    pub fn is_from_copy(&self, name: &str) -> bool {
+        let is_related = |other: Series| other == self.series || self.is_parent_of(other);
+        name::series(name).is_some_and(is_related) && !self.has(name)
+    }
+
+    fn knows(&self, entry: &(Stamp, u32)) -> bool {
+        entry.0 <= self.known_until || self.recent.contains(entry)
     }
 
     pub fn add(&mut self, name: &str) {

@@ -7,6 +7,8 @@
 //! An `envelope` around the file adds `encryption`, or makes it `incremental`. The `history` of a
 //! location's `owner` tells `retention` which backups it may delete.
 
+mod attempts;
+mod claims;
 mod copies;
 mod directory;
 mod download;
@@ -25,7 +27,8 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use copies::{Claim, end_series_if_copied};
+pub use claims::{Claim, Claims};
+pub use copies::end_series_if_copied;
 pub use download::{BACKUP_PATH, BackupRequest, Download, Message};
 pub use encryption::BackupKey;
 pub use error::BackupError;

@@ -49,7 +49,7 @@ impl Stored {
         self.resumed()?.verified(files)
     }
 
-    fn resumed(self) -> Option<History> {
+    pub fn resumed(self) -> Option<History> {
         History::resume(self.history, self.cluster, &self.times_seconds)
     }
 }

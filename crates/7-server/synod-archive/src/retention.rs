@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::copies::Claim;
+use crate::claims::Claims;
 use crate::error::BackupError;
 use crate::incremental::{Entry, PieceReader, Pieces};
 use crate::location::{Location, check_name};
@@ -33,16 +33,16 @@ impl Location {
     }
 
     /// Like [`Location::prune`], for the backups that the owner has taken. `saved` is the path of its last.
-    /// Those of `claim` stay in addition.
+    /// Those of `claims` stay in addition.
     #[doc(hidden)]
-    pub fn prune_own(&self, saved: &str, keep: usize, claim: Claim) -> Result<Pruned, BackupError> {
+    pub fn prune_own(&self, saved: &str, keep: usize, claims: &Claims) -> Result<Pruned, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
         let (_, own_series) = self.own_series(&files)?;
         for (series, own) in order::by_series(&files, name::scheduled_series) {
             // If the listing failed while it was named, it may sort as old, and must not be deleted at once.
             let is_newest = own.last().is_some_and(|newest| self.path_of(&newest.name) == saved);
             if Some(series) == own_series && is_newest {
-                self.prune_scheduled(series, &claim.unclaimed(&own), keep, &mut pruned)?;
+                self.prune_scheduled(series, &claims.unclaimed(&own), keep, &mut pruned)?;
             }
         }
         Ok(pruned)

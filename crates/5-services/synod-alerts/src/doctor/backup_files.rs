@@ -39,7 +39,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
 }
 
 const SAME_ID: &str = "That cluster has the same ID: this one was created again on empty disks, or one \
-    is a copy of the other.";
+    is a copy of the other. A node with a new path, machine or peer address counts as a copy.";
 const FOREIGN_ADVICE: &str = "If this cluster has lost its data, restore that file with `synod backups \
     restore`. Otherwise use another --backup-to, or delete those backups when nobody needs them; \
     retention does not.";

@@ -7,7 +7,7 @@ use synod_base::Revision;
 use synod_client::Consistency;
 
 use super::*;
-use crate::copies::Claim;
+use crate::claims::{Claim, Claims};
 use crate::history::History;
 use crate::owner::{HistoryStore, Stored};
 
@@ -15,7 +15,8 @@ use crate::owner::{HistoryStore, Stored};
 struct Cluster {
     stored: Arc<Mutex<Stored>>,
     is_full: bool,
-    claim: Claim,
+    /// The stored form of its `Claims`.
+    inherited: String,
 }
 
 impl HistoryStore for Cluster {
@@ -35,7 +36,25 @@ impl HistoryStore for Cluster {
 impl Cluster {
     fn copy_of_disks(&self) -> Self {
         let stored = self.stored.lock().unwrap().clone();
-        Cluster { stored: Arc::new(stored.into()), ..Cluster::default() }
+        Cluster { stored: Arc::new(stored.into()), ..self.clone() }
+    }
+
+    fn start(&mut self, claim: Claim, second: u64) {
+        self.inherited = Claims::decode(&self.inherited, second).with(claim, second).encode();
+    }
+
+    /// What a schedule does when a backup is due. Returns the backup's path.
+    fn attempt(&self, backups: &Scheduled, second: u64, keep: usize, fails: bool) -> Option<String> {
+        let location = self.at(backups);
+        location.begin_attempt(1000 * second).unwrap();
+        if fails {
+            return None;
+        }
+        let file = Cursor::new(parts(1, 1000 * second).concat());
+        let path = location.save(file, Trigger::Schedule, &mut |_, _| {}).unwrap().path;
+        location.prune_own(&path, keep, &Claims::decode(&self.inherited, second)).unwrap();
+        location.end_attempt(&path).unwrap();
+        Some(path)
     }
 
     fn at(&self, backups: &Scheduled) -> Location {
@@ -50,7 +69,7 @@ impl Cluster {
         for second in seconds {
             let file = Cursor::new(parts(1, 1000 * second).concat());
             let saved = location.save(file, Trigger::Schedule, &mut |_, _| {}).unwrap();
-            location.prune_own(&saved.path, 2, self.claim).unwrap();
+            location.prune_own(&saved.path, 2, &Claims::decode(&self.inherited, second)).unwrap();
             self.record_time(second);
         }
         let all = location.list().unwrap().into_iter();
@@ -97,13 +116,12 @@ fn a_copy_of_a_cluster_leaves_the_timeline_of_its_original_also_after_many_failu
 #[test]
 fn a_clone_that_backs_up_first_deletes_earlier_backups_only_if_no_original_runs() {
     let claim = Claim { last_seconds: 2, keep: 2, interval: Duration::from_secs(5) };
-    assert_eq!(Claim::decode(claim.encode().as_bytes()), Some(claim));
     for is_restart in [false, true] {
         let (backups, original) = (Scheduled::new(), Cluster::default());
         original.run(&backups, 1..=2);
-        let mut clone = Cluster { claim: claim.after(claim.interval), ..original.copy_of_disks() };
+        let mut clone = original.copy_of_disks();
+        clone.start(claim, 2);
         assert_eq!(clone.run(&backups, 3..=6), [1, 2, 5, 6]);
-        clone.claim = claim.after(2 * claim.interval);
         if is_restart {
             assert_eq!(clone.run(&backups, [13]), [6, 13]);
         } else {
@@ -117,9 +135,57 @@ fn a_clone_that_backs_up_first_deletes_earlier_backups_only_if_no_original_runs(
 #[test]
 fn restarts_before_every_backup_do_not_stop_retention() {
     let (backups, mut cluster) = (Scheduled::new(), Cluster::default());
-    for second in 1..10 {
-        cluster.claim = Claim { last_seconds: second - 1, keep: 2, ..Claim::default() };
-        assert!(cluster.run(&backups, [second]).len() <= 4);
+    for second in 1..30 {
+        let interval = Duration::from_secs(1);
+        cluster.start(Claim { last_seconds: second - 1, keep: 2, interval }, second);
+        cluster.attempt(&backups, second, 2, false);
+        assert!(std::fs::read_dir(backups.path()).unwrap().count() <= 7);
+        assert!(cluster.inherited.lines().count() <= 3);
+    }
+    assert!(cluster.at(&backups).foreign().unwrap().is_empty());
+}
+
+#[test]
+fn no_sequence_of_clones_restarts_stops_and_failures_deletes_what_a_running_original_keeps() {
+    for seed in 0..16 {
+        let (mut random, backups) = (fastrand::Rng::with_seed(seed), Scheduled::new());
+        let claim = Claim { last_seconds: 2, keep: 2, interval: Duration::from_secs(8) };
+        // Each with its stored claim, and whether it runs. The first is the original.
+        let mut all = vec![(Cluster::default(), claim, true)];
+        let mut taken = Vec::from_iter((1..=2).filter_map(|at| all[0].0.attempt(&backups, at, 2, false)));
+        for second in 3..50 {
+            let is_due = second % 8 == 2;
+            let index = if is_due { 0 } else { random.usize(..all.len()) };
+            let (cluster, claim, is_running) = &mut all[index];
+            match random.u8(..10) {
+                action if is_due => {
+                    let fails = seed % 2 == 0 || action < 3;
+                    if let Some(path) = cluster.attempt(&backups, second, 2, fails) {
+                        taken.push(path);
+                        claim.last_seconds = second;
+                    }
+                }
+                action if action == 0 || second == 3 => {
+                    let (mut clone, claim) = (cluster.copy_of_disks(), *claim);
+                    clone.start(claim, second);
+                    all.push((clone, claim, true));
+                }
+                1 | 2 => {
+                    cluster.start(*claim, second);
+                    *is_running = true;
+                }
+                _ if index == 0 || !*is_running => {}
+                3 => *is_running = false,
+                4 => assert_eq!(cluster.attempt(&backups, second, 1, true), None),
+                _ => {
+                    cluster.attempt(&backups, second, 1, false);
+                    *claim = Claim { last_seconds: second, keep: 1, interval: Duration::from_secs(1) };
+                }
+            }
+            for path in taken.iter().rev().take(2) {
+                assert!(std::fs::exists(path).unwrap(), "seed {seed}, second {second}: {path}");
+            }
+        }
     }
 }
 

@@ -285,6 +285,9 @@ fn a_schedule_runs_once_per_cluster_keeps_the_newest_and_reports_when_it_fails()
     wait_for("four backups", TIMEOUT, || {
         for entry in fs::read_dir(&location).ok()? {
             let name = entry.unwrap().file_name().into_string().unwrap().replace(".part", "");
+            if name.ends_with(".attempt") {
+                continue;
+            }
             let other = seconds.insert(name[.."20260101T000000".len()].to_owned(), name.clone());
             assert!(other.is_none_or(|other| other == name), "two nodes took a backup");
         }
@@ -321,7 +324,7 @@ fn a_restart_continues_a_series_and_a_copy_of_the_directory_keeps_the_backups_of
     };
     wait_for("a backup", TIMEOUT, || list().pop());
     let node = &mut op.cluster.nodes[0];
-    for is_copy in [false, true] {
+    for (is_copy, is_moved) in [(false, false), (true, false), (false, true)] {
         node.kill();
         let earlier = list();
         if is_copy {
@@ -329,6 +332,12 @@ fn a_restart_continues_a_series_and_a_copy_of_the_directory_keeps_the_backups_of
             fs::rename(node.data(), &original).unwrap();
             let mut copy = std::process::Command::new("cp");
             assert!(copy.arg("-a").arg(original).arg(node.data()).status().unwrap().success());
+        }
+        if is_moved {
+            // As in a clone of the volume, the directories keep their times and inodes.
+            let elsewhere = node.data().with_extension("elsewhere");
+            fs::rename(node.data(), &elsewhere).unwrap();
+            std::os::unix::fs::symlink(elsewhere, node.data()).unwrap();
         }
         node.start();
         let new = wait_for("a new backup", 2 * TIMEOUT, || {
@@ -340,7 +349,7 @@ fn a_restart_continues_a_series_and_a_copy_of_the_directory_keeps_the_backups_of
             let newest = wait_for("a backup", TIMEOUT, || list().into_iter().max());
             wait_for("retention", TIMEOUT, || (!newest.exists()).then_some(()));
         }
-        assert!(earlier.iter().all(|path| path.exists() == is_copy), "{earlier:?}");
+        assert!(earlier.iter().all(|path| path.exists() == (is_copy || is_moved)), "{earlier:?}");
     }
 }
 

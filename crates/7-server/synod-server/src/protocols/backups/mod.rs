@@ -1,6 +1,7 @@
 //! Backups of the whole cluster: the gRPC method that streams one, the schedule, and their metrics.
 
 mod console;
+mod host;
 mod location_report;
 mod schedule;
 mod status;
@@ -53,7 +54,8 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             kv,
             backups: backups.clone(),
             status: status.clone(),
-            inherited: Default::default(),
+            host: host::describe(context.options.advertised_peer_urls()),
+            has_inherited: Default::default(),
             retention: Default::default(),
         };
         service = service.with_loop(context, "backups", scheduler.run());

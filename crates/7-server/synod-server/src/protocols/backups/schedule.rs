@@ -1,14 +1,15 @@
 //! Takes a backup whenever the last scheduled one is older than the interval. A lock in the key-value store
 //! selects one of the nodes that have a schedule. If that node fails, the next one takes the backup.
 
+use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, OnceLock};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use synod_archive::{
-    BackupError, BackupKey, BackupRequest, Claim, Collected, Download, LAST_BACKUP_KEY, Listed,
+    BackupError, BackupKey, BackupRequest, Claim, Claims, Collected, Download, LAST_BACKUP_KEY, Listed,
     Location, PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger, end_series_if_copied,
 };
 use synod_base::lock;
@@ -18,7 +19,7 @@ use synod_client::{ClientError, Embedded, Kv, OwnershipError};
 use synod_state::kv::Change;
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::location_report::LocationReport;
 use super::status::{BackupStatus, time_in};
@@ -34,8 +35,9 @@ pub(super) struct Scheduler {
     pub kv: Embedded,
     pub backups: Backups,
     pub status: BackupStatus,
-    /// What the store had when this node started, and when it was read.
-    pub inherited: OnceLock<(Claim, Instant)>,
+    pub host: String,
+    /// Whether the claim that this start has found is stored among the inherited ones.
+    pub has_inherited: AtomicBool,
     /// With the time of its backup. The next backup ends it, whichever node takes that.
     pub retention: Mutex<Option<(Duration, LoopStatus)>>,
 }
@@ -56,15 +58,11 @@ impl Scheduler {
     pub async fn run(self) {
         let attempts = LoopStatus::new("backups");
         let longest_wait = self.schedule.interval.min(MAX_WAIT);
-        let mut is_recorded = false;
         loop {
             let _attempt = attempts.long_attempt();
             // A copy's first backup may be taken by a member that has never taken one.
-            if !is_recorded {
-                match self.check_for_copy().await {
-                    Ok(_) => is_recorded = true,
-                    Err(error) => tracing::debug!("cannot record the data directory: {error}"),
-                }
+            if let Err(error) = self.check_for_copy().await {
+                tracing::debug!("cannot record the data directory: {error}");
             }
             let wait = match self.time_until_due().await {
                 Ok(Duration::ZERO) => match self.take_turn().await {
@@ -96,20 +94,44 @@ impl Scheduler {
         }
     }
 
-    /// Returns the backups that an original may still count on.
-    async fn check_for_copy(&self) -> Result<Claim, BackupError> {
-        let found = self.kv.get(Claim::KEY).await;
-        let (_, record) =
-            found.map_err(|why| BackupError::Unavailable(format!("{}: {why}", Claim::KEY)))?;
-        let stored = record.and_then(|record| Claim::decode(&record.value)).unwrap_or_default();
-        let (claim, read_at) = *self.inherited.get_or_init(|| (stored, Instant::now()));
-        if end_series_if_copied(&self.kv, &self.engine_path).await? {
+    async fn check_for_copy(&self) -> Result<(), ScheduleError> {
+        if !self.has_inherited.load(Relaxed) {
+            Claims::inherit(&self.kv, self.now().await?.as_secs()).await?;
+            self.has_inherited.store(true, Relaxed);
+        }
+        if end_series_if_copied(&self.kv, &self.engine_path, &self.host).await? {
             tracing::warn!(
                 "the data directory was copied or moved, so backups start a new series, and \
                  retention keeps the earlier ones"
             );
         }
-        Ok(claim.after(read_at.elapsed()))
+        Ok(())
+    }
+
+    /// Returns the backups that an original may still count on.
+    async fn begin_attempt(&self) -> Result<Claims, ScheduleError> {
+        self.check_for_copy().await?;
+        let now = self.now().await?;
+        let claims = Claims::load(&self.kv, now.as_secs()).await?;
+        let (location, kv) = (self.schedule.location.clone(), self.kv.clone());
+        let time_ms = now.as_millis() as u64;
+        spawn_blocking(move || Location::open(&location)?.with_owner(kv).begin_attempt(time_ms)).await??;
+        Ok(claims)
+    }
+
+    /// A clone that is made during a slow backup has recorded that attempt too.
+    async fn renew_attempt(&self) -> Infallible {
+        loop {
+            sleep(self.schedule.interval).await;
+            if let Err(error) = self.begin_attempt().await {
+                tracing::warn!("cannot mark the running backup in its location: {error}");
+            }
+        }
+    }
+
+    async fn now(&self) -> Result<Duration, ClientError> {
+        let now = self.kv.cluster_clock().wait().await?;
+        Ok(now)
     }
 
     async fn update_report(&self) -> Result<(), ScheduleError> {
@@ -123,7 +145,7 @@ impl Scheduler {
         let last =
             Duration::from_secs(time_in(self.kv.get(SCHEDULED_BACKUP_KEY).await?.1.as_ref()));
         lock(&self.retention).take_if(|(time, _)| *time < last);
-        let now = self.kv.cluster_clock().wait().await?;
+        let now = self.now().await?;
         // A time far in the future comes from a wrong clock, and must not stop all backups.
         let wait = last.saturating_add(self.schedule.interval).saturating_sub(now);
         Ok(if wait > self.schedule.interval.saturating_mul(2) { Duration::ZERO } else { wait })
@@ -149,7 +171,7 @@ impl Scheduler {
         let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
         let (key_file, kv, report) = (self.key_file.clone(), self.kv.clone(), self.report.clone());
         // If this fails, the backup is taken, but none is deleted.
-        let checked = self.check_for_copy().await;
+        let checked = self.begin_attempt().await;
         let retention = LoopStatus::new("backup-retention");
         let saved = spawn_blocking(move || {
             // It is read each time, so that the key can change without a restart.
@@ -165,7 +187,11 @@ impl Scheduler {
             };
             let manifest = manifest?;
             tracing::info!("saved the backup {path}");
-            match checked.and_then(|claim| location.prune_own(&path, keep.get(), claim)) {
+            let pruned = checked.and_then(|claims| {
+                location.end_attempt(&path)?;
+                Ok(location.prune_own(&path, keep.get(), &claims)?)
+            });
+            match pruned {
                 Ok(Pruned { deleted, damaged }) => {
                     deleted.iter().for_each(|old| tracing::info!("deleted the backup {old}"));
                     damaged.iter().for_each(|(path, error)| tracing::warn!("{path}: {error}"));
@@ -187,12 +213,17 @@ impl Scheduler {
             delete_unused_pieces(&location);
             Ok::<_, BackupError>((manifest, retention))
         });
-        let (manifest, retention) = saved.await??;
+        let (manifest, retention) = tokio::select! {
+            saved = saved => saved??,
+            never = self.renew_attempt() => match never {},
+        };
         *lock(&self.retention) = Some((Duration::from_millis(manifest.time_ms), retention));
         let time = (manifest.time_ms / 1000).to_string();
         let claim = Claim { last_seconds: manifest.time_ms / 1000, keep: keep.get(), interval };
-        let mut change =
-            Change::new().put(SCHEDULED_BACKUP_KEY, time.clone()).put(Claim::KEY, claim.encode());
+        let mut change = Change::new().put(SCHEDULED_BACKUP_KEY, time.clone());
+        if self.has_inherited.load(Relaxed) {
+            change = change.put(Claim::KEY, claim.encode());
+        }
         if manifest.is_partial() {
             tracing::warn!("the backup is partial: {}", manifest.gaps().join("; "));
             change = change.put(PARTIAL_BACKUP_KEY, time);
