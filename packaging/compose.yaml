@@ -16,6 +16,7 @@ x-node: &node
     - server
     - --data=/var/lib/synod
     - --initial-cluster=n1=n1:2380,n2=n2:2380,n3=n3:2380
+    - --auto-join
     - --listen-client=0.0.0.0:2379
     - --listen-peer=0.0.0.0:2380
     - --listen-redis=0.0.0.0:6379

@@ -165,6 +165,15 @@ impl Location {
         Ok(self.files()?.iter().map(|file| self.path_of(&file.name)).collect())
     }
 
+    /// Whether it has a backup with this cluster ID in its name.
+    #[doc(hidden)]
+    pub fn has_cluster(&self, cluster: u64) -> Result<bool, BackupError> {
+        match self.folder.list() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            listed => Ok(listed?.iter().any(|(file, _)| name::cluster(file) == Some(cluster))),
+        }
+    }
+
     fn manifest_of(&self, name: &str) -> Result<Manifest, BackupError> {
         let (envelope, input, _) = self.open_file(name)?;
         Ok(envelope.reader(input, self.key.as_ref())?.manifest)

@@ -2,7 +2,9 @@
 //! joining one.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use synod_archive::Location;
 use synod_base::{ClusterId, ConsensusProtocol, FormatVersion, NodeId};
 use synod_node::member::host_and_port;
 use synod_node::{Member, Start};
@@ -60,9 +62,11 @@ pub(crate) async fn find_origin(
         let Identity { cluster, node, .. } = origin.identity;
         // Such a program may have bound the others' ports too, and start them only after this one.
         let time_limit =
-            if listeners.is_from_caller { std::time::Duration::ZERO } else { options.join_timeout };
-        let checked = match extra.auto_join {
-            true => wait_for_founders(cluster, node, &others, dialer).await,
+            if listeners.is_from_caller { Duration::ZERO } else { options.join_timeout };
+        let can_wait = !others.is_empty() && !listeners.is_from_caller;
+        let waits = extra.auto_join || (can_wait && has_backups(extra, cluster).await);
+        let checked = match waits {
+            true => wait_for_founders(cluster, node, &others, dialer, !extra.auto_join).await,
             false => check_founder(cluster, node, &others, dialer, time_limit).await,
         };
         match checked {
@@ -99,6 +103,26 @@ pub(crate) async fn find_origin(
     })
 }
 
+/// Whether the location of `--backup-to` shows that this cluster has existed before.
+async fn has_backups(extra: &ExtraOptions, cluster: ClusterId) -> bool {
+    let Some(schedule) = &extra.backups else { return false };
+    let (location, path) = (&schedule.location, schedule.location.clone());
+    let listing = tokio::task::spawn_blocking(move || Location::open(&path)?.has_cluster(cluster.0));
+    let why = match tokio::time::timeout(LISTING_TIMEOUT, listing).await {
+        Ok(Ok(Ok(false))) => return false,
+        Ok(Ok(Ok(true))) => {
+            tracing::warn!("{location} has backups of this cluster, so other members may have data");
+            return true;
+        }
+        Ok(Ok(Err(error))) => error.to_string(),
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    // Credentials may only allow writes.
+    tracing::warn!("cannot look for earlier backups in {location}: {why}");
+    false
+}
+
 /// The cluster that these options found, and this member of it.
 pub(crate) fn bootstrap_cluster(
     options: &ServerOptions,
@@ -133,3 +157,6 @@ pub(crate) fn bootstrap_cluster(
     let start = Start::Bootstrap(members.clone(), protocol, identity.format);
     Origin { identity, start, known: members, directories: BTreeMap::new() }
 }
+
+/// An unreachable backup location delays a first start by at most this.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(10);

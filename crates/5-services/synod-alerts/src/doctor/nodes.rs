@@ -170,6 +170,11 @@ fn down(node: &NodeDiagnostics, reason: &str) -> Finding {
         return problem(format!("{endpoint} is unreachable: {reason}."), advice);
     };
     let what = match endpoint.as_str() {
+        // Only initial members have a name before they start.
+        "" if !member.name.is_empty() => format!(
+            "Initial member {name} has never started in this cluster. If the others were started \
+             on empty data directories, it may hold earlier data."
+        ),
         "" => format!("Member {name} was added but has never started."),
         _ => format!("{name} is unreachable at {endpoint}: {reason}."),
     };

@@ -104,11 +104,12 @@ impl Directories {
     pub(super) fn needs_comparison(&self, peer: NodeId) -> bool {
         let state = self.state();
         let is_unknown =
-            |ids: &DirectoryIds| ids.peers.len() >= MIN_CONFLICTS && !ids.peers.contains_key(&peer);
+            |ids: &DirectoryIds| !ids.peers.is_empty() && !ids.peers.contains_key(&peer);
         state.format > FormatVersion::V4 && state.recorded.as_ref().is_some_and(is_unknown)
     }
 
-    /// Fails if a peer knows other directories for several members, and the same one for none.
+    /// Fails if a peer knows another directory for a member, and the same one for none. The majorities that
+    /// have created two clusters may have only one member in common.
     pub(super) fn compare(
         &self,
         own: NodeId,
@@ -122,7 +123,7 @@ impl Directories {
                 None => {}
             }
         }
-        if conflicts.len() < MIN_CONFLICTS {
+        if conflicts.is_empty() {
             return Ok(());
         }
         conflicts.iter().for_each(|member| self.report_lost(*member));
@@ -239,9 +240,6 @@ const MAX_PEERS: usize = 16 * 1024;
 /// So many IDs take an eighth of the response to a hello.
 const MAX_SENT: usize = 2 * 1024;
 
-/// It takes a majority to create a cluster again, and a cluster that one member creates has a random ID.
-const MIN_CONFLICTS: usize = 2;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -256,7 +254,8 @@ mod tests {
         Directories::open(folder.path(), true, ids(&[(2, 20), (3, 30), (4, 40)])).unwrap();
         let restarted = Directories::open(folder.path(), false, BTreeMap::new()).unwrap();
         let accepts = |theirs: &[(u64, u64)]| restarted.compare(NodeId(9), &ids(theirs)).is_ok();
-        assert!(accepts(&[]) && accepts(&[(1, 10), (5, 50)]) && accepts(&[(1, 10), (2, 21)]));
+        assert!(accepts(&[]) && accepts(&[(1, 10), (5, 50)]));
+        assert!(!accepts(&[(1, 10), (2, 21)]));
         assert!(accepts(&[(1, 10), (2, 21), (3, 31), (4, 40)]));
         assert!(!accepts(&[(1, 10), (2, 21), (3, 31)]));
     }

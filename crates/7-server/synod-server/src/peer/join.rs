@@ -109,17 +109,24 @@ pub(crate) async fn check_founder(
     let mut silent = others.to_vec();
     let (started, mut warnings) = (Instant::now(), LogLimit::new());
     let (mut format, mut cluster_exists) = (FormatVersion::CURRENT, false);
+    let mut missing: Vec<String> = Vec::new();
     loop {
         match timeout(FOUNDER_ASK_TIMEOUT, asking.next()).await {
-            Ok(None) => return Ok(format),
+            Ok(None) if cluster_exists || missing.is_empty() => return Ok(format),
+            Ok(None) => {
+                tracing::info!(
+                    "starting without initial members that may hold earlier data (--auto-join \
+                     waits for them): {}",
+                    missing.join("; ")
+                );
+                return Ok(format);
+            }
             Ok(Some((peer, answer))) => {
                 silent.retain(|other| other != peer);
-                cluster_exists |= answer.as_ref().is_ok_and(|answer| {
-                    answer.cluster == cluster && answer.members.iter().any(has_run)
-                });
+                cluster_exists |= answer.as_ref().is_ok_and(|answer| is_running(cluster, answer));
                 let answers = vec![answer];
                 format = format.min(first_format(cluster, &answers));
-                check_answers(cluster, own, std::slice::from_ref(peer), answers)?;
+                missing.extend(check_answers(cluster, own, std::slice::from_ref(peer), answers)?);
             }
             Err(_) if cluster_exists || started.elapsed() >= time_limit => {
                 tracing::warn!("starting without a response from {}", silent.join(", "));
@@ -152,18 +159,21 @@ async fn ask_founder(dialer: &Dialer, url: &str) -> Result<JoinAnswer, DialError
 
 /// Like [`check_founder`], but waits until all the others respond. Nodes that are restarted automatically on
 /// empty volumes would otherwise create a second cluster as soon as a member with data is unreachable.
+/// With `accepts_running`, a response from a cluster that already runs is enough.
 pub(crate) async fn wait_for_founders(
     cluster: ClusterId,
     own: NodeId,
     others: &[String],
     dialer: &Dialer,
+    accepts_running: bool,
 ) -> Result<FormatVersion, JoinError> {
     let mut warnings = LogLimit::new();
     loop {
         let answers = ask_all(others, dialer, ASK_TIMEOUT).await;
         let format = first_format(cluster, &answers);
+        let cluster_exists = answers.iter().flatten().any(|answer| is_running(cluster, answer));
         let missing = check_answers(cluster, own, others, answers)?;
-        if missing.is_empty() {
+        if missing.is_empty() || (accepts_running && cluster_exists) {
             return Ok(format);
         }
         if warnings.pass().is_some() {
@@ -241,6 +251,10 @@ fn members_in(answer: HelloAnswer) -> Result<JoinAnswer, DialError> {
 pub(super) fn find(members: &[Member], own_urls: &[String]) -> Option<Member> {
     let own = |url: &String| own_urls.iter().any(|u| host_and_port(u) == host_and_port(url));
     members.iter().find(|member| member.peer_urls.iter().any(own)).cloned()
+}
+
+fn is_running(cluster: ClusterId, answer: &JoinAnswer) -> bool {
+    answer.cluster == cluster && answer.members.iter().any(has_run)
 }
 
 fn has_run(member: &Member) -> bool {

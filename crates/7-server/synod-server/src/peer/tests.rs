@@ -296,7 +296,7 @@ async fn a_member_that_nobody_knows_gives_up_and_says_so() {
 async fn a_joined_member_does_not_connect_to_a_survivor_of_an_earlier_cluster() {
     let knowing = |id: u64| {
         let folder = tempfile::tempdir().unwrap();
-        let peers = [3, 4].map(|member| (NodeId(member), DirectoryId(id + member)));
+        let peers = [(NodeId(3), DirectoryId(id))];
         let directories = Directories::open(folder.path(), true, peers.into()).unwrap();
         directories.on_format_stored(FormatVersion::CURRENT);
         Arc::new(directories)

@@ -49,8 +49,8 @@ impl Route {
                 .directories
                 .compare(node, &answer.directories)
                 .map_err(DialError::Refused),
-            HelloAnswer::Refused(HelloRefusal::Starting) => {
-                Err(DialError::Refused(HelloRefusal::Starting))
+            HelloAnswer::Refused(refusal @ (HelloRefusal::Starting | HelloRefusal::TooMany)) => {
+                Err(DialError::Refused(refusal))
             }
             // The handshake deals with another cluster or release.
             _ => Ok(()),
