@@ -18,6 +18,14 @@ impl Location {
     /// Leaves proof that the owner runs, in a new series if a copy of it has used the current one.
     #[doc(hidden)]
     pub fn begin_attempt(&self, time_ms: u64) -> Result<(), BackupError> {
+        match self.write_attempt(time_ms) {
+            // A manual backup may have changed the history meanwhile.
+            Err(BackupError::Unavailable(_)) => self.write_attempt(time_ms),
+            written => written,
+        }
+    }
+
+    fn write_attempt(&self, time_ms: u64) -> Result<(), BackupError> {
         let Some(owner) = &self.owner else { return Ok(()) };
         // Attempts are listed first, because a backup appears before its attempt is deleted.
         let attempts = match self.attempts() {

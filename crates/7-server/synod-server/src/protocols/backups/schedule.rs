@@ -61,7 +61,7 @@ impl Scheduler {
         loop {
             let _attempt = attempts.long_attempt();
             // A copy's first backup may be taken by a member that has never taken one.
-            if let Err(error) = self.check_for_copy().await {
+            if let Err(error) = Box::pin(self.check_for_copy()).await {
                 tracing::debug!("cannot record the data directory: {error}");
             }
             let wait = match self.time_until_due().await {
@@ -123,7 +123,7 @@ impl Scheduler {
     async fn renew_attempt(&self) -> Infallible {
         loop {
             sleep(self.schedule.interval).await;
-            if let Err(error) = self.begin_attempt().await {
+            if let Err(error) = Box::pin(self.begin_attempt()).await {
                 tracing::warn!("cannot mark the running backup in its location: {error}");
             }
         }
@@ -171,7 +171,7 @@ impl Scheduler {
         let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
         let (key_file, kv, report) = (self.key_file.clone(), self.kv.clone(), self.report.clone());
         // If this fails, the backup is taken, but none is deleted.
-        let checked = self.begin_attempt().await;
+        let checked = Box::pin(self.begin_attempt()).await;
         let retention = LoopStatus::new("backup-retention");
         let saved = spawn_blocking(move || {
             // It is read each time, so that the key can change without a restart.
