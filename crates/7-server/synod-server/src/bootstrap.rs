@@ -15,7 +15,7 @@ use crate::error::{JoinError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::options::{InitialState, ServerOptions};
-use crate::peer::{Dialer, check_founder, join_cluster, request_addition, wait_for_founders};
+use crate::peer::{Dialer, check_founder, join_cluster, recorded_directories, request_addition, wait_for_founders};
 
 /// What the folder, or the first start, says.
 pub(crate) struct Origin {
@@ -23,7 +23,7 @@ pub(crate) struct Origin {
     pub(crate) start: Start,
     /// Members that are known before the node knows any.
     pub(crate) known: Vec<Member>,
-    /// For a member that joins, the data directories of the others.
+    /// For a member that joins or starts late, the data directories of the others.
     pub(crate) directories: BTreeMap<NodeId, DirectoryId>,
 }
 
@@ -73,6 +73,9 @@ pub(crate) async fn find_origin(
             Ok(format) => {
                 if let Start::Bootstrap(.., first_format) = &mut origin.start {
                     (*first_format, origin.identity.format) = (format, format);
+                }
+                if can_wait {
+                    origin.directories = recorded_directories(cluster, &others, dialer).await;
                 }
                 folder.store(&origin.identity)?;
                 return Ok(origin);

@@ -47,22 +47,7 @@ fn nodes_beyond_the_limit_of_voters_stay_learners_and_serve_clients() {
 
 #[test]
 fn a_majority_on_empty_directories_waits_for_the_member_that_has_the_data() {
-    assert_empty_majority_waits(Cluster::start_with(3, &["--auto-join"]));
-}
-
-#[test]
-fn a_majority_on_empty_directories_also_waits_if_it_finds_backups_of_its_cluster() {
-    let location = tempfile::tempdir().unwrap();
-    let flag = format!("--backup-to={}", location.path().display());
-    let cluster = Cluster::start_with(3, &[flag.as_str(), "--backup-every=2s"]);
-    wait_for("a backup", TIMEOUT, || {
-        let mut paths = location.path().read_dir().unwrap().map(|entry| entry.unwrap().path());
-        paths.find(|path| path.extension().is_some_and(|own| own == "backup"))
-    });
-    assert_empty_majority_waits(cluster);
-}
-
-fn assert_empty_majority_waits(mut cluster: Cluster) {
+    let mut cluster = Cluster::start_with(3, &["--auto-join"]);
     let first = cluster.nodes[0].client();
     wait_for("n1 to know that all have run", TIMEOUT, || {
         let (_, list) = http::send(&first, "POST", "/v3/cluster/member/list", "{}")?;

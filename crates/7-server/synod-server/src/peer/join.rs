@@ -12,6 +12,7 @@
 //! never finds a leader, because members drop a removed member's messages: empty its directory and
 //! restart it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -29,6 +30,7 @@ use super::error::DialError;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, JoinAnswer};
 use super::link::exchange;
 use super::outdated::ask_any_version;
+use crate::data_folder::DirectoryId;
 use crate::error::JoinError;
 
 /// Asks the others again and again until one lists a member with one of `own_urls` that none of them has
@@ -181,6 +183,19 @@ pub(crate) async fn wait_for_founders(
         }
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// The directory IDs for an initial member that starts late. Without them, it would accept both a survivor
+/// and a member that has lost its data, and could pass the log of one to the other.
+pub(crate) async fn recorded_directories(
+    cluster: ClusterId,
+    others: &[String],
+    dialer: &Dialer,
+) -> BTreeMap<NodeId, DirectoryId> {
+    let answers = ask_all(others, dialer, FOUNDER_ASK_TIMEOUT).await.into_iter().flatten();
+    // A peer that has never had a leader knows only its own.
+    let led = answers.filter(|answer| answer.cluster == cluster && answer.directories.len() > 1);
+    led.map(|answer| answer.directories).max_by_key(BTreeMap::len).unwrap_or_default()
 }
 
 /// The newest, unless the other initial members have created the cluster with an older release.

@@ -44,7 +44,7 @@ pub(crate) use duplicate::refuse_running_copy;
 pub(crate) use gossip::{Gossip, GossipClient};
 pub(crate) use hello::{JoinAnswer, Local, Topic};
 pub(crate) use incoming::{Connection, FramePermit, HELLO_TIMEOUT, Listener};
-pub(crate) use join::{check_founder, join_cluster, wait_for_founders};
+pub(crate) use join::{check_founder, join_cluster, recorded_directories, wait_for_founders};
 pub(crate) use probe::is_healthy;
 pub(crate) use registry::fetch_registry;
 pub(crate) use replace::{Replacer, request_replacement};

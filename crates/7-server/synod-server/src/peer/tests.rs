@@ -416,6 +416,8 @@ async fn a_founder_waits_for_a_booting_peer_that_knows_only_its_directory() {
     });
     let ran_before = JoinError::RanBefore { peer: others[0].clone(), member: NodeId(3) };
     assert_eq!(waiting.await, Err(ran_before));
+    let inherited = recorded_directories(ClusterId(1), &others, &Dialer::default()).await;
+    assert_eq!(inherited.get(&NodeId(3)), Some(&DirectoryId(30)));
 }
 
 /// Listens there, and passes connections on.

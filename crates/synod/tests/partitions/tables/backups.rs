@@ -354,6 +354,32 @@ fn a_restart_continues_a_series_and_a_copy_of_the_directory_keeps_the_backups_of
 }
 
 #[test]
+fn a_majority_on_empty_directories_waits_if_it_finds_backups_of_its_cluster() {
+    let folder = TempDir::new().unwrap();
+    let flags = format!("--backup-to {} --backup-every 2s", folder.path().display());
+    let mut op = Operator::with(3, &words(&flags));
+    op.run("put key value");
+    wait_for("two backups", TIMEOUT, || {
+        let paths = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+        paths.filter(|path| path.extension().is_some_and(|own| own == "backup")).nth(1)
+    });
+    for node in &mut op.cluster.nodes {
+        node.kill();
+    }
+    for node in &mut op.cluster.nodes[1..] {
+        fs::remove_dir_all(node.data()).unwrap();
+        node.start();
+        wait_for("a warning", TIMEOUT, || {
+            node.process().stderr().find("waiting for all initial members")
+        });
+    }
+    op.cluster.nodes[0].start();
+    for node in &mut op.cluster.nodes[1..] {
+        wait_for("the refusal", TIMEOUT, || node.process().stderr().find("has run before"));
+    }
+}
+
+#[test]
 fn a_backup_goes_to_s3_needs_the_root_role_and_restores_the_users() {
     let op = Operator::of(1);
     let Some(s3) = S3::start(op.cluster.folder()).filter(|_| cfg!(feature = "s3")) else { return };
