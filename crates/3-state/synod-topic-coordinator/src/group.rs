@@ -9,8 +9,8 @@ use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::messages::{ConsumerGroupHeartbeatResponse, ListedGroup};
 
 use crate::call::{
-    Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Offset, Offsets, PartitionId,
-    Subscription,
+    Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Offset, Offsets,
+    PartitionId, Subscription,
 };
 use crate::catalog::Catalog;
 use crate::classic::{ClassicGroup, Wait};
@@ -174,7 +174,11 @@ impl Group {
         self.classic.id_of_instance(instance).or_else(|| self.consumer.id_of_instance(instance))
     }
 
-    fn note_holder(&mut self, instance: Option<&String>, context: &Context) -> Option<InstanceHolder> {
+    fn note_holder(
+        &mut self,
+        instance: Option<&String>,
+        context: &Context,
+    ) -> Option<InstanceHolder> {
         let member_id = self.id_of_instance(instance)?.clone();
         let (classic, consumer) = (&self.classic.members, &self.consumer.members);
         self.join_times_ms.0.retain(|id, _| classic.contains_key(id) || consumer.contains_key(id));

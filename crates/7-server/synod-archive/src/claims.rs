@@ -54,7 +54,8 @@ impl Claims {
         loop {
             let (text, revision) = read(kv, INHERITED_KEY).await?;
             let value = Claims::decode(&text, now_seconds).with(claim, now_seconds).encode();
-            let change = Change::new().if_unchanged(INHERITED_KEY, revision).put(INHERITED_KEY, value);
+            let change =
+                Change::new().if_unchanged(INHERITED_KEY, revision).put(INHERITED_KEY, value);
             let (_, result) = kv.txn(change.into_txn()).await.map_err(unavailable)?;
             if result.succeeded {
                 return Ok(());

@@ -20,7 +20,11 @@ use crate::owner::HISTORY_KEY;
 /// Records a directory of the member behind `kv`, and the `host` where it runs. Returns whether it is a copy,
 /// which has ended the series.
 #[doc(hidden)]
-pub async fn end_series_if_copied(kv: &impl Kv, directory: &Path, host: &str) -> Result<bool, BackupError> {
+pub async fn end_series_if_copied(
+    kv: &impl Kv,
+    directory: &Path,
+    host: &str,
+) -> Result<bool, BackupError> {
     let place = crc32c(format!("{host} {}", directory.canonicalize()?.display()).as_bytes());
     let metadata = directory.metadata()?;
     let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());

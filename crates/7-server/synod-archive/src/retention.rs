@@ -35,7 +35,12 @@ impl Location {
     /// Like [`Location::prune`], for the backups that the owner has taken. `saved` is the path of its last.
     /// Those of `claims` stay in addition.
     #[doc(hidden)]
-    pub fn prune_own(&self, saved: &str, keep: usize, claims: &Claims) -> Result<Pruned, BackupError> {
+    pub fn prune_own(
+        &self,
+        saved: &str,
+        keep: usize,
+        claims: &Claims,
+    ) -> Result<Pruned, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
         let (_, own_series) = self.own_series(&files)?;
         for (series, own) in order::by_series(&files, name::scheduled_series) {

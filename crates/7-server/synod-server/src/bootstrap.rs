@@ -15,7 +15,9 @@ use crate::error::{JoinError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::options::{InitialState, ServerOptions};
-use crate::peer::{Dialer, check_founder, join_cluster, recorded_directories, request_addition, wait_for_founders};
+use crate::peer::{
+    Dialer, check_founder, join_cluster, recorded_directories, request_addition, wait_for_founders,
+};
 
 /// What the folder, or the first start, says.
 pub(crate) struct Origin {
@@ -110,11 +112,14 @@ pub(crate) async fn find_origin(
 async fn has_backups(extra: &ExtraOptions, cluster: ClusterId) -> bool {
     let Some(schedule) = &extra.backups else { return false };
     let (location, path) = (&schedule.location, schedule.location.clone());
-    let listing = tokio::task::spawn_blocking(move || Location::open(&path)?.has_cluster(cluster.0));
+    let listing =
+        tokio::task::spawn_blocking(move || Location::open(&path)?.has_cluster(cluster.0));
     let why = match tokio::time::timeout(LISTING_TIMEOUT, listing).await {
         Ok(Ok(Ok(false))) => return false,
         Ok(Ok(Ok(true))) => {
-            tracing::warn!("{location} has backups of this cluster, so other members may have data");
+            tracing::warn!(
+                "{location} has backups of this cluster, so other members may have data"
+            );
             return true;
         }
         Ok(Ok(Err(error))) => error.to_string(),

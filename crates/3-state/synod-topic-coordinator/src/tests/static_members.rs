@@ -4,7 +4,8 @@ use super::*;
 
 /// A broker's first call, whose reply comes so long after the client's request.
 fn find(leader: &mut Leader, waited_ms: u64) -> Result<Option<String>, ErrorCode> {
-    let holder: Option<InstanceHolder> = leader.group(GroupCall::FindInstance("instance".into()))?;
+    let holder: Option<InstanceHolder> =
+        leader.group(GroupCall::FindInstance("instance".into()))?;
     holder.map(|holder| holder.replace_after(waited_ms)).transpose()
 }
 

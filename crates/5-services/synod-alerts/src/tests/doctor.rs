@@ -102,7 +102,8 @@ fn a_node_without_a_leader_or_a_member_list_names_the_peers_that_it_cannot_reach
 fn an_initial_member_that_was_never_seen_may_hold_earlier_data() {
     for (name, is_initial) in [("n3", true), ("", false)] {
         let member = Some(Member { name: name.into(), ..Member::default() });
-        let nodes = vec![NodeDiagnostics { endpoint: String::new(), member, pages: Err("down".into()) }];
+        let nodes =
+            vec![NodeDiagnostics { endpoint: String::new(), member, pages: Err("down".into()) }];
         let found = Diagnostics { nodes, ..Diagnostics::default() }.findings();
         assert_eq!(found.iter().any(|one| one.what.contains("earlier data")), is_initial);
     }

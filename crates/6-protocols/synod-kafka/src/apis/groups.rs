@@ -9,7 +9,8 @@ use synod_base::{FormatVersion, Wire};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, RequestHeader};
 use synod_topic_coordinator::{
-    Call, Client, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Subscription, TopicId,
+    Call, Client, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Subscription,
+    TopicId,
 };
 use tokio::time::Instant;
 

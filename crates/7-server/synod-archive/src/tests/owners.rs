@@ -44,7 +44,13 @@ impl Cluster {
     }
 
     /// What a schedule does when a backup is due. Returns the backup's path.
-    fn attempt(&self, backups: &Scheduled, second: u64, keep: usize, fails: bool) -> Option<String> {
+    fn attempt(
+        &self,
+        backups: &Scheduled,
+        second: u64,
+        keep: usize,
+        fails: bool,
+    ) -> Option<String> {
         let location = self.at(backups);
         location.begin_attempt(1000 * second).unwrap();
         if fails {
@@ -152,7 +158,8 @@ fn no_sequence_of_clones_restarts_stops_and_failures_deletes_what_a_running_orig
         let claim = Claim { last_seconds: 2, keep: 2, interval: Duration::from_secs(8) };
         // Each with its stored claim, and whether it runs. The first is the original.
         let mut all = vec![(Cluster::default(), claim, true)];
-        let mut taken = Vec::from_iter((1..=2).filter_map(|at| all[0].0.attempt(&backups, at, 2, false)));
+        let mut taken =
+            Vec::from_iter((1..=2).filter_map(|at| all[0].0.attempt(&backups, at, 2, false)));
         for second in 3..50 {
             let is_due = second % 8 == 2;
             let index = if is_due { 0 } else { random.usize(..all.len()) };
@@ -179,7 +186,8 @@ fn no_sequence_of_clones_restarts_stops_and_failures_deletes_what_a_running_orig
                 4 => assert_eq!(cluster.attempt(&backups, second, 1, true), None),
                 _ => {
                     cluster.attempt(&backups, second, 1, false);
-                    *claim = Claim { last_seconds: second, keep: 1, interval: Duration::from_secs(1) };
+                    *claim =
+                        Claim { last_seconds: second, keep: 1, interval: Duration::from_secs(1) };
                 }
             }
             for path in taken.iter().rev().take(2) {

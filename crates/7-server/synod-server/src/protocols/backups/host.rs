@@ -34,7 +34,8 @@ mod tests {
     #[test]
     fn another_machine_is_another_host_but_a_recreated_container_is_not() {
         for is_container in [false, true] {
-            let host = |machine: &str, url: &str| stable_parts(machine, vec![url.into()], is_container);
+            let host =
+                |machine: &str, url: &str| stable_parts(machine, vec![url.into()], is_container);
             assert_eq!(host("a", "http://n1:2380"), host("a", "https://n1:2380"));
             assert_ne!(host("a", "n1.live:2380"), host("a", "n1.test:2380"));
             assert_eq!(host("a", "n1:2380") == host("b", "n1:2380"), is_container);

@@ -4,13 +4,14 @@
 use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use synod_archive::{
-    BackupError, BackupKey, BackupRequest, Claim, Claims, Collected, Download, LAST_BACKUP_KEY, Listed,
-    Location, PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger, end_series_if_copied,
+    BackupError, BackupKey, BackupRequest, Claim, Claims, Collected, Download, LAST_BACKUP_KEY,
+    Listed, Location, PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger,
+    end_series_if_copied,
 };
 use synod_base::lock;
 use synod_client::background::LoopStatus;
@@ -115,7 +116,8 @@ impl Scheduler {
         let claims = Claims::load(&self.kv, now.as_secs()).await?;
         let (location, kv) = (self.schedule.location.clone(), self.kv.clone());
         let time_ms = now.as_millis() as u64;
-        spawn_blocking(move || Location::open(&location)?.with_owner(kv).begin_attempt(time_ms)).await??;
+        spawn_blocking(move || Location::open(&location)?.with_owner(kv).begin_attempt(time_ms))
+            .await??;
         Ok(claims)
     }
 
@@ -130,8 +132,7 @@ impl Scheduler {
     }
 
     async fn now(&self) -> Result<Duration, ClientError> {
-        let now = self.kv.cluster_clock().wait().await?;
-        Ok(now)
+        self.kv.cluster_clock().wait().await
     }
 
     async fn update_report(&self) -> Result<(), ScheduleError> {
