@@ -223,7 +223,7 @@ fn stop_on_signals(stop: watch::Sender<bool>) -> std::io::Result<()> {
 
 /// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, the file
 /// scrub, the health check, and snapshots and backups, which must not take the places of the others.
-/// Passwords and clients' requests have more of their own.
+/// Two are for new passwords and failing logins. Other logins and clients' requests have their own.
 const BLOCKING_THREADS: usize = 8 + MAX_SNAPSHOTS + MAX_BACKUPS;
 
 /// A persist may be under way when the server stops; it is not waited for longer than this.

@@ -10,6 +10,7 @@ use synod::client::{Access, Remote};
 use synod::jobs::cluster::status::{JobDetail, workers};
 use synod::jobs::cluster::{JobId, TaskId, View};
 use synod::server::read_job;
+use synod_client::tls::Tls;
 use synod_net::http_client::HttpClient;
 use synod_worker::{JOB_TOKEN_HEADER, RemoteAccess};
 
@@ -93,10 +94,17 @@ async fn get(
     access: &Access,
     token: &str,
 ) -> Option<(StatusCode, Bytes)> {
-    let request = http::request(address, path, None).header(JOB_TOKEN_HEADER, token);
-    let request = request.body(Bytes::new()).ok()?;
-    let response = HttpClient::new(access).fetch(address, request, MAX_LOG_BYTES).await.ok()?;
-    Some((response.status(), response.into_body()))
+    // With `--secure`, a worker's certificate does not name its address.
+    let of_worker =
+        Access { tls: access.tls.clone().map(Tls::expecting_worker), credentials: None };
+    for access in [access, &of_worker] {
+        let request = http::request(address, path, None).header(JOB_TOKEN_HEADER, token);
+        let request = request.body(Bytes::new()).ok()?;
+        if let Ok(response) = HttpClient::new(access).fetch(address, request, MAX_LOG_BYTES).await {
+            return Some((response.status(), response.into_body()));
+        }
+    }
+    None
 }
 
 fn print_log(
