@@ -103,8 +103,10 @@ impl Directories {
     /// Whether only [`Directories::compare`] could show that this peer is of another cluster.
     pub(super) fn needs_comparison(&self, peer: NodeId) -> bool {
         let state = self.state();
-        let is_unknown =
-            |ids: &DirectoryIds| !ids.peers.is_empty() && !ids.peers.contains_key(&peer);
+        let is_unknown = |ids: &DirectoryIds| {
+            !ids.peers.contains_key(&peer)
+                && ids.peers.keys().chain(state.pending.keys()).any(|other| *other != peer)
+        };
         state.format > FormatVersion::V4 && state.recorded.as_ref().is_some_and(is_unknown)
     }
 
@@ -121,6 +123,13 @@ impl Directories {
                 Some(other) if *other == id => return Ok(()),
                 Some(_) => conflicts.push(member),
                 None => {}
+            }
+        }
+        // During its first election, this node has recorded nothing. A survivor has more than its own ID.
+        if conflicts.is_empty() && theirs.len() > 1 {
+            for (member, id) in &self.state().pending {
+                conflicts
+                    .extend(theirs.get(member).is_some_and(|other| other != id).then_some(*member));
             }
         }
         if conflicts.is_empty() {
@@ -258,5 +267,18 @@ mod tests {
         assert!(!accepts(&[(1, 10), (2, 21)]));
         assert!(accepts(&[(1, 10), (2, 21), (3, 31), (4, 40)]));
         assert!(!accepts(&[(1, 10), (2, 21), (3, 31)]));
+    }
+
+    #[test]
+    fn a_survivor_is_rejected_before_the_second_cluster_has_a_leader() {
+        let folder = tempfile::tempdir().unwrap();
+        let new = Directories::open(folder.path(), true, BTreeMap::new()).unwrap();
+        new.on_format_stored(FormatVersion::V5);
+        let hello = ExpectedDirectories { from: DirectoryId(21), to: None };
+        new.check(NodeId(2), NodeId(3), hello).unwrap();
+        assert!(new.needs_comparison(NodeId(1)) && !new.needs_comparison(NodeId(2)));
+        assert!(new.compare(NodeId(3), &ids(&[(1, 10), (2, 20)])).is_err());
+        assert!(new.compare(NodeId(3), &ids(&[(1, 10), (2, 21)])).is_ok());
+        assert!(new.compare(NodeId(3), &ids(&[(2, 22)])).is_ok());
     }
 }
