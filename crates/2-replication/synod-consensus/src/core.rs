@@ -426,6 +426,10 @@ pub trait Core {
     /// has no successor. `now` must have been read from the clock after the request arrived.
     fn local_read_index(&self, now: Instant) -> Option<LogIndex>;
 
+    /// The host has made sure that the leader of this term gets no successor before this time, unless it
+    /// learns of a later term first. `None` withdraws that. Only [`Core::local_read_index`] relies on it.
+    fn set_lease(&mut self, _lease: Option<(Term, Instant)>) {}
+
     /// Starts an election now, without waiting for the timeout (a lone voter after its start).
     fn campaign(&mut self);
 

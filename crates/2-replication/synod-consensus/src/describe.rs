@@ -25,6 +25,17 @@ pub fn heartbeat(body: &[u8]) -> Option<Heartbeat> {
     }
 }
 
+/// Whether a message asks for a vote or answers that. Only a sole voter is elected without receiving one.
+/// Pre-votes and probes do not count.
+#[must_use]
+pub fn is_vote(body: &[u8]) -> bool {
+    match epoch::peek_tag(body) {
+        Some((ConsensusProtocol::Raft, tag)) => raft::is_vote(tag),
+        Some((ConsensusProtocol::Paxos, tag)) => paxos::is_vote(tag),
+        None => false,
+    }
+}
+
 /// A decoded message, for traces and tests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Description {

@@ -2,7 +2,8 @@
 //!
 //! A core is a pure state machine without a disk, socket or clock. Ticks, messages, requests and completed
 //! writes go in, and [`Output`] comes out. Hosts call [`new_core`], and depend on neither protocol: they
-//! store the [`Membership`], which names it, and inspect messages only with [`heartbeat`] and [`describe`].
+//! store the [`Membership`], which names it, and inspect messages only with [`heartbeat`], [`is_vote`] and
+//! [`describe`].
 
 pub mod core;
 mod describe;
@@ -21,7 +22,7 @@ mod switch;
 pub use synod_base::ConsensusProtocol;
 
 pub use crate::core::*;
-pub use crate::describe::{Description, Heartbeat, describe, heartbeat};
+pub use crate::describe::{Description, Heartbeat, describe, heartbeat, is_vote};
 pub use crate::epoch::Epoch;
 pub use crate::membership::MembershipError;
 pub use crate::switch::new_core;

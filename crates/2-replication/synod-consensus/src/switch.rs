@@ -43,6 +43,7 @@ pub fn new_core(start: CoreStart) -> Result<Box<dyn Core + Send>, CoreStartError
         last_write: 0,
         unanswered_read: None,
         has_lazy_commits: false,
+        lease: None,
     }))
 }
 
@@ -90,6 +91,7 @@ struct SwitchingCore {
     /// Restarted after a switch, so that it need not wait for the host's retry.
     unanswered_read: Option<ReadContext>,
     has_lazy_commits: bool,
+    lease: Option<(Term, Instant)>,
 }
 
 #[derive(Default)]
@@ -220,7 +222,15 @@ impl Core for SwitchingCore {
     }
 
     fn local_read_index(&self, now: Instant) -> Option<LogIndex> {
-        self.active.local_read_index(now)
+        let Some((term, _)) = self.lease.filter(|(_, until)| now < *until) else {
+            return self.active.local_read_index(now);
+        };
+        let status = self.status();
+        (status.committed_in_term && status.term == term).then_some(status.commit_index)
+    }
+
+    fn set_lease(&mut self, lease: Option<(Term, Instant)>) {
+        self.lease = lease;
     }
 
     fn on_persisted(&mut self, number: u64) {

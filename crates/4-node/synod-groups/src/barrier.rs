@@ -75,6 +75,18 @@ impl<T> Barrier<T> {
         self.round.is_none() && !self.queued.is_empty()
     }
 
+    /// Confirms the queued requests that need no round.
+    pub(crate) fn confirm_queued(
+        &mut self,
+        index: LogIndex,
+        mut skips_round: impl FnMut(&T) -> bool,
+    ) {
+        let requests = Vec::from_iter(self.queued.extract_if(.., |one| skips_round(&one.request)));
+        if !requests.is_empty() {
+            self.confirmed.push_back((index, requests));
+        }
+    }
+
     /// Starts a round if one is due. `read_index` returns whether the core accepted it.
     pub fn start_round(&mut self, now: Instant, read_index: impl FnOnce(ReadContext) -> bool) {
         if let Some(round) = &mut self.round {

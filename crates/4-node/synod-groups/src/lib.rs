@@ -15,6 +15,7 @@ mod file_lists;
 mod full_peers;
 mod host;
 mod kinds;
+mod leases;
 mod led_outboxes;
 mod logged;
 mod marks;

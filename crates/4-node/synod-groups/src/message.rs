@@ -8,7 +8,7 @@ use synod_base::{
     wire,
 };
 use synod_consensus::Membership;
-use synod_request::groups::{Call, CallResult, PartitionKind};
+use synod_request::groups::{Call, CallResult, Outcome, PartitionKind};
 use synod_storage::files::FileTable;
 
 /// The first byte of a host's frame, where the coordination group's frames have their group ID.
@@ -104,6 +104,32 @@ pub(crate) enum Message {
     SilentMembers(Vec<NodeId>),
     /// This host has timed out at the sender, and leads a group of the receiver.
     SilentLeader(NodeId),
+    /// This and the following messages need format 5.
+    CheckTerm(TermCheck),
+    TermChecked(TermCheck),
+    /// The sender no longer leads this term.
+    EndLease {
+        group: GroupId,
+        term: Term,
+    },
+    /// The answer to a read. It is valid only if the receiver has not voted after this term.
+    AnswerInTerm {
+        id: ProposalId,
+        group: GroupId,
+        term: Term,
+        outcome: Outcome,
+    },
+}
+
+/// A leader asks whether a voter is still in its term. The answer repeats the question.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TermCheck {
+    pub group: GroupId,
+    pub term: Term,
+    /// Unique within the term.
+    pub number: u64,
+    /// A lease is requested, or granted.
+    pub is_for_lease: bool,
 }
 
 /// A part of a replica's state. The first chunk is empty, so a rejection costs nothing.
@@ -128,7 +154,10 @@ wire!(enum Message {
     45 => NeedsState(group),
     60 => Room(bytes),
     80 => Pong, 81 => SilentMembers(members), 82 => SilentLeader(node),
+    90 => CheckTerm(check), 91 => TermChecked(check), 92 => EndLease { group, term },
+    93 => AnswerInTerm { id, group, term, outcome },
 });
+wire!(struct TermCheck { group, term, number, is_for_lease });
 wire!(struct SnapshotChunk {
     group, transfer, sequence, term, applied, membership, pairs, is_last
 });

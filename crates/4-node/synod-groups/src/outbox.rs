@@ -1,8 +1,8 @@
 //! [`Outbox`]: the output of all replicas, collected until the end of the turn.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use synod_base::{GroupId, LogIndex, NodeId, ProposalId};
+use synod_base::{GroupId, LogIndex, NodeId, ProposalId, Term};
 use synod_request::groups::{CallError, CallResult};
 use synod_storage::wal::LogRecord;
 
@@ -16,6 +16,11 @@ use crate::transfer_queue::TransferQueue;
 pub(crate) struct Outbox {
     pub messages: Vec<(NodeId, Message)>,
     pub answers: Vec<(ProposalId, CallResult)>,
+    /// The unanswered reads of other nodes that must compare their term with this one.
+    pub conditions: BTreeMap<ProposalId, (GroupId, Term)>,
+    /// The cluster's format has `Message::CheckTerm`.
+    pub has_term_checks: bool,
+    pub uses_leases: bool,
     pub records: Vec<LogRecord>,
     /// May be sent only when `records` are durable.
     pub after_log: Vec<(NodeId, Message)>,

@@ -286,6 +286,9 @@ impl Startup<'_> {
         node.set_memory(self.memory.clone());
         node.set_transfer_rate(extra.transfer_bytes_per_second);
         node.set_tuning(protocols::tuning::rules(&extra.settings));
+        node.set_leader_leases(
+            extra.settings.value(&protocols::tuning::LEADER_LEASES) == Some(true),
+        );
         node.set_voter_policy(protocols::voters::policy(extra));
         // The first turn applies the committed log. No port may serve clients with the users from before.
         let mut effects = synod_node::Effects::default();

@@ -196,7 +196,9 @@ impl FaultPlan {
             Fault::Pause => world.pause(victim, end - world.now),
             Fault::LeaderPause => world.pause(leader.unwrap_or(victim), end - world.now),
             Fault::ClockJump => {
-                if !world.hosts[&victim].claims_leadership() {
+                // A jump would end a follower's promise early, which leader leases assume not to happen.
+                let has_leases = world.hosts.values().any(|host| host.has_leader_leases);
+                if !has_leases && !world.hosts[&victim].claims_leadership() {
                     world.jump_clock(victim, Duration::from_millis(self.rng.u64(100..20_000)));
                 }
             }

@@ -122,6 +122,9 @@ pub struct Host {
     pub retired: bool,
     /// Applies from the next start.
     pub tuning: Tuning,
+    pub has_leader_leases: bool,
+    /// For tests that assert how soon something happens.
+    pub has_instant_tasks: bool,
     pub voter_policy: VoterPolicy,
     /// Only for measurements. Such a host must not restart.
     pub(crate) hardware: Option<Hardware>,
@@ -156,6 +159,8 @@ impl Host {
             started: false,
             retired: false,
             voter_policy: VoterPolicy::default(),
+            has_leader_leases: false,
+            has_instant_tasks: false,
             hardware: None,
             // The hosts of a cluster differ. Short windows let the rules act within a run.
             tuning: match seed % 8 {
@@ -194,6 +199,7 @@ impl Host {
         let engine = Arc::new(self.engine.clone());
         let (mut node, wal) = boot(disk, engine, config, start, self.clock.at(now))?;
         node.set_tuning(self.tuning);
+        node.set_leader_leases(self.has_leader_leases);
         // States are tiny here, so only a low rate ever delays a chunk.
         let is_slow = self.seed.is_multiple_of(4) && self.hardware.is_none();
         node.set_transfer_rate(if is_slow { 128 * 1024 } else { 0 });

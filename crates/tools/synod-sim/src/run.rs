@@ -209,6 +209,8 @@ impl Run {
                 2 => host.tuning.small_cluster_members = count as usize,
                 _ => {}
             }
+            // A third of the clusters with partitions use leases, but not on all hosts.
+            host.has_leader_leases = moves && (seed / 4).is_multiple_of(3) && member.id.0 != 3;
             world.hosts.insert(member.id, host);
         }
         let heal_at = rng.u64(10_000..30_000) * MILLIS;

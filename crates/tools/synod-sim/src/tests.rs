@@ -1,6 +1,7 @@
 //! A few seeds in every test run; `cargo xtask sim` runs as many as one likes.
 
 mod full_tier;
+mod leases;
 mod scripted;
 
 use crate::run::{Consensus, Kind, run};

@@ -115,6 +115,11 @@ pub(crate) fn heartbeat(tag: u8) -> Option<Heartbeat> {
     }
 }
 
+/// `Prepare` and `Promise`.
+pub(crate) fn is_vote(tag: u8) -> bool {
+    matches!(tag, 4 | 5)
+}
+
 impl Packet {
     pub fn encode(&self, epoch: Epoch) -> Message {
         let (kind, entries) = match &self.body {

@@ -21,7 +21,7 @@ mod progress;
 mod proposer;
 
 pub(crate) use self::core::PaxosCore;
-pub(crate) use self::message::{describe, heartbeat};
+pub(crate) use self::message::{describe, heartbeat, is_vote};
 
 #[cfg(test)]
 mod tests;

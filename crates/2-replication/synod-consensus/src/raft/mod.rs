@@ -21,7 +21,7 @@ mod timeout;
 mod wire;
 
 pub(crate) use self::core::RaftCore;
-pub(crate) use self::wire::{describe, heartbeat};
+pub(crate) use self::wire::{describe, heartbeat, is_vote};
 
 #[cfg(test)]
 mod tests;

@@ -24,6 +24,10 @@ pub(crate) fn heartbeat(tag: u8) -> Option<Heartbeat> {
     }
 }
 
+pub(crate) fn is_vote(tag: u8) -> bool {
+    tag == MessageType::MsgRequestVote as u8 || tag == MessageType::MsgRequestVoteResponse as u8
+}
+
 pub(crate) fn describe(body: Bytes) -> Result<Description, StepError> {
     use MessageType as M;
     let message = decode(body)?;

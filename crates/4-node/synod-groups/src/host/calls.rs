@@ -68,6 +68,14 @@ impl Calls {
         }
     }
 
+    /// The answer came from a leader that may have been replaced. The errors are those of a step down.
+    pub fn reject_stale(&mut self, counter: u64) {
+        let was_executed = self.waiting.get(&counter).is_some_and(|waiter| waiter.group.is_some());
+        let error =
+            if was_executed { CallError::Unknown } else { CallError::NotLeader(NodeId::NONE) };
+        self.finish(counter, Err(error));
+    }
+
     /// The nodes for which calls wait, with repetitions.
     pub fn targets(&self) -> impl Iterator<Item = NodeId> {
         let unsent = self.windows.iter().filter(|(_, window)| !window.unsent.is_empty());

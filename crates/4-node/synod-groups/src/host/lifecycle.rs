@@ -80,6 +80,7 @@ impl PartitionHost {
             // A killed process leaves records that a power failure could still lose.
             self.storage.engine.persist()?;
         }
+        self.promises.last_recovered = records.iter().map(|(group, _)| *group).max();
         let mut lost = BTreeMap::new();
         for &(group, ref record) in &records {
             if let (Record::Replica(record), Some(log)) = (record, logs.get_mut(&group))
@@ -284,7 +285,7 @@ impl PartitionHost {
         self.unreadable.contains_key(&group) && (last.term, last.index) <= (at.term, at.index)
     }
 
-    fn vote_in(&self, group: GroupId) -> HardState {
+    pub(super) fn vote_in(&self, group: GroupId) -> HardState {
         if self.unreadable.contains_key(&group) {
             return self.log_of(group).hard_state;
         }

@@ -72,6 +72,7 @@ impl PartitionHost {
             && self.peers.is_idle()
             && self.calls.targets().next().is_none()
             && self.transfers.receivers().next().is_none()
+            && !self.promises.needs_ticks()
             && self.garbage.is_empty()
             && self.unreadable.is_empty()
             && self.tasks.blocked.is_empty()

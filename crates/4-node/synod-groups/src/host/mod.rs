@@ -21,6 +21,7 @@ mod retention;
 mod snapshots;
 mod space;
 mod tasks;
+mod term_checks;
 mod tuning;
 
 pub(crate) use lifecycle::INITIAL_POSITION;
@@ -38,6 +39,7 @@ use crate::config::HostConfig;
 use crate::duplicates::Duplicates;
 use crate::effects::{LogBatch, StopReason};
 use crate::full_peers::FullPeers;
+use crate::leases::Promises;
 use crate::logged::{Logged, group_of};
 use crate::message::{self, Frame, Message};
 use crate::outbox::{LogWaiter, Outbox};
@@ -109,6 +111,7 @@ pub struct PartitionHost {
     /// Since the last frame of any host.
     ticks_without_frames: u32,
     liveness: Liveness,
+    promises: Promises,
     calls: Calls,
     duplicates: Duplicates,
     transfers: Transfers,
@@ -165,6 +168,7 @@ impl PartitionHost {
             unheard: BTreeSet::new(),
             ticks_without_frames: 0,
             liveness: Liveness::default(),
+            promises: Promises::default(),
             calls: Calls::default(),
             duplicates: Duplicates::default(),
             transfers: Transfers::default(),
@@ -216,15 +220,31 @@ impl PartitionHost {
 
     fn on_message(&mut self, now: Instant, from: NodeId, what: Message) -> Result<(), StopReason> {
         match what {
-            Message::Consensus { group, body } => self.on_consensus(from, group, body)?,
+            Message::Consensus { group, body } => {
+                if let Some(body) = self.promises.pass(now, group, from, body) {
+                    self.on_consensus(from, group, body)?;
+                }
+            }
+            Message::CheckTerm(check) => self.on_check_term(now, from, check),
+            Message::TermChecked(answer) => self.on_term_checked(now, from, answer),
+            Message::EndLease { group, term } => {
+                self.promises.end(group, term);
+                self.release_votes(now, group)?;
+            }
             Message::Quiesce { group, term, commit } => self.on_quiesce(from, group, term, commit),
             Message::Room(bytes) => self.on_peer_room(now, from, bytes),
             Message::Pong => {}
             Message::SilentMembers(silent) => self.on_silent_members(from, silent),
             Message::SilentLeader(node) => self.on_silent_leader(node),
             Message::Delayed(group) => self.calls.on_delayed(now, from, group),
-            Message::NeedsState(group) => self.on_needs_state(from, group)?,
-            Message::NoReplica(group) => drop(self.out.snapshot_requests.insert((group, from))),
+            Message::NeedsState(group) => {
+                self.on_replica_missing(from, group);
+                self.on_needs_state(from, group)?;
+            }
+            Message::NoReplica(group) => {
+                self.on_replica_missing(from, group);
+                self.out.snapshot_requests.insert((group, from));
+            }
             Message::Call { id, start_number, call } => {
                 if start_number == self.config.start_number && self.duplicates.first_time(id) {
                     self.serve(now, id, call)?;
@@ -234,6 +254,13 @@ impl PartitionHost {
                 if id.start_number == self.config.start_number {
                     self.report_named_leader(from, &result);
                     self.calls.finish(id.counter, result);
+                }
+            }
+            Message::AnswerInTerm { id, .. } if id.start_number != self.config.start_number => {}
+            Message::AnswerInTerm { id, group, term, outcome } => {
+                match self.has_no_vote_after(group, term) {
+                    true => self.calls.finish(id.counter, Ok(outcome)),
+                    false => self.calls.reject_stale(id.counter),
                 }
             }
             Message::Chunk(chunk) => self.on_chunk(now, from, None, chunk)?,
@@ -307,6 +334,9 @@ impl PartitionHost {
         if self.next_tick <= now {
             // Missed ticks are skipped.
             self.next_tick = (self.next_tick + self.config.timing.tick).max(now);
+            for group in self.promises.tick(now) {
+                self.release_votes(now, group)?;
+            }
             self.tick();
             self.tick_quarantine();
             self.divide_memory();
@@ -352,10 +382,17 @@ impl PartitionHost {
     fn flush_outbox(&mut self, now: Instant, send: &mut Vec<(NodeId, Bytes)>, log: &mut LogBatch) {
         let (me, header, out) = (self.config.node, self.frame_header(), &mut self.out);
         for (id, result) in out.answers.drain(..) {
-            match id.node == me {
-                true => self.calls.finish(id.counter, result),
-                false => out.messages.push((id.node, Message::Answer { id, result })),
+            if id.node == me {
+                self.calls.finish(id.counter, result);
+                continue;
             }
+            let message = match (out.conditions.remove(&id), result) {
+                (Some((group, term)), Ok(outcome)) => {
+                    Message::AnswerInTerm { id, group, term, outcome }
+                }
+                (_, result) => Message::Answer { id, result },
+            };
+            out.messages.push((id.node, message));
         }
         let frames = message::encode(header, &mut out.messages);
         send.extend(frames);

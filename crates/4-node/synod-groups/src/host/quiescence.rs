@@ -2,7 +2,7 @@
 //!
 //! An idle leader whose live followers have all entries tells them, and all stop ticking. A call or a
 //! message wakes a replica, and so does the failure or return of a member's host. Only liveness depends on
-//! this, because every read confirms leadership. A follower that misses the message starts a pre-vote,
+//! this, because reads and leases do not count ticks. A follower that misses the message starts a pre-vote,
 //! which wakes its leader.
 
 use bytes::Bytes;

@@ -5,6 +5,7 @@
 
 mod apply_queue;
 mod capture;
+mod confirmation;
 mod direct_reads;
 mod hold;
 mod lag;
@@ -39,6 +40,7 @@ use crate::record::StatePrefix;
 use crate::task::{Capture, StateMachine};
 use apply_queue::{ApplyQueue, Item};
 use capture::Pause;
+use confirmation::Confirmation;
 use hold::Hold;
 use lag::Lags;
 use leader::LeaderState;
@@ -87,6 +89,7 @@ pub(crate) struct Replica {
     writes: Writes,
     unapplied: Unapplied,
     reads: Barrier<Unconfirmed>,
+    confirmation: Confirmation,
     apply_queue: ApplyQueue,
     leader: Option<LeaderState>,
     /// A backup waits for a view of the state.
@@ -148,6 +151,7 @@ impl Replica {
             writes: Writes::default(),
             unapplied: Unapplied::default(),
             reads: Barrier::new(config.node, config.start_number),
+            confirmation: Confirmation::default(),
             apply_queue: ApplyQueue::default(),
             leader: None,
             capture: None,
@@ -222,6 +226,7 @@ impl Replica {
         self.unapplied.on_appended(entries, self.applied.index);
         for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Membership) {
             self.last_change = self.last_change.max((entry.term, entry.index));
+            self.end_lease_for_change();
         }
     }
 

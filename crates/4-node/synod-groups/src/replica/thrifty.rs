@@ -27,8 +27,21 @@ struct Window {
 
 impl ThriftyQuorum {
     pub fn on_message(&mut self, from: NodeId) {
-        self.responders.retain(|node| *node != from);
+        self.forget(from);
         self.responders.push(from);
+    }
+
+    pub fn forget(&mut self, peer: NodeId) {
+        self.responders.retain(|node| *node != peer);
+    }
+
+    /// Whether this peer's replica has sent a message.
+    pub fn has_heard(&self, peer: NodeId) -> bool {
+        self.responders.contains(&peer)
+    }
+
+    pub fn delays(&self, peer: NodeId) -> bool {
+        self.window.as_ref().is_some_and(|window| window.delayed.contains(&peer))
     }
 
     /// A majority has answered. A window begins if that happens often.

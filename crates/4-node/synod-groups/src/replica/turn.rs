@@ -85,6 +85,7 @@ impl Replica {
     pub(super) fn step_down(&mut self, new_leader: NodeId, out: &mut Outbox) {
         self.writes.redirect(new_leader, out);
         self.end_pause_if(|_| true, out);
+        self.end_confirmations(out);
         self.reads.on_term_change();
         for unconfirmed in self.reads.take_overdue(Instant::ZERO) {
             match unconfirmed {
@@ -120,7 +121,7 @@ impl Replica {
         {
             self.writes.propose(self.group, &mut *self.core, out);
         }
-        self.reads.start_round(now, |context| self.core.read_index(context).is_ok());
+        self.confirm_reads(now, out);
     }
 
     pub(super) fn is_proposing_batch(&self) -> bool {

@@ -30,6 +30,11 @@ impl Node {
         self.state.hub.set_memory(memory);
     }
 
+    /// Lets the partitions that this node leads answer reads under a lease. Call it before the first turn.
+    pub fn set_leader_leases(&mut self, is_on: bool) {
+        self.groups.set_leader_leases(is_on);
+    }
+
     /// For reading this node's replicas without a request.
     #[must_use]
     pub fn readers(&self) -> Readers {
@@ -105,6 +110,7 @@ impl Node {
                 Some(log) => log,
                 None => LogBatch { number: self.next_log_number(), ..LogBatch::default() },
             };
+            self.groups.set_format(self.format());
             self.groups.meet_coordination_leader(self.consensus.view.leader);
             let members = self.state.applied.members.keys().copied();
             if let Err(reason) = self.groups.turn(now, members, &mut effects.send, &mut log) {

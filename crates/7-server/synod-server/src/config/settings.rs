@@ -20,7 +20,7 @@ pub use crate::protocols::gateway::{
     GATEWAY_UPSTREAM_CERT, GATEWAY_UPSTREAM_KEY, GATEWAY_ZONE,
 };
 pub use crate::protocols::tables::healing::{REPLACE_AFTER, SCRUB_EVERY};
-pub use crate::protocols::tuning::SELF_TUNING;
+pub use crate::protocols::tuning::{LEADER_LEASES, SELF_TUNING};
 pub use crate::protocols::voters::MAX_VOTERS;
 pub use crate::protocols::zone::ZONE;
 use crate::protocols::{consul, dns, gateway};

@@ -1,4 +1,4 @@
-//! The setting and the metrics of self-tuning.
+//! The setting and the metrics of self-tuning, and the setting of leader leases.
 
 use std::fmt;
 
@@ -6,11 +6,11 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
 use synod_node::{Tuning, TuningStatus};
-use synod_protocol::{Protocol, Service, Settings, TypedSetting, setting_type};
+use synod_protocol::{Protocol, Service, SettingType, Settings, TypedSetting, setting_type};
 use tokio::sync::watch;
 
 pub(super) const PROTOCOL: Protocol = Protocol {
-    settings: &[SELF_TUNING.untyped()],
+    settings: &[SELF_TUNING.untyped(), LEADER_LEASES.untyped()],
     ..Protocol::new(|context, _| {
         let metrics = Box::new(TuningMetrics(context.tuning.clone()));
         context.metrics.with(|registry| registry.register_collector(metrics));
@@ -23,6 +23,13 @@ pub const SELF_TUNING: TypedSetting<Tuning> =
     TypedSetting::new("self-tuning", setting_type!(Tuning, "RULES", parse, format), HELP)
         .env("SYNOD_SELF_TUNING")
         .up_help(HELP);
+
+/// Whether the node's partition leaders answer reads under a lease, which depends on clocks.
+pub const LEADER_LEASES: TypedSetting<bool> =
+    TypedSetting::new("leader-leases", SettingType::SWITCH, LEASES_HELP).up_help(LEASES_HELP);
+
+const LEASES_HELP: &str = "Let the partitions that this node leads answer reads without a round \
+    trip; reads can be stale if a monotonic clock stops, or runs 25% faster than another";
 
 const HELP: &str = "Rules of self-tuning: `all`, `none`, or a comma-separated list of \
     `election-timeout`, `fast-failover` and `leader-placement` [default: all]";

@@ -5,10 +5,12 @@ use synod_base::NodeId;
 use synod_node::{Task, run_tasks};
 
 use super::{SimEvent, World};
+use crate::host::Host;
 
 impl World {
     pub(super) fn start_tasks(&mut self, host: NodeId, generation: u32, mut tasks: Vec<Task>) {
-        if !tasks.is_empty() && (self.hosts[&host].hardware.is_some() || self.rng.bool()) {
+        let is_instant = |host: &Host| host.hardware.is_some() || host.has_instant_tasks;
+        if !tasks.is_empty() && (is_instant(&self.hosts[&host]) || self.rng.bool()) {
             // As the server runs short tasks: together, before the next turn.
             run_tasks(&mut tasks);
             return tasks.into_iter().for_each(|task| self.return_task(host, task));
