@@ -61,6 +61,15 @@ impl Stores {
         Stores { local, ..self }
     }
 
+    /// Notes that the cluster has no authentication, so that commands may get more than the listed paths.
+    #[doc(hidden)]
+    pub fn without_users(mut self) -> Stores {
+        if let Some(sandbox) = &mut self.local.sandbox {
+            sandbox.has_users = false;
+        }
+        self
+    }
+
     /// The store of an output; none for a folder.
     pub fn output_of(&self, name: &Path) -> Result<Option<&dyn OutputStore>, JobError> {
         match scheme_of(name) {

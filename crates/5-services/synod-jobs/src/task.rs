@@ -4,6 +4,7 @@
 
 use crate::error::JobError;
 use crate::progress::Progress;
+use crate::streaming::child::sandbox::Sandbox;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -62,6 +63,7 @@ pub struct TaskContext<'a> {
     /// Receives progress and signals cancellation.
     pub progress: &'a Progress,
     pub log: &'a dyn TaskLog,
+    pub(crate) sandbox: Option<Sandbox<'a>>,
     scratch: PathBuf,
     scratch_made: AtomicBool,
     side: PathBuf,
@@ -94,6 +96,7 @@ impl<'a> TaskContext<'a> {
             on_cluster: false,
             progress,
             log,
+            sandbox: None,
             scratch,
             scratch_made,
             side,

@@ -11,6 +11,7 @@ use std::time::Duration;
 use synod_base::address;
 use synod_client::background::essential;
 use synod_client::{Access, Remote, RemoteOptions};
+use synod_jobs::input::Confinement;
 use synod_net::listen::{Bound, Protection, are_loopback, bind_all};
 use synod_net::signals::StopSignals;
 use synod_net::supervisor::Supervisor;
@@ -80,13 +81,15 @@ pub fn run_worker(
     options: WorkerOptions,
     ready: impl FnOnce(WorkerReady),
 ) -> Result<(), ServerError> {
-    run_worker_within(options, None, ready)
+    run_worker_within(options, None, true, ready)
 }
 
-/// As [`run_worker`]. With `directories`, jobs use only the local files below them.
+/// As [`run_worker`]. With `directories`, jobs use only the local files below them. Without `has_sandbox`,
+/// their commands are not confined.
 pub fn run_worker_within(
     options: WorkerOptions,
     directories: Option<Vec<PathBuf>>,
+    has_sandbox: bool,
     ready: impl FnOnce(WorkerReady),
 ) -> Result<(), ServerError> {
     options.jobs.check().map_err(OptionsError::from)?;
@@ -114,8 +117,9 @@ pub fn run_worker_within(
         let certificates = supervisor.certificates();
         certificates.add_identity("server", options.tls.identity.clone());
         certificates.add_authorities("client-ca", options.tls.authorities.clone());
+        let confinement = job_confinement::of_worker(&options.tls, directories, has_sandbox);
         let serving =
-            serve(kv.map_err(bad)?, options, directories, (&folder, tls), ready, drain, stop);
+            serve(kv.map_err(bad)?, options, confinement, (&folder, tls), ready, drain, stop);
         tokio::select! {
             ended = Box::pin(serving) => ended,
             never = certificates.run() => match never {},
@@ -129,7 +133,7 @@ pub fn run_worker_within(
 async fn serve(
     kv: Remote,
     options: WorkerOptions,
-    directories: Option<Vec<PathBuf>>,
+    confinement: Confinement,
     (folder, tls): (&DataFolder, Option<PortTls>),
     ready: impl FnOnce(WorkerReady),
     drain: watch::Receiver<bool>,
@@ -156,7 +160,7 @@ async fn serve(
         folder: folder.jobs_path(),
         is_loopback,
         options: options.jobs,
-        confinement: job_confinement::of_worker(&options.tls, directories),
+        confinement,
         stop,
     };
     let (on_ready, followed) = oneshot::channel();

@@ -221,7 +221,7 @@ impl<'a, K: Kv> Following<'a, K> {
                 Err(JobError::OnCluster { message }.into())
             }
             // A node has just accepted it, or the outcome is unknown: check again.
-            Applied::No | Applied::TooLarge | Applied::Unknown => Ok(None),
+            Applied::No | Applied::Denied | Applied::TooLarge | Applied::Unknown => Ok(None),
         }
     }
 }

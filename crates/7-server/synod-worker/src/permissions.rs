@@ -1,43 +1,60 @@
-//! Who may write a job's record: only a user who may read and write the keys that the job will.
+//! Who may change a job's records and files: only a user who may read and write the keys that the job will.
 //!
 //! Workers access the store as themselves, and dedicated workers cannot act as another user. So
 //! the node that receives a write checks it, whichever client or protocol it comes from. This
 //! happens before the write is proposed, against this node's copy of the permissions: what is in
 //! the log is applied alike by all versions.
 //!
-//! Only the record is checked. The other records of a job, its plan among them, grant nothing,
-//! because a worker reads nothing outside the inputs that the record names (`stores/`).
+//! That copy may lack a new job. So a write that passes because a job is absent gets this as a condition,
+//! which all replicas evaluate.
+//!
+//! A job's permissions follow from its record alone. Its plan grants nothing, because a worker reads
+//! nothing outside the inputs that the record names (`stores/`).
 
+use std::collections::BTreeSet;
+
+use synod_base::Revision;
 use synod_jobs::JobSpec;
-use synod_jobs::cluster::JobRecord;
-use synod_jobs::cluster::names::{JobKey, Key};
+use synod_jobs::cluster::names::{FILES, JobKey, Key};
 use synod_jobs::cluster::records::decode;
+use synod_jobs::cluster::{JobId, JobRecord};
 use synod_state::auth::{Access, Auth, AuthRefusal, Identity, Permission};
-use synod_state::kv::{Command, KeyRange, Kv, PutRequest, RangeRequest, TxnOp, TxnRequest};
+use synod_state::kv::{
+    Command, Compare, CompareResult, CompareTarget, KeyRange, KeyValue, Kv, PutRequest,
+    RangeRequest, TxnOp, TxnRequest,
+};
 
 use super::stores::{
     file_input_ranges, file_output_range, input_range, output_range, table_range, topic_range,
 };
 
-/// Refuses a command that writes the record of a job which needs more permissions than `who` has.
+/// Below each of these, a job's keys start with its ID and a slash.
+const JOB_PREFIXES: [&str; 2] = ["synod/jobs/job/", FILES];
+
+/// Refuses a command that creates or changes a job which needs more permissions than `who` has. Otherwise,
+/// returns the conditions that must hold when the command is applied.
 pub fn check_job_records(
     auth: &Auth,
     kv: &Kv,
     who: &Identity,
     command: &Command,
-) -> Result<(), AuthRefusal> {
-    if !auth.is_enabled() || *who == Identity::Node {
-        return Ok(());
+) -> Result<Vec<Compare>, AuthRefusal> {
+    if auth.check_root(who).is_ok() {
+        return Ok(Vec::new());
     }
-    let writer = Writer { auth, kv, who };
+    let mut writer = Writer { auth, kv, who, checked: BTreeSet::new(), conditions: Vec::new() };
     match command {
-        Command::Put(put) => writer.check_put(put),
-        Command::Txn(txn) => writer.check_txn(txn),
-        Command::DeleteRange(_)
-        | Command::Compact { .. }
-        | Command::LeaseGrant { .. }
-        | Command::LeaseRevoke { .. } => Ok(()),
+        Command::Put(put) => writer.check_put(put)?,
+        Command::Txn(txn) => writer.check_txn(txn)?,
+        Command::DeleteRange(delete) => writer.check_delete(&delete.range)?,
+        Command::LeaseRevoke { id } => {
+            for key in kv.lease(*id).into_iter().flat_map(|lease| &lease.keys) {
+                writer.check_key(key)?;
+            }
+        }
+        Command::Compact { .. } | Command::LeaseGrant { .. } => {}
     }
+    Ok(writer.conditions)
 }
 
 /// The permissions that a job's keys, topics, tables and files need, each with the URL that needs it.
@@ -74,43 +91,98 @@ struct Writer<'a> {
     auth: &'a Auth,
     kv: &'a Kv,
     who: &'a Identity,
+    checked: BTreeSet<JobId>,
+    conditions: Vec<Compare>,
 }
 
 impl Writer<'_> {
-    fn check_txn(&self, txn: &TxnRequest) -> Result<(), AuthRefusal> {
+    fn check_txn(&mut self, txn: &TxnRequest) -> Result<(), AuthRefusal> {
         txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
             TxnOp::Put(put) => self.check_put(put),
             TxnOp::Txn(inner) => self.check_txn(inner),
-            TxnOp::Range(_) | TxnOp::DeleteRange(_) => Ok(()),
+            TxnOp::DeleteRange(delete) => self.check_delete(&delete.range),
+            TxnOp::Range(_) => Ok(()),
         })
     }
 
-    fn check_put(&self, put: &PutRequest) -> Result<(), AuthRefusal> {
+    fn check_put(&mut self, put: &PutRequest) -> Result<(), AuthRefusal> {
+        self.check_key(&put.key)?;
         if put.ignore_value || !matches!(Key::parse(&put.key), Some(Key::Job(_, JobKey::Record))) {
             return Ok(());
         }
-        // A worker of another version may understand a record that this node cannot check.
-        let Some(JobRecord { spec, .. }) = decode(&put.value) else {
-            return self.auth.check_root(self.who);
-        };
-        match self.stored(put) {
-            // A dedicated worker that is coordinator must be able to advance an unfinished job, if only to
-            // fail it for its own lack of permissions.
-            Some(stored) if !stored.state.is_final() && stored.spec == spec => Ok(()),
-            // The new spec would decide who reads the map outputs and logs of the old one.
-            Some(stored) => self.check_spec(&stored.spec).and_then(|()| self.check_spec(&spec)),
-            None => self.check_spec(&spec),
-        }
+        self.check_record(&put.value)
     }
 
-    fn check_spec(&self, spec: &JobSpec) -> Result<(), AuthRefusal> {
-        needed_for(spec)
+    fn check_delete(&mut self, range: &KeyRange) -> Result<(), AuthRefusal> {
+        // The node leaves all of `synod/` out of a delete that extends beyond it.
+        if !range.key.starts_with(b"synod/") || range.contains(b"synod0") {
+            return Ok(());
+        }
+        if job_of(&range.key).is_some_and(|(_, keys)| !range.contains(&keys.range_end)) {
+            return self.check_key(&range.key);
+        }
+        for part in JOB_PREFIXES.into_iter().filter_map(|prefix| part_below(prefix, range)) {
+            self.auth.check(self.who, Access::Write, &part)?;
+            let request = RangeRequest { range: part, keys_only: true, ..Default::default() };
+            for found in self.read(&request)? {
+                self.check_key(&found.key)?;
+            }
+            self.require_no_new_keys(request.range);
+        }
+        Ok(())
+    }
+
+    /// Checks the permissions of the stored job to which a key belongs.
+    fn check_key(&mut self, key: &[u8]) -> Result<(), AuthRefusal> {
+        let Some((job, _)) = job_of(key) else { return Ok(()) };
+        let range = KeyRange::one(job.key(JobKey::Record));
+        let request = RangeRequest { range, ..Default::default() };
+        if self.checked.insert(job) {
+            match self.read(&request)?.first() {
+                Some(stored) => self.check_record(&stored.value)?,
+                None => self.require_no_new_keys(request.range),
+            }
+        }
+        Ok(())
+    }
+
+    fn check_record(&self, value: &[u8]) -> Result<(), AuthRefusal> {
+        // A worker of another version may understand a record that this node cannot check.
+        let Some(JobRecord { spec, .. }) = decode(value) else {
+            return self.auth.check_root(self.who);
+        };
+        needed_for(&spec)
             .iter()
             .try_for_each(|own| self.auth.check(self.who, own.access, &own.range))
     }
 
-    fn stored(&self, put: &PutRequest) -> Option<JobRecord> {
-        let request = RangeRequest { range: KeyRange::one(put.key.clone()), ..Default::default() };
-        decode(&self.kv.range(&request).ok()?.ok()?.kvs.first()?.value)
+    fn require_no_new_keys(&mut self, range: KeyRange) {
+        let target = CompareTarget::Create(Revision(self.kv.revision().0 + 1));
+        self.conditions.push(Compare { range, result: CompareResult::Less, target });
     }
+
+    fn read(&self, request: &RangeRequest) -> Result<Vec<KeyValue>, AuthRefusal> {
+        let error = match self.kv.range(request) {
+            Ok(Ok(found)) => return Ok(found.kvs),
+            Ok(Err(refusal)) => refusal.to_string(),
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!("jobs: a write is denied, because the job records cannot be read: {error}");
+        Err(AuthRefusal::PermissionDenied)
+    }
+}
+
+/// The job of a key, and the range of that job's records or files in which the key lies.
+fn job_of(key: &[u8]) -> Option<(JobId, KeyRange)> {
+    let prefix = JOB_PREFIXES.into_iter().find(|prefix| key.starts_with(prefix.as_bytes()))?;
+    let rest = &key[prefix.len()..];
+    let id = std::str::from_utf8(&rest[..rest.iter().position(|byte| *byte == b'/')?]).ok()?;
+    Some((id.parse().ok()?, KeyRange::prefix(format!("{prefix}{id}/"))))
+}
+
+fn part_below(prefix: &'static str, range: &KeyRange) -> Option<KeyRange> {
+    let all = KeyRange::prefix(prefix);
+    let key = Ord::max(&range.key, &all.key).clone();
+    let end = if range.contains(&all.range_end) { &all.range_end } else { &range.range_end };
+    (range.contains(&key) && all.contains(&key)).then(|| KeyRange { key, range_end: end.clone() })
 }

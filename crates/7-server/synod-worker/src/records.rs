@@ -18,6 +18,8 @@ pub(super) enum Applied {
     Yes(Revision),
     /// A guard failed, or it was not applied: look again.
     No,
+    /// The user lacks the job's permissions.
+    Denied,
     /// The store takes no change of this size, now or later.
     TooLarge,
     /// The outcome is unknown: read the records again later.
@@ -44,7 +46,11 @@ pub(super) async fn apply<K: Kv>(kv: &K, change: Change, status: Option<&LoopSta
                 Some(status) => status.fail(format!("cannot update the job records: {error}")),
                 None => tracing::debug!("jobs: cannot update the job records: {error}"),
             }
-            if error.happened() == Happened::No { Applied::No } else { Applied::Unknown }
+            match &error {
+                ClientError::Status { code, .. } if code == "PermissionDenied" => Applied::Denied,
+                _ if error.happened() == Happened::No => Applied::No,
+                _ => Applied::Unknown,
+            }
         }
     }
 }

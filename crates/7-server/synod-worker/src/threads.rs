@@ -176,6 +176,7 @@ pub(super) struct AttemptTask {
     /// What the worker has fetched of map outputs already.
     pub ahead: Ahead,
     pub access: JobAccess,
+    pub runs_commands: bool,
     pub failpoints: Failpoints,
 }
 
@@ -240,6 +241,10 @@ impl AttemptTask {
     fn attempt(&self, log: &FileLog) -> Result<TaskOutput, AttemptError> {
         let spec = filled_in(&self.spec, self.file_cache.as_deref(), &self.progress)?;
         let record = &self.held.record;
+        let mut stores = self.stores.clone();
+        if self.runs_commands && self.access.blocking_is_open(&self.held.job) {
+            stores = stores.without_users();
+        }
         let attempt = Attempt {
             job: &self.held.job,
             task: self.held.task,
@@ -251,7 +256,7 @@ impl AttemptTask {
             skips: &record.skips,
             has_failed_before: record.failures.iter().any(|failure| failure.bad_record.is_some()),
             maps: &self.maps,
-            stores: &self.stores,
+            stores: &stores,
             log,
             progress: &self.progress,
             work: &self.work,

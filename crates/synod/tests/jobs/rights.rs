@@ -91,7 +91,7 @@ fn json(web: &WebClient, path: &str) -> Value {
     serde_json::from_str(&web.logged_in("ann:a").get(path).is(200).html).unwrap()
 }
 
-/// Joe changes a job's report to name his own address. Returns the token that ann's command sends there.
+/// Changes a job's report to name another address. Returns the token that ann's command sends there.
 fn token_at_other_address(cluster: &Cluster, id: &str) -> String {
     let (at, key) = (cluster.endpoints(), format!("synod/jobs/job/{id}/report"));
     let (etcdctl, listener) =
@@ -101,7 +101,7 @@ fn token_at_other_address(cluster: &Cluster, id: &str) -> String {
     report["nodes"][0] = "other".into();
     report["failures"][0]["node"] = "other".into();
     report["addresses"][0] = listener.local_addr().unwrap().to_string().into();
-    etcdctl.run(&["--user", "joe:j", "put", &key, &report.to_string()]);
+    etcdctl.run(&["--user", "root:r", "put", &key, &report.to_string()]);
 
     let mut command = synod(&["jobs", "logs", id, "--endpoints", &at, "--user", "ann:a"]);
     let _logs = Process::start("logs", &mut command, cluster.folder());
@@ -176,14 +176,19 @@ fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
 
 #[test]
 fn a_node_and_a_worker_fetch_each_others_map_outputs() {
-    let Some(cluster) = start(&["--job-slots", "1"]) else { return };
+    let shared = tempfile::tempdir().unwrap();
+    let flags = commands_in(shared.path());
+    let Some(cluster) = start(&[&flags[..], &["--job-slots", "1"]].concat()) else { return };
+    let access = ["--endpoints", &cluster.endpoints(), "--user", "ann:a"];
+    let own = [access, flags].concat();
     // In its own mount namespace, the worker counts as another machine.
     let Some((flags, _)) = way_to_mount(&path(&cluster, "")) else { return };
-    let _worker = start_worker(&cluster, &["unshare".into(), flags.concat()]);
-    assert_two_workers_shuffle(
-        cluster.folder(),
-        &["--endpoints", &cluster.endpoints(), "--user", "ann:a"],
-    );
+    let _worker = start_worker_in(cluster.folder(), "w", &own, &["unshare".into(), flags.concat()]);
+    assert_two_workers_shuffle(shared.path(), &access);
+}
+
+fn commands_in(folder: &Path) -> [&str; 4] {
+    ["--job-commands", "true", "--job-directories", folder.to_str().unwrap()]
 }
 
 fn assert_two_workers_shuffle(folder: &Path, access: &[&str]) {
@@ -240,8 +245,9 @@ fn workers_on_etcd_fetch_map_outputs_with_passwords_or_certificates() {
         } else {
             access.extend(["--user", "ann:a"]);
         }
-        let _first = start_worker_in(folder, "w1", &access, &[]);
-        let _second = start_worker_in(folder, "w2", &access, &["unshare".into(), flags.concat()]);
+        let own = [&access[..], &commands_in(folder)].concat();
+        let _first = start_worker_in(folder, "w1", &own, &[]);
+        let _second = start_worker_in(folder, "w2", &own, &["unshare".into(), flags.concat()]);
         assert_two_workers_shuffle(folder, &access);
     }
 }
@@ -325,4 +331,17 @@ fn a_worker_without_a_user_stops_serving_when_authentication_is_enabled() {
     for path in [log.as_str(), "/jobs"] {
         web.get(path).is(503).assert_contains("rejects this process's user");
     }
+}
+
+#[test]
+fn a_coordinator_without_a_jobs_permissions_leaves_it_to_another_worker() {
+    let Some(cluster) = start(&["--jobs", "false"]) else { return };
+    let joe = ["--endpoints", &cluster.endpoints(), "--user", "joe:j"];
+    let _first = start_worker_in(cluster.folder(), "joe", &joe, &[]);
+    let [input, first, second] = ["in", "first", "second"].map(|name| path(&cluster, name));
+    fs::write(&input, "a\n").unwrap();
+    // This job makes joe's worker the coordinator.
+    assert!(succeeds_as_ann(&cluster, &["run", "wordcount", &input, "--output", &first]));
+    let _second = start_worker(&cluster, &[]);
+    assert!(succeeds_as_ann(&cluster, &["run", "wordcount", "kv://pay/", "--output", &second]));
 }

@@ -26,6 +26,7 @@ use crate::reduce_task::ReduceContext;
 use crate::run::store::{MemoryBudget, RunStore};
 use crate::spec::JobSpec;
 use crate::stores::Stores;
+use crate::streaming::child::sandbox::Sandbox;
 use crate::task::{TaskContext, TaskLog};
 use crate::task_runner::TaskRunner;
 use std::fs;
@@ -169,6 +170,9 @@ impl Attempt<'_> {
         let (progress, log) = (self.progress, self.log);
         let mut task = TaskContext::new(id, kind, number, attempt, tasks, progress, log, folders);
         task.on_cluster = true;
+        let (confinement, job_folder) = (&self.stores.local, self.folder);
+        task.sandbox =
+            confinement.sandbox.map(|options| Sandbox { confinement, options, job_folder });
         task
     }
 

@@ -27,7 +27,7 @@ pub(crate) use local::LocalFiles;
 use memchr::memmem;
 pub use names::paths_of;
 pub use pattern::expand_braces;
-pub use protected::Confinement;
+pub use protected::{Confinement, SandboxOptions};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
 use std::io::Read;

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::error::JobError;
 use crate::framing::InputFormat;
-use crate::input::{InputFile, InputStore, LocalFiles, local_path};
+use crate::input::{InputFile, InputStore, LocalFiles, local_path, scheme_of};
 use crate::progress::Progress;
 
 /// The default allows everything. Symbolic links are resolved before paths are compared.
@@ -21,6 +21,18 @@ pub struct Confinement {
     /// Recognizes further protected files and directories by their resolved path.
     pub is_protected: Option<fn(&Path) -> bool>,
     pub forbids_commands: bool,
+    /// Without it, commands are not confined.
+    pub sandbox: Option<SandboxOptions>,
+}
+
+/// How commands are confined. With keys or users, they get only the listed directories.
+#[derive(Clone, Copy, Debug)]
+pub struct SandboxOptions {
+    pub has_keys: bool,
+    /// True if it is unknown.
+    pub has_users: bool,
+    /// Recognizes the directories of other nodes, some of whose entries are protected.
+    pub is_data_directory: fn(&Path) -> bool,
 }
 
 impl Confinement {
@@ -36,8 +48,27 @@ impl Confinement {
         if !self.directories.as_deref().is_none_or(is_in) {
             return Err(refusal(path, NOT_LISTED));
         }
-        let is_recognized = self.is_protected.is_some_and(|test| resolved.ancestors().any(test));
-        if is_recognized || is_in(&self.protected) { Err(refusal(path, PROTECTED)) } else { Ok(()) }
+        let protected = self.protected_paths();
+        let is_protected = |own: &Path| self.protects(&protected, own);
+        // The path must not even pass through a task's directory, where a command can redirect a link later.
+        let mut passed = path.ancestors().skip(1).filter_map(|own| own.canonicalize().ok());
+        if resolved.ancestors().any(is_protected) || passed.any(|own| is_protected(&own)) {
+            return Err(refusal(path, PROTECTED));
+        }
+        Ok(())
+    }
+
+    /// The local paths among `protected`, resolved.
+    pub(crate) fn protected_paths(&self) -> Vec<PathBuf> {
+        let local =
+            self.protected.iter().filter(|own| matches!(scheme_of(own), None | Some("file")));
+        local.filter_map(|own| resolve(local_path(own))).collect()
+    }
+
+    /// Whether this resolved path itself is protected. Its ancestors are not examined.
+    pub(crate) fn protects(&self, protected_paths: &[PathBuf], path: &Path) -> bool {
+        protected_paths.iter().any(|own| own == path)
+            || self.is_protected.is_some_and(|test| test(path))
     }
 
     /// Fails for a URL below a protected one.
@@ -116,6 +147,9 @@ mod tests {
         for name in outside.into_iter().chain(["in/key", "in/up/in/key", "in/backups/1"]) {
             assert!(confinement.check(&at(name)).is_err(), "{name}");
         }
+        std::fs::create_dir(at("in/backups")).unwrap();
+        std::os::unix::fs::symlink(at("in"), at("in/backups/link")).unwrap();
+        confinement.check(&at("in/backups/link/a")).unwrap_err();
         let key = LocalFiles.list(&at("in/key"), &InputFormat::default(), &Progress::new());
         confinement.check_unchanged(&key.unwrap()[0]).unwrap_err();
         confinement.check_url(Path::new("s3://b/books")).unwrap();

@@ -88,13 +88,24 @@ impl Streaming {
     }
 
     /// The job's files on this machine, made when they are first asked for.
-    pub(super) fn folder(&self) -> Result<Arc<JobFolder>, JobError> {
+    pub(super) fn folder(&self, task: &TaskContext<'_>) -> Result<Arc<JobFolder>, JobError> {
         let mut folder = lock(&self.folder);
         if let Some(folder) = &*folder {
             return Ok(Arc::clone(folder));
         }
         let Settings { files, archives, .. } = &self.settings;
-        let made = JobFolder::create(&self.folder_parent, files, archives, &self.at_hand)?;
+        let mut parent = self.folder_parent.clone();
+        if let Some(sandbox) = &task.sandbox {
+            // The worker itself reads the files that were not shipped.
+            for file in files.iter().chain(archives) {
+                if !self.at_hand.contains_key(&file.name) {
+                    sandbox.confinement.check(&file.path)?;
+                }
+            }
+            parent = std::path::absolute(sandbox.job_folder)
+                .map_err(|error| JobError::io("find", sandbox.job_folder, error))?;
+        }
+        let made = JobFolder::create(&parent, files, archives, &self.at_hand)?;
         let made = Arc::new(made);
         *folder = Some(Arc::clone(&made));
         Ok(made)

@@ -2,6 +2,7 @@
 
 use super::child::folder::AttemptFolder;
 use super::child::launch::Launch;
+use super::child::sandbox::{Grant, Sandbox};
 use super::child::{Command, Outcome, Timeouts};
 use super::environment::{self, CommandContext};
 use super::job::{Streaming, attempt_name};
@@ -11,6 +12,7 @@ use super::wire::reader::PairReader;
 use crate::error::JobError;
 use crate::map_input::InputRange;
 use crate::task::{TaskContext, TaskKind};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Input that Hadoop has in a buffer on its own side. A command that ends without having read it is
@@ -25,6 +27,7 @@ pub struct Stage<'a> {
     job: &'a Streaming,
     task: &'a TaskContext<'a>,
     launch: Launch,
+    own_paths: Vec<(PathBuf, Grant)>,
     pipes: &'a Pipes,
     /// Command, input and attempt, for errors.
     label: String,
@@ -40,7 +43,8 @@ impl<'a> Stage<'a> {
         (what, arguments, pipes): (&'static str, &[String], &'a Pipes),
         range: Option<InputRange<'_>>,
     ) -> Result<Stage<'a>, JobError> {
-        let AttemptFolder { work, temporary } = job.folder()?.lay_out(task.scratch()?)?;
+        let files = job.folder(task)?;
+        let AttemptFolder { work, temporary } = files.lay_out(task.scratch()?)?;
         let output = task.side_folder()?;
         let output =
             std::path::absolute(output).map_err(|error| JobError::io("find", output, error))?;
@@ -53,11 +57,15 @@ impl<'a> Stage<'a> {
         let context =
             CommandContext { task, range, folder: &work, output: &output, temporary: &temporary };
         let (settings, properties) = (&job.settings, &job.properties);
-        let (environment, truncated) =
-            environment::build(properties, settings, &context, std::env::vars_os());
+        let outer =
+            std::env::vars_os().filter(|(name, _)| task.sandbox.is_none() || !Sandbox::hides(name));
+        let (environment, truncated) = environment::build(properties, settings, &context, outer);
         for name in truncated {
             task.log.line(format!("[environment variable {name} was truncated]").as_bytes());
         }
+        let mut own_paths =
+            vec![(work.clone(), Grant::All), (temporary, Grant::All), (output, Grant::Write)];
+        own_paths.extend(files.targets().map(|path| (path.clone(), Grant::Read)));
         let launch = Launch { arguments: arguments.to_vec(), folder: work, environment };
         let reports = Reports::new(&settings.reporter_prefix, settings.compatible, Instant::now());
         let label = format!(
@@ -65,7 +73,7 @@ impl<'a> Stage<'a> {
             launch.arguments.first().map_or("", String::as_str),
             attempt_name(properties, task)
         );
-        Ok(Stage { job, task, launch, pipes, label, reports })
+        Ok(Stage { job, task, launch, own_paths, pipes, label, reports })
     }
 
     /// Starts the command.
@@ -85,7 +93,8 @@ impl<'a> Stage<'a> {
             // The output of a failed command is discarded anyway.
             after_failure: if fails { Some(FAILURE_GRACE) } else { settings.join_delay },
         };
-        Command::start(&self.launch, reader, &mut self.reports, self.task, timeouts)
+        let (launch, paths) = (&self.launch, &self.own_paths);
+        Command::start_with_paths(launch, paths, reader, &mut self.reports, self.task, timeouts)
             .map_err(|error| located(&self.label, error))
     }
 

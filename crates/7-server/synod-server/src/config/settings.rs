@@ -147,6 +147,8 @@ declare_settings! {
     /// [default: all, except for the node's own files]
     pub JOB_DIRECTORIES: Vec<PathBuf> = "job-directories",
         setting_type!(Vec<PathBuf>, "DIR,..", directories, |list| directories_text(list));
+    /// Whether the commands of jobs are confined; if not, they can read keys and data [default: true]
+    pub JOB_SANDBOX: bool = "job-sandbox", SettingType::BOOL;
     /// Percentage of free disk space that each job may use to prefetch map output from other
     /// machines while maps are still running; 0 disables prefetching [default: 10]
     pub JOB_AHEAD_PERCENT: u8 = "job-ahead-percent", setting_type!(u8, "PERCENT", in 0..=100);

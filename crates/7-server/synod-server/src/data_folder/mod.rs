@@ -228,9 +228,12 @@ fn write_durably(folder: &Path, name: &str, text: &str) -> io::Result<()> {
 pub(crate) fn is_node_state(path: &Path) -> bool {
     let stem = path.file_name().and_then(|name| name.to_str()?.split('.').next());
     stem.is_some_and(|stem| STATE_STEMS.contains(&stem))
-        && [lock::FILE_NAME, identity::FILE_NAME]
-            .iter()
-            .any(|own| path.with_file_name(own).exists())
+        && path.parent().is_some_and(is_data_directory)
+}
+
+/// Whether a node or a worker uses the directory, or has used it.
+pub(crate) fn is_data_directory(path: &Path) -> bool {
+    [lock::FILE_NAME, identity::FILE_NAME].iter().any(|own| path.join(own).exists())
 }
 
 /// Makes the names in a directory durable.

@@ -14,6 +14,7 @@
 mod ballast;
 mod batching;
 mod clock;
+mod conditional_write;
 mod deferred_reads;
 mod disk_space;
 mod format;
@@ -349,18 +350,20 @@ impl NodeLoop {
         now: Instant,
         since: std::time::Instant,
         who: Identity,
-        request: Request,
-        reply: oneshot::Sender<Reply>,
+        mut request: Request,
+        mut reply: oneshot::Sender<Reply>,
     ) {
-        if let Request::Write(command) = &request
-            && let (auth, kv) = (self.node.auth(), self.node.kv())
-            && let Err(refusal) = check_job_records(auth, kv, &who, command)
-                .and_then(|()| route_authors::check(auth, kv, &who, command))
-        {
-            // The client may have gone.
-            return drop(reply.send(Err(refusal.into())));
-        }
         let kind = RequestKind::of(&request);
+        if let Request::Write(command) = &mut request {
+            let (auth, kv) = (self.node.auth(), self.node.kv());
+            let checked = route_authors::check(auth, kv, &who, command)
+                .and_then(|()| check_job_records(auth, kv, &who, command));
+            match checked {
+                Ok(conditions) => reply = conditional_write::require(conditions, command, reply),
+                // The client may have gone.
+                Err(refusal) => return drop(reply.send(Err(refusal.into()))),
+            }
+        }
         let is_proposal = matches!(request, Request::Write(_));
         if is_proposal {
             self.metrics.proposals.inc();

@@ -165,18 +165,33 @@ async fn a_record_that_is_written_directly_needs_the_same_permissions() {
 }
 
 #[tokio::test]
-async fn a_worker_with_fewer_permissions_can_end_a_job_but_not_change_or_restart_it() {
+async fn a_user_with_fewer_permissions_cannot_advance_change_or_restart_a_job() {
     let it = Fixture::start(false).await;
     let (id, spec) = ("01".parse().unwrap(), it.spec(&["kv://secret/"], "/out"));
     let in_state = |state| put_record(&id, &record(spec.clone(), state));
     it.root.put(in_state(JobState::Submitted)).await.unwrap();
-    it.joe.put(in_state(JobState::Preparing)).await.unwrap();
+    assert_eq!(it.joe.put(in_state(JobState::Preparing)).await.err(), denied());
     let redirected = record(it.spec(&["kv://secret/"], "kv://out/"), JobState::Preparing);
     assert_eq!(it.joe.put(put_record(&id, &redirected)).await.err(), denied());
     let taken_over = record(it.spec(&["kv://in/"], "kv://out/"), JobState::Running);
     assert_eq!(it.joe.put(put_record(&id, &taken_over)).await.err(), denied());
-    it.joe.put(in_state(JobState::Failed("permission denied".into()))).await.unwrap();
+    it.root.put(in_state(JobState::Failed("permission denied".into()))).await.unwrap();
     assert_eq!(it.joe.put(in_state(JobState::Submitted)).await.err(), denied());
+}
+
+#[tokio::test]
+async fn a_write_that_is_checked_before_a_job_is_applied_does_not_replace_it() {
+    let it = Fixture::start(false).await;
+    for number in 0..20 {
+        let id: JobId = format!("{number:02}").parse().unwrap();
+        let [secret, open] = ["kv://secret/", "kv://in/"]
+            .map(|input| put_record(&id, &record(it.spec(&[input], "/out"), JobState::Submitted)));
+        // In either order, root's record remains.
+        let (written, _) = tokio::join!(it.root.put(secret.clone()), it.joe.put(open));
+        written.unwrap();
+        let stored = it.root.get(id.key(JobKey::Record)).await.unwrap().1.unwrap();
+        assert_eq!(stored.value, secret.value);
+    }
 }
 
 #[tokio::test]

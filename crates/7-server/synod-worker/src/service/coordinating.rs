@@ -9,11 +9,15 @@ use synod_jobs::cluster::capacity::total_slots;
 use synod_jobs::cluster::{
     Change, Coordinator, JobId, JobState, Planner, Program, Step, View, Work,
 };
+use tokio::time::Instant;
 
 use super::supervising::{Decision, Stop, Working};
 use super::{COMMIT_TRIES, JobService};
 use crate::records::Applied;
 use crate::threads::{CoordinatorTask, WorkResult, remove_late_output};
+
+/// How long a coordinator leaves a job alone whose permissions it lacks.
+const DENIED_PAUSE: Duration = Duration::from_secs(5);
 
 impl<K: Kv> JobService<K> {
     pub(super) async fn coordinate(&mut self) {
@@ -24,6 +28,7 @@ impl<K: Kv> JobService<K> {
         let build = self.build.clone();
         let mut is_wanted_elsewhere = false;
         let ids: Vec<JobId> = self.records.view.active().map(|(id, ..)| id.clone()).collect();
+        self.coordination.denied.retain(|_, at| at.elapsed() < DENIED_PAUSE);
         for id in ids {
             let cancel = self.records.view.jobs.get(&id).is_some_and(|job| job.cancel);
             if let Some(working) = self.coordination.working.get_mut(&id) {
@@ -50,13 +55,16 @@ impl<K: Kv> JobService<K> {
                 }
                 continue;
             }
+            if self.coordination.denied.contains_key(&id) {
+                continue;
+            }
             let unix_ms = self.facts.failpoints.unix_ms(&self.kv.cluster_clock());
             let Some(coordinator) = self.coordinator() else { return };
             coordinator.coordinator.set_wall_clock(unix_ms);
             match coordinator.next(now, &id) {
                 None => {}
                 Some(Step::Change(change)) => {
-                    self.change(change).await;
+                    self.change_job(&id, change).await;
                 }
                 Some(Step::Work(Work::Plan)) => {
                     let Some(slot) = self.coordinator() else { return };
@@ -64,7 +72,7 @@ impl<K: Kv> JobService<K> {
                         Planner::This => self.start_work(id, Work::Plan, now),
                         Planner::Another => is_wanted_elsewhere = true,
                         Planner::Nobody(None) => {}
-                        Planner::Nobody(Some(change)) => drop(self.change(change).await),
+                        Planner::Nobody(Some(change)) => drop(self.change_job(&id, change).await),
                     }
                 }
                 // Only planning takes precedence over stepping down; otherwise two programs would hand the
@@ -73,14 +81,26 @@ impl<K: Kv> JobService<K> {
                 Some(Step::Work(work)) => self.start_work(id, work, now),
             }
         }
+        is_wanted_elsewhere |= !self.coordination.denied.is_empty();
         if is_wanted_elsewhere && self.coordination.working.is_empty() {
             self.step_down().await;
             return;
         }
         let prune = self.coordinator().and_then(|coordinator| coordinator.prune());
-        if let Some(change) = prune {
-            self.change(change).await;
+        if let Some(change) = prune
+            && self.change(change).await == Applied::Denied
+            && self.coordination.working.is_empty()
+        {
+            self.step_down().await;
         }
+    }
+
+    async fn change_job(&mut self, id: &JobId, change: Change) -> Applied {
+        let applied = self.change(change).await;
+        if applied == Applied::Denied {
+            self.coordination.denied.insert(id.clone(), Instant::now());
+        }
+        applied
     }
 
     /// Acknowledges a job whose output check is slow, so that its client does not withdraw it as unaccepted.
@@ -168,10 +188,10 @@ impl<K: Kv> JobService<K> {
         let changes = self.changes_after(id, result);
         let is_moot = changes.is_empty();
         for change in changes {
-            match self.change(change).await {
+            match self.change_job(id, change).await {
                 Applied::Yes(_) => {}
                 // It is done again, by this coordinator or the next.
-                Applied::No | Applied::Unknown => return,
+                Applied::No | Applied::Denied | Applied::Unknown => return,
                 Applied::TooLarge => {
                     if let Some(CoordinatorState { coordinator, .. }) = self.coordinator() {
                         coordinator.on_change_too_large();

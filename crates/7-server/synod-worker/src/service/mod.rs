@@ -148,6 +148,8 @@ struct Coordination {
     snapshots: BTreeMap<JobId, Vec<Renewal>>,
     /// When it last left the coordination to another program.
     stood_aside: Option<Instant>,
+    /// When a change of a job was last denied. Such a job is left to another coordinator for a while.
+    denied: BTreeMap<JobId, Instant>,
 }
 
 impl<K: Kv> JobService<K> {

@@ -70,7 +70,9 @@ impl<K: Kv> JobService<K> {
             match self.change(change).await {
                 Applied::Yes(_) => {}
                 // The view will say what happened.
-                Applied::No | Applied::Unknown => self.tasks.ended.push_back(ended),
+                Applied::No | Applied::Denied | Applied::Unknown => {
+                    self.tasks.ended.push_back(ended)
+                }
                 Applied::TooLarge => self.tasks.ended.push_back(ended.unreportable()),
             }
         }
@@ -207,7 +209,14 @@ impl<K: Kv> JobService<K> {
                 );
                 continue;
             };
-            let Applied::Yes(revision) = self.change(claim.change).await else { continue };
+            let applied = self.change(claim.change).await;
+            if applied == Applied::Denied
+                && let Some(job) = self.records.view.jobs.get(&claim.job)
+            {
+                // Its other tasks would be denied too.
+                busy.extend(job.tasks.keys().map(|task| (claim.job.clone(), *task)));
+            }
+            let Applied::Yes(revision) = applied else { continue };
             let Claim { job, task, slot, record, started_ms, .. } = claim;
             let held = ClaimedTask { job, task, slot, record, revision, started_ms };
             if let Err(error) = self.start(held, maps) {
@@ -261,6 +270,7 @@ impl<K: Kv> JobService<K> {
         }
         let Some(view) = self.records.view.jobs.get(&held.job) else { return Ok(()) };
         let Some(job) = &view.job else { return Ok(()) };
+        let runs_commands = job.record.runs_commands;
         let is_first = !self.tasks.plans.contains_key(&held.job);
         let plan = self.tasks.plans.entry(held.job.clone());
         let plan = plan.or_insert_with(|| Arc::new(StoredPlan::new(view))).clone();
@@ -288,6 +298,7 @@ impl<K: Kv> JobService<K> {
             file_cache,
             ahead: self.tasks.ahead.clone(),
             access: self.facts.access.clone(),
+            runs_commands,
             failpoints: self.facts.failpoints.clone(),
         };
         task.start(&self.tasks.pool, self.tasks.sender.clone())?;

@@ -82,6 +82,11 @@ impl JobFolder {
         Ok(target)
     }
 
+    /// The files and directories to which an attempt's links lead.
+    pub(crate) fn targets(&self) -> impl Iterator<Item = &PathBuf> {
+        self.links.iter().map(|(_, target)| target)
+    }
+
     /// Lays out the folders of an attempt below `scratch`.
     pub fn lay_out(&self, scratch: &Path) -> Result<AttemptFolder, JobError> {
         let scratch =

@@ -20,6 +20,7 @@ use super::end::{ProcessGroup, code_of, timespec};
 use super::holders::holders;
 use super::launch::{Launch, PIPE_BYTES, WIDE_PIPE_BYTES, widen};
 use super::poll_interval::PollInterval;
+use super::sandbox::Grant;
 use crate::error::JobError;
 use crate::streaming::report::Reports;
 use crate::streaming::wire::reader::PairReader;
@@ -27,6 +28,7 @@ use crate::task::TaskContext;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use std::os::fd::AsFd;
+use std::path::PathBuf;
 use std::process::{ChildStderr, ChildStdin, ChildStdout};
 use std::time::{Duration, Instant};
 
@@ -112,7 +114,23 @@ impl<'a> Command<'a> {
         task: &'a TaskContext<'a>,
         timeouts: Timeouts,
     ) -> Result<Command<'a>, JobError> {
-        let mut group = launch.start().map_err(|error| JobError::NotStarted {
+        Command::start_with_paths(launch, &[], reader, reports, task, timeouts)
+    }
+
+    /// Like `start`. If the task has a sandbox, the command also gets `own_paths`.
+    pub(crate) fn start_with_paths(
+        launch: &Launch,
+        own_paths: &[(PathBuf, Grant)],
+        reader: PairReader,
+        reports: &'a mut Reports,
+        task: &'a TaskContext<'a>,
+        timeouts: Timeouts,
+    ) -> Result<Command<'a>, JobError> {
+        let started = match &task.sandbox {
+            Some(sandbox) => sandbox.run(own_paths, || launch.start())?,
+            None => launch.start(),
+        };
+        let mut group = started.map_err(|error| JobError::NotStarted {
             permanent: error.is_permanent(task.on_cluster),
             message: error.to_string(),
         })?;

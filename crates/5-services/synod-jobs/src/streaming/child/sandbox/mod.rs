@@ -1,0 +1,164 @@
+//! Decides which files and variables a command gets on a node or a dedicated worker. `linux.rs` enforces it.
+//!
+//! Landlock only grants, and a grant covers a whole tree. So a directory that contains something protected is
+//! replaced by its other entries, and a command cannot add or remove entries directly in it.
+
+#[cfg(target_os = "linux")]
+mod linux;
+mod program_files;
+
+use std::ffi::OsStr;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use crate::error::JobError;
+use crate::input::{Confinement, SandboxOptions};
+#[cfg(target_os = "linux")]
+use linux::run_confined;
+
+/// The limits of one attempt's commands.
+#[derive(Clone, Copy)]
+pub(crate) struct Sandbox<'a> {
+    pub confinement: &'a Confinement,
+    pub options: SandboxOptions,
+    /// The worker's directory for this job. It is protected, but has the task's own files.
+    pub job_folder: &'a Path,
+}
+
+/// What a command may do at and below a path.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Grant {
+    List,
+    /// Includes execution.
+    Read,
+    /// Without symbolic links, or moves between directories, which could bring some. A link that appears
+    /// after the worker has checked an input or output would make the worker open a protected file.
+    Write,
+    All,
+}
+
+impl Sandbox<'_> {
+    /// Calls `start` so that the processes that it starts are confined. `own` are the task's paths.
+    pub fn run<T: Send>(
+        &self,
+        own: &[(PathBuf, Grant)],
+        start: impl Fn() -> T + Sync,
+    ) -> Result<T, JobError> {
+        let confined = run_confined(&self.grants(own), &start);
+        or_unconfined(confined, self.is_strict(), start)
+    }
+
+    /// Whether a variable can hold the worker's settings or credentials.
+    pub fn hides(variable: &OsStr) -> bool {
+        let name = variable.to_string_lossy();
+        ["SYNOD_", "AWS_", "ETCD", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix))
+    }
+
+    /// Whether commands get only the listed paths.
+    fn is_strict(&self) -> bool {
+        self.options.has_keys || self.options.has_users || self.confinement.directories.is_some()
+    }
+
+    /// The paths are resolved. Those that cannot be resolved or listed get no grant.
+    fn grants(&self, own: &[(PathBuf, Grant)]) -> Vec<(PathBuf, Grant)> {
+        let mut roots = Vec::new();
+        if self.is_strict() {
+            roots.extend(program_files::readable().into_iter().map(|path| (path, Grant::Read)));
+            roots.extend(DEVICES.map(|name| (Path::new("/dev").join(name), Grant::Write)));
+            let listed = self.confinement.directories.iter().flatten();
+            roots.extend(listed.map(|path| (path.clone(), Grant::Write)));
+        } else {
+            roots.push((PathBuf::from("/"), Grant::All));
+        }
+        let mut grants =
+            Vec::from(MACHINE_FACTS.map(|name| (Path::new("/proc").join(name), Grant::Read)));
+        let job_folder = self.job_folder.canonicalize();
+        for (path, grant) in own {
+            let Ok(path) = path.canonicalize() else { continue };
+            if job_folder.as_ref().is_ok_and(|folder| path.starts_with(folder)) {
+                grants.push((path, *grant));
+            } else if *grant == Grant::Write && self.confinement.check(&path).is_ok() {
+                // Only the directory for side files lies elsewhere, in the job's output.
+                roots.push((path, *grant));
+            }
+        }
+        let protected = self.confinement.protected_paths();
+        for (root, grant) in roots {
+            if let Ok(root) = root.canonicalize()
+                && !root.ancestors().any(|path| self.confinement.protects(&protected, path))
+            {
+                self.grant_around(&protected, root, grant, &mut grants);
+            }
+        }
+        grants
+    }
+
+    fn grant_around(
+        &self,
+        protected: &[PathBuf],
+        path: PathBuf,
+        grant: Grant,
+        grants: &mut Vec<(PathBuf, Grant)>,
+    ) {
+        let contains_protected = protected.iter().any(|own| own.starts_with(&path))
+            || (self.options.is_data_directory)(&path)
+            // The disks in it hold every file.
+            || path == Path::new("/dev");
+        if !contains_protected {
+            grants.push((path, grant));
+            return;
+        }
+        for entry in fs::read_dir(&path).into_iter().flatten().flatten() {
+            if entry.file_type().is_ok_and(|kind| !kind.is_symlink() && !kind.is_block_device())
+                && !self.confinement.protects(protected, &entry.path())
+            {
+                self.grant_around(protected, entry.path(), grant, grants);
+            }
+        }
+        grants.push((path, Grant::List));
+    }
+}
+
+fn or_unconfined<T>(
+    confined: io::Result<T>,
+    is_strict: bool,
+    start: impl FnOnce() -> T,
+) -> Result<T, JobError> {
+    let message = match confined {
+        Ok(started) => return Ok(started),
+        Err(error) if error.kind() != io::ErrorKind::Unsupported => {
+            format!("the command was not started, because it cannot be confined: {error}")
+        }
+        Err(_) if is_strict => UNSUPPORTED.to_owned(),
+        Err(_) => return Ok(start()),
+    };
+    Err(JobError::NotStarted { message, permanent: false })
+}
+
+#[cfg(not(target_os = "linux"))]
+fn run_confined<T>(_: &[(PathBuf, Grant)], _: &impl Fn() -> T) -> io::Result<T> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+const DEVICES: [&str; 6] = ["null", "zero", "full", "random", "urandom", "shm"];
+/// The entries of `/proc` that runtimes read, and that describe no process.
+const MACHINE_FACTS: [&str; 7] =
+    ["cpuinfo", "filesystems", "loadavg", "meminfo", "stat", "uptime", "sys/vm"];
+const UNSUPPORTED: &str = "this worker has keys, users or --job-directories, and cannot confine \
+                           commands without Landlock (Linux 6.2 or later); to let commands use all \
+                           its files, start it with --job-sandbox false";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_landlock_only_a_worker_without_secrets_runs_commands() {
+        let run = |kind: io::ErrorKind, strict| or_unconfined(Err(kind.into()), strict, || ());
+        run(io::ErrorKind::Unsupported, false).unwrap();
+        run(io::ErrorKind::OutOfMemory, false).unwrap_err();
+        let error = run(io::ErrorKind::Unsupported, true).unwrap_err();
+        assert!(error.to_string().contains("--job-sandbox false"), "{error}");
+    }
+}
