@@ -65,6 +65,7 @@ enum Writer {
 impl Node {
     /// Reports the result of a check of the disk.
     pub fn on_control_room(&mut self, room: ControlRoom) {
+        self.wake_coordination();
         self.io.control_writes.room = room;
         if !self.is_installing() {
             self.groups.certificate_group = self.read_certificate_group();

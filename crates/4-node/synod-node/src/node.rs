@@ -13,6 +13,7 @@
 //! are connected in `node/hosting.rs`.
 
 mod hosting;
+mod idle;
 mod turn;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -116,6 +117,8 @@ pub(crate) struct IoState {
     pub heartbeats: Heartbeats,
     pub next_tick: Instant,
     next_publication: Instant,
+    /// Until then, turns skip the coordination group (`node/idle.rs`).
+    skip_until: Instant,
 
     /// The executor's reading since 1970, until the next turn takes it.
     pub wall_clock: Option<std::time::Duration>,
@@ -249,6 +252,7 @@ impl Node {
             heartbeats: Heartbeats::default(),
             next_tick: now + config.timing.tick,
             next_publication: now,
+            skip_until: Instant::ZERO,
             wall_clock: None,
             clocks: Comparison::new(config.node, start_number),
             clock_requests: BTreeMap::new(),
@@ -347,6 +351,7 @@ impl Node {
             }
             return Ok(());
         }
+        self.wake_coordination();
         let frame = Frame::decode(frame)?;
         if self.on_poll_frame(from, &frame) || self.on_clock_frame(now, from, &frame) {
             return Ok(());
@@ -398,6 +403,7 @@ impl Node {
 
     /// Handles a request of a watch stream.
     pub fn on_watch(&mut self, now: Instant, request: WatchRequest) {
+        self.wake_coordination();
         let header = self.header();
         let allowed = self.authorize_watch(&request);
         let out = &mut self.io.deliveries;
@@ -414,7 +420,11 @@ impl Node {
                 break;
             }
             self.io.writes.pop_front();
+            self.wake_coordination();
             self.consensus.core.on_persisted(core_number);
+        }
+        if self.consensus.held.is_some() {
+            self.wake_coordination();
         }
         self.on_commit_record_durable(number);
         self.groups.on_log_durable(number);
@@ -422,14 +432,18 @@ impl Node {
 
     /// The disk has filled up (writes are refused from now on) or has room again.
     pub fn on_disk_full(&mut self, full: bool) {
-        self.io.disk_full = full;
+        if std::mem::replace(&mut self.io.disk_full, full) != full {
+            self.wake_coordination();
+        }
         self.groups.is_full = full;
     }
 
     /// A write to the disk does not end, or has ended after all. Meanwhile the node exchanges no frames, so
     /// its leaders step down, other members take over, and no entries pile up.
     pub fn on_disk_hung(&mut self, is_hung: bool) {
-        self.io.is_disk_hung = is_hung;
+        if std::mem::replace(&mut self.io.is_disk_hung, is_hung) != is_hung {
+            self.wake_coordination();
+        }
     }
 
     /// Reports the size of the WAL's files, which the executor owns, for [`Node::status`].
@@ -439,11 +453,13 @@ impl Node {
 
     /// Reports the connected peers, and since when. Call it before submitting a membership change.
     pub fn on_connections(&mut self, connected: BTreeMap<NodeId, Instant>) {
+        self.wake_coordination();
         self.io.connected = connected;
     }
 
     /// The connection to a peer broke, or frames to it were dropped.
     pub fn on_peer_unreachable(&mut self, peer: NodeId) {
+        self.wake_coordination();
         self.consensus.core.report_unreachable(peer);
         self.groups.on_peer_unreachable(peer);
         self.groups.detector.on_unreachable(peer);
@@ -451,7 +467,8 @@ impl Node {
         self.groups.round_trips.0.remove(&peer);
     }
 
-    /// Does all pending work. The executor carries out `effects`, and calls again until they are empty.
+    /// Does all pending work. The executor carries out `effects`, and calls again until they are empty or the
+    /// node [is idle](Node::is_idle).
     pub fn turn(&mut self, now: Instant, effects: &mut Effects) {
         let earlier_batches = effects.log.len();
         if self.io.stopped.is_none() {
@@ -460,7 +477,7 @@ impl Node {
         if self.io.stopped.is_none() {
             match self.is_installing() {
                 true => self.run_while_installing(now),
-                false => self.run(now, effects),
+                false => self.run_unless_idle(now, effects),
             }
             self.hold_until_membership_durable(now, effects);
         }
@@ -501,13 +518,19 @@ impl Node {
     /// When the node wants its next turn, if nothing happens before.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
-        let mut next = self.io.next_tick.max(self.idle_until().unwrap_or(Instant::ZERO));
-        if self.is_installing() && !self.groups.is_busy() {
-            return self.groups.next_deadline().map_or(next, |deadline| deadline.min(next));
+        let next = self.io.next_tick.max(self.idle_until().unwrap_or(Instant::ZERO));
+        if self.groups.is_busy() {
+            return Instant::ZERO;
         }
+        let next = self.groups.next_deadline().map_or(next, |deadline| deadline.min(next));
+        if self.is_installing() { next } else { self.coordination_deadline(next) }
+    }
+
+    /// When the coordination group has work without new input, but at the latest `next`.
+    fn coordination_deadline(&self, mut next: Instant) -> Instant {
         let scrubs = self.state.kv.needs_scrub() && self.state.engine_retry.is_none();
         let reads = self.state.ranges.is_busy() || !self.state.hashes.is_empty();
-        if self.state.hub.is_busy() || scrubs || reads || self.groups.is_busy() {
+        if self.state.hub.is_busy() || scrubs || reads {
             return Instant::ZERO;
         }
         let others = [
@@ -517,7 +540,6 @@ impl Node {
                 .filter(|_| self.state.leading.is_some() && !self.io.log_stuck),
             self.consensus.barrier.next_deadline(),
             self.state.engine_retry,
-            self.groups.next_deadline(),
         ];
         for deadline in others.into_iter().flatten() {
             next = next.min(deadline);

@@ -82,6 +82,7 @@ impl Node {
     }
 
     pub(crate) fn admit_request(&mut self, now: Instant, token: RequestToken, request: Request) {
+        self.wake_coordination();
         if self.io.stopped.is_some() {
             return self.reply(token, Err(RequestError::Stopped));
         }

@@ -19,6 +19,7 @@ const INSTALLING_LOG_LIMITS: usize = 16;
 impl Node {
     /// The engine is durable as of the ticket's time.
     pub fn on_engine_persisted(&mut self, ticket: u64) {
+        self.wake_coordination();
         let Some((expected, applied)) = self.state.persisting else { return };
         if expected != ticket {
             return;

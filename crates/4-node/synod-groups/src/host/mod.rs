@@ -414,6 +414,15 @@ impl PartitionHost {
             && !self.is_stalled()
     }
 
+    /// Whether it has neither work that is due nor output for the next turn.
+    #[must_use]
+    pub fn is_idle(&self, now: Instant) -> bool {
+        let out = &self.out;
+        !self.is_busy()
+            && out.messages.len() + out.answers.len() + out.records.len() == 0
+            && self.next_deadline().is_none_or(|deadline| now < deadline)
+    }
+
     /// When it needs a turn between two ticks.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {

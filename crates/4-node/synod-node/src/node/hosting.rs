@@ -12,6 +12,7 @@ impl Node {
     /// Transfers the leadership of this node's partitions before a shutdown. Call it between turns for as
     /// long as it returns true.
     pub fn leave_groups(&mut self) -> bool {
+        self.wake_coordination();
         self.tuner.placement.is_stopping = true;
         self.groups.is_in_use && self.groups.prepare_stop()
     }
@@ -62,6 +63,7 @@ impl Node {
     /// Takes back a task that has run. Its results leave with the next turn.
     pub fn on_task_done(&mut self, now: Instant, mut task: Task) {
         if let Some(attempt) = task.take_coordination_result() {
+            self.wake_coordination();
             self.on_install_attempt(now, attempt);
         } else if let Err(reason) = self.groups.on_task_done(now, task) {
             self.stop(reason);

@@ -47,6 +47,7 @@ impl Tuner {
 impl Node {
     /// Switches rules on. Call it before the first turn. Timing other than the default is never tuned.
     pub fn set_tuning(&mut self, mut rules: Tuning) {
+        self.wake_coordination();
         if self.has_explicit_timing() {
             (rules.election_timeout, rules.fast_failover) = (false, false);
         }
@@ -56,6 +57,7 @@ impl Node {
 
     /// The connection to a peer has closed, and its address now refuses connections.
     pub fn on_peer_refused(&mut self, peer: NodeId) {
+        self.wake_coordination();
         self.groups.detector.on_refused(peer);
     }
 

@@ -74,6 +74,7 @@ impl Node {
 
     /// The executor has carried out [`Effects::store_format`](crate::Effects::store_format).
     pub fn on_format_stored(&mut self, format: FormatVersion) {
+        self.wake_coordination();
         self.versions.stored = self.versions.stored.max(format);
     }
 
@@ -81,6 +82,7 @@ impl Node {
     /// start assumes the newest format. If all others turn out to be older, that format cannot have had a
     /// majority, and this node durably takes theirs. Returns whether it has.
     pub fn on_older_peer(&mut self, peer: NodeId) -> Result<bool, EngineError> {
+        self.wake_coordination();
         let (applied, older) = (&mut self.state.applied, &mut self.versions.older);
         let has_taken_part = self.consensus.core.status().last_index > BOOTSTRAP.index;
         if has_taken_part || applied.format.is_none() || !applied.members.contains_key(&peer) {

@@ -60,6 +60,7 @@ impl VoterSelection {
 impl Node {
     /// Call it before the first turn.
     pub fn set_voter_policy(&mut self, policy: VoterPolicy) {
+        self.wake_coordination();
         self.voters.policy = policy;
     }
 

@@ -141,6 +141,10 @@ impl LogWriter {
         self.bulk_at.is_some_and(|at| at.elapsed() < BULK_TIME)
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.wal.is_none()
+    }
+
     /// How long the current job has been running.
     pub(super) fn running_for(&self) -> Option<Duration> {
         self.wal.is_none().then(|| self.started_at.elapsed())

@@ -110,6 +110,8 @@ pub(crate) struct NodeLoop {
     waiting: Waiting,
     /// Of the last turn that had replies.
     last_reply_count: usize,
+    /// How many requests in a row have woken the loop and had their turn alone.
+    lone_requests: u64,
     tasks: PartitionTasks,
     network_threads: Dispatcher,
     deferred_reads: DeferredReads,
@@ -186,6 +188,7 @@ impl NodeLoop {
             stop: parts.stop,
             waiting: Waiting::default(),
             last_reply_count: 0,
+            lone_requests: 0,
             tasks: PartitionTasks::new(
                 parts.partition_threads,
                 parts.network_threads.thread_count() > 0,
@@ -293,12 +296,14 @@ impl NodeLoop {
 
     /// The next thing to do.
     async fn wait(&mut self, stop: impl Future, timer: impl Future, takes_requests: bool) -> Wake {
+        // A channel keeps its waker, with which a later job on this thread would wake it by a system call.
+        let (is_logging, has_tasks) = (self.log.is_running(), self.tasks.are_running());
         tokio::select! {
             biased;
             _ = stop => Wake::Stop,
-            finished = self.log.next() => Wake::Logged(finished),
+            finished = self.log.next(), if is_logging => Wake::Logged(finished),
             Some(event) = self.peer_events.recv() => Wake::Peer(event),
-            job = self.tasks.next() => Wake::TasksFinished(job),
+            job = self.tasks.next(), if has_tasks => Wake::TasksFinished(job),
             Some(inbound) = self.inbox.recv(), if takes_requests => Wake::Inbound(inbound),
             Some(persisted) = self.persisted.recv() => Wake::Persisted(persisted),
             error = self.deferred_reads.failed() => Wake::Unreadable(error),
@@ -317,6 +322,7 @@ impl NodeLoop {
         self.take_frames();
         for _ in 0..MAX_INPUTS_PER_TURN {
             let Ok(inbound) = self.inbox.try_recv() else { break };
+            self.lone_requests = 0;
             self.on_inbound(inbound);
         }
         Ok(())
@@ -431,6 +437,11 @@ impl NodeLoop {
             self.node.on_wall_clock(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
             let now = self.clock.now();
             self.node.turn(now, &mut self.effects);
+            let has_replied = self.should_reply_before_tasks();
+            if has_replied {
+                self.flush_effects().await?;
+                tokio::task::yield_now().await;
+            }
             let has_bulk_data = self.log.has_recent_bulk_data();
             if self
                 .tasks
@@ -442,20 +453,18 @@ impl NodeLoop {
                 self.node.turn(self.clock.now(), &mut self.effects);
             }
             if self.effects.is_empty() {
-                match self.write_log().await? {
+                match self.write_log().await? || (has_replied && !self.node.is_idle(now)) {
                     true => continue,
                     false => break true,
                 }
             }
-            self.metrics.turns.inc();
-            let mut effects = std::mem::take(&mut self.effects);
-            let has_large_reply = replies::has_large_reply(&effects);
-            self.do_effects(&mut effects).await?;
-            // Its buffers are used again.
-            self.effects = effects;
+            let has_large_reply = replies::has_large_reply(&self.effects);
+            self.flush_effects().await?;
             // Long work, such as a batch of many entries, must not hold up other input.
             if has_large_reply || began.elapsed() > TURN_TIME_BUDGET {
                 break false;
+            } else if self.node.is_idle(now) && !self.log.has_work() {
+                break true;
             }
         };
         self.metrics.requests_waiting.set(i64::try_from(self.waiting.len()).unwrap_or(i64::MAX));
@@ -465,6 +474,15 @@ impl NodeLoop {
         let has_leader = self.node.has_leader();
         self.has_leader.send_if_modified(|old| std::mem::replace(old, has_leader) != has_leader);
         Ok(if is_idle { self.node.next_deadline() } else { Instant::ZERO })
+    }
+
+    async fn flush_effects(&mut self) -> Result<(), ServerError> {
+        self.metrics.turns.inc();
+        let mut effects = std::mem::take(&mut self.effects);
+        self.do_effects(&mut effects).await?;
+        // Its buffers are used again.
+        self.effects = effects;
+        Ok(())
     }
 
     /// In the order that `Effects` demands.

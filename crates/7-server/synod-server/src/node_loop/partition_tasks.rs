@@ -79,6 +79,10 @@ impl PartitionTasks {
         Ok(has_returned)
     }
 
+    pub fn are_running(&self) -> bool {
+        self.unfinished_jobs > 0
+    }
+
     /// Waits for a job. Pass the result to [`PartitionTasks::finish`].
     pub async fn next(&mut self) -> Finished {
         self.finished.recv().await.expect("this holds a sender")

@@ -140,7 +140,8 @@ impl World {
             if let Some(reason) = effects.stopped {
                 return self.end(id, reason);
             }
-            if idle && !busy {
+            let process = self.hosts.get(&id).and_then(|host| host.process.as_ref());
+            if !busy && (idle || process.is_some_and(|own| own.node.is_idle(local))) {
                 return self.schedule_wake(id);
             }
         }
