@@ -9,7 +9,7 @@ use super::{Key, Span};
 /// A partition refuses writes that add to a backlog of this size for one destination.
 pub const MAX_BACKLOG_BYTES: u64 = 64 * 1024 * 1024;
 
-/// How long a transaction may rely on a topic's existence. The deletion of a topic takes at least this long.
+/// How long a transaction may rely on a topic's existence. The deletion of a topic waits for that.
 pub const TOPIC_CACHE_MS: u64 = 200;
 
 /// A record or task that is delivered once if its transaction commits.

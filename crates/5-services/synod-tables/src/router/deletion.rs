@@ -5,20 +5,32 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use synod_base::limits::MAX_TXN_OPS;
 use synod_base::{FormatVersion, GroupId, Wire};
 use synod_request::groups::{DeletionMark, LeaderCall};
 use synod_request::rows::Command;
 use tokio::time::{Instant, timeout_at};
 
 use super::Router;
+use super::feeds::check_unused;
 use super::lifecycle::MAX_CONCURRENT_ASSIGNMENTS;
-use super::records::Records;
+use super::records::{Records, TABLES_PER_EDIT};
 use super::transaction::ClosedTable;
 use crate::catalog::Catalog;
 use crate::deletion::{DeletedTable, TOO_MANY, deleted_name};
 use crate::error::{TableError, ensure};
 
 type Result<T> = std::result::Result<T, TableError>;
+
+/// Decides whether the table with this position in a request may be deleted.
+type Check<'a> = dyn Fn(&Catalog, usize) -> Result<()> + Sync + 'a;
+
+struct Edited {
+    /// For each table, its new name unless it is removed for good.
+    kept: Vec<Result<Option<String>>>,
+    /// All groups that are still to be removed.
+    retired: Vec<GroupId>,
+}
 
 #[doc(hidden)]
 impl Router {
@@ -30,8 +42,8 @@ impl Router {
 
     pub(super) async fn delete_table(&self, name: &str) -> Result<()> {
         let (started_at, closed) = (Instant::now(), self.prepare_deletion(name).await?);
-        let check = |catalog: &Catalog| closed.iter().try_for_each(|own| own.check(catalog));
-        self.delete(name, started_at, &check).await
+        let check = |catalog: &Catalog, _| closed.iter().try_for_each(|own| own.check(catalog));
+        self.delete(&[name], started_at, &check).await.remove(0)
     }
 
     /// Ends what other tables, topics and queues still need from a table.
@@ -43,41 +55,70 @@ impl Router {
         Ok(closed)
     }
 
-    /// Deletes a table if `check` accepts the catalog.
+    /// Deletes the tables that `check` accepts, and returns a result for each.
     pub(super) async fn delete(
         &self,
-        name: &str,
+        names: &[&str],
         started_at: Instant,
-        check: &(dyn Fn(&Catalog) -> Result<()> + Sync),
-    ) -> Result<()> {
+        check: &Check<'_>,
+    ) -> Vec<Result<()>> {
+        let (mut results, mut retired) = (Vec::new(), Vec::new());
+        for some in names.chunks(DELETIONS_PER_EDIT) {
+            let offset = results.len();
+            let check = |catalog: &Catalog, index: usize| check(catalog, offset + index);
+            match Box::pin(self.delete_in_one_edit(some, &check)).await {
+                Ok(edited) => {
+                    results.extend(edited.kept);
+                    retired = edited.retired;
+                }
+                Err(error) => results.extend(vec![Err(error); some.len()]),
+            }
+        }
+        let kept = Vec::from_iter(results.iter().flatten().flatten().map(String::as_str));
+        let mut told = Ok(());
+        if !kept.is_empty() {
+            told = (timeout_at(started_at + TIMEOUT, self.mark_all(&kept)).await)
+                .unwrap_or_else(|_| Err(TableError::Unavailable(NO_RESPONSE.into())));
+        }
+        if results.contains(&Ok(None)) {
+            told = told.and(self.retire(retired).await);
+        }
+        for (name, _) in names.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+            if let Err(error) = &told {
+                tracing::warn!("the deletion of {name} continues in the background: {error}");
+            }
+            self.cache().tables.remove(*name);
+        }
+        results.into_iter().map(|result| result.map(drop)).collect()
+    }
+
+    async fn delete_in_one_edit(&self, names: &[&str], check: &Check<'_>) -> Result<Edited> {
         let keeps = !self.keep_deleted.is_zero() && self.confirm_format(FormatVersion::V5).await?;
         let now_ms = if keeps { Some(self.now_ms().await?) } else { None };
         let edit = |now_ms: Option<u64>| {
             self.edit_records(move |records, _| {
-                check(&records.catalog)?;
-                let kept = match now_ms {
-                    Some(now_ms) => records.delete(name, now_ms)?,
-                    None => records.catalog.remove(name).map(|()| None)?,
-                };
-                Ok((kept, records.catalog.ledger.retired.clone()))
+                let mut kept = Vec::new();
+                for (index, name) in names.iter().enumerate() {
+                    let checked = check(&records.catalog, index)
+                        .and_then(|()| check_unused(records.feeds.values(), name));
+                    kept.push(match (checked, now_ms) {
+                        (Err(error), _) => Err(error),
+                        (Ok(()), Some(now_ms)) => Ok(records.delete(name, now_ms)?),
+                        (Ok(()), None) => records.catalog.remove(name).map(|()| None),
+                    });
+                }
+                Ok(Edited { kept, retired: records.catalog.ledger.retired.clone() })
             })
         };
-        let mut edited = edit(now_ms).await;
+        let edited = edit(now_ms).await;
         // A full disk takes no new record, and deleting is how an operator frees it.
-        if keeps && edited == Err(TableError::NoRoom) {
-            tracing::warn!("the deleted table {name} is not kept, because a disk is full");
-            edited = edit(None).await;
+        if keeps && matches!(edited, Err(TableError::NoRoom)) {
+            for name in names {
+                tracing::warn!("the deleted table {name} is not kept, because a disk is full");
+            }
+            return edit(None).await;
         }
-        let told = match edited? {
-            (Some(kept), _) => (timeout_at(started_at + TIMEOUT, self.mark(&kept)).await)
-                .unwrap_or_else(|_| Err(TableError::Unavailable(NO_RESPONSE.into()))),
-            (None, retired) => self.retire(retired).await,
-        };
-        if let Err(error) = told {
-            tracing::warn!("the deletion of {name} continues in the background: {error}");
-        }
-        self.cache().tables.remove(name);
-        Ok(())
+        edited
     }
 
     /// Without an ID, it takes the table that was deleted last. `replace` deletes one that has the name now.
@@ -136,27 +177,42 @@ impl Router {
 
     /// Tells a table's partitions that it is deleted or undeleted, and records that they know.
     pub(crate) async fn mark(&self, name: &str) -> Result<()> {
+        self.mark_all(&[name]).await
+    }
+
+    async fn mark_all(&self, names: &[&str]) -> Result<()> {
         let known = self.read_catalog().await?;
-        let Some(mark) = known.deletions.get(name).map(|own| own.mark) else { return Ok(()) };
-        // Two tables must never serve under one name.
-        known.check_name_released(name)?;
-        known.catalog.check_not_removed(name)?;
-        let groups =
-            Vec::from_iter(known.catalog.table(name)?.all_partitions().map(|own| own.group));
-        let (call, mut result) = (LeaderCall::Write(Command::Mark(mark).to_bytes()), Ok(()));
+        let (mut marks, mut writes) = (Vec::new(), Vec::new());
+        for &name in names {
+            let Some(mark) = known.deletions.get(name).map(|own| own.mark) else { continue };
+            // Two tables must never serve under one name.
+            known.check_name_released(name)?;
+            known.catalog.check_not_removed(name)?;
+            let partitions = known.catalog.table(name)?.all_partitions();
+            writes.extend(partitions.map(|own| (name, own.group, mark)));
+            marks.push((name, mark));
+        }
+        let mut result = Ok(());
         // An unavailable partition does not keep the mark from the others.
-        for some in groups.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
-            let context = self.retry_context(name);
-            let calls = some.iter().map(|group| context.call_leader(*group, call.clone(), false));
-            let results = join_all(Vec::from_iter(calls)).await;
+        for some in writes.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
+            let mut calls = Vec::new();
+            for &(name, group, mark) in some {
+                let call = LeaderCall::Write(Command::Mark(mark).to_bytes());
+                calls.push(self.retry_context(name).call_leader(group, call, false));
+            }
+            let results = join_all(calls).await;
             result = result.and(results.into_iter().try_for_each(|one| one.map(drop)));
         }
         result?;
-        let recorded = self.edit_records_from(Some(known), |records, _| {
-            records.on_marked(name, mark);
-            Ok(())
-        });
-        recorded.await
+        let mut known = Some(known);
+        for some in marks.chunks(TABLES_PER_EDIT) {
+            let recorded = self.edit_records_from(known.take(), |records, _| {
+                some.iter().for_each(|(name, mark)| records.on_marked(name, *mark));
+                Ok(())
+            });
+            recorded.await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn list_deleted(&self) -> Result<Vec<DeletedTable>> {
@@ -253,3 +309,6 @@ const NO_RESPONSE: &str = "some partitions have not responded";
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Each deletes three keys in one transaction.
 pub(crate) const PURGES_PER_EDIT: usize = 32;
+/// Each renames up to three keys and deletes three more. The ledger and the protocols are written once.
+const DELETIONS_PER_EDIT: usize = (MAX_TXN_OPS - 2) / 9;
+const _: () = assert!(DELETIONS_PER_EDIT <= TABLES_PER_EDIT);

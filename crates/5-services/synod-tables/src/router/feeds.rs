@@ -222,7 +222,7 @@ impl Records {
     }
 }
 
-fn check_unused<'a>(
+pub(super) fn check_unused<'a>(
     feeds: impl IntoIterator<Item = &'a Feed>,
     table: &str,
 ) -> Result<(), TableError> {

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod_base::GroupId;
+use synod_base::{FormatVersion, GroupId};
 use synod_client::{Consistency, Kv};
 use synod_request::groups::{LEDGER_KEY, PartitionKind};
 use synod_request::kv::{Change, KeyRange, RangeRequest};
-use synod_request::rows::{Answer, Backlog, Command, OutboxCommand, Query, Step};
-use tokio::time::timeout;
+use synod_request::rows::{Answer, Backlog, Command, OutboxCommand, Query, Step, TOPIC_CACHE_MS};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{RetryContext, Router};
 use crate::error::TableError;
-use crate::table::Handover;
+use crate::table::{Handover, TOPIC_PREFIX};
 
 impl Router {
     /// The backlogs of a table, and whether all its partitions have responded. An older node only refuses.
@@ -54,6 +54,25 @@ impl Router {
         Box::pin(record).await.map_err(TableError::into_retryable)?;
         self.cache().outboxes.insert(name.to_owned());
         Ok(())
+    }
+
+    /// Records for good that transactions cache the list of topics, which must be read afterwards. Returns
+    /// false if there is no catalog.
+    pub(super) async fn record_topic_cache(&self) -> Result<bool, TableError> {
+        Ok(self.has_outbox(TOPIC_PREFIX, Consistency::Serializable).await?
+            || self.put_marker(outbox_key(TOPIC_PREFIX)).await?)
+    }
+
+    /// Waits until no node accepts a transaction that publishes to a topic which is deleted by now.
+    #[doc(hidden)]
+    pub async fn wait_for_topic_caches(&self) {
+        let expiry = Instant::now() + Duration::from_millis(TOPIC_CACHE_MS);
+        // Older nodes cache the list without a record.
+        let is_uncached = self.has_format(FormatVersion::V5).await
+            && self.has_outbox(TOPIC_PREFIX, Consistency::Linearizable).await == Ok(false);
+        if !is_uncached {
+            sleep_until(expiry).await;
+        }
     }
 
     /// Stores an empty key in the catalog. Returns false if there is no catalog.

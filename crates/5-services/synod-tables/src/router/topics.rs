@@ -212,11 +212,20 @@ impl Router {
 
     /// Deletes the topic whose first partition is `first`.
     pub async fn remove_topic(&self, table: &str, first: GroupId) -> Result<(), TableError> {
-        let is_same = |catalog: &Catalog| match catalog.table(table)?.id() == first {
-            true => Ok(()),
-            false => Err(TableError::NoSuchTable(table.into())),
+        self.remove_topics(&[(table, first)]).await.remove(0)
+    }
+
+    /// As `remove_topic`, with a result for each. They share the updates of the catalog.
+    pub async fn remove_topics(&self, topics: &[(&str, GroupId)]) -> Vec<Result<(), TableError>> {
+        let is_same = |catalog: &Catalog, index: usize| {
+            let (table, first) = topics[index];
+            match catalog.table(table)?.id() == first {
+                true => Ok(()),
+                false => Err(TableError::NoSuchTable(table.into())),
+            }
         };
-        self.delete(table, Instant::now(), &is_same).await
+        let names = Vec::from_iter(topics.iter().map(|(table, _)| *table));
+        self.delete(&names, Instant::now(), &is_same).await
     }
 
     /// Replaces a topic's config atomically with what `change` makes of it.

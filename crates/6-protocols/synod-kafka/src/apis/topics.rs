@@ -1,12 +1,9 @@
 //! Creates, grows and deletes topics.
 
-use std::time::Duration;
-
 use synod_base::{GroupId, NodeId};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_request::groups::PartitionKind;
-use synod_request::rows::TOPIC_CACHE_MS;
 use synod_tables::{MAX_PARTITIONS, NewTopic, TOPIC_PREFIX, TableError, replicas_for_factor};
 
 use super::code_and_message;
@@ -167,30 +164,46 @@ impl Session<'_> {
     pub async fn delete_topics(&self, mut request: DeleteTopicsRequest) -> DeleteTopicsResponse {
         let names = std::mem::take(&mut request.topic_names).into_iter();
         request.topics.extend(names.map(|name| DeletableTopic { name: Some(name), topic_id: 0 }));
-        let (topics, mut response) =
-            (self.broker.topics.latest().await, DeleteTopicsResponse::default());
-        for DeletableTopic { name, topic_id } in request.topics {
-            let delete = async {
-                let topics = topics.as_ref().ok_or_else(unavailable)?;
-                let topic = self.find_topic(topics, name.as_deref().unwrap_or(""), topic_id)?;
-                self.check_topic(&topic.name, Access::Delete)?;
-                if !topics.settings.is_true("delete.topic.enable") {
-                    let why = "the cluster's delete.topic.enable is false";
-                    return Err(ErrorCode::TOPIC_DELETION_DISABLED.because(why));
-                }
-                let _changing = self.broker.catalog_change.lock().await;
-                let removed = self.broker.router.remove_topic(&topic.table, GroupId(topic.id.0));
-                removed.await.map_err(from_catalog_error)
-            };
-            let (error, error_message) = code_and_message(&delete.await);
-            response.topics.push(DeletedTopic { name, topic_id, error, error_message });
+        let (topics, mut checked) = (self.broker.topics.latest().await, Vec::new());
+        for asked in &request.topics {
+            checked.push(match &topics {
+                Some(topics) => self.check_deletion(asked, topics),
+                None => Err(unavailable()),
+            });
         }
-        if response.topics.iter().any(|topic| topic.error == ErrorCode::NONE) {
-            // After this, no node accepts a transaction that publishes to them.
-            tokio::time::sleep(Duration::from_millis(TOPIC_CACHE_MS)).await;
+        let valid = Vec::from_iter(checked.iter().flatten().copied());
+        let removed = {
+            let _changing = self.broker.catalog_change.lock().await;
+            self.broker.router.remove_topics(&valid).await
+        };
+        if removed.contains(&Ok(())) {
+            self.broker.router.wait_for_topic_caches().await;
         }
         self.broker.topics.latest().await;
+        let (mut removed, mut response) = (removed.into_iter(), DeleteTopicsResponse::default());
+        for (DeletableTopic { name, topic_id }, checked) in request.topics.into_iter().zip(checked) {
+            let result = checked.and_then(|_| {
+                removed.next().expect("each has a result").map_err(from_catalog_error)
+            });
+            let (error, error_message) = code_and_message(&result);
+            response.topics.push(DeletedTopic { name, topic_id, error, error_message });
+        }
         response
+    }
+
+    /// Returns the topic's table and first partition.
+    fn check_deletion<'t>(
+        &self,
+        asked: &DeletableTopic,
+        topics: &'t Topics,
+    ) -> Result<(&'t str, GroupId), KafkaError> {
+        let topic = self.find_topic(topics, asked.name.as_deref().unwrap_or(""), asked.topic_id)?;
+        self.check_topic(&topic.name, Access::Delete)?;
+        if !topics.settings.is_true("delete.topic.enable") {
+            let why = "the cluster's delete.topic.enable is false";
+            return Err(ErrorCode::TOPIC_DELETION_DISABLED.because(why));
+        }
+        Ok((&topic.table, GroupId(topic.id.0)))
     }
 }
 

@@ -72,3 +72,27 @@ fn old_records_expire_although_newer_ones_arrived_with_them() {
     }
     wait_for("retention", TIMEOUT, || (client.offset("t", EARLIEST_TIMESTAMP) == 2).then_some(()));
 }
+
+#[test]
+fn topics_that_are_deleted_together_have_their_own_results_and_free_their_names() {
+    let (_brokers, mut client) = one_node();
+    let names = Vec::from_iter((0..35).map(|number| format!("t{number}")));
+    for name in &names {
+        client.create(name, "retention.ms=600000").unwrap();
+        assert_eq!(client.produce(name, batch(record(0, 1))), Ok(0));
+    }
+    let mut expected = Vec::from_iter(names[1..].iter().map(|own| (own.as_str(), ErrorCode::NONE)));
+    for (index, name) in [(3, "missing"), (5, "t1"), (20, "t2")] {
+        expected.insert(index, (name, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    }
+    let named = |name: &str| DeletableTopic { name: Some(name.into()), topic_id: 0 };
+    let topics = expected.iter().map(|(name, _)| named(name)).collect();
+    let deleted = client.call(&DeleteTopicsRequest { topics, ..Default::default() }).topics;
+    let results = deleted.iter().map(|own| (own.name.as_deref().unwrap(), own.error));
+    assert_eq!(Vec::from_iter(results), expected);
+    assert_eq!(client.produce("t0", batch(record(1, 1))), Ok(1));
+    for name in &names[1..] {
+        client.create(name, "").unwrap();
+        assert_eq!(client.produce(name, batch(record(0, 1))), Ok(0));
+    }
+}

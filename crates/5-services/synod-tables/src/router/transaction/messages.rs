@@ -121,6 +121,8 @@ impl Router {
             Some((at, topics)) if at > since => return Ok(topics),
             known => known.map(|(_, topics)| topics),
         };
+        let may_cache = known.is_some()
+            || Box::pin(self.record_topic_cache()).await.map_err(TableError::into_retryable)?;
         let started_at = Instant::now();
         let changed = self.read_topics_and_configs(known.as_ref().map(|own| own.revision)).await;
         let changed = changed.map_err(TableError::into_retryable)?.map(|(catalog, configs, _)| {
@@ -131,7 +133,7 @@ impl Router {
             Arc::new(Topics { revision: catalog.revision, by_name: by_name.collect() })
         });
         let topics = changed.or(known).expect("only a known revision can be unchanged");
-        *lock(&cache.known) = Some((started_at, topics.clone()));
+        *lock(&cache.known) = may_cache.then(|| (started_at, topics.clone()));
         Ok(topics)
     }
 }
