@@ -1,6 +1,7 @@
 //! Starts a gateway, accepts its connections, and stops it without dropping requests.
 
 use std::io;
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::runtime::Builder;
 use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::access_log::AccessLog;
@@ -80,6 +82,9 @@ impl Gateway {
                 return Err(GatewayError::NoCertificate { url: bound.url() });
             }
             rustix::net::listen(&bound.socket, BACKLOG).map_err(io::Error::from)?;
+        }
+        if let Some(bound) = listeners.http.first().or(listeners.tcp.first()) {
+            grow_descriptor_table(&bound.socket);
         }
         let metrics = Arc::<Metrics>::default();
         let open = |path: PathBuf| {
@@ -251,6 +256,15 @@ impl Gateway {
     }
 }
 
+/// Linux doubles a process's table of descriptors when it is full. If there are several threads, that blocks
+/// the caller for tens of milliseconds, so it should not happen while clients connect.
+fn grow_descriptor_table(socket: &impl AsFd) {
+    let count = synod_net::descriptors::limit().min(PREALLOCATED_DESCRIPTORS);
+    if let Err(error) = rustix::io::fcntl_dupfd_cloexec(socket, count as i32 - 1) {
+        tracing::debug!("gateway: cannot allocate {count} file descriptors in advance: {error}");
+    }
+}
+
 async fn serve(state: &Arc<State>, listeners: Listeners, stop: impl Future) -> io::Result<()> {
     let (Listeners { http, tcp, admin, acceptor }, options) = (listeners, &state.options);
     // One thread needs no others: it accepts and serves.
@@ -258,9 +272,17 @@ async fn serve(state: &Arc<State>, listeners: Listeners, stop: impl Future) -> i
     let threads =
         NetworkThreads::start(count, || Builder::new_current_thread().enable_all().build()).await?;
     let slots = Arc::new(Semaphore::new(options.max_connections.min(Semaphore::MAX_PERMITS)));
-    let ports = Ports { state, threads: threads.dispatcher(), slots, acceptor };
-    let http = http.into_iter().map(|bound| ports.listen(bound, PortKind::Http));
-    let tcp = tcp.into_iter().map(|bound| ports.listen(bound, PortKind::Tcp));
+    let ports = Ports { state: state.clone(), threads: threads.dispatcher(), slots, acceptor };
+    let http = http.into_iter().map(|bound| ports.clone().listen(bound, PortKind::Http));
+    let tcp = tcp.into_iter().map(|bound| ports.clone().listen(bound, PortKind::Tcp));
+    // As tasks, so that a connection that opens or closes does not poll the gateway's other loops.
+    let mut tasks = JoinSet::from_iter(http.chain(tcp));
+    let listening = async move {
+        while let Some(ended) = tasks.join_next().await {
+            ended??;
+        }
+        Ok::<_, io::Error>(())
+    };
     let admin = try_join_all(admin.into_iter().map(|bound| admin::listen(state, bound)));
     let shutdown = async {
         stop.await;
@@ -272,22 +294,23 @@ async fn serve(state: &Arc<State>, listeners: Listeners, stop: impl Future) -> i
         tracing::warn!("gateway: closing {open} connections that are still in use");
     };
     tokio::select! {
-        ended = try_join_all(http.chain(tcp)) => ended.map(drop),
+        ended = listening => ended,
         Err(error) = admin => Err(error),
         () = shutdown => Ok(()),
     }
 }
 
-struct Ports<'a> {
-    state: &'a Arc<State>,
+#[derive(Clone)]
+struct Ports {
+    state: Arc<State>,
     threads: Dispatcher,
     slots: Arc<Semaphore>,
     acceptor: Option<Acceptor>,
 }
 
-impl Ports<'_> {
-    async fn listen(&self, bound: Bound, kind: PortKind) -> io::Result<()> {
-        let (Bound { socket, is_tls }, state) = (bound.into_tokio()?, self.state);
+impl Ports {
+    async fn listen(self, bound: Bound, kind: PortKind) -> io::Result<()> {
+        let (Bound { socket, is_tls }, state) = (bound.into_tokio()?, &self.state);
         let on_refused = |error| {
             state.metrics.connections_refused.inc();
             match error {
@@ -298,7 +321,9 @@ impl Ports<'_> {
             }
         };
         let serve = |socket: TcpStream| {
-            downstream::serve(state.clone(), socket, self.acceptor.clone().filter(|_| is_tls), kind)
+            let acceptor = self.acceptor.clone().filter(|_| is_tls);
+            // The task that wraps it would otherwise have room for two copies.
+            Box::pin(downstream::serve(state.clone(), socket, acceptor, kind))
         };
         accept_on(&self.threads, socket, self.slots.clone(), state.closing(), on_refused, serve)
             .await;
@@ -308,4 +333,6 @@ impl Ports<'_> {
 
 /// The kernel reduces it to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
+/// Each takes eight bytes in the kernel.
+const PREALLOCATED_DESCRIPTORS: u64 = 32_768;
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);

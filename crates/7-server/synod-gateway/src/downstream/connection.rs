@@ -23,6 +23,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::activity::{Activity, TICK, Verdict};
+use super::admission::admit;
 use super::connect;
 use super::stream::ObservedStream;
 use crate::mesh::{Caller, Member};
@@ -171,7 +172,9 @@ async fn serve_http(client: &Arc<Client>, mut stream: ObservedStream) {
         return Box::pin(serve_http2(client, stream)).await;
     }
     client.activity().scanner = Some(Default::default());
-    while let Some(idle) = Box::pin(serve_http1(client, stream)).await {
+    loop {
+        admit().await;
+        let Some(idle) = Box::pin(serve_http1(client, stream)).await else { break };
         stream = idle;
         if !wait_for_bytes(state, &mut stream, IDLE_TIMEOUT).await {
             return;

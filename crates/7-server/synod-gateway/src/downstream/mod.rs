@@ -1,7 +1,9 @@
 //! Client connections. `connection.rs` serves one, `stream.rs` observes its bytes, and `activity.rs` decides
-//! when it is too slow or idle. `connect.rs` accepts the tunnels of a mesh proxy's clients.
+//! when it is too slow or idle. `connect.rs` accepts the tunnels of a mesh proxy's clients. `admission.rs`
+//! keeps a backlog of requests from delaying responses.
 
 mod activity;
+mod admission;
 mod connect;
 mod connection;
 mod stream;
