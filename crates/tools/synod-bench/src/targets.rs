@@ -64,6 +64,9 @@ pub const OVER_KAFKA: Target = Target::AtLeast(1.0);
 /// Peak resident memory over Kafka's.
 pub const MEMORY_OVER_KAFKA: Target = Target::AtMost(0.2);
 
+/// The time to delete 100 topics over Kafka's.
+pub const DELETION_OVER_KAFKA: Target = Target::AtMost(2.0);
+
 /// Resident memory per idle partition of a topic.
 pub const IDLE_TOPIC_PARTITION_KIB: Target = Target::AtMost(30.0);
 
@@ -114,6 +117,9 @@ pub const RESHARDING_WAIT_SECONDS: Target = Target::Below(1.0);
 
 /// The gateway's small GETs per second over nginx's, and its unary gRPC calls over those of each peer.
 pub const GATEWAY_OVER_PEERS: Target = Target::AtLeast(1.0);
+
+/// The gateway's GETs per second for one client over each peer's: at most twice the latency.
+pub const GATEWAY_ONE_CLIENT: Target = Target::AtLeast(0.5);
 
 /// The gateway's small GETs per second over HAProxy's.
 pub const GATEWAY_GETS_OVER_HAPROXY: Target = Target::AtLeast(0.9);

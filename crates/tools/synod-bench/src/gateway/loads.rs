@@ -16,6 +16,8 @@ use crate::work_dir::output;
 pub enum Load {
     /// Small GETs over 64 HTTP/1.1 connections.
     Get,
+    /// Small GETs, one at a time.
+    OneClient,
     /// Unary gRPC calls, 16 at a time on each of 8 connections.
     Grpc,
     /// One GET per second on each of many connections.
@@ -51,6 +53,7 @@ impl Load {
             Load::Get | Load::MeshGet => {
                 wrk(&format!("-t1 -c64 -d{seconds} http://{address}/"), folder)?
             }
+            Load::OneClient => wrk(&format!("-t1 -c1 -d{seconds} http://{address}/"), folder)?,
             Load::Grpc | Load::MeshGrpc => {
                 let call =
                     format!("-d {MESSAGE_FILE} -H content-type:application/grpc -H te:trailers");

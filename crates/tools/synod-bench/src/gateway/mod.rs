@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::statistics::Spread;
 use crate::table::Table;
-use crate::targets::{GATEWAY_GETS_OVER_HAPROXY, GATEWAY_OVER_PEERS, MESH_OVER_HAPROXY, Target};
+use crate::targets::{GATEWAY_GETS_OVER_HAPROXY, GATEWAY_ONE_CLIENT, GATEWAY_OVER_PEERS, MESH_OVER_HAPROXY, Target};
 use crate::work_dir::{WorkDir, installed};
 use loads::{Load, Measurement};
 use servers::{Proxy, Services};
@@ -27,7 +27,8 @@ pub struct GatewayOptions {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Which loads to run.
-    #[arg(long, value_delimiter = ',', default_value = "get,grpc,connections,mesh-get,mesh-grpc")]
+    #[arg(long, value_delimiter = ',')]
+    #[arg(default_value = "get,one-client,grpc,connections,mesh-get,mesh-grpc")]
     loads: Vec<Load>,
     /// For the load `connections`.
     #[arg(long, default_value_t = 10_000)]
@@ -115,6 +116,7 @@ fn target(load: Load, peer: Proxy) -> Option<Target> {
     match (load, peer) {
         (_, Proxy::Synod) | (Load::Connections, _) | (Load::Get, Proxy::Envoy) => None,
         (Load::MeshGet | Load::MeshGrpc, _) => Some(MESH_OVER_HAPROXY),
+        (Load::OneClient, _) => Some(GATEWAY_ONE_CLIENT),
         (Load::Get, Proxy::Haproxy) => Some(GATEWAY_GETS_OVER_HAPROXY),
         (Load::Get, Proxy::Nginx) | (Load::Grpc, _) => Some(GATEWAY_OVER_PEERS),
     }

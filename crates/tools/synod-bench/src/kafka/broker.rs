@@ -49,13 +49,22 @@ impl Broker {
     }
 
     pub fn start_in(system: System, synod: &Path, work: &WorkDir) -> Result<Broker> {
+        // As with Kafka below, the files of one run must be gone before the next.
+        Broker::start_with(system, synod, work, &["--keep-deleted=0s"])
+    }
+
+    pub(super) fn start_with(
+        system: System,
+        synod: &Path,
+        work: &WorkDir,
+        synod_flags: &[&str],
+    ) -> Result<Broker> {
         let folder = work.fresh(system.name())?;
         let addresses = free_addresses(3)?;
         let address = addresses[0];
         let (program, arguments) = if system == System::Synod {
             let mut arguments = synod_arguments(0, &folder, &addresses[1..2], &addresses[2..]);
-            // As with Kafka below, the files of one run must be gone before the next.
-            arguments.push("--keep-deleted=0s".to_owned());
+            arguments.extend(synod_flags.iter().map(|flag| flag.to_string()));
             arguments.extend(["--listen-kafka".to_owned(), address.to_string()]);
             (synod.to_owned(), arguments)
         } else {

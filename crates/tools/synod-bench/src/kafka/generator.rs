@@ -45,6 +45,14 @@ pub enum Action {
         seconds: f64,
     },
     Delete,
+    /// Creates topics whose names start with the topic's, and writes a record to each.
+    CreateMany {
+        count: u32,
+    },
+    /// Deletes those in one request.
+    DeleteMany {
+        count: u32,
+    },
 }
 
 #[derive(Clone, Copy, Default, serde::Deserialize)]
@@ -99,6 +107,8 @@ impl Generator {
                 format!("-records={records} -seconds={seconds} scan")
             }
             Action::Delete => "delete".to_owned(),
+            Action::CreateMany { count } => format!("-topics={count} create-many"),
+            Action::DeleteMany { count } => format!("-topics={count} delete-many"),
         };
         let line = format!(
             "{} -broker={} -topic={} -partitions={} -record-bytes={} {action}",

@@ -2,6 +2,7 @@
 //! and each part has a file of its own.
 
 pub mod broker;
+mod deletion;
 mod disk;
 pub mod generator;
 mod idle;
@@ -74,6 +75,8 @@ enum Part {
     Idle,
     /// Synod with a large partition: restart time, and produce rate while it is read from the start.
     Large,
+    /// The time to delete 100 topics, beside Kafka.
+    Deletion,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -102,7 +105,7 @@ pub fn missing_prerequisite(options: &KafkaOptions) -> Option<&'static str> {
     if !target().join("clients/go/pkg/mod/github.com/twmb").exists() {
         return Some("franz-go is not installed: run `.ci/install bench`");
     }
-    let needs_kafka = options.parts.contains(&Part::Speed) && options.only != [System::Synod];
+    let needs_kafka = options.parts.contains(&Part::Deletion) || options.parts.contains(&Part::Speed) && options.only != [System::Synod];
     (needs_kafka && !broker::kafka_jars().join("filled-by").exists())
         .then_some("Kafka is not installed: run `.ci/install bench`, or use `--only synod`")
 }
@@ -125,6 +128,7 @@ pub fn run(options: &KafkaOptions, synod: &Path, work: &WorkDir) -> Result<Value
             Part::Speed => ("speed", speed::measure(&bench)?),
             Part::Idle => ("idle", idle::measure(&bench)?),
             Part::Large => ("large", large::measure(&bench)?),
+            Part::Deletion => ("deletion", deletion::measure(&bench)?),
         };
         figures.insert(name.to_owned(), measured);
     }

@@ -11,6 +11,7 @@ import (
 	"math"
 	"os"
 	"runtime/debug"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -31,6 +32,7 @@ var (
 	ctx         = context.Background()
 	broker      = flag.String("broker", "", "host:port")
 	topic       = flag.String("topic", "", "the topic")
+	topics      = flag.Int("topics", 1, "the number of topics of create-many and delete-many")
 	partitions  = flag.Int("partitions", 1, "the topic's partitions")
 	recordBytes = flag.Int("record-bytes", 100, "the size of a value")
 	batchBytes  = flag.Int("batch-bytes", 16384, "the largest batch")
@@ -47,6 +49,7 @@ func main() {
 	debug.SetGCPercent(800)
 	actions := map[string]func() int{
 		"create": create, "touch": touch, "produce": produce, "consume": consume, "scan": scan, "delete": remove,
+		"create-many": createMany, "delete-many": removeMany,
 	}
 	count := actions[flag.Arg(0)]()
 	var usage syscall.Rusage
@@ -65,6 +68,31 @@ func create() int {
 
 func remove() int {
 	must(kadm.NewClient(client()).DeleteTopic(ctx, *topic))
+	return 0
+}
+
+func manyNames() (names []string) {
+	for number := range *topics {
+		names = append(names, *topic+"-"+strconv.Itoa(number))
+	}
+	return names
+}
+
+func createMany() int {
+	own := client()
+	var all []*kgo.Record
+	for name, created := range must(kadm.NewClient(own).CreateTopics(ctx, int32(*partitions), -1, nil, manyNames()...)) {
+		ok(created.Err)
+		all = append(all, &kgo.Record{Topic: name, Value: make([]byte, *recordBytes)})
+	}
+	ok(own.ProduceSync(ctx, all...).FirstErr())
+	return len(all)
+}
+
+func removeMany() int {
+	for _, deleted := range must(kadm.NewClient(client()).DeleteTopics(ctx, manyNames()...)) {
+		ok(deleted.Err)
+	}
 	return 0
 }
 
