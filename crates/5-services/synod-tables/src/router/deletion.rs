@@ -23,7 +23,7 @@ use crate::error::{TableError, ensure};
 type Result<T> = std::result::Result<T, TableError>;
 
 /// Decides whether the table with this position in a request may be deleted.
-type Check<'a> = dyn Fn(&Catalog, usize) -> Result<()> + Sync + 'a;
+type Check<'a> = &'a (dyn Fn(&Catalog, usize) -> Result<()> + Sync);
 
 struct Edited {
     /// For each table, its new name unless it is removed for good.
@@ -60,7 +60,7 @@ impl Router {
         &self,
         names: &[&str],
         started_at: Instant,
-        check: &Check<'_>,
+        check: Check<'_>,
     ) -> Vec<Result<()>> {
         let (mut results, mut retired) = (Vec::new(), Vec::new());
         for some in names.chunks(DELETIONS_PER_EDIT) {
@@ -92,7 +92,7 @@ impl Router {
         results.into_iter().map(|result| result.map(drop)).collect()
     }
 
-    async fn delete_in_one_edit(&self, names: &[&str], check: &Check<'_>) -> Result<Edited> {
+    async fn delete_in_one_edit(&self, names: &[&str], check: Check<'_>) -> Result<Edited> {
         let keeps = !self.keep_deleted.is_zero() && self.confirm_format(FormatVersion::V5).await?;
         let now_ms = if keeps { Some(self.now_ms().await?) } else { None };
         let edit = |now_ms: Option<u64>| {
