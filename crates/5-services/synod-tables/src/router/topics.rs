@@ -218,18 +218,18 @@ impl Router {
     /// As `remove_topic`, with a result for each. They share the updates of the catalog.
     pub async fn remove_topics(&self, topics: &[(&str, GroupId)]) -> Vec<Result<(), TableError>> {
         let mut results = Vec::new();
-for some in topics.chunks(TOPICS_PER_DELETION) {
-        let is_same = |catalog: &Catalog, index: usize| {
-            let (table, first) = some[index];
-            match catalog.table(table)?.id() == first {
-                true => Ok(()),
-                false => Err(TableError::NoSuchTable(table.into())),
-            }
-        };
-        let names = Vec::from_iter(some.iter().map(|(table, _)| *table));
-        results.extend(self.delete(&names, Instant::now(), &is_same).await);
-}
-results
+        for some in topics.chunks(TOPICS_PER_DELETION) {
+            let is_same = |catalog: &Catalog, index: usize| {
+                let (table, first) = some[index];
+                match catalog.table(table)?.id() == first {
+                    true => Ok(()),
+                    false => Err(TableError::NoSuchTable(table.into())),
+                }
+            };
+            let names = Vec::from_iter(some.iter().map(|(table, _)| *table));
+            results.extend(self.delete(&names, Instant::now(), &is_same).await);
+        }
+        results
     }
 
     /// Replaces a topic's config atomically with what `change` makes of it.

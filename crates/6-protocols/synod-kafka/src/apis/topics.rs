@@ -181,7 +181,8 @@ impl Session<'_> {
         }
         self.broker.topics.latest().await;
         let (mut removed, mut response) = (removed.into_iter(), DeleteTopicsResponse::default());
-        for (DeletableTopic { name, topic_id }, checked) in request.topics.into_iter().zip(checked) {
+        for (DeletableTopic { name, topic_id }, checked) in request.topics.into_iter().zip(checked)
+        {
             let result = checked.and_then(|_| {
                 removed.next().expect("each has a result").map_err(from_catalog_error)
             });

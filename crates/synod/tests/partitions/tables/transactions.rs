@@ -121,6 +121,18 @@ fn what_could_not_be_delivered_or_applied_is_refused_before_anything_is_written(
 }
 
 #[test]
+fn a_topic_that_was_just_deleted_is_refused_although_it_was_cached() {
+    let (op, runtime) = (open_shop(), runtime());
+    let _entered = runtime.enter();
+    let topics = TopicClient::new(remote(&op.cluster.clients()));
+    for id in ["a", "b"] {
+        assert_eq!(post(&op, &order(id, 1)).0, 200);
+    }
+    runtime.block_on(topics.delete_topic("events")).unwrap();
+    has(&post(&op, &order("c", 1)).1.to_string(), "does not exist");
+}
+
+#[test]
 fn a_step_finishes_its_task_and_names_the_next_one() {
     let (op, runtime) = (open_shop(), runtime());
     let _entered = runtime.enter();

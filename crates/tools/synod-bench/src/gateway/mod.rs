@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 
 use crate::statistics::Spread;
 use crate::table::Table;
-use crate::targets::{GATEWAY_GETS_OVER_HAPROXY, GATEWAY_ONE_CLIENT, GATEWAY_OVER_PEERS, MESH_OVER_HAPROXY, Target};
+use crate::targets::{
+    GATEWAY_GETS_OVER_HAPROXY, GATEWAY_ONE_CLIENT, GATEWAY_OVER_PEERS, MESH_OVER_HAPROXY, Target,
+};
 use crate::work_dir::{WorkDir, installed};
 use loads::{Load, Measurement};
 use servers::{Proxy, Services};

@@ -105,7 +105,8 @@ pub fn missing_prerequisite(options: &KafkaOptions) -> Option<&'static str> {
     if !target().join("clients/go/pkg/mod/github.com/twmb").exists() {
         return Some("franz-go is not installed: run `.ci/install bench`");
     }
-    let needs_kafka = options.parts.contains(&Part::Deletion) || options.parts.contains(&Part::Speed) && options.only != [System::Synod];
+    let needs_kafka = options.parts.contains(&Part::Deletion)
+        || options.parts.contains(&Part::Speed) && options.only != [System::Synod];
     (needs_kafka && !broker::kafka_jars().join("filled-by").exists())
         .then_some("Kafka is not installed: run `.ci/install bench`, or use `--only synod`")
 }
