@@ -179,7 +179,8 @@ impl NodeHandle {
         self.begin_by(who, request).await
     }
 
-    fn begin_by(&self, who: Identity, request: Request) -> impl Future<Output = Reply> + use<> {
+    /// [`begin`](Self::begin) on behalf of somebody else.
+    pub fn begin_by(&self, who: Identity, request: Request) -> impl Future<Output = Reply> + use<> {
         let (reply, answer) = oneshot::channel();
         let audited = if who == Identity::Node { None } else { Pending::of(&request) };
         let inbound = match who {

@@ -29,6 +29,10 @@ pub(super) fn node_for(
     node: &NodeHandle,
     extensions: &Extensions,
 ) -> Result<NodeHandle, Rejection> {
-    let Sender(who) = sender(extensions);
-    Ok(node.on_behalf_of(who.map_err(RequestError::from)?))
+    Ok(node.on_behalf_of(caller(extensions)?))
+}
+
+/// The caller, unless its authentication has failed.
+pub(super) fn caller(extensions: &Extensions) -> Result<Identity, Rejection> {
+    Ok(sender(extensions).0.map_err(RequestError::from)?)
 }

@@ -6,7 +6,7 @@ use synod_proto::etcdserverpb::kv_server::Kv;
 use synod_request::{RequestError, Response as NodeResponse};
 use tonic::{Request, Response, Status};
 
-use super::identity::node_for;
+use super::identity::caller;
 use super::unary::unary_calls;
 use super::{EtcdService, large_range};
 use crate::etcd::{Rejection, kv, txn};
@@ -34,11 +34,11 @@ impl Kv for EtcdService {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<pb::RangeResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
+        let who = caller(request.extensions())?;
         let request = kv::range_in_parts(request.into_inner())?;
-        match node.request(request).await {
+        match self.node.begin_by(who.clone(), request).await {
             Ok((from, NodeResponse::LargeRange(range))) => {
-                Ok(large_range::answer(node.clone(), from, range))
+                Ok(large_range::answer(self.node.on_behalf_of(who), from, range))
             }
             reply => Ok(self.admit_read(kv::range_response(reply)?)?),
         }
@@ -48,10 +48,10 @@ impl Kv for EtcdService {
         &self,
         request: Request<pb::TxnRequest>,
     ) -> Result<Response<pb::TxnResponse>, Status> {
-        let node = node_for(&self.node, request.extensions())?;
+        let who = caller(request.extensions())?;
         let request = txn::txn_request(request.into_inner())?;
         let is_read = matches!(request, synod_request::Request::ReadTxn { .. });
-        let response = txn::txn_response(node.request(request).await)?;
+        let response = txn::txn_response(self.node.begin_by(who, request).await)?;
         Ok(if is_read { self.admit_read(response)? } else { Response::new(response) })
     }
 }

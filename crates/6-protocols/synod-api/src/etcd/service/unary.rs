@@ -9,11 +9,11 @@ macro_rules! unary_calls {
             request: tonic::Request<pb::$in>,
         ) -> futures_util::future::BoxFuture<'f, tonic::Result<tonic::Response<pb::$out>>> {
             Box::pin(async move {
-                let node = super::identity::node_for(&self.node, request.extensions())?;
+                let who = super::identity::caller(request.extensions())?;
                 let $message = request.into_inner();
-                let request = $ask;
+                let reply = self.node.begin_by(who, $ask);
                 let convert: fn(_) -> Result<pb::$out, crate::etcd::Rejection> = $reply;
-                Ok(tonic::Response::new(convert(node.request(request).await)?))
+                Ok(tonic::Response::new(convert(reply.await)?))
             })
         }
     )+};
