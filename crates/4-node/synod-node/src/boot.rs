@@ -216,7 +216,8 @@ pub fn boot(
             election: config.timing.election_ticks,
         },
     })?;
-    let kv = Kv::open(Arc::clone(&engine))?;
+    let mut kv = Kv::open(Arc::clone(&engine))?;
+    kv.set_cache_limit(Kv::cache_limit_bytes(&synod_base::MemoryBudget::default()));
     let auth = Auth::open(&*engine)?;
     let versions = Versions::load(&*engine, &kv, now)?;
 

@@ -87,6 +87,7 @@ impl Node {
         match attempt {
             Attempt::Installed(state) => {
                 (self.state.applied, self.state.kv, self.state.auth) = *state;
+                self.state.kv.set_cache_limit(Kv::cache_limit_bytes(&self.state.txn_reads.memory));
                 self.state.ranges.on_store_replaced();
                 self.state.hub.on_store_replaced(self.state.kv.revision());
                 self.on_auth_changed();

@@ -9,7 +9,7 @@
 //! How a transaction runs is in `txn.rs`, how keys are read in `range.rs`, what is forgotten in
 //! `scrub.rs`.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use synod_base::{LeaseId, Revision};
@@ -21,6 +21,7 @@ use super::lease::{self, Lease, Leases, MAX_TTL_SECONDS};
 use super::open;
 use super::record::{self, EventId};
 use super::scrub::ScrubState;
+use super::value_cache::ValueCache;
 use super::window::Window;
 use super::{
     Command, CommandResult, DeleteRangeRequest, Event, EventKind, KeyRange, KeyValue, PutRequest,
@@ -33,6 +34,7 @@ pub struct Kv {
     pub(super) index: KeyIndex,
     pub(super) leases: Leases,
     pub(super) window: Window,
+    pub(super) cache: Mutex<ValueCache>,
     /// The revision of the last write, 1 before the first.
     pub(super) revision: Revision,
     /// The last revision that is in the engine; `window` holds all after it.

@@ -32,6 +32,7 @@ mod record;
 mod scrub;
 mod selection;
 mod txn;
+mod value_cache;
 mod window;
 
 pub use frozen::FrozenKv;

@@ -7,7 +7,7 @@
 //! takes the events at or above the compacted revision. (An etcd's may, so only a restore writes it.)
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use synod_base::{LeaseId, Revision};
@@ -70,6 +70,7 @@ pub(super) fn open(engine: Arc<dyn Engine>, window_bytes: usize) -> Result<Kv, O
         index,
         leases,
         window: Window::after(revision, window_bytes),
+        cache: Mutex::default(),
         revision,
         committed: revision,
         compacted,

@@ -43,6 +43,6 @@ impl Kv {
         for entry in self.index.range(&request.range, at) {
             selection.visit(request, entry, at, false);
         }
-        selection.load(request, |id| Ok(self.load(id)?.kv))
+        selection.load(request, self.cached_loader())
     }
 }

@@ -106,7 +106,7 @@ impl Kv {
         let is_large = walk.is_large(piece);
         let RangeWalk { request, at, selection, in_parts, .. } = walk;
         if !is_large {
-            return selection.load(&request, |id| Ok(self.load(id)?.kv)).map(RangeAnswer::Here);
+            return selection.load(&request, self.cached_loader()).map(RangeAnswer::Here);
         }
         if !in_parts {
             return self.snapshot_read(request, selection).map(RangeAnswer::Elsewhere);

@@ -12,7 +12,7 @@ use synod_storage::engine::EngineError;
 use super::{Event, EventKind, KeyValue};
 
 /// Where an event stands in the history.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct EventId {
     pub revision: Revision,
     /// Which event of that revision, from 0 without gaps (etcd's sub revision).

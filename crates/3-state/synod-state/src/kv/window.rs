@@ -15,6 +15,9 @@ use super::record::EventId;
 #[derive(Debug)]
 pub(crate) struct Window {
     events: VecDeque<Event>,
+    /// For each revision from `first` on, how many events were pushed before it.
+    starts: VecDeque<usize>,
+    dropped_events: usize,
     bytes: usize,
     max_bytes: usize,
     /// The first revision that is here, or would be: everything from it on is here.
@@ -27,11 +30,13 @@ const EVENT_OVERHEAD_BYTES: usize = 192;
 impl Window {
     /// An empty window for the events after `revision`.
     pub fn after(revision: Revision, max_bytes: usize) -> Self {
-        Window { events: VecDeque::new(), bytes: 0, max_bytes, first: revision.next() }
+        Window { events: VecDeque::new(), starts: VecDeque::new(), dropped_events: 0, bytes: 0, max_bytes, first: revision.next() }
     }
 
     /// Adds the newest event.
     pub fn push(&mut self, event: Event) {
+        let revisions = (event.kv.mod_revision.0 - self.first.0) as usize + 1;
+        self.starts.resize(revisions, self.dropped_events + self.events.len());
         self.bytes += cost(&event);
         self.events.push_back(event);
     }
@@ -76,8 +81,10 @@ impl Window {
         self.bytes
     }
 
+    /// The revision is at least `first`.
     fn position(&self, revision: Revision) -> usize {
-        self.events.partition_point(|event| event.kv.mod_revision < revision)
+        let start = self.starts.get((revision.0 - self.first.0) as usize);
+        start.map_or(self.events.len(), |start| start - self.dropped_events)
     }
 
     fn drop_front(&mut self, revision: Revision) {
@@ -86,7 +93,9 @@ impl Window {
         {
             self.bytes -= cost(event);
             self.events.pop_front();
+            self.dropped_events += 1;
         }
+        self.starts.drain(..=(revision.0 - self.first.0) as usize);
         self.first = revision.next();
     }
 }

@@ -21,6 +21,7 @@ proptest! {
     ) {
         let engine = Arc::new(MemoryEngine::new());
         let mut kv = Kv::open_with_window(engine.clone(), window_bytes).unwrap();
+        kv.set_cache_limit(1_500);
         let mut naive = Naive::new();
         for command in &commands {
             let result = apply(&mut kv, &*engine, command);

@@ -222,6 +222,23 @@ fn a_record_that_vanished_is_an_error_and_not_an_absent_key() {
     assert!(kv.range(&everything(Revision(0))).is_err());
 }
 
+#[test]
+fn cached_values_stay_within_their_limit_and_follow_writes() {
+    let engine = Arc::new(MemoryEngine::new());
+    let mut kv = Kv::open_with_window(engine.clone(), 0).unwrap();
+    kv.set_cache_limit(1_000);
+    let read = |kv: &Kv| kv.range(&everything(Revision(0))).unwrap().unwrap().kvs.remove(0).value;
+    for value in ["1", "2", "3", "4", "5"] {
+        apply(&mut kv, &*engine, &put("a", value, 0)).unwrap();
+        assert_eq!(read(&kv), value);
+        assert!((1..=1_000).contains(&kv.cached_bytes()));
+    }
+    let mut batch = WriteBatch::default();
+    batch.delete(Space::History, &[0, 0, 0, 0, 0, 0, 0, 6, 0, 0, 0, 0][..]);
+    engine.write(batch).unwrap();
+    assert_eq!(read(&kv), "5", "the engine is not read again");
+}
+
 fn history_records(engine: &dyn EngineRead) -> usize {
     let mut count = 0;
     let mut visit = |_: &[u8], _: &[u8]| {

@@ -26,6 +26,7 @@ impl Node {
 
     /// Limits the events on their way to watchers, and the partitions' caches and buffers.
     pub fn set_memory(&mut self, memory: synod_base::MemoryBudget) {
+        self.state.kv.set_cache_limit(synod_state::kv::Kv::cache_limit_bytes(&memory));
         self.groups.set_memory(memory.clone());
         self.state.txn_reads.memory = memory.clone();
         self.state.hub.set_memory(memory);

@@ -84,7 +84,7 @@ impl NodeLoop {
     pub(super) fn check_storage(&mut self) {
         let status = self.engine.status();
         let set = |of, bytes| self.memory.gauge(of).set(bytes);
-        set(MemoryUse::BlockCache, status.cache_bytes);
+        set(MemoryUse::BlockCache, status.cache_bytes + self.node.kv().cached_bytes());
         set(MemoryUse::WriteBuffers, status.memtable_bytes + self.node.unwritten_bytes());
         set(MemoryUse::RetainedLog, self.node.retained_log_bytes());
         match &status.error {
