@@ -520,7 +520,8 @@ fn open_engine(
     let path: PathBuf = folder.engine_path();
     let defaults = FjallOptions::default();
     let sizes = FjallOptions {
-        cache_bytes: memory.limit_bytes(MemoryUse::BlockCache) - synod_state::kv::Kv::cache_limit_bytes(memory),
+        cache_bytes: memory.limit_bytes(MemoryUse::BlockCache)
+            - synod_state::kv::Kv::cache_limit_bytes(memory),
         // Two of the partitions, two small ones of the coordination group, and Redis's buffers.
         memtable_bytes: (memory.limit_bytes(MemoryUse::WriteBuffers) / 6).min(MAX_MEMTABLE_BYTES),
         // The node stops taking writes before the engine stops compacting.

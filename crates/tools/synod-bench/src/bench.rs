@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value};
 
+use crate::one_client::{instructions, latency};
 use crate::partitions::{backup, incremental_backup, threads};
 use crate::{
     apart, consensus, coordination, files, gateway, isolation, kafka, kills, kv, large_cluster,
@@ -33,6 +34,8 @@ use crate::{
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench large-cluster                  100 nodes: idle, then without a zone\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
+    cargo xtask bench one-client --protocols redis   one request at a time, beside Valkey\n  \
+    cargo xtask bench instructions                   fails if a request has become costlier\n  \
     cargo xtask bench sites                          merging keys at two sites, about 2 minutes\n  \
     cargo xtask bench kafka                          beside Apache Kafka, about 40 minutes\n  \
     cargo xtask bench kafka --parts idle,large       10,000 partitions, and one of 10 GB\n  \
@@ -86,6 +89,10 @@ enum Part {
     Report(report::ReportOptions),
     /// Redis's protocol beside Valkey, or Redis if Valkey is not installed.
     Redis(redis::RedisOptions),
+    /// The latency of one client in each protocol, beside its peer.
+    OneClient(latency::LatencyOptions),
+    /// The instructions for one request of each protocol, beside the recorded counts.
+    Instructions(instructions::InstructionOptions),
     /// Merging keys beside plain keys, and replication between two sites.
     Sites(sites::SiteOptions),
     /// The highest rates of the group coordinator, the file index, a task queue and a site link.
@@ -174,6 +181,10 @@ impl Part {
                 Some(why) => bail!("{why}"),
                 None => ("redis", redis::run(options, synod, work)?),
             },
+            Part::OneClient(options) => ("one_client", latency::run(options, synod, work)?),
+            Part::Instructions(options) => {
+                ("instructions", instructions::run(options, synod, work)?)
+            }
             Part::Sites(options) => ("sites", sites::run(options, synod, work)?),
             Part::Ceilings(options) => ("ceilings", crate::ceilings::run(options, synod, work)?),
             Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),

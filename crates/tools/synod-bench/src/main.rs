@@ -18,6 +18,7 @@ mod kills;
 mod kv;
 mod large_cluster;
 mod mapreduce;
+mod one_client;
 mod orders;
 mod partitions;
 mod peers;

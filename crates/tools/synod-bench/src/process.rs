@@ -65,6 +65,15 @@ impl Process {
 
     /// Waits for a line with these words on the piped standard output, and returns when it arrived.
     pub fn wait_for_output(&mut self, words: &'static str) -> Result<Instant> {
+        self.wait_for_output_within(words, READY_TIMEOUT)
+    }
+
+    /// The same, for a program that starts slowly.
+    pub fn wait_for_output_within(
+        &mut self,
+        words: &'static str,
+        timeout: Duration,
+    ) -> Result<Instant> {
         let stdout = self.child.stdout.take().context("its output is piped")?;
         let (ready, is_ready) = mpsc::channel();
         // It ends with the process, when the pipe does.
@@ -77,7 +86,7 @@ impl Process {
             // Read on, so that it never waits for us.
             lines.for_each(drop);
         });
-        let ready_at = is_ready.recv_timeout(READY_TIMEOUT);
+        let ready_at = is_ready.recv_timeout(timeout);
         ready_at.with_context(|| format!("it does not get ready; it said: {}", self.log_tail()))
     }
 

@@ -187,7 +187,9 @@ pub fn of_store(ratio: Ratio, load: Load, nodes: u8) -> Option<Target> {
     match ratio {
         Ratio::Rate => Some(Target::AtLeast(3.0)),
         Ratio::P99 => Some(Target::AtMost(0.5)),
-        Ratio::Cpu => (load == Load::Put).then_some(Target::AtMost(0.333)),
+        Ratio::Cpu => {
+            matches!(load, Load::Put | Load::Get | Load::Range).then_some(Target::AtMost(0.333))
+        }
         Ratio::OfNoStore => Some(Target::AtLeast(0.6)),
     }
 }

@@ -30,7 +30,14 @@ const EVENT_OVERHEAD_BYTES: usize = 192;
 impl Window {
     /// An empty window for the events after `revision`.
     pub fn after(revision: Revision, max_bytes: usize) -> Self {
-        Window { events: VecDeque::new(), starts: VecDeque::new(), dropped_events: 0, bytes: 0, max_bytes, first: revision.next() }
+        Window {
+            events: VecDeque::new(),
+            starts: VecDeque::new(),
+            dropped_events: 0,
+            bytes: 0,
+            max_bytes,
+            first: revision.next(),
+        }
     }
 
     /// Adds the newest event.

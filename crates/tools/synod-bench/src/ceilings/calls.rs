@@ -68,7 +68,8 @@ fn commit(broker: &mut TcpStream, group: usize, offset: i64) -> Result<()> {
     }
 }
 
-fn call<R: Request>(broker: &mut TcpStream, request: &R) -> Result<R::Response> {
+/// Sends a Kafka request, and waits for its response.
+pub fn call<R: Request>(broker: &mut TcpStream, request: &R) -> Result<R::Response> {
     let (request, mut length) = (encode_request(request, R::API.max_version, 1), [0; 4]);
     broker.write_all(&[&(request.len() as u32).to_be_bytes(), &request[..]].concat())?;
     broker.read_exact(&mut length)?;

@@ -2,7 +2,7 @@
 //!
 //! The clients share the machine with the nodes, so each rate comes with the CPU time of the busiest node.
 
-mod calls;
+pub mod calls;
 mod site_link;
 mod tasks;
 

@@ -23,20 +23,26 @@ impl Connection {
         size_bytes: u64,
         body: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<()> {
-        self.send_head("PUT", url, size_bytes)?;
+        self.send("PUT", url, size_bytes, &[])?;
         body(self.0.get_mut())?;
         self.receive(&mut io::sink())
     }
 
+    /// Sends the head and a small body in one write.
+    pub fn put_bytes(&mut self, url: &str, body: &[u8]) -> Result<()> {
+        self.send("PUT", url, body.len() as u64, body)?;
+        self.receive(&mut io::sink())
+    }
+
     pub fn get(&mut self, url: &str, out: &mut impl Write) -> Result<()> {
-        self.send_head("GET", url, 0)?;
+        self.send("GET", url, 0, &[])?;
         self.receive(out)
     }
 
-    fn send_head(&mut self, method: &str, url: &str, size_bytes: u64) -> io::Result<()> {
+    fn send(&mut self, method: &str, url: &str, size_bytes: u64, body: &[u8]) -> io::Result<()> {
         let headers = "Host: 127.0.0.1\r\nAccept: application/json\r\nContent-Length";
         let head = format!("{method} {url} HTTP/1.1\r\n{headers}: {size_bytes}\r\n\r\n");
-        self.0.get_mut().write_all(head.as_bytes())
+        self.0.get_mut().write_all(&[head.as_bytes(), body].concat())
     }
 
     fn receive(&mut self, out: &mut impl Write) -> Result<()> {

@@ -5,7 +5,7 @@ mod job;
 mod large;
 mod s3;
 mod small;
-mod store;
+pub mod store;
 
 use std::path::{Path, PathBuf};
 

@@ -3,7 +3,7 @@
 
 mod loads;
 mod mesh;
-mod servers;
+pub mod servers;
 
 use std::path::Path;
 

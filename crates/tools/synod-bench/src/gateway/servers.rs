@@ -57,15 +57,7 @@ impl Services {
         let start =
             |words: &[&str], address| Server::start(&other_cores(), words, address, &folder);
 
-        let server = format!(
-            "server {{ listen {} backlog=4096; return 200 'Hello, World!'; }}",
-            addresses[0]
-        );
-        let (config, root) = (nginx_config(&folder, "service", &server)?, folder.to_string_lossy());
-        let http = start(
-            &[&nginx().to_string_lossy(), "-p", &root, "-e", "stderr", "-c", &config],
-            addresses[0],
-        )?;
+        let (http, root) = (Server::http_service(addresses[0], &folder)?, folder.to_string_lossy());
 
         write(&folder, MESSAGE_FILE, MESSAGE)?;
         let (types, port) =
@@ -169,6 +161,16 @@ impl Services {
 }
 
 impl Server {
+    /// An nginx with a fixed response.
+    pub fn http_service(address: SocketAddr, folder: &Path) -> Result<Server> {
+        let server =
+            format!("server {{ listen {address} backlog=4096; return 200 'Hello, World!'; }}");
+        let (config, root) = (nginx_config(folder, "service", &server)?, folder.to_string_lossy());
+        let nginx = nginx().display().to_string();
+        let words = [nginx.as_str(), "-p", &root, "-e", "stderr", "-c", &config];
+        Server::start(&other_cores(), &words, address, folder)
+    }
+
     pub fn start(
         cores: &str,
         words: &[&str],

@@ -193,6 +193,11 @@ impl Client {
                 // One that writes nothing would be cheap.
                 txn.succeeded.then_some(()).ok_or(CallError::NotOneMessage)
             }
+            Call::Range(frame, count) => {
+                let range: EncodedKeys = self.connection.call(&self.range, frame).await?;
+                let complete = range.kvs.iter().filter(|kv| kv.len() > self.requests.value_bytes());
+                (complete.count() == count as usize).then_some(()).ok_or(CallError::NotOneMessage)
+            }
             Call::Get(frame) => {
                 let range: RangeResponse = self.connection.call(&self.range, frame).await?;
                 let found = range.kvs.first().map(|pair| pair.value.len());
@@ -202,6 +207,13 @@ impl Client {
             }
         }
     }
+}
+
+/// A range response whose keys are not decoded, which would take the servers' cores.
+#[derive(Clone, PartialEq, prost::Message)]
+struct EncodedKeys {
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    kvs: Vec<bytes::Bytes>,
 }
 
 /// One linearizable get: whether this endpoint serves.
@@ -215,7 +227,7 @@ pub async fn probe(endpoint: Endpoint, requests: &Requests) -> Result<(), CallEr
 }
 
 pub const PUT: &str = "/etcdserverpb.KV/Put";
-const RANGE: &str = "/etcdserverpb.KV/Range";
+pub const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(10);

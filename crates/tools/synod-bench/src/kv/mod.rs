@@ -64,7 +64,7 @@ pub struct LoadOptions {
         long,
         value_delimiter = ',',
         value_name = "LOAD,..",
-        default_value = "put,txn,mixed,watched,get,sget"
+        default_value = "put,txn,mixed,watched,get,sget,range"
     )]
     loads: Vec<Load>,
     /// Only this system.
@@ -180,7 +180,12 @@ impl Turn<'_> {
             connections: self.options.connections as usize,
         };
         let held = Duration::from_secs(self.options.seconds) / self.options.rounds;
-        for &load in self.options.loads.iter().filter(|&&load| stores || load != Load::Watched) {
+        for &load in self
+            .options
+            .loads
+            .iter()
+            .filter(|&&load| stores || !matches!(load, Load::Watched | Load::Range))
+        {
             let before = cluster.cpu();
             let times = (WARM_UP, held);
             let run = generator::run(&cluster.endpoints, concurrency, self.requests, load, times);

@@ -19,6 +19,8 @@ pub enum Load {
     Get,
     /// Serializable gets of keys that exist.
     Sget,
+    /// Linearizable ranges of 100 keys.
+    Range,
     /// Nine linearizable gets to each put.
     Mixed,
     /// Transactions that compare a key's version and put it.
@@ -34,6 +36,7 @@ impl Load {
             Load::Put => "durable put",
             Load::Get => "linearizable get",
             Load::Sget => "serializable get",
+            Load::Range => "range of 100 keys",
             Load::Mixed => "90 % get, 10 % put",
             Load::Txn => "txn",
             Load::Watched => "put, 100 watchers",
@@ -46,6 +49,7 @@ impl Load {
             Load::Put => "put",
             Load::Get => "get",
             Load::Sget => "sget",
+            Load::Range => "range",
             Load::Mixed => "mixed",
             Load::Txn => "txn",
             Load::Watched => "watched",
@@ -56,6 +60,8 @@ impl Load {
 pub enum Call {
     Put(Bytes),
     Get(Bytes),
+    /// With the number of keys in it.
+    Range(Bytes, u32),
     Txn(Bytes),
 }
 
@@ -100,6 +106,12 @@ impl Requests {
             Load::Put | Load::Watched => Call::Put(pick(&self.puts)),
             Load::Get => Call::Get(pick(&self.gets)),
             Load::Sget => Call::Get(pick(&self.serializable_gets)),
+            Load::Range => {
+                let count = RANGE_KEYS.min(self.keys());
+                let first = random.u32(..=self.keys() - count);
+                let (key, range_end) = (key(first), key(first + count));
+                Call::Range(frame(&RangeRequest { key, range_end, ..Default::default() }), count)
+            }
             Load::Mixed => {
                 let (put, get) = (pick(&self.puts), pick(&self.gets));
                 if random.u8(..10) == 0 { Call::Put(put) } else { Call::Get(get) }
@@ -160,6 +172,8 @@ pub fn key(number: u32) -> Bytes {
 
 /// The same keys and values in each run.
 const SEED: u64 = 0x0073_796e_6f64;
+
+const RANGE_KEYS: u32 = 100;
 
 /// etcd's default limit is 128 operations.
 const PUTS_PER_TXN: usize = 100;

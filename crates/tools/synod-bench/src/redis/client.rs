@@ -1,6 +1,6 @@
 //! A blocking connection to a server of Redis's protocol, to prepare a load and to look at what it left.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use synod_resp::{Reply, encode_request};
 const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One command at a time.
-pub struct Client(TcpStream);
+pub struct Client(BufReader<TcpStream>);
 
 impl Client {
     /// To this port of 127.0.0.1.
@@ -18,19 +18,21 @@ impl Client {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
-        Ok(Client(stream))
+        Ok(Client(BufReader::with_capacity(1 << 16, stream)))
     }
 
     /// The reply, unless it is an error.
     pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Reply> {
         let mut request = Vec::new();
         encode_request(words, &mut request);
-        self.0.write_all(&request)?;
-        let (mut input, mut more) = (Vec::new(), vec![0; 1 << 16]);
+        self.0.get_mut().write_all(&request)?;
+        let mut input = Vec::new();
         loop {
-            let length = self.0.read(&mut more).context("no reply")?;
+            let more = self.0.fill_buf().context("no reply")?;
+            let length = more.len();
             ensure!(length > 0, "the server has closed the connection");
-            input.extend_from_slice(&more[..length]);
+            input.extend_from_slice(more);
+            self.0.consume(length);
             match Reply::decode(&input).ok().context("a reply is malformed")? {
                 Some((Reply::Error(text), _)) => bail!("{}", String::from_utf8_lossy(&text)),
                 Some((reply, _)) => return Ok(reply),

@@ -22,7 +22,7 @@ pub struct Section {
 }
 
 pub const PLAN: &[Section] = &[
-    section("etcd", 230, &[Etcd], "etcd --seconds 4 --loads put,txn,mixed,get")
+    section("etcd", 260, &[Etcd], "etcd --seconds 4 --loads put,txn,mixed,get,range")
         .with_chart("Operations per second: Synod over etcd", bars::etcd),
     section("redis", 190, &[Valkey], "redis").with_chart(
         "Requests per second: Synod over Valkey, both syncing every write",
@@ -52,6 +52,13 @@ pub const PLAN: &[Section] = &[
         "etcd --keys 100 --nodes 3 --seconds 1 --rounds 1 --loads txn,mixed,watched,get,sget",
     )
     .without(START_AND_IDLE),
+    section(
+        "one-client",
+        200,
+        &[Valkey, Etcd, Kafka, SeaweedFs, MariaDb, Haproxy, Nginx],
+        "one-client --seconds 2",
+    ),
+    section("instructions", 150, &[MariaDb, Nginx], "instructions"),
     section("redis-large", 110, &[Valkey], "storage --parts values"),
     section(
         "s3",

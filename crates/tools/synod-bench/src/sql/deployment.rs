@@ -114,7 +114,7 @@ impl Server {
     }
 }
 
-const SHARDED: &str = "app";
+pub const SHARDED: &str = "app";
 const PLAIN: &str = "plain";
 
 /// Durability is the default: every commit syncs the redo log, but not the binlog.

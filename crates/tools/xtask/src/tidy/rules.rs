@@ -250,6 +250,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     ("src/cli/child.rs", &["thread::sleep"], "no event marks the end of a process group"),
     ("synod-bench/src/files/", &["thread::sleep"], "times a kill, and waits for other processes"),
+    ("synod-bench/src/one_client/", &["thread::sleep"], "waits for servers, and counts idle work"),
     ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep", "debug_assert"], "it names them"),
 ];
 
