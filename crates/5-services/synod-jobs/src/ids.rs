@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 /// Longest name of a job or a worker, in bytes.
 const MAX_NAME_BYTES: usize = 64;
+/// Twelve digits of time, a dash and eight random digits.
+const GENERATED_BYTES: usize = 21;
 
 /// Maps come before reduces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,7 +30,7 @@ impl TaskKind {
 }
 
 /// Name of a submitted job. Safe as a file name: lower-case letters, digits and dashes only.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct JobId(String);
 
@@ -82,6 +84,44 @@ macro_rules! name {
 
 name!(JobId);
 name!(WorkerId);
+
+impl JobId {
+    /// A generated ID ends with its time and a random number, which may follow a team's name.
+    fn sort_key(&self) -> (&str, &str) {
+        (&self.0[self.0.len().saturating_sub(GENERATED_BYTES)..], &self.0)
+    }
+
+    /// The team of an ID of the form `TEAM--REST`, and the rest.
+    #[doc(hidden)]
+    pub fn split_team(&self) -> (Option<&str>, &str) {
+        match self.0.split_once("--") {
+            Some((team, rest)) => (Some(team), rest),
+            None => (None, &self.0),
+        }
+    }
+
+    /// How the IDs of a team's jobs begin. No team's prefix begins with that of another.
+    #[doc(hidden)]
+    pub fn team_prefix(team: &str) -> Result<String, &'static str> {
+        if team.len() > 40 || team.split('-').any(|word| checked(word).is_err()) {
+            return Err("a team's name has up to 40 characters: a-z, 0-9 and single inner dashes");
+        }
+        Ok(format!("{team}--"))
+    }
+}
+
+/// By the time of submission, whatever the team.
+impl Ord for JobId {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        self.sort_key().cmp(&other.sort_key())
+    }
+}
+
+impl PartialOrd for JobId {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// One task of a job, written `m000012` or `r000003`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -63,9 +63,10 @@ pub(super) async fn strip_all(jobs: PathBuf) -> BTreeSet<JobId> {
 
 /// Only the form that a submission generates, because `jobs` may also have the operator's own directories.
 fn submitted_id(name: &str) -> Option<JobId> {
-    let (time, random) = name.split_once('-')?;
+    let id: JobId = name.parse().ok()?;
+    let (time, random) = id.split_team().1.split_once('-')?;
     let is_hex = |word: &str, length| word.len() == length && u64::from_str_radix(word, 16).is_ok();
-    name.parse().ok().filter(|_| is_hex(time, 12) && is_hex(random, 8))
+    (is_hex(time, 12) && is_hex(random, 8)).then_some(id)
 }
 
 /// What cannot be removed now is removed at the next start.
@@ -93,10 +94,11 @@ mod tests {
     #[tokio::test]
     async fn a_start_empties_only_the_folders_of_jobs() {
         let jobs = tempfile::tempdir().unwrap();
-        let names = [crate::submit::new_job_id(1 << 40).to_string(), "word-count".into()];
+        let id = |team| crate::submit::new_job_id(team, 1 << 40).unwrap().to_string();
+        let names = [id(None), id(Some("ann")), "word-count".into()];
         let paths = names.map(|name| jobs.path().join(name).join("input"));
         paths.iter().for_each(|path| std::fs::create_dir_all(path).unwrap());
         assert!(strip_all(jobs.path().into()).await.is_empty());
-        assert_eq!(paths.map(|path| path.exists()), [false, true]);
+        assert_eq!(paths.map(|path| path.exists()), [false, false, true]);
     }
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use synod_base::Revision;
 use synod_jobs::JobSpec;
-use synod_jobs::cluster::names::{FILES, JobKey, Key};
+use synod_jobs::cluster::names::{FILES, JobKey, Key, PREFIX};
 use synod_jobs::cluster::records::decode;
 use synod_jobs::cluster::{JobId, JobRecord};
 use synod_state::auth::{Access, Auth, AuthRefusal, Identity, Permission};
@@ -107,10 +107,15 @@ impl Writer<'_> {
 
     fn check_put(&mut self, put: &PutRequest) -> Result<(), AuthRefusal> {
         self.check_key(&put.key)?;
-        if put.ignore_value || !matches!(Key::parse(&put.key), Some(Key::Job(_, JobKey::Record))) {
-            return Ok(());
+        match Key::parse(&put.key) {
+            Some(Key::Job(_, JobKey::Record)) if !put.ignore_value => self.check_record(&put.value),
+            Some(Key::Job(_, JobKey::Record | JobKey::Cancel)) => Ok(()),
+            // The other records name workers and their addresses, so a team must not write them.
+            Some(Key::Job(job, _)) if job.split_team().0.is_some() => {
+                self.auth.check(self.who, Access::Write, &KeyRange::prefix(PREFIX))
+            }
+            _ => Ok(()),
         }
-        self.check_record(&put.value)
     }
 
     fn check_delete(&mut self, range: &KeyRange) -> Result<(), AuthRefusal> {

@@ -49,7 +49,7 @@ pub(super) async fn send<K: Kv>(
     };
     match stored {
         Ok(stored) => {
-            remove_abandoned(kv).await;
+            remove_abandoned(kv, id.split_team().0).await;
             Ok(Some(stored))
         }
         Err(error) => {
@@ -129,10 +129,11 @@ pub(super) fn gone(id: &JobId) -> JobError {
     JobError::BadSpec { what }
 }
 
-/// Removes orphaned files older than a day. If this fails, a later client does it.
-async fn remove_abandoned<K: Kv>(kv: &K) {
+/// Removes orphaned files older than a day, of one team or of all. If this fails, a later client does it.
+async fn remove_abandoned<K: Kv>(kv: &K, team: Option<&str>) {
     let Some(now) = kv.cluster_clock().get() else { return };
-    let all = KeyRange::prefix(FILES);
+    let own = team.and_then(|team| JobId::team_prefix(team).ok()).unwrap_or_default();
+    let all = KeyRange::prefix(format!("{FILES}{own}"));
     let mut rest = all.clone();
     loop {
         let request =
@@ -158,7 +159,7 @@ async fn remove_abandoned<K: Kv>(kv: &K) {
 
 /// Whether the timestamp in the job ID is older than `ABANDONED_AFTER_MS`.
 fn is_old(id: &JobId, now_ms: u64) -> bool {
-    let name = id.to_string();
+    let (_, name) = id.split_team();
     let submitted = name.split_once('-').and_then(|(ms, _)| u64::from_str_radix(ms, 16).ok());
     submitted.is_some_and(|ms| ms.saturating_add(ABANDONED_AFTER_MS) < now_ms)
 }

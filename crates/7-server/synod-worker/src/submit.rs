@@ -12,7 +12,7 @@ use synod_jobs::builtin::is_planned_with_its_files;
 use synod_jobs::cluster::bounds::MAX_SPEC_BYTES;
 use synod_jobs::cluster::destination::no_staging_folder;
 use synod_jobs::cluster::file_pack::CacheFile;
-use synod_jobs::cluster::names::{JobKey, PREFIX};
+use synod_jobs::cluster::names::JobKey;
 use synod_jobs::cluster::records::{Totals, decode, encode};
 use synod_jobs::cluster::{Change, JobId, JobRecord, JobState};
 use synod_jobs::input::{check_name, local_path, scheme_of};
@@ -27,6 +27,8 @@ use super::permissions::needed_for_urls;
 use super::retry::with_retries;
 use super::sending::{Stored, gone, remove, send};
 use super::stores::{is_file_url, local_stores};
+
+const TEAM_VARIABLE: &str = "SYNOD_JOB_TEAM";
 
 /// Why a submitted job has no result.
 #[derive(Debug, Error)]
@@ -75,15 +77,28 @@ pub async fn submit_job<K: Kv>(kv: &K, spec: &JobSpec) -> Result<JobId, SubmitEr
 /// One of the program's own is planned and run by workers that are this same program, by the checksum of
 /// its file, and by no others; it fails if there is none for 30 seconds. A job
 /// that prepares its spec or takes several passes is submitted pass by pass, see [`Jobs::run_passes`].
+///
+/// The job belongs to the team in the environment variable `SYNOD_JOB_TEAM`, if that is set.
 pub async fn submit_job_with<K: Kv>(
     kv: &K,
     spec: &JobSpec,
     jobs: &Jobs,
 ) -> Result<JobId, SubmitError> {
+    let team = std::env::var_os(TEAM_VARIABLE).filter(|team| !team.is_empty());
+    let team = team.map(|team| team.to_string_lossy().into_owned());
+    submit_for_team(kv, spec, jobs, team.as_deref()).await
+}
+
+async fn submit_for_team<K: Kv>(
+    kv: &K,
+    spec: &JobSpec,
+    jobs: &Jobs,
+    team: Option<&str>,
+) -> Result<JobId, SubmitError> {
     let spec = for_cluster(spec, jobs)?;
     let files = if spec.sent.is_none() { jobs.own_files(&spec)? } else { Vec::new() };
     let build = if jobs.is_own(&spec) { this_build().await } else { String::new() };
-    create_job(kv, spec, files, build).await
+    create_job(kv, spec, files, build, team).await
 }
 
 async fn this_build() -> String {
@@ -101,10 +116,12 @@ async fn create_job<K: Kv>(
     mut spec: JobSpec,
     files: Vec<CacheFile>,
     build: String,
+    team: Option<&str>,
 ) -> Result<JobId, SubmitError> {
     let submitted_ms = kv.cluster_clock().now_ms();
-    let id = new_job_id(submitted_ms);
-    let stored = send(kv, &spec, files, &id).await?;
+    let id = new_job_id(team, submitted_ms)?;
+    let stored = send(kv, &spec, files, &id).await;
+    let stored = stored.map_err(|error| with_needed_permissions(error, &spec))?;
     spec.sent = stored.as_ref().map(|stored| stored.sent.clone());
     let record = JobRecord {
         name: spec.display_name().to_owned(),
@@ -144,8 +161,10 @@ fn with_needed_permissions(mut error: SubmitError, spec: &JobSpec) -> SubmitErro
             Access::ReadWrite => format!(", readwrite on {url}"),
         });
         let urls: String = urls.collect();
-        *message =
-            format!("{message}; to submit this job, a user needs readwrite on {PREFIX}{urls}");
+        *message = format!(
+            "{message}; to submit this job, a user needs readwrite on the jobs of the team in \
+             {TEAM_VARIABLE}{urls}"
+        );
     }
     error
 }
@@ -224,9 +243,10 @@ pub async fn retry_job_with<K: Kv>(kv: &K, id: &JobId, jobs: &Jobs) -> Result<Jo
         record.ok_or_else(|| refused("was submitted by a different version of this program"))?;
     match record.state {
         JobState::Failed(_) | JobState::Cancelled => {
-            match submit_job_with(kv, &record.spec, jobs).await {
+            let (team, _) = id.split_team();
+            match submit_for_team(kv, &record.spec, jobs, team).await {
                 Err(SubmitError::Job(JobError::UnknownJob { .. })) if !record.build.is_empty() => {
-                    create_job(kv, record.spec, Vec::new(), record.build).await
+                    create_job(kv, record.spec, Vec::new(), record.build, team).await
                 }
                 submitted => submitted,
             }
@@ -284,9 +304,11 @@ fn for_cluster(spec: &JobSpec, jobs: &Jobs) -> Result<JobSpec, JobError> {
 }
 
 /// Jobs sort by the time of their submission.
-pub(crate) fn new_job_id(now_ms: u64) -> JobId {
-    let name = format!("{now_ms:012x}-{:08x}", fastrand::u32(..));
-    name.parse().expect("it holds hexadecimal digits and a dash")
+pub(crate) fn new_job_id(team: Option<&str>, now_ms: u64) -> Result<JobId, JobError> {
+    let invalid = |why: &str| JobError::BadSpec { what: format!("{TEAM_VARIABLE}: {why}") };
+    let prefix = team.map(JobId::team_prefix).transpose().map_err(invalid)?.unwrap_or_default();
+    let name = format!("{prefix}{now_ms:012x}-{:08x}", fastrand::u32(..));
+    Ok(name.parse().expect("it holds a checked name, hexadecimal digits and dashes"))
 }
 
 /// Creates the record. The ID is unique, so an existing record is from an earlier try of this call.

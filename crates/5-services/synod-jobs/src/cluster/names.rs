@@ -156,6 +156,17 @@ mod tests {
     }
 
     #[test]
+    fn jobs_of_teams_sort_by_time_and_have_separate_prefixes() {
+        let ids = [("z--", 1), ("", 2), ("a-b--", 3)]
+            .map(|(team, ms)| format!("{team}{ms:012}-00000000").parse::<JobId>().unwrap());
+        assert!(ids.is_sorted());
+        assert_eq!(ids[2].split_team(), (Some("a-b"), "000000000003-00000000"));
+        for team in ["", "a-", "-a", "a--b", "a/b", "A", &"a".repeat(41)] {
+            JobId::team_prefix(team).unwrap_err();
+        }
+    }
+
+    #[test]
     fn names_that_could_leave_their_folder_are_refused() {
         for name in ["", "..", "a/b", "a.b", "A", "ü", &"a".repeat(65)] {
             assert!(name.parse::<JobId>().is_err(), "{name}");

@@ -80,8 +80,14 @@ impl TokenIssuer {
 
     async fn are_permitted(&self, users: &[NodeHandle], job: &JobId) -> Result<bool, AccessError> {
         let Some(record) = self.record(job).await? else { return Ok(false) };
+        let mut needed = needed_for(&record.spec);
+        if job.split_team().0.is_some() {
+            // All teams read the records, so only write access identifies the owner.
+            let range = KeyRange::prefix(job.prefix());
+            needed.push(Permission { access: Access::Write, range });
+        }
         for user in users {
-            if !has_job_permissions(user, &record.spec).await? {
+            if !has_all(user, needed.clone()).await? {
                 return Ok(false);
             }
         }
@@ -122,7 +128,11 @@ impl TokenIssuer {
 
 /// Whether the user behind `user` may access all inputs and outputs of a job.
 pub async fn has_job_permissions(user: &NodeHandle, spec: &JobSpec) -> Result<bool, RequestError> {
-    for permission in needed_for(spec) {
+    has_all(user, needed_for(spec)).await
+}
+
+async fn has_all(user: &NodeHandle, needed: Vec<Permission>) -> Result<bool, RequestError> {
+    for permission in needed {
         match authorize(user, permission).await {
             Err(RequestError::Forbidden(_)) => return Ok(false),
             result => result?,

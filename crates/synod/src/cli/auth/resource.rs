@@ -6,6 +6,8 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 use synod::kv::KeyRange;
 use synod::server::protocol::sql;
+use synod_jobs::cluster::JobId;
+use synod_jobs::cluster::names::{FILES, PREFIX};
 use synod_topics::{group_permission_key, topic_permission_key};
 
 use crate::cli::output::plain;
@@ -50,6 +52,8 @@ enum Kind {
     Sql,
     /// A secret of the gateway; authors of routes that use it need read
     GatewaySecret,
+    /// The jobs of a team; submitters need readwrite
+    Jobs,
     /// All keys of the key-value store outside synod/, without a name
     ApplicationKeys,
     /// A key of the key-value store
@@ -67,7 +71,11 @@ impl Resource {
         let key = text(&range.key);
         for &kind in Kind::value_variants() {
             let Some(rest) = key.strip_prefix(&kind.key_prefix()) else { continue };
-            let whole = if kind.has_children() { rest.trim_end_matches('/') } else { rest };
+            let whole = match kind {
+                Kind::Jobs => rest.trim_end_matches('-'),
+                _ if kind.has_children() => rest.trim_end_matches('/'),
+                _ => rest,
+            };
             for (name, prefix) in [(whole, false), (rest, true)] {
                 let name = (kind != Kind::Sql).then(|| name.to_owned());
                 let resource = Resource { kind, name, prefix, to: None };
@@ -82,6 +90,10 @@ impl Resource {
 
     /// The ranges of a kind that has several, each as a resource; otherwise only itself.
     pub fn parts(&self) -> Vec<Resource> {
+        if let (Kind::Jobs, Ok(range)) = (self.kind, self.range()) {
+            let ids = String::from_utf8_lossy(&range.key[self.kind.key_prefix().len()..]);
+            return vec![self.clone(), Resource::of(&KeyRange::prefix(format!("{FILES}{ids}")))];
+        }
         let is_bare = self.name.is_none() && !self.prefix && self.to.is_none();
         if self.kind != Kind::ApplicationKeys || !is_bare {
             return vec![self.clone()];
@@ -95,6 +107,11 @@ impl Resource {
         vec![keys("", "synod/"), keys("synod0", "")]
     }
 
+    /// What a role must also read in order to use this right.
+    pub fn also_read(&self) -> Option<KeyRange> {
+        (self.kind == Kind::Jobs).then(|| KeyRange::prefix(PREFIX))
+    }
+
     pub fn range(&self) -> Result<KeyRange, &'static str> {
         let mut key = self.kind.key_prefix() + self.checked_name()?;
         if key.is_empty() && self.to.is_some() {
@@ -106,6 +123,10 @@ impl Resource {
             Some("") => KeyRange { key: key.into(), range_end: "\0".into() },
             Some(end) if end <= key.as_str() => return Err("--to must come after the first key"),
             Some(end) => KeyRange { key: key.into(), range_end: end.to_owned().into() },
+            None if self.kind == Kind::Jobs => {
+                let ids = JobId::team_prefix(self.checked_name()?)?;
+                KeyRange::prefix(self.kind.key_prefix() + ids.as_str())
+            }
             None if self.prefix => KeyRange::prefix(key),
             None if self.kind.has_children() => {
                 KeyRange::prefix(format!("{}/", key.trim_end_matches('/')))
@@ -121,6 +142,7 @@ impl Resource {
                 return Err("`sql` takes no name: the right covers the whole database");
             }
             (Kind::ApplicationKeys, _) => return Err("`application-keys` takes no name or range"),
+            (Kind::Jobs, _) if self.prefix => return Err("`jobs` takes the name of one team"),
             (_, None) => return Err("the name is missing"),
             (Kind::Directory | Kind::File, Some(path)) => {
                 path.strip_prefix("synod://").unwrap_or(path).trim_start_matches('/')
@@ -164,6 +186,7 @@ impl Kind {
             Kind::RedisKey => "synod/redis/".into(),
             Kind::Sql => sql::ACCESS_KEY.into(),
             Kind::GatewaySecret => synod_routing::secrets::PREFIX.into(),
+            Kind::Jobs => format!("{PREFIX}job/"),
             Kind::ApplicationKeys | Kind::Key => String::new(),
         }
     }
@@ -205,6 +228,7 @@ mod tests {
             ("redis-key cart: --prefix", KeyRange::prefix("synod/redis/cart:")),
             ("gateway-secret s", KeyRange::one("synod/gateway-secrets/s")),
             ("key '' --to synod/", KeyRange { key: "\0".into(), range_end: "synod/".into() }),
+            ("jobs a-b", KeyRange::prefix("synod/jobs/job/a-b--")),
             ("sql", KeyRange::one("synod/sql-access")),
             ("key '' --prefix", KeyRange::prefix("")),
             ("key a --to f", KeyRange { key: "a".into(), range_end: "f".into() }),
@@ -224,6 +248,8 @@ mod tests {
             "table --prefix",
             "topic a*",
             "sql orders",
+            "jobs a--b",
+            "jobs a --prefix",
             "application-keys a",
             "table a --to b",
             "key b --to a",

@@ -140,6 +140,11 @@ impl Roles {
                         let change = grant(client, role, *access, part, range);
                         with_role_lock(client, role, WithoutLock::Fail, change).await?;
                     }
+                    if let Some(range) = resource.also_read() {
+                        let part = Resource::of(&range);
+                        let change = grant(client, role, Access::Read, &part, range);
+                        with_role_lock(client, role, WithoutLock::Fail, change).await?;
+                    }
                     return Ok(());
                 }
                 Command::Revoke { role, access, resource } => {

@@ -164,3 +164,45 @@ fn only_a_user_with_a_jobs_permissions_changes_its_records() {
     }
     teams.run("ann", "delete synod/jobs/job/ --prefix").unwrap();
 }
+
+#[test]
+fn a_team_changes_only_its_own_jobs() {
+    let teams = Teams::start(&[]);
+    fs::write(teams.cluster.folder().join("m.sh"), "echo classified >&2; exit 1").unwrap();
+    let submit = |user: &str| {
+        let mut job = synod(&["streaming", "-files", "m.sh", "-input", "m.sh", "-output", "out"]);
+        job.args(["-mapper", "sh m.sh", "--endpoints", &teams.cluster.endpoints()]);
+        job.env("SYNOD_USER", user).env("SYNOD_JOB_TEAM", "ann");
+        String::from_utf8(job.current_dir(teams.cluster.folder()).output().unwrap().stderr).unwrap()
+    };
+    assert!(submit("joe:pw").contains("SYNOD_JOB_TEAM"));
+    assert!(!submit("ann:pw").contains("permission denied"));
+    let list = teams.run("ann", "jobs list").unwrap();
+    let id = list.split_whitespace().find(|word| word.starts_with("ann--")).unwrap();
+    for user in ["ann", "joe"] {
+        let (Ok(logs) | Err(logs)) = teams.run(user, &format!("jobs logs {id}"));
+        assert_eq!(logs.contains("classified"), user == "ann", "{logs}");
+    }
+    for (line, is_for_owner) in [
+        ("put synod/jobs/worker/w x", false),
+        ("put synod/jobs/coordinator/1 x", false),
+        ("put synod/jobs/job/ID/report x", false),
+        ("put synod/job-files/0f-1/000000 x", false),
+        ("delete synod/jobs/job/ --prefix", false),
+        ("jobs retry ID", true),
+        ("get synod/job-files/ID/000000", true),
+        ("put synod/job-files/ann--new/000000 x", true),
+        ("put synod/jobs/job/ID/cancel x", true),
+        ("delete synod/jobs/job/ID/ --prefix", true),
+    ] {
+        let line = line.replace("ID", id);
+        teams.assert_refused("joe", &line, "permission denied");
+        assert_eq!(teams.run("ann", &line).is_ok(), is_for_owner, "{line}");
+    }
+    // The prefix `synod/jobs/worker/`.
+    let workers = r#"{"key":"c3lub2Qvam9icy93b3JrZXIv","range_end":"c3lub2Qvam9icy93b3JrZXIw"}"#;
+    let found = teams.web("joe").send("POST", "/v3/kv/range", workers).is(200);
+    let found: serde_json::Value = serde_json::from_str(&found.html).unwrap();
+    let lease = format!(r#"{{"ID":{}}}"#, found["kvs"][0]["lease"]);
+    teams.web("joe").send("POST", "/v3/lease/revoke", &lease).is(403);
+}

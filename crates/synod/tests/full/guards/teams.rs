@@ -30,7 +30,7 @@ impl Teams {
         }
         web.send("POST", "/v3/auth/enable", "{}").is(200);
         for name in ["ann", "joe"] {
-            for kind in ["key", "table", "topic", "group", "directory", "queue", "redis-key"] {
+            for kind in ["key", "table", "topic", "group", "directory", "queue", "redis-key", "jobs"] {
                 teams.run("root", &format!("roles grant {name} readwrite {kind} {name}")).unwrap();
             }
         }
@@ -86,6 +86,7 @@ impl Teams {
             synod(&Vec::from_iter(line.split(' ').map(|word| word.trim_matches('\''))));
         command.current_dir(self.cluster.folder()).args(["--endpoints", &self.cluster.endpoints()]);
         if !user.is_empty() {
+            command.env("SYNOD_JOB_TEAM", user);
             command.args(["--user", &format!("{user}:pw")]);
         }
         let output = command.output().unwrap();
