@@ -15,6 +15,7 @@ mod key_service;
 mod mesh;
 mod metrics;
 mod options;
+mod password_queue;
 mod proxy;
 mod routes;
 mod secrets;

@@ -2,7 +2,7 @@
 //! needs no permission to read them.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,10 +14,11 @@ use synod_client::mirror::Mirror;
 use synod_net::auth::max_concurrent_hashes;
 use synod_routing::actions::passwords;
 use synod_routing::secrets::{PREFIX, Secrets};
-use tokio::sync::{Notify, Semaphore, SetOnce};
+use tokio::sync::{Notify, SetOnce};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::password_queue::PasswordQueue;
 use crate::proxy::Rejection;
 use crate::state::State;
 
@@ -26,8 +27,7 @@ pub(crate) struct LiveSecrets {
     mirror: SetOnce<Mirror<Secrets>>,
     /// Digests of a hash together with its password, so that only a user's first request is slow.
     verified: Mutex<BTreeSet<[u8; 32]>>,
-    waiting: Semaphore,
-    hashing: Arc<Semaphore>,
+    queue: PasswordQueue,
 }
 
 impl Default for LiveSecrets {
@@ -36,8 +36,7 @@ impl Default for LiveSecrets {
             routes_changed: Notify::new(),
             mirror: SetOnce::new(),
             verified: Mutex::default(),
-            waiting: Semaphore::new(MAX_WAITING_CHECKS),
-            hashing: Arc::new(Semaphore::new(max_concurrent_hashes())),
+            queue: PasswordQueue::new(max_concurrent_hashes()),
         }
     }
 }
@@ -95,17 +94,20 @@ pub(crate) async fn check_password(
     if !passwords::is_supported(hash) {
         state.warn(format_args!("{PREFIX}{users} {}", passwords::UNSUPPORTED));
     }
-    let _place = own.waiting.try_acquire().map_err(|_| Rejection::AuthUnavailable)?;
-    let (permit, hash) = (own.hashing.clone().acquire_owned().await, hash.to_owned());
+    let name: [u8; 32] = Sha256::digest([users.as_bytes(), b":", user].concat()).into();
+    let _turn = own.queue.turn(name).await.ok_or(Rejection::AuthUnavailable)?;
     if is_verified() {
         return Ok(true);
     }
+    let permit = own.queue.thread(name).await.ok_or(Rejection::AuthUnavailable)?;
+    let hash = hash.to_owned();
     let matches = spawn_blocking(move || {
         let _permit = permit;
         passwords::verify(&password, &hash)
     });
     let is_valid = matches.await.map_err(|_| Rejection::AuthUnavailable)? && found.is_some();
     if is_valid {
+        own.queue.record_success(name);
         let mut verified = lock(&own.verified);
         if verified.len() == MAX_VERIFIED {
             verified.pop_first();
@@ -116,6 +118,5 @@ pub(crate) async fn check_password(
 }
 
 const MAX_VERIFIED: usize = 65_536;
-const MAX_WAITING_CHECKS: usize = 1_024;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
