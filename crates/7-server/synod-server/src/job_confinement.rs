@@ -16,12 +16,12 @@ pub(crate) fn of_node(
     folder: &DataFolder,
 ) -> Confinement {
     let directories = extra.settings.value(&settings::JOB_DIRECTORIES);
-    let has_sandbox = extra.settings.value(&settings::JOB_SANDBOX).unwrap_or(true);
+    let has_sandbox = extra.settings.value(&settings::JOB_SANDBOX);
     let mut confinement = of_worker(&options.client_tls, directories, has_sandbox);
     let mut keys = Vec::from_iter(private_keys(&options.peer_tls));
     keys.extend(options.jwt.as_ref().and_then(|jwt| jwt.private_key.clone()));
     if let Some(sandbox) = &mut confinement.sandbox {
-        sandbox.has_keys |= options.peer_tls.is_on() || !keys.is_empty();
+        sandbox.is_required |= options.peer_tls.is_on() || !keys.is_empty();
     }
     let protected = &mut confinement.protected;
     protected.extend(keys);
@@ -42,19 +42,20 @@ pub(crate) fn of_node(
 pub(crate) fn of_worker(
     tls: &TlsOptions,
     directories: Option<Vec<PathBuf>>,
-    has_sandbox: bool,
+    has_sandbox: Option<bool>,
 ) -> Confinement {
     // It has the arguments, the environment and the memory of processes.
     let mut protected = vec![PathBuf::from("/proc")];
     protected.extend(private_keys(tls));
-    protected.extend(FILE_VARIABLES.iter().filter_map(std::env::var_os).map(PathBuf::from));
-    let sandbox = SandboxOptions { has_keys: tls.is_on(), has_users: true, is_data_directory };
+    protected.extend(std::env::var_os("SYNOD_CLIENT_CONFIG").map(PathBuf::from));
+    let is_required = has_sandbox == Some(true) || tls.is_on();
+    let sandbox = SandboxOptions { is_required, has_users: true, is_data_directory };
     Confinement {
         directories,
         protected,
         is_protected: Some(|path| is_node_state(path) || is_private_key(path)),
         forbids_commands: false,
-        sandbox: has_sandbox.then_some(sandbox),
+        sandbox: has_sandbox.unwrap_or(true).then_some(sandbox),
     }
 }
 
@@ -74,8 +75,3 @@ fn private_keys(tls: &TlsOptions) -> impl Iterator<Item = PathBuf> {
 
 /// Enough for a key with a chain of certificates.
 const MAX_KEY_BYTES: u64 = 64 << 10;
-const FILE_VARIABLES: [&str; 3] = [
-    "SYNOD_CLIENT_CONFIG",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-];

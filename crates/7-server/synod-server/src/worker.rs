@@ -81,15 +81,15 @@ pub fn run_worker(
     options: WorkerOptions,
     ready: impl FnOnce(WorkerReady),
 ) -> Result<(), ServerError> {
-    run_worker_within(options, None, true, ready)
+    run_worker_within(options, None, None, ready)
 }
 
-/// As [`run_worker`]. With `directories`, jobs use only the local files below them. Without `has_sandbox`,
-/// their commands are not confined.
+/// As [`run_worker`]. With `directories`, jobs use only the local files below them. `has_sandbox` is the
+/// value of `--job-sandbox`.
 pub fn run_worker_within(
     options: WorkerOptions,
     directories: Option<Vec<PathBuf>>,
-    has_sandbox: bool,
+    has_sandbox: Option<bool>,
     ready: impl FnOnce(WorkerReady),
 ) -> Result<(), ServerError> {
     options.jobs.check().map_err(OptionsError::from)?;

@@ -66,7 +66,8 @@ pub struct Worker {
     /// except for the worker's own files]
     #[arg(long, value_name = "DIR,..", value_parser = |text: &str| JOB_DIRECTORIES.parse(text))]
     job_directories: Option<Directories>,
-    /// Whether the commands of jobs are confined; if not, they can read keys and data [default: true]
+    /// Whether the commands of jobs are confined; if not, they can read keys and data [default: true with
+    /// TLS, users or --job-directories]
     #[arg(long, value_name = "BOOL")]
     job_sandbox: Option<bool>,
     /// Percentage of free disk space that each job may use to prefetch map outputs from other machines while
@@ -125,7 +126,7 @@ impl Worker {
         if let Some(bytes) = options.jobs.budget_bytes() {
             allocator::avoid_huge_pages_if_tight(bytes);
         }
-        let has_sandbox = self.job_sandbox.unwrap_or(true);
+        let has_sandbox = self.job_sandbox;
         run_worker_within(options, self.job_directories, has_sandbox, |ready| print_ready(&ready))?;
         Ok(())
     }

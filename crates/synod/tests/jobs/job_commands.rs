@@ -65,8 +65,7 @@ impl Network {
     /// Submits a streaming job whose mapper leaves a trace, and looks whether it runs.
     fn check_programs(&self, allowed: bool) {
         fs::write(self.path("in"), "a\n").unwrap();
-        fs::create_dir(self.path("traces")).unwrap();
-        let (ran, script) = (self.folder.path().join("traces/ran"), self.path("mapper.sh"));
+        let (ran, script) = (self.folder.path().join("ran"), self.path("mapper.sh"));
         fs::write(&script, format!("touch {}; cat\n", ran.display())).unwrap();
         let mapper = format!("sh {script}");
         let streaming = ["streaming", "-input", &self.path("in"), "-output", &self.path("out")];

@@ -176,19 +176,14 @@ fn nodes_and_workers_show_a_jobs_data_only_with_its_permissions() {
 
 #[test]
 fn a_node_and_a_worker_fetch_each_others_map_outputs() {
-    let shared = tempfile::tempdir().unwrap();
-    let flags = commands_in(shared.path());
-    let Some(cluster) = start(&[&flags[..], &["--job-slots", "1"]].concat()) else { return };
-    let access = ["--endpoints", &cluster.endpoints(), "--user", "ann:a"];
-    let own = [access, flags].concat();
+    let Some(cluster) = start(&["--job-slots", "1"]) else { return };
     // In its own mount namespace, the worker counts as another machine.
     let Some((flags, _)) = way_to_mount(&path(&cluster, "")) else { return };
-    let _worker = start_worker_in(cluster.folder(), "w", &own, &["unshare".into(), flags.concat()]);
-    assert_two_workers_shuffle(shared.path(), &access);
-}
-
-fn commands_in(folder: &Path) -> [&str; 4] {
-    ["--job-commands", "true", "--job-directories", folder.to_str().unwrap()]
+    let _worker = start_worker(&cluster, &["unshare".into(), flags.concat()]);
+    assert_two_workers_shuffle(
+        cluster.folder(),
+        &["--endpoints", &cluster.endpoints(), "--user", "ann:a"],
+    );
 }
 
 fn assert_two_workers_shuffle(folder: &Path, access: &[&str]) {
@@ -245,9 +240,8 @@ fn workers_on_etcd_fetch_map_outputs_with_passwords_or_certificates() {
         } else {
             access.extend(["--user", "ann:a"]);
         }
-        let own = [&access[..], &commands_in(folder)].concat();
-        let _first = start_worker_in(folder, "w1", &own, &[]);
-        let _second = start_worker_in(folder, "w2", &own, &["unshare".into(), flags.concat()]);
+        let _first = start_worker_in(folder, "w1", &access, &[]);
+        let _second = start_worker_in(folder, "w2", &access, &["unshare".into(), flags.concat()]);
         assert_two_workers_shuffle(folder, &access);
     }
 }

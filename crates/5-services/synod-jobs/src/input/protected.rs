@@ -25,10 +25,11 @@ pub struct Confinement {
     pub sandbox: Option<SandboxOptions>,
 }
 
-/// How commands are confined. With keys or users, they get only the listed directories.
+/// Commands are confined if that is required, or if there are users or listed directories.
 #[derive(Clone, Copy, Debug)]
 pub struct SandboxOptions {
-    pub has_keys: bool,
+    /// The worker has keys, or its operator has asked for the sandbox.
+    pub is_required: bool,
     /// True if it is unknown.
     pub has_users: bool,
     /// Recognizes the directories of other nodes, some of whose entries are protected.

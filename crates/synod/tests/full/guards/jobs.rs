@@ -99,12 +99,12 @@ fn uses_of(file: &Path, succeeds: bool) -> Vec<(String, bool)> {
 }
 
 #[test]
-fn a_command_on_an_open_node_uses_all_files_except_those_of_nodes() {
+fn a_confined_command_uses_all_files_except_those_of_nodes() {
     let [folder, settings] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (own, config) = (folder.path().join("own"), settings.path().join("synod.toml"));
     fs::write(&own, "a").unwrap();
     fs::write(&config, "job_slots = 1").unwrap();
-    let cluster = Cluster::start_with(2, &["--config", config.to_str().unwrap()]);
+    let cluster = Cluster::start_with(2, &["--job-sandbox", "true", "--config", config.to_str().unwrap()]);
     cluster.wait_for_leader();
     let mut rows = [uses_of(&own, true), uses_of(&config, false)].concat();
     for node in &cluster.nodes {
@@ -115,14 +115,25 @@ fn a_command_on_an_open_node_uses_all_files_except_those_of_nodes() {
 }
 
 #[test]
-fn a_command_on_a_node_with_users_gets_only_the_listed_directories() {
+fn a_command_on_an_open_node_creates_files_beside_its_data() {
+    let cluster = Cluster::start(1);
+    let file = cluster.nodes[0].data().with_file_name("new");
+    fs::write(cluster.folder().join("in"), "a\n").unwrap();
+    let mut job = synod(&["streaming", "-input", "in", "-output", "out", "-mapper"]);
+    job.arg(format!("tee {}", file.display())).args(["--endpoints", &cluster.endpoints()]);
+    assert!(job.current_dir(cluster.folder()).output().unwrap().status.success());
+    assert!(file.exists());
+}
+
+#[test]
+fn a_command_on_a_node_with_users_gets_the_listed_directories_or_all() {
     for is_listed in [false, true] {
-        let folder = tempfile::tempdir().unwrap();
+        let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let path = folder.path().to_str().unwrap();
         let flags = ["--job-commands", "true", "--job-directories", path];
         let teams = Teams::start(if is_listed { &flags[..] } else { &[] });
         let mut rows = uses_of(&teams.cluster.nodes[0].data().join("identity.toml"), false);
-        for (place, succeeds) in [(folder.path(), is_listed), (teams.cluster.folder(), false)] {
+        for (place, succeeds) in [(folder.path(), true), (other.path(), !is_listed)] {
             fs::write(place.join("file"), "a").unwrap();
             rows.extend(uses_of(&place.join("file"), succeeds));
         }

@@ -45,31 +45,30 @@ impl Sandbox<'_> {
         own: &[(PathBuf, Grant)],
         start: impl Fn() -> T + Sync,
     ) -> Result<T, JobError> {
-        let confined = run_confined(&self.grants(own), &start);
-        or_unconfined(confined, self.is_strict(), start)
+        let SandboxOptions { is_required, has_users, .. } = self.options;
+        if !is_required && !has_users && self.confinement.directories.is_none() {
+            // Its clients can change all data anyway, and Landlock would forbid new files beside the data.
+            return Ok(start());
+        }
+        run_confined(&self.grants(own), &start).map_err(|error| not_started(&error))
     }
 
-    /// Whether a variable can hold the worker's settings or credentials.
+    /// Whether a variable can hold the worker's settings or its credentials for the cluster.
     pub fn hides(variable: &OsStr) -> bool {
         let name = variable.to_string_lossy();
-        ["SYNOD_", "AWS_", "ETCD", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix))
-    }
-
-    /// Whether commands get only the listed paths.
-    fn is_strict(&self) -> bool {
-        self.options.has_keys || self.options.has_users || self.confinement.directories.is_some()
+        ["SYNOD_", "ETCD", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix))
+            && !name.ends_with("_ENDPOINTS")
     }
 
     /// The paths are resolved. Those that cannot be resolved or listed get no grant.
     fn grants(&self, own: &[(PathBuf, Grant)]) -> Vec<(PathBuf, Grant)> {
         let mut roots = Vec::new();
-        if self.is_strict() {
+        if let Some(listed) = &self.confinement.directories {
             roots.extend(program_files::readable().into_iter().map(|path| (path, Grant::Read)));
             roots.extend(DEVICES.map(|name| (Path::new("/dev").join(name), Grant::Write)));
-            let listed = self.confinement.directories.iter().flatten();
-            roots.extend(listed.map(|path| (path.clone(), Grant::Write)));
+            roots.extend(listed.iter().map(|path| (path.clone(), Grant::Write)));
         } else {
-            roots.push((PathBuf::from("/"), Grant::All));
+            roots.push((PathBuf::from("/"), Grant::Write));
         }
         let mut grants =
             Vec::from(MACHINE_FACTS.map(|name| (Path::new("/proc").join(name), Grant::Read)));
@@ -120,20 +119,12 @@ impl Sandbox<'_> {
     }
 }
 
-fn or_unconfined<T>(
-    confined: io::Result<T>,
-    is_strict: bool,
-    start: impl FnOnce() -> T,
-) -> Result<T, JobError> {
-    let message = match confined {
-        Ok(started) => return Ok(started),
-        Err(error) if error.kind() != io::ErrorKind::Unsupported => {
-            format!("the command was not started, because it cannot be confined: {error}")
-        }
-        Err(_) if is_strict => UNSUPPORTED.to_owned(),
-        Err(_) => return Ok(start()),
+fn not_started(error: &io::Error) -> JobError {
+    let message = match error.kind() {
+        io::ErrorKind::Unsupported => UNSUPPORTED.to_owned(),
+        _ => format!("the command was not started, because it cannot be confined: {error}"),
     };
-    Err(JobError::NotStarted { message, permanent: false })
+    JobError::NotStarted { message, permanent: false }
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -145,7 +136,7 @@ const DEVICES: [&str; 6] = ["null", "zero", "full", "random", "urandom", "shm"];
 /// The entries of `/proc` that runtimes read, and that describe no process.
 const MACHINE_FACTS: [&str; 7] =
     ["cpuinfo", "filesystems", "loadavg", "meminfo", "stat", "uptime", "sys/vm"];
-const UNSUPPORTED: &str = "this worker has keys, users or --job-directories, and cannot confine \
+const UNSUPPORTED: &str = "this worker cannot confine \
                            commands without Landlock (Linux 6.2 or later); to let commands use all \
                            its files, start it with --job-sandbox false";
 
@@ -154,11 +145,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_landlock_only_a_worker_without_secrets_runs_commands() {
-        let run = |kind: io::ErrorKind, strict| or_unconfined(Err(kind.into()), strict, || ());
-        run(io::ErrorKind::Unsupported, false).unwrap();
-        run(io::ErrorKind::OutOfMemory, false).unwrap_err();
-        let error = run(io::ErrorKind::Unsupported, true).unwrap_err();
+    fn a_command_can_inherit_s3_credentials_but_not_those_for_the_cluster() {
+        let names = ["AWS_SECRET_ACCESS_KEY", "SYNOD_ENDPOINTS", "SYNOD_USER"];
+        assert_eq!(names.map(|name| Sandbox::hides(OsStr::new(name))), [false, false, true]);
+    }
+
+    #[test]
+    fn without_landlock_the_error_names_the_setting() {
+        let error = not_started(&io::ErrorKind::Unsupported.into());
         assert!(error.to_string().contains("--job-sandbox false"), "{error}");
     }
 }
