@@ -1,7 +1,7 @@
 //! Join tokens: `synod1.ID.SECRET.PUBLIC_KEY`, with which a new node verifies the cluster and gets its key.
 //!
-//! The secret is a MAC of the ID, and a MAC of the stored record with its revision. No token can be made from
-//! the store, and a record that is changed or written back matches no token.
+//! The secret is a MAC of the ID, and a MAC of the stored record with its revision and the cluster's ID. No
+//! token can be made from the store, and a record that is changed, written back or restored matches no token.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::digest::SHA256_OUTPUT_LEN;
 use ring::hmac;
-use synod_base::Revision;
+use synod_base::{ClusterId, Revision};
 use synod_client::tls::{Tls, Trust, authorities};
 use synod_client::{ClientError, Consistency, Embedded, Kv};
 use synod_net::audit::AuditLog;
@@ -38,11 +38,13 @@ struct Record {
     id: String,
     expires_ms: u64,
     revision: Revision,
+    cluster: ClusterId,
 }
 
 impl Record {
     fn signed_text(&self) -> String {
-        format!("join record {} {} {}", self.id, self.expires_ms, self.revision.0)
+        let Record { id, expires_ms, revision, cluster } = self;
+        format!("join record {id} {expires_ms} {} {}", revision.0, cluster.0)
     }
 }
 
@@ -58,13 +60,18 @@ impl JoinTokens {
         let expires_ms = self.now_ms() + ttl.as_millis() as u64;
         let (key, value) = (key_of(&id).into(), expires_ms.to_string().into());
         let (header, _) = self.kv.put(PutRequest { key, value, ..PutRequest::default() }).await?;
-        let record = Record { id: id.clone(), expires_ms, revision: header.revision };
+        let record = Record {
+            id: id.clone(),
+            expires_ms,
+            revision: header.revision,
+            cluster: header.cluster,
+        };
         let sign = |text: String| hmac::sign(&self.authority.secrets, text.as_bytes());
         let secret = [sign(key_of(&id)).as_ref(), sign(record.signed_text()).as_ref()].concat();
         Ok((JoinToken { id, secret, public_key: self.authority.public_key }, expires_ms))
     }
 
-    /// The IDs and expiry times of the valid tokens.
+    /// The IDs and expiry times of the unexpired tokens.
     pub(super) async fn list(&self) -> Result<Vec<(String, u64)>, ClientError> {
         let tokens = self.stored().await?.into_iter().map(|own| (own.id, own.expires_ms));
         Ok(tokens.filter(|(_, expires_ms)| *expires_ms > self.now_ms()).collect())
@@ -96,11 +103,11 @@ impl JoinTokens {
     /// An unreadable expiry counts as past.
     async fn stored(&self) -> Result<Vec<Record>, ClientError> {
         let request = RangeRequest { range: KeyRange::prefix(PREFIX), ..RangeRequest::default() };
-        let (_, found) = self.kv.range(request, Consistency::Linearizable).await?;
+        let (header, found) = self.kv.range(request, Consistency::Linearizable).await?;
         let tokens = found.kvs.iter().map(|own| {
             let id = String::from_utf8_lossy(&own.key[PREFIX.len()..]).into_owned();
             let expires_ms = String::from_utf8_lossy(&own.value).parse::<u64>().unwrap_or(0);
-            Record { id, expires_ms, revision: own.mod_revision }
+            Record { id, expires_ms, revision: own.mod_revision, cluster: header.cluster }
         });
         Ok(tokens.collect())
     }

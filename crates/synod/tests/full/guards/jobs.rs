@@ -104,7 +104,8 @@ fn a_confined_command_uses_all_files_except_those_of_nodes() {
     let (own, config) = (folder.path().join("own"), settings.path().join("synod.toml"));
     fs::write(&own, "a").unwrap();
     fs::write(&config, "job_slots = 1").unwrap();
-    let cluster = Cluster::start_with(2, &["--job-sandbox", "true", "--config", config.to_str().unwrap()]);
+    let cluster =
+        Cluster::start_with(2, &["--job-sandbox", "true", "--config", config.to_str().unwrap()]);
     cluster.wait_for_leader();
     let mut rows = [uses_of(&own, true), uses_of(&config, false)].concat();
     for node in &cluster.nodes {

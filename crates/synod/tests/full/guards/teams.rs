@@ -30,7 +30,9 @@ impl Teams {
         }
         web.send("POST", "/v3/auth/enable", "{}").is(200);
         for name in ["ann", "joe"] {
-            for kind in ["key", "table", "topic", "group", "directory", "queue", "redis-key", "jobs"] {
+            for kind in
+                ["key", "table", "topic", "group", "directory", "queue", "redis-key", "jobs"]
+            {
                 teams.run("root", &format!("roles grant {name} readwrite {kind} {name}")).unwrap();
             }
         }

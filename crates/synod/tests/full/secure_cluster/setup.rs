@@ -9,7 +9,8 @@ use synod_testkit::{TIMEOUT, wait_for};
 use tempfile::TempDir;
 
 use super::nodes::{
-    CA, assert_refused, handshake, path, read, ready, run, run_anonymously, start, succeed,
+    CA, assert_refused, handshake, join_flags, path, read, ready, run, run_anonymously, start,
+    succeed,
 };
 
 #[test]
@@ -66,6 +67,11 @@ fn clients_keep_their_configuration_after_a_restore_with_the_saved_key() {
     new.start();
     new.wait_ready();
     assert!(succeed(&old, &format!("get key --endpoints {}", new.client())).contains("kept"));
+
+    // The token may have been revoked after the backup.
+    let mut late = start("n2", folder.path(), &join_flags(&new, &read(&old, "join-token")));
+    assert!(!late.process().wait(TIMEOUT).success());
+    assert!(late.process().stderr().contains("wrong, expired or revoked"));
 }
 
 #[test]
