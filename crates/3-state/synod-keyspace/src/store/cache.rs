@@ -1,6 +1,7 @@
 //! The leader's cell cache: all unflushed cells, and recently used ones.
 //!
-//! It is sharded so that neither resizing nor eviction causes a long pause.
+//! It is sharded so that neither resizing nor eviction causes a long pause. A cell is either in a slot, where
+//! it can change, or packed (`packed.rs`). A shard with many keys packs the small ones that are flushed.
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use hashbrown::hash_table::Entry;
 use synod_storage::engine::{Engine, EngineError};
 
 use super::filter::Filter;
+use super::packed::PackedCells;
 use crate::cell::{Cell, prefetch};
 use crate::cells;
 use crate::hashing::Seed;
@@ -29,11 +31,14 @@ struct Shard {
     /// Index 1 holds key cells, index 0 all others. Pages are fewer and hotter, and stay cached when kept
     /// apart.
     slots: [HashTable<Slot>; 2],
+    packed: PackedCells,
+    /// The key cells that the last packing left in slots.
+    unpacked_count: usize,
     /// An upper bound on the shard's size in bytes.
     load: usize,
     /// The bytes that the last eviction could not free.
     pinned: usize,
-    /// The map to evict from first; alternates.
+    /// Which of the two maps and the packed cells to evict from first; rotates.
     first: usize,
 }
 
@@ -55,14 +60,44 @@ impl Cache {
         Cache { engine, seed, shards, filter, stored_patches: 0, budget_bytes: 1024 * 1024 }
     }
 
+    /// The cell's value, from the engine if need be.
+    #[inline]
+    pub(super) fn value(&mut self, key: &[u8]) -> Result<Option<&[u8]>, EngineError> {
+        let hash = self.make_room(key);
+        if key[0] == KEY
+            && let Some(at) = self.shards[shard_of(hash)].packed.find(hash, key)
+        {
+            return Ok(Some(self.shards[shard_of(hash)].packed.read(at)));
+        }
+        Ok(self.slot_at(hash, key)?.0.cell.value())
+    }
+
     /// Also returns the shard's byte count, to which the caller adds any growth.
     pub(super) fn slot(&mut self, key: &[u8]) -> Result<(&mut Slot, &mut usize), EngineError> {
-        let (seed, budget) = (self.seed, self.budget_bytes / SHARDS);
-        let hash = seed.hash(key);
+        let hash = self.make_room(key);
+        self.slot_at(hash, key)
+    }
+
+    /// Packs and evicts in the key's shard if that is due, and returns the key's hash.
+    #[inline]
+    fn make_room(&mut self, key: &[u8]) -> u64 {
+        let (hash, budget) = (self.seed.hash(key), self.budget_bytes / SHARDS);
         let shard = &mut self.shards[shard_of(hash)];
-        if shard.load > budget.max(shard.pinned * 3 / 2) {
-            shard.evict(budget * 3 / 4, self.stored_patches, &mut self.filter);
+        let key_count = shard.slots[1].len();
+        if (key_count > MAX_KEY_SLOTS || 2 * key_count * SLOT_BYTES > budget)
+            && key_count > shard.unpacked_count * 5 / 4
+        {
+            shard.pack(self.seed, self.stored_patches);
         }
+        if shard.load > budget && shard.load > shard.pinned * 3 / 2 {
+            shard.evict(self.seed, budget * 3 / 4, self.stored_patches, &mut self.filter);
+        }
+        hash
+    }
+
+    #[inline]
+    fn slot_at(&mut self, hash: u64, key: &[u8]) -> Result<(&mut Slot, &mut usize), EngineError> {
+        let (seed, shard) = (self.seed, &mut self.shards[shard_of(hash)]);
         let is_it = |slot: &Slot| slot.cell.has_key(key);
         let slots = &mut shard.slots[usize::from(key[0] == KEY)];
         let slot = match slots.entry(hash, is_it, |slot| seed.hash(slot.cell.key())) {
@@ -71,8 +106,11 @@ impl Cache {
                 found
             }
             Entry::Vacant(place) => {
-                let cell = fetch(key, &*self.engine, &mut self.filter)?;
-                let slot = Slot { cell, patch: 0, is_used: false };
+                let (cell, is_used) = match shard.packed.remove(hash, key) {
+                    Some(cell) => (cell, true),
+                    None => (fetch(key, &*self.engine, &mut self.filter)?, false),
+                };
+                let slot = Slot { cell, patch: 0, is_used };
                 shard.load += slot.bytes();
                 place.insert(slot)
             }
@@ -83,20 +121,24 @@ impl Cache {
     /// The cell's value, if that is known without the engine. It neither adds nor evicts a slot.
     pub(super) fn cached(&mut self, key: &[u8]) -> Option<Option<&[u8]>> {
         let hash = self.seed.hash(key);
-        let slots = &mut self.shards[shard_of(hash)].slots[usize::from(key[0] == KEY)];
+        let Shard { slots, packed, .. } = &mut self.shards[shard_of(hash)];
+        let slots = &mut slots[usize::from(key[0] == KEY)];
         let Some(slot) = slots.find_mut(hash, |slot| slot.cell.has_key(key)) else {
-            return self.filter.rules_out(key).then_some(None);
+            return match packed.find(hash, key) {
+                Some(at) => Some(Some(packed.read(at))),
+                None => self.filter.rules_out(key).then_some(None),
+            };
         };
         slot.is_used = true;
         Some(slot.cell.value())
     }
 
-    /// Whether there is such a cell, if that is known without the engine.
-    pub(super) fn has(&self, key: &[u8]) -> Option<bool> {
+    /// Whether the cache knows that there is no such cell.
+    pub(super) fn is_absent(&self, key: &[u8]) -> bool {
         let hash = self.seed.hash(key);
         let slots = &self.shards[shard_of(hash)].slots[usize::from(key[0] == KEY)];
         let slot = slots.find(hash, |slot| slot.cell.has_key(key));
-        slot.map(|slot| slot.cell.value().is_some())
+        slot.is_some_and(|slot| slot.cell.value().is_none())
     }
 
     pub fn hash(&self, key: &[u8]) -> u64 {
@@ -106,7 +148,10 @@ impl Cache {
     /// Has the processor fetch the slots and values of the keys of these hashes.
     pub fn prefetch_keys(&self, hashes: &[u64]) {
         let find = |hash: &u64| self.shards[shard_of(*hash)].slots[1].find(*hash, |_| true);
-        let firsts = hashes.iter().filter_map(|hash| find(hash)?.cell.key().first());
+        let firsts = hashes.iter().filter_map(|hash| match find(hash) {
+            Some(slot) => slot.cell.key().first(),
+            None => self.shards[shard_of(*hash)].packed.first_byte(*hash),
+        });
         std::hint::black_box(firsts.fold(0, |sum, byte| sum ^ byte));
         hashes.iter().filter_map(|hash| find(hash)?.cell.value()).for_each(prefetch);
     }
@@ -140,12 +185,34 @@ fn shard_of(hash: u64) -> usize {
 }
 
 impl Shard {
+    #[cold]
+    fn pack(&mut self, seed: Seed, stored_patches: u64) {
+        let (packed, slots) = (&mut self.packed, &mut self.slots[1]);
+        let (before, count, mut freed) = (packed.bytes(), slots.len(), 0);
+        slots.retain(|slot| {
+            let moves = slot.patch <= stored_patches && packed.insert(seed, &slot.cell, slot.is_used);
+            freed += if moves { slot.bytes() } else { 0 };
+            !moves
+        });
+        slots.shrink_to(count, |slot| seed.hash(slot.cell.key()));
+        packed.compact(seed, packed.bytes() - before);
+        self.unpacked_count = slots.len();
+        // A rollback can grow a cell without adding to the load.
+        self.load = (self.load + packed.bytes()).saturating_sub(before + freed);
+    }
+
     /// Evicts down to `target` bytes, starting with cells unused since the last eviction.
     #[cold]
-    fn evict(&mut self, target: usize, stored_patches: u64, filter: &mut Filter) {
-        self.load = self.slots.iter().flatten().map(Slot::bytes).sum();
-        self.first ^= 1;
-        for kind in (0..4).map(|step| (self.first + step) % 2) {
+    fn evict(&mut self, seed: Seed, target: usize, stored_patches: u64, filter: &mut Filter) {
+        self.load = self.packed.bytes() + self.slots.iter().flatten().map(Slot::bytes).sum::<usize>();
+        self.first = (self.first + 1) % 3;
+        for kind in (0..6).map(|step| (self.first + step) % 3) {
+            if kind == self.slots.len() {
+                let in_slots = self.load - self.packed.bytes();
+                self.packed.evict(seed, target.saturating_sub(in_slots), |key| filter.add(key));
+                self.load = in_slots + self.packed.bytes();
+                continue;
+            }
             self.slots[kind].retain(|slot| {
                 let stays = std::mem::take(&mut slot.is_used)
                     || slot.patch > stored_patches
@@ -157,6 +224,7 @@ impl Shard {
                 stays
             });
         }
+        self.unpacked_count = self.unpacked_count.min(self.slots[1].len());
         self.pinned = if self.load > target { self.load } else { 0 };
     }
 }
@@ -168,6 +236,10 @@ impl Slot {
 }
 
 const SHARDS: usize = 64;
+
+/// A shard packs its keys above this count, or when their slots take half of its budget. All shards together
+/// have room for the cells that await a flush.
+const MAX_KEY_SLOTS: usize = 3000;
 
 /// What a slot takes in a map that is partly empty.
 const SLOT_BYTES: usize = 150;

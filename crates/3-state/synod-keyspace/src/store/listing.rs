@@ -56,7 +56,7 @@ impl Store {
         self.charge(keys.iter().map(|key| ELEMENT_COST + key.len()).sum())?;
         let mut keys = keys.into_iter();
         let (deleted, there): (Vec<_>, _) =
-            keys.by_ref().take(max_count).partition(|key| self.cache.has(key) == Some(false));
+            keys.by_ref().take(max_count).partition(|key| self.cache.is_absent(key));
         // Later listings need not step over them.
         for key in deleted {
             self.unflushed_keys.sorted.remove(&key);

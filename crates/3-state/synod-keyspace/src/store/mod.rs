@@ -4,6 +4,7 @@
 mod cache;
 mod filter;
 mod listing;
+mod packed;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -53,7 +54,7 @@ impl Store {
     /// The engine must have every patch so far.
     pub fn open(engine: Arc<dyn Engine>, seed: u64) -> Result<Self, EngineError> {
         let mut cache = Cache::new(engine, seed);
-        let header = Header::of_cell(cache.slot(&[HEADER])?.0.cell.value())?;
+        let header = Header::of_cell(cache.value(&[HEADER])?)?;
         let (unflushed_keys, patch, undo, undo_starts) = Default::default();
         Ok(Store {
             header,
@@ -76,7 +77,7 @@ impl Store {
         if self.is_cache_only {
             return self.cache.cached(key).ok_or_else(needs_turn);
         }
-        Ok(self.cache.slot(key)?.0.cell.value())
+        Ok(self.cache.value(key)?)
     }
 
     pub fn put_cell(&mut self, key: &[u8], cell: &[u8]) -> Result<()> {

@@ -62,3 +62,27 @@ fn only_one_listing_steps_over_a_deleted_key_and_a_rollback_brings_it_back() {
     store.roll_back(&before);
     assert_eq!(list(&mut store, 100).0.len(), 100);
 }
+
+#[test]
+fn small_flushed_keys_stay_cached_in_little_memory_and_can_change_again() {
+    // The engine stays empty, so every value comes from the cache. Slots for all would take 3 MB.
+    let mut store = Store::open(Arc::new(MemoryEngine::new()), 0).unwrap();
+    store.cache.budget_bytes = 2 * 1024 * 1024;
+    for number in 0..20_000 {
+        store.put_cell(&key(number), &number.to_le_bytes()).unwrap();
+        if number % 100 == 99 {
+            store.take_patch(usize::MAX);
+            store.on_stored(store.header.patches);
+        }
+    }
+    let before = store.savepoint();
+    for number in 0..100 {
+        store.delete_cell(&key(number)).unwrap();
+        assert_eq!(store.cell(&key(number)).unwrap(), None);
+    }
+    store.roll_back(&before);
+    for number in 0..20_000 {
+        store.is_cache_only = number % 3 == 0;
+        assert_eq!(store.cell(&key(number)).unwrap(), Some(&number.to_le_bytes()[..]));
+    }
+}
