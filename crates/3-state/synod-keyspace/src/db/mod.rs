@@ -1,7 +1,7 @@
 //! [`Db`]: the keys as commands see them. It dereferences to [`Store`], so it can be passed to trees.
 //!
-//! Every key is accessed through [`Db::find`], which checks that it belongs to this partition and is not
-//! lent, and deletes it if it has expired. Any observed expiry is therefore in the log.
+//! Every key is accessed through [`Db::find`] or [`Db::string`], which check that it belongs to this
+//! partition and is not lent, and delete it if it has expired. Any observed expiry is therefore in the log.
 
 mod events;
 mod eviction;

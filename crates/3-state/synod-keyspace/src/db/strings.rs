@@ -16,6 +16,24 @@ pub(super) const CHUNK_BYTES: u64 = 16 * 1024;
 impl Db {
     /// All of the string under this name, or `WRONGTYPE`.
     pub fn string(&mut self, name: &Bytes) -> Result<Option<Vec<u8>>> {
+        // A short string that has not expired needs only one lookup.
+        self.check_key_access(name)?;
+        self.encode_key(name);
+        let now = self.now();
+        let Some(cell) = self.store.cell(&self.scratch)? else {
+            self.counters.misses += u64::from(self.counts_lookups);
+            return Ok(None);
+        };
+        let (object, short) = decode(cell)?;
+        if object.kind == Kind::String
+            && object.length <= CHUNK_BYTES
+            && object.deadline().is_none_or(|at| at >= now)
+        {
+            let value = short[..object.length as usize].to_vec();
+            self.counters.hits += u64::from(self.counts_lookups);
+            self.charge(value.len())?;
+            return Ok(Some(value));
+        }
         let found = self.open(name, Kind::String)?;
         found.map(|object| self.read_string(name, object, 0..object.length)).transpose()
     }

@@ -190,7 +190,8 @@ impl Shard {
         let (packed, slots) = (&mut self.packed, &mut self.slots[1]);
         let (before, count, mut freed) = (packed.bytes(), slots.len(), 0);
         slots.retain(|slot| {
-            let moves = slot.patch <= stored_patches && packed.insert(seed, &slot.cell, slot.is_used);
+            let moves =
+                slot.patch <= stored_patches && packed.insert(seed, &slot.cell, slot.is_used);
             freed += if moves { slot.bytes() } else { 0 };
             !moves
         });
@@ -204,7 +205,8 @@ impl Shard {
     /// Evicts down to `target` bytes, starting with cells unused since the last eviction.
     #[cold]
     fn evict(&mut self, seed: Seed, target: usize, stored_patches: u64, filter: &mut Filter) {
-        self.load = self.packed.bytes() + self.slots.iter().flatten().map(Slot::bytes).sum::<usize>();
+        self.load =
+            self.packed.bytes() + self.slots.iter().flatten().map(Slot::bytes).sum::<usize>();
         self.first = (self.first + 1) % 3;
         for kind in (0..6).map(|step| (self.first + step) % 3) {
             if kind == self.slots.len() {

@@ -65,7 +65,8 @@ impl PackedCells {
 
     pub fn remove(&mut self, hash: u64, key: &[u8]) -> Option<Cell> {
         let blocks = &self.blocks;
-        let (at, _) = self.index.find_entry(hash, |at| parts(blocks.tail(*at)).0 == key).ok()?.remove();
+        let (at, _) =
+            self.index.find_entry(hash, |at| parts(blocks.tail(*at)).0 == key).ok()?.remove();
         let record = self.blocks.tail_mut(at);
         record[0] = REMOVED;
         let value = parts(record).1;
@@ -113,7 +114,8 @@ impl PackedCells {
         self.record_bytes -= block.len();
         while let Some(&state) = block.get(offset) {
             let (key, value) = parts(&block[offset..]);
-            let (at, length) = (Address(start + offset as u32), HEAD_BYTES + key.len() + value.len());
+            let (at, length) =
+                (Address(start + offset as u32), HEAD_BYTES + key.len() + value.len());
             offset += length;
             if state == REMOVED {
                 self.removed_bytes -= length;

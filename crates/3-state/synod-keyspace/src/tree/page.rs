@@ -45,6 +45,37 @@ pub(super) fn entries(page: &[u8]) -> Entries<'_> {
     Entries { page_bytes: page.len(), rest: &page[1..] }
 }
 
+/// Starts a search: skips to the last entry that `is_before` the target, and returns that entry's rank too.
+/// It may stop sooner. `is_before` gets an entry's rank, and eight bytes from the start of its key on.
+///
+/// This loop decodes only lengths of one byte, which makes it much shorter than that of [`Entries`].
+#[inline(always)]
+pub(super) fn skip_entries<const IS_LEAF: bool>(
+    page: &[u8],
+    mut rank: u64,
+    is_before: impl Fn(u64, u64) -> bool,
+) -> (Entries<'_>, u64) {
+    let mut rest = &page[1..];
+    while let Some(key_bytes @ 0..=0x7f) = rest.first().copied() {
+        let value_start = usize::from(key_bytes) + 2;
+        let (end, items) = if IS_LEAF {
+            let Some(value_bytes @ 0..=0x7f) = rest.get(value_start - 1).copied() else { break };
+            (value_start + usize::from(value_bytes), 1)
+        } else {
+            let end = value_start + size_of::<u64>() + COUNT_BYTES;
+            let Some(word) = rest.get(..end).and_then(|own| own.last_chunk::<8>()) else { break };
+            (end, u64::from_le_bytes(*word) >> (64 - 8 * COUNT_BYTES))
+        };
+        match rest.get(end..end + 9).and_then(|next| next.first_chunk::<9>()) {
+            Some([0..=0x7f, key @ ..]) if is_before(rank + items, u64::from_be_bytes(*key)) => {
+                (rest, rank) = (&rest[end..], rank + items);
+            }
+            _ => break,
+        }
+    }
+    (Entries { page_bytes: page.len(), rest }, rank)
+}
+
 impl<'a> Iterator for Entries<'a> {
     type Item = Entry<'a>;
 

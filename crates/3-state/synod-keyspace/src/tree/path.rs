@@ -6,7 +6,8 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::page::{
-    COUNT_BYTES, Child, EMPTY, Entry, Growth, PAGE_BYTES, cell_of, entries, items_in, split_point,
+    COUNT_BYTES, Child, EMPTY, Entry, Growth, PAGE_BYTES, cell_of, entries, items_in, skip_entries,
+    split_point,
 };
 use super::{Tree, overflow, page_of};
 use crate::cell::prefetch;
@@ -52,8 +53,10 @@ impl Tree {
     fn descend(self, store: &mut Store, target: impl SearchTarget) -> Result<Path> {
         let (mut above, mut at, mut rank, mut is_last) = (Vec::new(), self.0, 0, true);
         let mut page = page_of(store, at)?;
+        let is_before = |rank: u64, word: u64| target.is_surely_after(rank, word);
         while page[0] > 0 {
-            let mut all = entries(page);
+            let (mut all, first_rank) = skip_entries::<false>(page, rank, is_before);
+            rank = first_rank;
             let mut chosen = all.next().expect("an empty page goes");
             for next in all {
                 let behind = rank + chosen.child().items;
@@ -69,9 +72,11 @@ impl Tree {
             page = page_of(store, at)?;
             prefetch(page);
         }
-        let (mut span, mut value_bytes, mut in_leaf) = (page.len()..page.len(), 0, 0);
+        let (rest, first_rank) = skip_entries::<true>(page, rank, is_before);
+        let (mut span, mut value_bytes, mut in_leaf) =
+            (page.len()..page.len(), 0, first_rank - rank);
         let mut has_reference = false;
-        for entry in entries(page) {
+        for entry in rest {
             (has_reference, span, value_bytes) = match target.compare(&entry, rank + in_leaf) {
                 Ordering::Greater => {
                     in_leaf += 1;
@@ -102,12 +107,21 @@ impl Tree {
 trait SearchTarget {
     /// Compares the target with the entry at `rank`.
     fn compare(&self, entry: &Entry<'_>, rank: u64) -> Ordering;
+
+    /// Never true unless `compare` would give `Greater`. `word` has the first eight bytes of the entry's key;
+    /// a shorter key is followed by arbitrary bytes.
+    fn is_surely_after(&self, rank: u64, word: u64) -> bool;
 }
 
 impl SearchTarget for u64 {
     #[inline(always)]
     fn compare(&self, _: &Entry<'_>, rank: u64) -> Ordering {
         self.cmp(&rank)
+    }
+
+    #[inline(always)]
+    fn is_surely_after(&self, rank: u64, _: u64) -> bool {
+        *self > rank
     }
 }
 
@@ -127,6 +141,11 @@ impl SearchTarget for Probe<'_> {
             other if other != self.0 => self.0.cmp(&other),
             _ => self.1.cmp(entry.key),
         }
+    }
+
+    #[inline(always)]
+    fn is_surely_after(&self, _: u64, word: u64) -> bool {
+        self.0 > word
     }
 }
 
