@@ -222,7 +222,11 @@ impl Shared {
             older.close();
         }
         reader.allow(MAX_PEER_FRAME_BYTES);
-        let ended = self.read_frames(reader, &connection).await;
+        let ended = tokio::select! {
+            biased;
+            () = connection.closed.notified() => Ok(()),
+            ended = self.read_frames(reader, &connection) => ended,
+        };
         let mut newest = self.newest();
         if newest.get(&key).is_some_and(|c| Arc::ptr_eq(c, &connection)) {
             newest.remove(&key);
@@ -352,19 +356,10 @@ impl Shared {
         let window_bytes = (memory.limit_bytes(MemoryUse::Peers) / 8).min(MAX_WINDOW_BYTES);
         let window = Arc::new(Semaphore::new(window_bytes as usize));
         loop {
-            let body = tokio::select! {
-                () = connection.closed.notified() => return Ok(()),
-                body = reader.next() => match body? {
-                    Some(body) => body,
-                    None => return Ok(()),
-                },
-            };
+            let Some(body) = reader.next().await? else { return Ok(()) };
             let bytes = body.len().max(MIN_FRAME_COST_BYTES) as u64;
             let charged_bytes = bytes.min(window_bytes) as u32;
-            let permit = tokio::select! {
-                () = connection.closed.notified() => return Ok(()),
-                permit = window.clone().acquire_many_owned(charged_bytes) => permit,
-            };
+            let permit = window.clone().acquire_many_owned(charged_bytes).await;
             let Ok(permit) = permit else { return Ok(()) };
             let used = memory.gauge(MemoryUse::Peers).clone();
             used.add(bytes);
