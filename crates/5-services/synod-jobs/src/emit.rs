@@ -1,7 +1,7 @@
 //! Takes the pairs that a map function emits.
 //!
-//! With a combiner pairs go to the combine table, unless the table turns out to absorb less than a
-//! fifth of them: then they are appended like those of a job without one. When a buffer reaches
+//! With a combiner pairs go to the combine table, unless the table is expected to absorb less than a
+//! tenth of them: then they are appended like those of a job without one. When a buffer reaches
 //! the task's share of the memory it becomes a run (`map_buffers.rs`). A failure to keep a run is remembered
 //! and ends the task after the current block. Without reduce tasks pairs are not kept at all: the job writes
 //! them to a part file as they come.
@@ -245,12 +245,14 @@ impl<'t, J: Job> Emitter<'t, J> {
                 failed => failed,
             };
         } else if !buffers.grow_table(key) {
+            let size = buffers.largest_table();
             self.seal();
-            // An empty table takes any key that there is memory for.
-            if let Mode::Combine(buffers) = &mut self.mode
-                && !buffers.grow_table(key)
-            {
-                self.fail(no_memory(key, value));
+            if let Mode::Combine(buffers) = &mut self.mode {
+                buffers.table.allocate(size);
+                // An empty table takes any key that there is memory for.
+                if !buffers.grow_table(key) {
+                    self.fail(no_memory(key, value));
+                }
             }
         }
         self.emit_headed(head, key, value);

@@ -63,6 +63,19 @@ pub(crate) fn words(window: &[u8; HEAD_BYTES]) -> Head {
     [whole as u64, (whole >> 64) as u64]
 }
 
+/// The inverse of [`words`].
+#[inline]
+pub(crate) fn head_bytes(head: Head) -> [u8; HEAD_BYTES] {
+    (u128::from(head[0]) | u128::from(head[1]) << 64).to_le_bytes()
+}
+
+/// The first slot to probe for this hash, in a table of any size. The odd factor mixes all bits into the
+/// high ones, which select the slot.
+#[inline]
+pub(crate) fn home(hash: u64, slots: usize) -> usize {
+    ((u128::from(hash.wrapping_mul(0x9e37_79b9_7f4a_7c15)) * slots as u128) >> 64) as usize
+}
+
 /// The seeded hash of the combine tables.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TableHash {

@@ -3,7 +3,7 @@
 //! Buffers are sorted when they are full, and combined then if the job combines whole runs (`combine.rs`).
 
 use crate::buffer::pairs::Pairs;
-use crate::buffer::table::CombineTable;
+use crate::buffer::table::{CombineTable, TableSize};
 use crate::combine::{Sources, combine_runs};
 use crate::counters::Counters;
 use crate::error::JobError;
@@ -91,10 +91,17 @@ impl<'t> MapBuffers<'t> {
             || self.pairs.push_beyond(partition, (key, value), self.limit_bytes)
     }
 
-    /// Whether the table is not worth its work: most of its pairs have a key of their own.
+    /// Whether even the largest table is expected to combine less than a tenth of its pairs. With evenly
+    /// distributed keys, the hit rate grows in proportion to the keys in the table.
     pub fn combines_little(&self) -> bool {
-        self.table_pairs >= BYPASS_AFTER_PAIRS
-            && self.table.keys() as u64 * 5 > self.table_pairs * 4
+        let (pairs, keys) = (self.table_pairs as f64, self.table.keys() as f64);
+        let growth = (self.largest_table().keys as f64 / keys).max(1.0);
+        self.table_pairs >= BYPASS_AFTER_PAIRS && (pairs - keys) / pairs * growth < 0.1
+    }
+
+    /// The largest table for keys like the present ones.
+    pub fn largest_table(&self) -> TableSize {
+        self.table.largest_size(self.limit_bytes)
     }
 
     /// Makes room for a key in the table; `false` if there is none.
@@ -107,8 +114,7 @@ impl<'t> MapBuffers<'t> {
         counters.map_pairs_out += take(&mut self.table_pairs);
         if self.table.keys() > 0 {
             let partitions = self.partitions;
-            let run = self.table.seal(partitions.count, |key| partitions.of(job, key))?;
-            self.keep(job, counters, run)?;
+            self.seal_table(&|key| partitions.of(job, key), counters)?;
         }
         if self.pairs.count() == 0 {
             return Ok(());
@@ -122,6 +128,19 @@ impl<'t> MapBuffers<'t> {
         self.combine(job, counters, |partition| {
             (run.pairs(partition) > 0).then(|| of(partition)).into_iter().collect()
         })
+    }
+
+    fn seal_table(
+        &mut self,
+        partition_of: &dyn Fn(&[u8]) -> u32,
+        counters: &mut Counters,
+    ) -> Result<(), JobError> {
+        let (partitions, progress) = (self.partitions.count, self.task.progress);
+        let sorted = self.table.take_sorted(partitions, partition_of)?;
+        let pairs = |partition| sorted.pairs(partition);
+        let run = self.store.keep_pairs(partitions, pairs, sorted.encoded_bytes(), progress)?;
+        self.add_run(run, counters);
+        Ok(())
     }
 
     /// Combines neighbouring runs, see [`Emitter::combine_again`](crate::emit::Emitter::combine_again).
@@ -172,11 +191,15 @@ impl<'t> MapBuffers<'t> {
         run: MemoryRun,
     ) -> Result<(), JobError> {
         let run = self.store.keep(job, run, self.task.progress)?;
+        self.add_run(run, counters);
+        Ok(())
+    }
+
+    fn add_run(&mut self, run: Run, counters: &mut Counters) {
         counters.runs_written += u64::from(run.disk_bytes() > 0);
         counters.run_bytes_written += run.disk_bytes();
         self.task.progress.bytes_spilled.fetch_add(run.disk_bytes(), Relaxed);
         self.runs.push(run);
-        Ok(())
     }
 
     /// Pairs of all runs.

@@ -3,7 +3,7 @@
 //! With such keys each insertion probes all earlier keys. The test counts probes with the table's hash
 //! function and probe sequence. A seed that was unknown when the keys were chosen spreads them out.
 
-use crate::hash::{TableHash, head_of};
+use crate::hash::{TableHash, head_of, home};
 
 const KEYS: usize = 5_000;
 /// The table size for `KEYS` keys at a load factor of at most 5/8.
@@ -37,7 +37,7 @@ fn probes(seed: u64, keys: &[Vec<u8>]) -> usize {
     let mut taken = vec![false; SLOTS];
     let mut probes = 0;
     for key in keys {
-        let mut index = hash.hash(head_of(key), key) as usize & (SLOTS - 1);
+        let mut index = home(hash.hash(head_of(key), key), SLOTS);
         probes += 1;
         while std::mem::replace(&mut taken[index], true) {
             index = (index + 1) & (SLOTS - 1);

@@ -2,6 +2,7 @@
 
 pub(crate) mod order;
 pub(crate) mod pairs;
+mod slot;
 pub(crate) mod table;
 
 #[cfg(test)]

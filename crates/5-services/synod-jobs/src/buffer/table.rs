@@ -3,25 +3,25 @@
 //! A slot holds the first sixteen bytes of its key and a value of up to eight bytes, so a hit on a
 //! short key touches one cache line. Longer keys and values live in an arena beside the slots;
 //! nothing is allocated per key. The table never decides to grow: it reports that it is full and
-//! its owner either gives it room or seals it.
+//! its owner either gives it room or sorts it into a run.
+//!
+//! A table doubles when 5/8 of its slots are used. After the first run it is allocated once at the
+//! memory limit and filled to 7/8, because longer probes cost less than more runs.
 
-use crate::buffer::order::{Entry, Keys, sort_entries, word_at};
+use crate::buffer::slot::{
+    EMPTY, EMPTY_SLOT, INLINE_VALUE_BYTES, SORT_BYTES_PER_KEY, Slot, group_by_partition, sort_slots,
+};
 use crate::error::JobError;
-use crate::hash::{HEAD_BYTES, Head, TableHash, head_within, words};
+use crate::hash::{HEAD_BYTES, Head, TableHash, head_bytes, head_within, home, words};
 use crate::reserve::reserve;
-use crate::run::memory::MemoryRun;
 use crate::run::record;
+use std::ops::Range;
 
-/// Values up to this length are stored in the slot.
-const INLINE_VALUE_BYTES: usize = 8;
-/// Marks a slot without a key.
-const EMPTY: u32 = u32::MAX;
 const FIRST_SLOTS: usize = 1 << 12;
-/// Slots that are fetched at once when they are read in sorted order.
-const PREFETCH_SLOTS: usize = 32;
-/// What sealing takes for each slot of a full table: five slots in eight have an entry of the sort
-/// and a pair of some 26 bytes, beside what lies in the arena.
-const SEAL_BYTES_PER_SLOT: usize = (size_of::<Entry>() + 26) * 5 / 8;
+/// The pairs whose arena bytes are fetched at once when they are read in sorted order.
+const PREFETCH_PAIRS: usize = 32;
+/// A table with more slots is not expected to be in the CPU's caches.
+const CACHED_SLOTS: usize = 1 << 19;
 
 /// The number of keys that are looked up together.
 const BATCH: usize = 64;
@@ -33,20 +33,6 @@ struct Lookup {
     len: u32,
     home: u32,
 }
-
-#[derive(Debug, Clone, Copy)]
-#[repr(align(32))]
-struct Slot {
-    head: [u8; HEAD_BYTES],
-    value: [u8; INLINE_VALUE_BYTES],
-    /// Arena position: of the value if it is long, then of the whole key if it is long.
-    at: u32,
-    /// Length of the key, or `EMPTY`.
-    len: u32,
-}
-
-const EMPTY_SLOT: Slot =
-    Slot { head: [0; HEAD_BYTES], value: [0; INLINE_VALUE_BYTES], at: 0, len: EMPTY };
 
 impl Slot {
     /// Whether it holds this key, which is no longer than a head.
@@ -72,8 +58,17 @@ pub(crate) struct CombineTable {
     slots: Vec<Slot>,
     arena: Vec<u8>,
     keys: usize,
+    /// Less than the number of slots, so that every probe ends.
+    max_keys: usize,
     value_len: usize,
     hash: TableHash,
+}
+
+/// The size of a table that uses all of its memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TableSize {
+    pub keys: usize,
+    arena_bytes: usize,
 }
 
 impl CombineTable {
@@ -83,6 +78,7 @@ impl CombineTable {
             slots: vec![EMPTY_SLOT; FIRST_SLOTS],
             arena: Vec::new(),
             keys: 0,
+            max_keys: FIRST_SLOTS / 8 * 5,
             value_len,
             hash: TableHash::new(seed),
         }
@@ -129,8 +125,11 @@ impl CombineTable {
                 *wanted = Lookup { head, len: (end - start) as u32, home };
             }
             let batch = &batch[..keys.len()];
-            let slots = batch.iter().map(|wanted| self.slots[wanted.home as usize].len);
-            std::hint::black_box(slots.fold(0, |sum, len| sum ^ len));
+            self.prefetch(batch, 0);
+            if self.slots.len() > CACHED_SLOTS {
+                // Many probes continue into the next cache line.
+                self.prefetch(batch, 2);
+            }
             for (at, wanted) in batch.iter().enumerate() {
                 if value.len() <= INLINE_VALUE_BYTES
                     && wanted.len as usize <= HEAD_BYTES
@@ -150,21 +149,27 @@ impl CombineTable {
         keys.len()
     }
 
+    /// Loads the slot at this distance from the start of each probe.
+    #[inline]
+    fn prefetch(&self, batch: &[Lookup], distance: usize) {
+        let slots = batch.iter().filter_map(|key| self.slots.get(key.home as usize + distance));
+        std::hint::black_box(slots.fold(0, |sum, slot| sum ^ slot.len));
+    }
+
     /// The slot of a key that is no longer than a head, if it is there.
     #[inline]
     fn find_short(&mut self, wanted: &Lookup) -> Option<&mut Slot> {
         let slots = &mut self.slots[..];
-        let mask = slots.len() - 1;
         let mut index = wanted.home as usize;
         loop {
-            let slot = &slots[index & mask];
+            let slot = &slots[index];
             if slot.is(wanted) {
-                return Some(&mut slots[index & mask]);
+                return Some(&mut slots[index]);
             }
             if slot.len == EMPTY {
                 return None;
             }
-            index += 1;
+            index = next_slot(index, slots.len());
         }
     }
 
@@ -179,45 +184,43 @@ impl CombineTable {
         combine: impl FnOnce(&mut [u8], &[u8]),
     ) -> Upsert {
         assert!(value.len() == self.value_len, "all values are of one length");
-        let mask = self.slots.len() - 1;
         let mut index = home;
         loop {
-            let slot = &mut self.slots[index & mask];
+            let slot = &mut self.slots[index];
             if slot.len as usize == key.len() && words(&slot.head) == head {
                 let inline = value.len() <= INLINE_VALUE_BYTES;
-                let key_at = slot.at as usize + if inline { 0 } else { value.len() };
+                let key_at = slot.at as usize;
                 if key.len() <= HEAD_BYTES || self.arena[key_at..key_at + key.len()] == *key {
                     let total = if inline {
                         &mut slot.value[..value.len()]
                     } else {
-                        &mut self.arena[slot.at as usize..slot.at as usize + value.len()]
+                        &mut self.arena[key_at - value.len()..key_at]
                     };
                     combine(total, value);
                     return Upsert::Done;
                 }
             } else if slot.len == EMPTY {
-                return self.insert(index & mask, head, key, value);
+                return self.insert(index, head, key, value);
             }
-            index += 1;
+            index = next_slot(index, self.slots.len());
         }
     }
 
     #[inline(never)]
     fn insert(&mut self, index: usize, head: Head, key: &[u8], value: &[u8]) -> Upsert {
         let arena_need = self.arena_need(key.len());
-        if (self.keys + 1) * 8 > self.slots.len() * 5
+        if self.keys == self.max_keys
             || self.arena.len() + arena_need > self.arena.capacity()
         {
             return Upsert::Full;
         }
-        let head = head_bytes(head);
-        let mut slot = Slot { head, value: [0; 8], at: self.arena.len() as u32, len: 0 };
-        slot.len = key.len() as u32;
+        let mut slot = Slot { head: head_bytes(head), len: key.len() as u32, ..EMPTY_SLOT };
         if self.value_len <= INLINE_VALUE_BYTES {
             slot.value[..self.value_len].copy_from_slice(value);
         } else {
             self.arena.extend_from_slice(value);
         }
+        slot.at = self.arena.len() as u32;
         if key.len() > HEAD_BYTES {
             self.arena.extend_from_slice(key);
         }
@@ -239,7 +242,7 @@ impl CombineTable {
     /// Makes room for one more key of `key_len` bytes if the table then stays within
     /// `limit_bytes`, or if it is empty. Returns whether it did; it does not if the system gives no more.
     pub(crate) fn grow(&mut self, key_len: usize, limit_bytes: usize) -> bool {
-        let more_slots = (self.keys + 1) * 8 > self.slots.len() * 5;
+        let more_slots = self.keys == self.max_keys;
         let arena_want = self.arena.len() + self.arena_need(key_len);
         let more_arena = arena_want > self.arena.capacity();
         let slots = if more_slots { self.slots.len() * 2 } else { self.slots.len() };
@@ -249,9 +252,10 @@ impl CombineTable {
             self.arena.capacity()
         };
         let slot_bytes = size_of::<Slot>();
-        // The peak includes both arrays during a rehash, and the table plus its run during sealing.
-        let moving = if more_slots { self.slots.len() * slot_bytes } else { 0 };
-        let beside = moving.max(slots * SEAL_BYTES_PER_SLOT + arena);
+        // The peak includes the old allocation while it is copied, or the memory for sorting.
+        let old_slots = if more_slots { self.slots.len() * slot_bytes } else { 0 };
+        let old_arena = if more_arena { self.arena.len() } else { 0 };
+        let beside = (old_slots + old_arena).max(slots * SORT_BYTES_PER_KEY);
         let within = slots * slot_bytes + arena + beside <= limit_bytes;
         if self.keys > 0 && (!within || arena > u32::MAX as usize || slots > u32::MAX as usize) {
             return false;
@@ -262,6 +266,29 @@ impl CombineTable {
         !more_slots || self.rehash(slots)
     }
 
+    /// The largest table within `limit_bytes`, if further keys are as long as the present ones.
+    pub(crate) fn largest_size(&self, limit_bytes: usize) -> TableSize {
+        let arena_per_key = self.arena.len() / self.keys.max(1);
+        let fixed_per_key = (size_of::<Slot>() * 8).div_ceil(7) + SORT_BYTES_PER_KEY;
+        // One spare byte per key, so that a few long keys do not fill the arena.
+        let arena_per_key = arena_per_key + 1;
+        let keys = limit_bytes / (fixed_per_key + arena_per_key);
+        // Arena positions and slot numbers have 32 bits.
+        let keys = keys.min(u32::MAX as usize / arena_per_key.max(2));
+        TableSize { keys, arena_bytes: keys * arena_per_key }
+    }
+
+    /// Gives an empty table this size. If the system refuses the memory, the table grows on demand.
+    pub(crate) fn allocate(&mut self, size: TableSize) {
+        let slots = size.keys + size.keys / 7;
+        if slots > self.slots.len()
+            && reserve(&mut self.arena, size.arena_bytes).is_ok()
+            && self.rehash(slots)
+        {
+            self.max_keys = size.keys;
+        }
+    }
+
     /// Moves all keys into so many slots, if there is memory for them.
     fn rehash(&mut self, slots: usize) -> bool {
         let mut larger = Vec::new();
@@ -270,91 +297,66 @@ impl CombineTable {
         }
         larger.resize(slots, EMPTY_SLOT);
         let old = std::mem::replace(&mut self.slots, larger);
+        self.max_keys = slots / 8 * 5;
         for slot in old.iter().filter(|slot| slot.len != EMPTY) {
-            let key = self.key_of(slot);
+            let key = slot.key(&self.arena);
             let mut index = home(self.hash.hash(words(&slot.head), key), slots);
             while self.slots[index].len != EMPTY {
-                index = (index + 1) & (slots - 1);
+                index = next_slot(index, slots);
             }
             self.slots[index] = *slot;
         }
         true
     }
 
-    fn key_of<'s>(&'s self, slot: &'s Slot) -> &'s [u8] {
-        let len = slot.len as usize;
-        if len <= HEAD_BYTES {
-            return &slot.head[..len];
-        }
-        let at = slot.at as usize + self.arena_need(0);
-        &self.arena[at..at + len]
-    }
-
-    fn value_of<'s>(&'s self, slot: &'s Slot) -> &'s [u8] {
-        if self.value_len <= INLINE_VALUE_BYTES {
-            &slot.value[..self.value_len]
-        } else {
-            &self.arena[slot.at as usize..slot.at as usize + self.value_len]
-        }
-    }
-
-    /// Turns the content into a sorted, partitioned run and leaves the table empty and small.
-    pub(crate) fn seal(
+    /// Sorts the content by partition and key, and leaves the table empty and small.
+    pub(crate) fn take_sorted(
         &mut self,
         partitions: u32,
-        partition: impl Fn(&[u8]) -> u32,
-    ) -> Result<MemoryRun, JobError> {
-        let mut entries: Vec<Vec<Entry>> = vec![Vec::new(); partitions as usize];
-        let mut bytes = 0;
-        for (at, slot) in self.slots.iter().enumerate().filter(|(_, slot)| slot.len != EMPTY) {
-            let key = self.key_of(slot);
-            let entry = Entry { word: word_at(key, 0), at: at as u32, len: slot.len };
-            let list = &mut entries[partition(key) as usize];
-            if list.len() == list.capacity() {
-                // The vector grows by doubling.
-                reserve(list, (list.len() * 2).max(PREFETCH_SLOTS))?;
-            }
-            list.push(entry);
-            bytes += record::encoded_len(key.len(), self.value_len);
+        partition: &dyn Fn(&[u8]) -> u32,
+    ) -> Result<SortedTable, JobError> {
+        let empty = CombineTable { hash: self.hash, ..CombineTable::new(self.value_len, 0) };
+        let CombineTable { mut slots, arena, value_len, .. } = std::mem::replace(self, empty);
+        slots.retain(|slot| slot.len != EMPTY);
+        let ranges = group_by_partition(&mut slots, partitions, |slot| partition(slot.key(&arena)))?;
+        for range in &ranges {
+            sort_slots(&mut slots[range.clone()], &arena);
         }
-        let mut encoded = Vec::new();
-        reserve(&mut encoded, bytes)?;
-        let mut ends = Vec::with_capacity(entries.len());
-        for mut list in entries {
-            sort_entries(&mut list, self);
-            for some in list.chunks(PREFETCH_SLOTS) {
-                // Each is a cache miss; together they take hardly longer than one.
-                let slots = some.iter().map(|entry| self.slots[entry.at as usize].len);
-                std::hint::black_box(slots.fold(0, |sum, len| sum ^ len));
-                for entry in some {
-                    let slot = &self.slots[entry.at as usize];
-                    record::put(&mut encoded, self.key_of(slot), self.value_of(slot));
-                }
-            }
-            ends.push((encoded.len(), list.len() as u64));
-        }
-        self.slots = vec![EMPTY_SLOT; FIRST_SLOTS];
-        self.arena = Vec::new();
-        self.keys = 0;
-        Ok(MemoryRun::in_order(encoded, ends))
+        Ok(SortedTable { slots, arena, value_len, ranges })
     }
 }
 
-impl Keys for CombineTable {
-    fn key(&self, at: u32) -> &[u8] {
-        self.key_of(&self.slots[at as usize])
+/// The content of a table, sorted by partition and key.
+pub(crate) struct SortedTable {
+    slots: Vec<Slot>,
+    arena: Vec<u8>,
+    value_len: usize,
+    /// The slots of each partition.
+    ranges: Vec<Range<usize>>,
+}
+
+impl SortedTable {
+    /// The size of all pairs in a run.
+    pub(crate) fn encoded_bytes(&self) -> usize {
+        self.slots.iter().map(|slot| record::encoded_len(slot.len as usize, self.value_len)).sum()
+    }
+
+    /// The keys and values of one partition.
+    pub(crate) fn pairs(&self, partition: u32) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let (arena, value_len) = (self.arena.as_slice(), self.value_len);
+        let slots = &self.slots[self.ranges[partition as usize].clone()];
+        slots.chunks(PREFETCH_PAIRS).flat_map(move |some| {
+            // Each is a cache miss; together they take hardly longer than one.
+            let bytes = some.iter().filter_map(|slot| arena.get(slot.at as usize));
+            std::hint::black_box(bytes.fold(0_u8, |sum, byte| sum ^ byte));
+            some.iter().map(move |slot| (slot.key(arena), slot.value(arena, value_len)))
+        })
     }
 }
 
-/// The first slot to probe for this hash.
 #[inline]
-fn home(hash: u64, slots: usize) -> usize {
-    hash as usize & (slots - 1)
-}
-
-#[inline]
-fn head_bytes(head: Head) -> [u8; HEAD_BYTES] {
-    (u128::from(head[0]) | u128::from(head[1]) << 64).to_le_bytes()
+fn next_slot(index: usize, slots: usize) -> usize {
+    if index + 1 < slots { index + 1 } else { 0 }
 }
 
 #[cfg(test)]
@@ -369,7 +371,45 @@ mod tests {
     /// What a table holds, by key.
     fn content(table: &CombineTable) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let taken = table.slots.iter().filter(|slot| slot.len != EMPTY);
-        taken.map(|slot| (table.key_of(slot).to_vec(), table.value_of(slot).to_vec())).collect()
+        let (arena, len) = (&table.arena, table.value_len);
+        taken.map(|slot| (slot.key(arena).to_vec(), slot.value(arena, len).to_vec())).collect()
+    }
+
+    #[test]
+    fn a_full_table_is_within_its_limit_and_sorts_by_partition_and_key() {
+        const LIMIT_BYTES: usize = 1 << 20;
+        let partition_of = |key: &[u8]| crate::hash::partition_of(key, 3) * 2;
+        for value_len in [0, 8, 9] {
+            let mut random = fastrand::Rng::with_seed(value_len as u64);
+            let mut table = CombineTable::new(value_len, 7);
+            let mut held = Vec::new();
+            for _ in 0..2 {
+                let mut naive = BTreeMap::new();
+                loop {
+                    // Keys with common prefixes, and keys that differ only in trailing zeros.
+                    let mut key = vec![0_u8; random.usize(..40)];
+                    key.extend((0..random.usize(..12)).map(|_| random.u8(..3)));
+                    let value = vec![random.u8(..); value_len];
+                    if table.upsert(crate::hash::head_of(&key), &key, &value, add) == Upsert::Done {
+                        add(naive.entry(key).or_insert(vec![0; value_len]), &value);
+                    } else if !table.grow(key.len(), LIMIT_BYTES) {
+                        break;
+                    }
+                }
+                let bytes = size_of_val(table.slots.as_slice()) + table.arena.capacity();
+                assert!(bytes + table.keys() * SORT_BYTES_PER_KEY <= LIMIT_BYTES);
+                held.push(table.keys());
+                let size = table.largest_size(LIMIT_BYTES);
+                let sorted = table.take_sorted(6, &partition_of).unwrap();
+                for partition in 0..6 {
+                    let all = naive.iter().map(|(key, value)| (key.as_slice(), value.as_slice()));
+                    let expected = all.filter(|(key, _)| partition_of(key) == partition);
+                    assert!(sorted.pairs(partition).eq(expected));
+                }
+                table.allocate(size);
+            }
+            assert!(held[1] > held[0], "{held:?}");
+        }
     }
 
     #[test]

@@ -1,15 +1,16 @@
 //! Merges sorted sources with a loser tree.
 //!
 //! Equal keys come out in the order of their sources, and sources are ordered by map task and emit
-//! sequence. Each cursor caches the first eight bytes of its key, so most comparisons are between
+//! sequence. Each cursor caches the first fifteen bytes of its key, so most comparisons are between
 //! two integers.
 
-use crate::buffer::order::word_at;
 use crate::error::JobError;
+use crate::hash::{HEAD_BYTES, head_bytes, head_within};
 use crate::progress::Progress;
 use crate::run::RunSource;
 use crate::run::record::{self, Pair};
 use crate::run::writer::RunWriter;
+use std::hint::select_unpredictable;
 use std::io::Write;
 use std::path::Path;
 
@@ -26,14 +27,14 @@ struct Cursor {
     source: Box<dyn RunSource>,
     block: Vec<u8>,
     pair: Option<Pair>,
-    /// First eight bytes of the key.
-    word: u64,
+    /// The first fifteen bytes of the key, big-endian, then its length up to sixteen. The maximum at the end.
+    prefix: u128,
 }
 
 impl Cursor {
     fn new(source: Box<dyn RunSource>) -> Result<Cursor, JobError> {
         let end = Pair { key: 0..0, value: 0..0 };
-        let mut cursor = Cursor { source, block: Vec::new(), pair: Some(end), word: 0 };
+        let mut cursor = Cursor { source, block: Vec::new(), pair: Some(end), prefix: 0 };
         cursor.advance()?;
         Ok(cursor)
     }
@@ -44,7 +45,7 @@ impl Cursor {
         let mut next = pair.value.end;
         if next == self.block.len() {
             if !self.source.next_block(&mut self.block)? {
-                self.pair = None;
+                (self.pair, self.prefix) = (None, u128::MAX);
                 // Free an exhausted source's memory while the merge continues.
                 self.block = Vec::new();
                 self.source = Box::new(Exhausted);
@@ -58,7 +59,8 @@ impl Cursor {
             self.source.is_useless(&error);
             return Err(error);
         };
-        self.word = word_at(&self.block[pair.key.clone()], 0);
+        let head = head_bytes(head_within(&self.block, pair.key.start, pair.key.end));
+        self.prefix = (u128::from_be_bytes(head) & !0xff) | pair.key.len().min(HEAD_BYTES) as u128;
         self.pair = Some(pair);
         Ok(())
     }
@@ -123,10 +125,9 @@ impl Merge {
         let mut place = (self.cursors.len() + first) / 2;
         while place >= 1 {
             let rival = self.tree[place];
-            if self.less(rival, winner) {
-                self.tree[place] = winner;
-                winner = rival;
-            }
+            let rival_wins = self.less(rival, winner);
+            self.tree[place] = select_unpredictable(rival_wins, winner, rival);
+            winner = select_unpredictable(rival_wins, rival, winner);
             place /= 2;
         }
         self.tree[0] = winner;
@@ -136,12 +137,11 @@ impl Merge {
     #[inline]
     fn less(&self, a: usize, b: usize) -> bool {
         let (left, right) = (&self.cursors[a], &self.cursors[b]);
-        match (&left.pair, &right.pair) {
-            (None, _) => false,
-            (_, None) => true,
-            _ if left.word != right.word => left.word < right.word,
-            _ => left.key().cmp(right.key()).then(a.cmp(&b)).is_lt(),
+        if usize::from(left.prefix as u8) == HEAD_BYTES && left.prefix == right.prefix {
+            return left.key().cmp(right.key()).then(a.cmp(&b)).is_lt();
         }
+        // The earlier source wins a tie. The addition avoids a branch.
+        left.prefix < right.prefix.saturating_add(u128::from(a < b))
     }
 }
 
@@ -180,4 +180,36 @@ pub(crate) fn write_merged<C: Combine, W: Write>(
         writer.push(&key, &total).map_err(write)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::buffer::pairs::Pairs;
+    use std::sync::Arc;
+
+    #[test]
+    fn keys_around_the_prefix_length_merge_bytewise_and_ties_keep_the_source_order() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut sources: Vec<Box<dyn RunSource>> = Vec::new();
+        let mut expected = Vec::new();
+        for source in 0..7_u8 {
+            let mut pairs = Pairs::new(1);
+            for _ in 0..usize::from(source) * 100 {
+                let mut key = vec![random.u8(..2) * 0xff; random.usize(..20)];
+                key.extend((0..random.usize(..3)).map(|_| random.u8(..2)));
+                let value = vec![source];
+                assert!(pairs.push_beyond(0, (key.as_slice(), value.as_slice()), 1 << 20));
+                expected.push((key, value));
+            }
+            sources.push(Box::new(Arc::new(pairs.seal().unwrap()).source(0)));
+        }
+        expected.sort();
+        let mut merge = Merge::new(sources).unwrap();
+        for (key, value) in &expected {
+            assert_eq!(merge.head(), Some((key.as_slice(), value.as_slice())));
+            merge.advance().unwrap();
+        }
+        assert_eq!(merge.head(), None);
+    }
 }

@@ -4,11 +4,12 @@
 
 use crate::error::JobError;
 use crate::progress::Progress;
-use crate::run::RunSource;
+use crate::reserve::reserve;
 use crate::run::file::{FileSource, open_section};
 use crate::run::memory::MemoryRun;
 use crate::run::merge::{Combine, Merge, write_merged};
 use crate::run::writer::{RunIndex, RunWriter};
+use crate::run::{RunSource, record};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -162,6 +163,39 @@ impl RunStore {
         self.write(combine, run.partitions(), progress, source)
     }
 
+    /// Like [`RunStore::keep`], for sorted pairs with different keys that take `bytes` when encoded. It
+    /// makes no copy of them outside the budget.
+    pub(crate) fn keep_pairs<'p, I: Iterator<Item = (&'p [u8], &'p [u8])>>(
+        &self,
+        partitions: u32,
+        pairs: impl Fn(u32) -> I,
+        bytes: usize,
+        progress: &Progress,
+    ) -> Result<Run, JobError> {
+        let index_bytes = partitions as usize * size_of::<(usize, u64)>();
+        if let Some(grant) = self.budget.try_take((bytes + index_bytes) as u64) {
+            let (mut encoded, mut ends) = (Vec::new(), Vec::with_capacity(partitions as usize));
+            reserve(&mut encoded, bytes)?;
+            for partition in 0..partitions {
+                let mut count = 0;
+                for (key, value) in pairs(partition) {
+                    record::put(&mut encoded, key, value);
+                    count += 1;
+                }
+                ends.push((encoded.len(), count));
+            }
+            return Ok(Run::Memory(Arc::new(MemoryRun::in_order(encoded, ends)), Arc::new(grant)));
+        }
+        let mut run = self.next_disk_run()?;
+        run.index = write_partitions(&run.path, partitions, |partition, writer| {
+            pairs(partition).try_for_each(|(key, value)| {
+                progress.small_step()?;
+                writer.push(key, value).map_err(|error| JobError::io("write", &run.path, error))
+            })
+        })?;
+        Ok(Run::Disk(Arc::new(run)))
+    }
+
     /// Merges sources, partition by partition, into a run on disk.
     pub(crate) fn write<C: Combine>(
         &self,
@@ -170,14 +204,18 @@ impl RunStore {
         progress: &Progress,
         sources: impl Fn(u32) -> Result<Vec<Box<dyn RunSource>>, JobError>,
     ) -> Result<Run, JobError> {
+        let mut run = self.next_disk_run()?;
+        run.index = write_run_file(combine, &run.path, partitions, progress, sources)?;
+        Ok(Run::Disk(Arc::new(run)))
+    }
+
+    /// Creates the guard before the file, so that a failure leaves nothing behind.
+    fn next_disk_run(&self) -> Result<DiskRun, JobError> {
         std::fs::create_dir_all(&self.folder)
             .map_err(|error| JobError::io("create", &self.folder, error))?;
         let number = self.next_file.fetch_add(1, Relaxed);
         let path = self.folder.join(format!("{}-{number}.run", self.prefix));
-        // Create the guard before the file, so that a failure leaves nothing behind.
-        let mut run = DiskRun { path: path.clone(), index: RunIndex::default() };
-        run.index = write_run_file(combine, &path, partitions, progress, sources)?;
-        Ok(Run::Disk(Arc::new(run)))
+        Ok(DiskRun { path, index: RunIndex::default() })
     }
 }
 
@@ -189,12 +227,22 @@ pub(crate) fn write_run_file<C: Combine>(
     progress: &Progress,
     sources: impl Fn(u32) -> Result<Vec<Box<dyn RunSource>>, JobError>,
 ) -> Result<RunIndex, JobError> {
+    write_partitions(path, partitions, |partition, writer| {
+        write_merged(combine, Merge::new(sources(partition)?)?, writer, path, progress)
+    })
+}
+
+fn write_partitions(
+    path: &Path,
+    partitions: u32,
+    write_partition: impl Fn(u32, &mut RunWriter<BulkFile>) -> Result<(), JobError>,
+) -> Result<RunIndex, JobError> {
     let file = BulkFile::create(path).map_err(|error| JobError::io("create", path, error))?;
     let write = |error| JobError::io("write", path, error);
     let mut writer = RunWriter::new(file);
     for partition in 0..partitions {
         writer.begin_partition().map_err(write)?;
-        write_merged(combine, Merge::new(sources(partition)?)?, &mut writer, path, progress)?;
+        write_partition(partition, &mut writer)?;
     }
     let (_, index) = writer.finish().map_err(write)?;
     Ok(index)

@@ -128,6 +128,18 @@ fn a_combiner_that_does_not_reduce_is_bypassed_and_another_is_not_and_neither_sh
 }
 
 #[test]
+fn keys_that_fit_the_memory_are_combined_although_few_repeat_at_first() {
+    let bench = Bench::new();
+    let mut random = fastrand::Rng::with_seed(4);
+    let words: Vec<String> = (0..200_000).map(|_| random.u32(..500_000).to_string()).collect();
+    let path = bench.file("in", words.join("\n").as_bytes());
+    let mut spec = bench.spec("wordcount", &[&path]);
+    (spec.slots, spec.memory_bytes) = (Some(1), 256 << 20);
+    let counters = run(&spec).unwrap().manifest.counters;
+    assert_eq!(counters.combined_pairs_out, counters.reduce_groups_in);
+}
+
+#[test]
 fn an_output_that_exists_is_refused_and_left_alone() {
     let bench = Bench::new();
     let path = bench.file("in", b"a b");
