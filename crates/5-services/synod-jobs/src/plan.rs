@@ -15,12 +15,12 @@ use crate::progress::Progress;
 use crate::reader::SplitReader;
 use crate::sample::{Sampled, cut_points};
 use crate::spec::{BYTES_PER_REDUCE, DEFAULT_SPLIT_BYTES, JobSpec};
-use crate::split_size::MAX_SECTIONS;
+use crate::split_size::{AutoSplits, MAX_SECTIONS};
 use crate::stores::Stores;
 
 pub use crate::job_plan::{JobPlan, Split};
 
-/// The default maximum split size for a local job with a combiner.
+/// The size of the splits that balance the load of a job with a combiner.
 const COMBINED_SPLIT_BYTES: u64 = 32 << 20;
 /// A remainder up to this fraction of the split size joins the last split, like Hadoop's `SPLIT_SLOP`.
 const SPLIT_SLOP: u64 = 10;
@@ -38,7 +38,7 @@ pub fn plan<J: Job>(
     progress: &Progress,
 ) -> Result<JobPlan, JobError> {
     let stores = &stores.with_options(job.read_options());
-    plan_with(job, spec, (slots, DEFAULT_SPLIT_BYTES), stores, progress, |_| Ok(()))
+    plan_with(job, spec, AutoSplits::new(slots), stores, progress, |_| Ok(()))
 }
 
 /// Plans a local job. With a combiner, one task maps many splits into one table, so splits are nearly free
@@ -54,7 +54,8 @@ pub(crate) fn plan_for_process<J: Job>(
         Some(_) => COMBINED_SPLIT_BYTES,
         None => DEFAULT_SPLIT_BYTES,
     };
-    plan_with(job, spec, (slots, usual_bytes), stores, progress, |_| Ok(()))
+    let auto = AutoSplits { usual_bytes, ..AutoSplits::new(slots) };
+    plan_with(job, spec, auto, stores, progress, |_| Ok(()))
 }
 
 /// Plans a cluster job. Records are JSON, so every file name must be valid UTF-8.
@@ -67,14 +68,24 @@ pub(crate) fn plan_for_records<J: Job>(
 ) -> Result<JobPlan, JobError> {
     let check = |inputs: &[InputFile]| inputs.iter().try_for_each(|input| check_name(&input.path));
     let stores = &stores.with_options(job.read_options());
-    plan_with(job, spec, (slots, DEFAULT_SPLIT_BYTES), stores, progress, check)
+    plan_with(job, spec, cluster_splits::<J>(slots), stores, progress, check)
+}
+
+/// On a cluster each split has its own combine table, so every further split sorts, sends and merges the
+/// frequent keys once more.
+fn cluster_splits<J: Job>(slots: u32) -> AutoSplits {
+    let auto = AutoSplits::new(slots);
+    match J::COMBINED_VALUE_BYTES {
+        Some(_) => AutoSplits { min_balancing_bytes: COMBINED_SPLIT_BYTES, ..auto },
+        None => auto,
+    }
 }
 
 /// `check` is asked as soon as the inputs are known, before any of them is read.
 fn plan_with<J: Job>(
     job: &J,
     spec: &JobSpec,
-    slots: (u32, u64),
+    auto: AutoSplits,
     stores: &Stores,
     progress: &Progress,
     check: impl Fn(&[InputFile]) -> Result<(), JobError>,
@@ -89,7 +100,7 @@ fn plan_with<J: Job>(
     check(&inputs)?;
     job.check_inputs(&inputs)?;
     let total: u64 = inputs.iter().map(|input| input.bytes).sum();
-    let by_bounds = || spec.split_bounds.size(total, spec.reduces, slots);
+    let by_bounds = || spec.split_bounds.size(total, spec.reduces, auto);
     let split_bytes = spec.split_bytes.unwrap_or_else(by_bounds);
     let max_record_bytes = spec.max_record();
     sniff_bzip2_files(&mut inputs, &format, split_bytes, stores, progress)?;
@@ -275,6 +286,17 @@ mod tests {
     }
 
     #[test]
+    fn on_a_cluster_a_combiner_gets_fewer_splits_but_one_for_every_slot() {
+        for (mib, with_combiner) in [(12, 3), (100, 3), (200, 6), (400, 12)] {
+            let total: u64 = mib << 20;
+            let bounds = crate::split_size::SplitBounds::default();
+            let count = |auto| total.div_ceil(bounds.size(total, None, auto));
+            assert_eq!(count(cluster_splits::<WordCount>(3)), with_combiner, "{mib} MiB");
+            assert_eq!(count(cluster_splits::<Sort>(3)), 12, "{mib} MiB");
+        }
+    }
+
+    #[test]
     fn any_amount_of_input_is_planned_so_that_a_cluster_takes_it() {
         let spec = JobSpec::new("sort", ["in"], "out");
         for (gib, most_splits) in
@@ -282,7 +304,7 @@ mod tests {
         {
             for slots in [1, 8, 1_000] {
                 let total: u64 = gib << 30;
-                let size = spec.split_bounds.size(total, None, (slots, DEFAULT_SPLIT_BYTES));
+                let size = spec.split_bounds.size(total, None, AutoSplits::new(slots));
                 let splits = total.div_ceil(size).max(1);
                 let reduces = u64::from(auto_reduces(total, splits));
                 assert!(

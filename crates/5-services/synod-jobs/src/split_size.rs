@@ -18,6 +18,28 @@ pub(crate) const MAX_AUTO_SPLITS: u64 = 20_000;
 /// The limit on maps times reduces on a cluster: every section is listed in a record that all nodes hold.
 pub(crate) const MAX_SECTIONS: u64 = 4_000_000;
 
+/// What decides the split size when the spec has no hints.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AutoSplits {
+    pub slots: u32,
+    /// The maximum size, where the limit on the count allows it.
+    pub usual_bytes: u64,
+    /// A slot gets further splits to balance the load only if they have this size. At least 1.
+    pub min_balancing_bytes: u64,
+}
+
+impl AutoSplits {
+    pub fn new(slots: u32) -> AutoSplits {
+        AutoSplits { slots, usual_bytes: DEFAULT_SPLIT_BYTES, min_balancing_bytes: 1 }
+    }
+
+    fn size(&self, total: u64) -> u64 {
+        let slot_bytes = total.div_ceil(u64::from(self.slots.max(1)));
+        let per_slot = (slot_bytes / self.min_balancing_bytes).clamp(1, SPLITS_PER_SLOT);
+        slot_bytes.div_ceil(per_slot).max(MIN_AUTO_SPLIT_BYTES).min(self.usual_bytes)
+    }
+}
+
 /// Hadoop-style hints for the split size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -41,22 +63,13 @@ impl SplitBounds {
 }
 
 impl SplitBounds {
-    /// The split size for this input size and number of reduces and slots. Without hints it is at most
-    /// `usual_bytes` where possible.
-    pub(crate) fn size(
-        &self,
-        total: u64,
-        reduces: Option<u32>,
-        (slots, usual_bytes): (u32, u64),
-    ) -> u64 {
+    /// The split size for this input size and number of reduces.
+    pub(crate) fn size(&self, total: u64, reduces: Option<u32>, auto: AutoSplits) -> u64 {
         let by_sections = MAX_SECTIONS / u64::from(reduces.unwrap_or(1).max(1));
         let fewest_bytes = total.div_ceil(MAX_AUTO_SPLITS.min(by_sections).max(1));
         let each = match self.wanted {
             Some(wanted) => (total / wanted.max(1)).min(DEFAULT_SPLIT_BYTES),
-            None => {
-                let per_slots = total.div_ceil(u64::from(slots.max(1)) * SPLITS_PER_SLOT);
-                per_slots.max(MIN_AUTO_SPLIT_BYTES).min(usual_bytes)
-            }
+            None => auto.size(total),
         };
         let size = each.max(fewest_bytes);
         size.min(self.most_bytes.unwrap_or(u64::MAX)).max(self.least_bytes).max(1)
@@ -71,7 +84,7 @@ mod tests {
     const MB: u64 = 1_000_000;
 
     fn size(bounds: SplitBounds, reduces: Option<u32>, total: u64, slots: u32) -> u64 {
-        bounds.size(total, reduces, (slots, DEFAULT_SPLIT_BYTES))
+        bounds.size(total, reduces, AutoSplits::new(slots))
     }
 
     #[test]

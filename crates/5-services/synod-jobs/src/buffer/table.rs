@@ -209,9 +209,7 @@ impl CombineTable {
     #[inline(never)]
     fn insert(&mut self, index: usize, head: Head, key: &[u8], value: &[u8]) -> Upsert {
         let arena_need = self.arena_need(key.len());
-        if self.keys == self.max_keys
-            || self.arena.len() + arena_need > self.arena.capacity()
-        {
+        if self.keys == self.max_keys || self.arena.len() + arena_need > self.arena.capacity() {
             return Upsert::Full;
         }
         let mut slot = Slot { head: head_bytes(head), len: key.len() as u32, ..EMPTY_SLOT };
@@ -318,7 +316,8 @@ impl CombineTable {
         let empty = CombineTable { hash: self.hash, ..CombineTable::new(self.value_len, 0) };
         let CombineTable { mut slots, arena, value_len, .. } = std::mem::replace(self, empty);
         slots.retain(|slot| slot.len != EMPTY);
-        let ranges = group_by_partition(&mut slots, partitions, |slot| partition(slot.key(&arena)))?;
+        let ranges =
+            group_by_partition(&mut slots, partitions, |slot| partition(slot.key(&arena)))?;
         for range in &ranges {
             sort_slots(&mut slots[range.clone()], &arena);
         }
