@@ -261,11 +261,13 @@ pub struct PartitionStatus {
     pub next_expiry_ms: Option<u64>,
 }
 
-/// What one replica of a kind that executes on its leader may keep in memory.
+/// What one replica may keep in memory.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MemoryLimits {
-    /// While it leads.
+    /// While it executes calls as the leader.
     pub cache_bytes: usize,
+    /// For the direct reads of a table.
+    pub row_cache_bytes: usize,
     /// For applied changes that are not flushed.
     pub buffer_bytes: usize,
     /// For the calls and replies that it holds in parts.

@@ -30,7 +30,7 @@ impl Deadlines {
         Ok(Deadlines { earliest_ms, ..Deadlines::default() })
     }
 
-    fn may_have_passed(&self) -> bool {
+    pub fn may_have_passed(&self) -> bool {
         self.earliest_ms.is_some_and(|at_ms| at_ms <= self.now_ms)
     }
 }

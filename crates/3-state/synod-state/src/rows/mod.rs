@@ -1,10 +1,11 @@
-//! [`Rows`]: one partition of a table. Rows are on disk, without history; only work in progress is in
-//! memory.
+//! [`Rows`]: one partition of a table. Rows are on disk, without history; only work in progress and a
+//! small cache are in memory.
 //!
 //! A partition rejects keys that it does not serve, so a stale route costs only a retry. `prepared.rs`
 //! and `commit.rs` handle two-phase commit, `handover.rs` splits and merges, and `load_sample.rs` finds split
 //! keys.
 
+mod cache;
 mod commit;
 mod expiry;
 mod export;
@@ -31,6 +32,7 @@ use synod_request::rows::{
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::Machine;
+use cache::RowCache;
 use commit::Admission;
 use expiry::Deadlines;
 pub use export::TableExport;
@@ -48,6 +50,7 @@ pub struct Rows {
     engine: Arc<dyn Engine>,
     /// Changed, and not in the engine yet.
     unwritten: BTreeMap<Key, Option<Bytes>>,
+    cache: RowCache,
     deadlines: Deadlines,
     header: Header,
     prepared: Prepared,
@@ -93,6 +96,7 @@ impl Machine for Rows {
             receipts: Receipts::load(engine.clone())?,
             engine,
             unwritten: BTreeMap::new(),
+            cache: RowCache::default(),
             header,
             prepared,
             load_sample: LoadSample::default(),
@@ -141,7 +145,7 @@ impl Machine for Rows {
 
     fn query(&mut self, query: &Query) -> Result<Answer, EngineError> {
         assert!(self.unwritten.is_empty(), "queries come after the write");
-        self.answer(query)
+        self.answer(query).inspect(|answer| self.cache.on_answered(query, answer))
     }
 
     fn summary(&self) -> Bytes {
@@ -279,7 +283,7 @@ impl Rows {
     }
 
     fn get(&self, key: &Key) -> Result<Option<Bytes>, EngineError> {
-        match self.unwritten.get(key) {
+        match self.unwritten.get(key).or_else(|| self.cache.get(key)) {
             Some(value) => Ok(value.clone()),
             None => self.engine.get(Space::Data, key.stored()),
         }
@@ -348,6 +352,7 @@ impl Rows {
             }
             None => batch.delete(Space::Data, key.stored().clone()),
         }
+        self.cache.remove(key);
         self.unwritten.insert(key.clone(), value.clone());
         self.header.role.journal_change(key, batch);
         Ok(old)

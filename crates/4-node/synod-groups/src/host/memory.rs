@@ -13,20 +13,27 @@ impl PartitionHost {
 
     pub(super) fn divide_memory(&mut self) {
         let (mut replicas, mut leaders, mut cached_bytes, mut transfer_bytes) = (0, 0, 0, 0);
-        for replica in self.replicas.values().filter(|replica| replica.has_cache()) {
+        let mut row_bytes = 0;
+        for replica in self.replicas.values() {
+            if !replica.has_cache() {
+                row_bytes += replica.status.cache_bytes;
+                continue;
+            }
             replicas += 1;
             leaders += u64::from(replica.is_leader());
             cached_bytes += replica.status.cache_bytes;
             transfer_bytes += replica.status.transfer_bytes;
         }
         self.space.executing_replicas = replicas;
-        self.memory.gauge(MemoryUse::CellCache).set(cached_bytes);
+        self.memory.gauge(MemoryUse::CellCache).set(cached_bytes + row_bytes);
         let connections = self.memory.gauge(MemoryUse::Connections);
         connections.add(transfer_bytes);
         connections.sub(std::mem::replace(&mut self.transfer_bytes, transfer_bytes));
         let part = |of, count: u64| (self.memory.limit_bytes(of) / count.max(1)) as usize;
         self.memory_limits = MemoryLimits {
-            cache_bytes: part(MemoryUse::CellCache, leaders),
+            cache_bytes: part(MemoryUse::CellCache, leaders)
+                .saturating_sub((row_bytes / leaders.max(1)) as usize),
+            row_cache_bytes: part(MemoryUse::CellCache, self.replicas.len() as u64) / 8,
             // One buffer fills while another is flushed. The rest is for the engine's memtables.
             buffer_bytes: part(MemoryUse::WriteBuffers, replicas) / 6,
             // The connections hold copies of them.

@@ -1,5 +1,6 @@
 //! A table partition: commands are replicated, and then executed on every replica.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,10 +11,12 @@ use synod_state::Machine;
 use synod_state::rows::{Rows, query_view};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
-use crate::partition::{ApplyError, Kind, OpenContext, Partition, PartitionStatus};
+use crate::partition::{ApplyError, Kind, MemoryLimits, OpenContext, Partition, PartitionStatus};
 
-pub(super) const KIND: Kind =
-    Kind { has_lazy_followers: true, ..Kind::new::<RowsPartition>(PartitionKind::ROWS) };
+pub(super) const KIND: Kind = Kind {
+    has_lazy_followers: true,
+    ..Kind::new::<RowsPartition>(PartitionKind::ROWS).with_direct_reads()
+};
 
 struct RowsPartition {
     rows: Rows,
@@ -84,6 +87,15 @@ impl Partition for RowsPartition {
         Ok(Some(self.rows.query(&query.request)?.to_bytes()))
     }
 
+    fn read_directly(&mut self, request: &dyn Any, wall_clock_ms: u64) -> Option<Vec<u8>> {
+        self.rows.set_time(wall_clock_ms);
+        Some(self.rows.query_cached(request.downcast_ref()?)?.to_bytes().into())
+    }
+
+    fn limit_memory(&mut self, limits: MemoryLimits) {
+        self.rows.limit_cache(limits.row_cache_bytes);
+    }
+
     fn export(view: Arc<dyn Engine>, request: Bytes) -> Result<Option<Bytes>, EngineError> {
         ViewQuery::from_bytes(request).ok().map(|query| query_view(&*view, query)).transpose()
     }
@@ -103,6 +115,7 @@ impl Partition for RowsPartition {
         PartitionStatus {
             summary,
             stored_bytes,
+            cache_bytes: self.rows.cache_bytes() as u64,
             outbox,
             next_expiry_ms,
             ..PartitionStatus::default()

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use synod_request::rows::{self, Query};
+
 use super::*;
 
 fn redis_call(number: u64, command: &str) -> partition::Call {
@@ -64,6 +66,24 @@ fn writes_large_values_and_uncached_keys_need_a_call() {
     }
     assert!(fixture.ask(execute(&fixture, "mget large other")).unwrap().len() > 100_000);
     assert_eq!(read(&fixture, "exists k large other").unwrap(), ":2");
+}
+
+#[test]
+fn a_row_is_read_directly_from_its_first_query_until_its_next_write() {
+    let mut fixture = Fixture::with(create(PartitionKind::ROWS, ME));
+    fixture.ask(LeaderCall::Write(Command::Own(Span::default()).to_bytes())).unwrap();
+    let query = Query::Txn(Txn { reads: vec![1_u64.into()], ..Txn::default() });
+    let read_row = |fixture: &Fixture| {
+        fixture.host.readers.read_directly(GROUP, &query, || (fixture.now, Duration::ZERO))
+    };
+    for value in [None, Some(Bytes::from("x"))] {
+        let result = rows::TxnResult { succeeded: true, values: vec![value] };
+        let expected = rows::Answer::Txn(result).to_bytes();
+        assert_eq!(read_row(&fixture), None);
+        assert_eq!(fixture.ask(LeaderCall::Read(query.to_bytes())).unwrap(), expected);
+        assert_eq!(read_row(&fixture), Some(expected.to_vec()));
+        fixture.ask(put()).unwrap();
+    }
 }
 
 #[test]

@@ -89,6 +89,12 @@ impl RetryContext<'_> {
 
     /// Like `write`, answers `Moved` for a group that the table no longer has.
     pub(super) async fn read(self, group: GroupId, query: &Query) -> Result<Answer, TableError> {
+        let direct = self.router.read_directly(group, query);
+        if let Some(answer) = direct {
+            // A caller that reads in a loop must let the other tasks of its thread run.
+            tokio::task::coop::consume_budget().await;
+            return decode_answer(Some(Outcome::Answer(answer.into())));
+        }
         let time_ms = self.router.request_time_ms(query.needs_time()).await?;
         let call = LeaderCall::Read(Timed::encode(time_ms, query));
         self.call_rows(group, call, false).await.map_err(TableError::into_retryable)
