@@ -22,10 +22,12 @@ impl Leader {
             let batch = Batch::take(&mut input).ok().filter(|batch| batch.mode == Mode::Each);
             batches.push(batch.ok_or(MALFORMED)?);
         }
-        // The first argument is usually the key.
-        self.db.prefetch(batches.iter().flat_map(|batch| {
-            batch.commands.iter().filter_map(|words| Some((batch.db, &words.get(1)?[..])))
-        }));
+        if !matches!(&batches[..], [only] if only.commands.len() == 1) {
+            // The first argument is usually the key.
+            self.db.prefetch(batches.iter().flat_map(|batch| {
+                batch.commands.iter().filter_map(|words| Some((batch.db, &words.get(1)?[..])))
+            }));
+        }
         let (mut answers, mut bytes) = (Vec::with_capacity(batches.len()), 0);
         for batch in &batches {
             // The other clients of this call could not be told `BUSY`. The rest is resent one by one.
@@ -120,6 +122,9 @@ impl Leader {
                 },
             }
             count += 1;
+            if count == 1 {
+                reserve_replies(&mut replies, batch);
+            }
             self.origin = Some(batch_id.lane);
             self.wake()?;
             if (count as usize) < batch.commands.len() {
@@ -196,6 +201,14 @@ impl Leader {
     }
 }
 
+/// Call it after the first reply. The others are often as long, and a buffer that grows is copied.
+pub(super) fn reserve_replies(replies: &mut Vec<u8>, batch: &Batch) {
+    if batch.commands.len() > 1 {
+        let expected_bytes = replies.len().saturating_mul(batch.commands.len());
+        replies.reserve_exact(expected_bytes.min(MAX_RESERVED_BYTES));
+    }
+}
+
 /// The bytes of the one reply of a transaction, or of a batch's first command.
 pub(super) fn run_atomically(db: &mut Db, batch: &Batch) -> Result<Vec<u8>> {
     let mut reply = Vec::new();
@@ -218,4 +231,5 @@ pub(super) fn run_atomically(db: &mut Db, batch: &Batch) -> Result<Vec<u8>> {
 
 /// Of an encoded answer, without its replies.
 const ANSWER_BYTES: usize = 16;
+const MAX_RESERVED_BYTES: usize = 32 * 1024;
 const BATCH_REPLY_BYTES: usize = 512 * 1024;

@@ -6,6 +6,7 @@
 use synod_resp::commands::{self, Spec};
 use synod_resp::partition::{Batch, Call, Mode, Request};
 
+use super::batches::reserve_replies;
 use super::{Leader, advance_time};
 use crate::commands::run_spec;
 
@@ -44,13 +45,16 @@ impl Leader {
         self.db.end_command();
         let cost_limit = self.db.cost + MAX_COST;
         let mut replies = Vec::with_capacity(REPLY_BYTES * batch.commands.len());
-        for words in &batch.commands {
+        for (index, words) in batch.commands.iter().enumerate() {
             self.db.cost += words.iter().map(|word| word.len() + WORD_COST).sum::<usize>();
             let spec = commands::find(words).ok()?;
             if self.db.cost > cost_limit || !is_simple_read(spec) {
                 return None;
             }
             run_spec(&mut self.db, spec, words, 0).ok()?.encode(batch.protocol, &mut replies);
+            if index == 0 {
+                reserve_replies(&mut replies, batch);
+            }
         }
         Some(replies)
     }

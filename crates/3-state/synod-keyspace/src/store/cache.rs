@@ -22,6 +22,8 @@ pub(crate) struct Cache {
     shards: Vec<Shard>,
     pub(super) filter: Filter,
     stored_patches: u64,
+    /// The sum of the shards' loads, which the host asks for after every task.
+    load: usize,
     /// For all shards together.
     pub budget_bytes: usize,
 }
@@ -51,13 +53,24 @@ pub(super) struct Slot {
     is_used: bool,
 }
 
+/// The byte counts of a slot's shard and of the whole cache.
+type Loads<'a> = [&'a mut usize; 2];
+
 const _: () = assert!(size_of::<Slot>() == 64);
 
 impl Cache {
     pub(super) fn new(engine: Arc<dyn Engine>, seed: u64) -> Self {
         let (seed, shards) = (Seed(seed), (0..SHARDS).map(|_| Shard::default()).collect());
         let filter = Filter::new(seed);
-        Cache { engine, seed, shards, filter, stored_patches: 0, budget_bytes: 1024 * 1024 }
+        Cache {
+            engine,
+            seed,
+            shards,
+            filter,
+            stored_patches: 0,
+            load: 0,
+            budget_bytes: 1024 * 1024,
+        }
     }
 
     /// The cell's value, from the engine if need be.
@@ -72,8 +85,8 @@ impl Cache {
         Ok(self.slot_at(hash, key)?.0.cell.value())
     }
 
-    /// Also returns the shard's byte count, to which the caller adds any growth.
-    pub(super) fn slot(&mut self, key: &[u8]) -> Result<(&mut Slot, &mut usize), EngineError> {
+    /// Also returns the byte counts, to which the caller adds any growth.
+    pub(super) fn slot(&mut self, key: &[u8]) -> Result<(&mut Slot, Loads<'_>), EngineError> {
         let hash = self.make_room(key);
         self.slot_at(hash, key)
     }
@@ -83,7 +96,7 @@ impl Cache {
     fn make_room(&mut self, key: &[u8]) -> u64 {
         let (hash, budget) = (self.seed.hash(key), self.budget_bytes / SHARDS);
         let shard = &mut self.shards[shard_of(hash)];
-        let key_count = shard.slots[1].len();
+        let (key_count, before) = (shard.slots[1].len(), shard.load);
         if (key_count > MAX_KEY_SLOTS || 2 * key_count * SLOT_BYTES > budget)
             && key_count > shard.unpacked_count * 5 / 4
         {
@@ -92,11 +105,12 @@ impl Cache {
         if shard.load > budget && shard.load > shard.pinned * 3 / 2 {
             shard.evict(self.seed, budget * 3 / 4, self.stored_patches, &mut self.filter);
         }
+        self.load = self.load + shard.load - before;
         hash
     }
 
     #[inline]
-    fn slot_at(&mut self, hash: u64, key: &[u8]) -> Result<(&mut Slot, &mut usize), EngineError> {
+    fn slot_at(&mut self, hash: u64, key: &[u8]) -> Result<(&mut Slot, Loads<'_>), EngineError> {
         let (seed, shard) = (self.seed, &mut self.shards[shard_of(hash)]);
         let is_it = |slot: &Slot| slot.cell.has_key(key);
         let slots = &mut shard.slots[usize::from(key[0] == KEY)];
@@ -112,10 +126,11 @@ impl Cache {
                 };
                 let slot = Slot { cell, patch: 0, is_used };
                 shard.load += slot.bytes();
+                self.load += slot.bytes();
                 place.insert(slot)
             }
         };
-        Ok((slot.into_mut(), &mut shard.load))
+        Ok((slot.into_mut(), [&mut shard.load, &mut self.load]))
     }
 
     /// The cell's value, if that is known without the engine. It neither adds nor evicts a slot.
@@ -163,7 +178,7 @@ impl Cache {
     }
 
     pub fn bytes(&self) -> usize {
-        self.shards.iter().map(|shard| shard.load).sum()
+        self.load
     }
 }
 

@@ -103,7 +103,7 @@ impl Store {
             Edit::Put(bytes) | Edit::Splice(_, bytes) => CELL_COST + bytes.len() / 2,
             Edit::Delete => CELL_COST,
         };
-        let (slot, load) = self.cache.slot(key)?;
+        let (slot, loads) = self.cache.slot(key)?;
         let inverse = match (&edit, slot.cell.value()) {
             (Edit::Delete, None) => return Ok(()),
             (Edit::Splice(span, bytes), cell) => {
@@ -125,7 +125,9 @@ impl Store {
         let (before, heap_bytes) = (size(&slot.cell), slot.cell.heap_bytes());
         slot.cell.apply(&edit).expect("its opposite was found");
         let after = size(&slot.cell);
-        *load += slot.cell.heap_bytes().saturating_sub(heap_bytes);
+        for load in loads {
+            *load += slot.cell.heap_bytes().saturating_sub(heap_bytes);
+        }
         self.header.bytes = self.header.bytes + after as u64 - before as u64;
         Ok(())
     }

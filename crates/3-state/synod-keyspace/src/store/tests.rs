@@ -75,6 +75,7 @@ fn small_flushed_keys_stay_cached_in_little_memory_and_can_change_again() {
             store.on_stored(store.header.patches);
         }
     }
+    assert!((700_000..2_000_000).contains(&store.cache.bytes()));
     let before = store.savepoint();
     for number in 0..100 {
         store.delete_cell(&key(number)).unwrap();
