@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::cluster::free_addresses;
 use crate::process::Process;
 use crate::statistics::Spread;
 use crate::work_dir::WorkDir;
@@ -34,8 +33,9 @@ fn once(synod: &Path, work: &WorkDir) -> Result<Duration> {
 /// A port with a free one above it: `up` takes both.
 fn free_port_pair() -> Result<u16> {
     for _ in 0..100 {
-        let port = free_addresses(1)?[0].port();
-        if port < u16::MAX && std::net::TcpListener::bind(("127.0.0.1", port + 1)).is_ok() {
+        // Below the ephemeral ports, of which closed connections can hold every second one.
+        let port = fastrand::u16(20_000..32_000);
+        if (port..port + 2).all(|port| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok()) {
             return Ok(port);
         }
     }
