@@ -62,11 +62,11 @@ impl Router {
         started_at: Instant,
         check: Check<'_>,
     ) -> Vec<Result<()>> {
-        let (mut results, mut retired) = (Vec::new(), Vec::new());
+        let (mut results, mut retired, mut known) = (Vec::new(), Vec::new(), None);
         for some in names.chunks(DELETIONS_PER_EDIT) {
             let offset = results.len();
             let check = |catalog: &Catalog, index: usize| check(catalog, offset + index);
-            match Box::pin(self.delete_in_one_edit(some, &check)).await {
+            match Box::pin(self.delete_in_one_edit(&mut known, some, &check)).await {
                 Ok(edited) => {
                     results.extend(edited.kept);
                     retired = edited.retired;
@@ -77,7 +77,7 @@ impl Router {
         let kept = Vec::from_iter(results.iter().flatten().flatten().map(String::as_str));
         let mut told = Ok(());
         if !kept.is_empty() {
-            told = (timeout_at(started_at + TIMEOUT, self.mark_all(&kept)).await)
+            told = (timeout_at(started_at + TIMEOUT, Box::pin(self.mark_all(known, &kept))).await)
                 .unwrap_or_else(|_| Err(TableError::Unavailable(NO_RESPONSE.into())));
         }
         if results.contains(&Ok(None)) {
@@ -92,31 +92,34 @@ impl Router {
         results.into_iter().map(|result| result.map(drop)).collect()
     }
 
-    async fn delete_in_one_edit(&self, names: &[&str], check: Check<'_>) -> Result<Edited> {
+    async fn delete_in_one_edit(
+        &self,
+        known: &mut Option<Records>,
+        names: &[&str],
+        check: Check<'_>,
+    ) -> Result<Edited> {
         let keeps = !self.keep_deleted.is_zero() && self.confirm_format(FormatVersion::V5).await?;
         let now_ms = if keeps { Some(self.now_ms().await?) } else { None };
-        let edit = |now_ms: Option<u64>| {
-            self.edit_records(move |records, _| {
-                let mut kept = Vec::new();
-                for (index, name) in names.iter().enumerate() {
-                    let checked = check(&records.catalog, index)
-                        .and_then(|()| check_unused(records.feeds.values(), name));
-                    kept.push(match (checked, now_ms) {
-                        (Err(error), _) => Err(error),
-                        (Ok(()), Some(now_ms)) => Ok(records.delete(name, now_ms)?),
-                        (Ok(()), None) => records.catalog.remove(name).map(|()| None),
-                    });
-                }
-                Ok(Edited { kept, retired: records.catalog.ledger.retired.clone() })
-            })
+        let edit = |records: &mut Records, now_ms: Option<u64>| -> Result<Edited> {
+            let mut kept = Vec::new();
+            for (index, name) in names.iter().enumerate() {
+                let checked = check(&records.catalog, index)
+                    .and_then(|()| check_unused(records.feeds.values(), name));
+                kept.push(match (checked, now_ms) {
+                    (Err(error), _) => Err(error),
+                    (Ok(()), Some(now_ms)) => Ok(records.delete(name, now_ms)?),
+                    (Ok(()), None) => records.catalog.remove(name).map(|()| None),
+                });
+            }
+            Ok(Edited { kept, retired: records.catalog.ledger.retired.clone() })
         };
-        let edited = edit(now_ms).await;
+        let edited = self.edit_known_records(known, |records, _| edit(records, now_ms)).await;
         // A full disk takes no new record, and deleting is how an operator frees it.
         if keeps && matches!(edited, Err(TableError::NoRoom)) {
             for name in names {
                 tracing::warn!("the deleted table {name} is not kept, because a disk is full");
             }
-            return edit(None).await;
+            return self.edit_known_records(known, |records, _| edit(records, None)).await;
         }
         edited
     }
@@ -177,11 +180,14 @@ impl Router {
 
     /// Tells a table's partitions that it is deleted or undeleted, and records that they know.
     pub(crate) async fn mark(&self, name: &str) -> Result<()> {
-        self.mark_all(&[name]).await
+        self.mark_all(None, &[name]).await
     }
 
-    async fn mark_all(&self, names: &[&str]) -> Result<()> {
-        let known = self.read_catalog().await?;
+    async fn mark_all(&self, known: Option<Records>, names: &[&str]) -> Result<()> {
+        let known = match known {
+            Some(known) => known,
+            None => self.read_catalog().await?,
+        };
         let (mut marks, mut writes) = (Vec::new(), Vec::new());
         for &name in names {
             let Some(mark) = known.deletions.get(name).map(|own| own.mark) else { continue };
@@ -206,7 +212,7 @@ impl Router {
         result?;
         let mut known = Some(known);
         for some in marks.chunks(TABLES_PER_EDIT) {
-            let recorded = self.edit_records_from(known.take(), |records, _| {
+            let recorded = self.edit_known_records(&mut known, |records, _| {
                 some.iter().for_each(|(name, mark)| records.on_marked(name, *mark));
                 Ok(())
             });

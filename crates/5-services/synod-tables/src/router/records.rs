@@ -98,20 +98,19 @@ impl Records {
         Ok(table.clone())
     }
 
-    fn change_to(
-        &self,
-        Records {
+    /// Also removes from `new` the records of the tables that are gone.
+    fn change_to(&self, new: &mut Records) -> Change {
+        let Records {
             catalog,
-            mut kinds,
-            mut protocols,
-            mut configs,
-            mut quotas,
-            mut assignments,
-            mut deletions,
+            kinds,
+            protocols,
+            configs,
+            quotas,
+            assignments,
+            deletions,
             feeds,
             ..
-        }: Records,
-    ) -> Change {
+        } = new;
         let mut change = Change::new().if_unchanged(LEDGER_KEY, self.ledger_revision);
         change = change.put(LEDGER_KEY, encode(&catalog.ledger));
         for gone in self.catalog.tables.iter().filter(|old| catalog.table(&old.name).is_err()) {
@@ -126,17 +125,17 @@ impl Records {
             kinds.0.remove(&gone.name);
             assignments.remove(&gone.name);
         }
-        change = write_difference(change, ASSIGNMENT_PREFIX, &self.assignments, &assignments);
+        change = write_difference(change, ASSIGNMENT_PREFIX, &self.assignments, assignments);
         change = write_difference(change, KIND_PREFIX, &self.kinds.0, &kinds.0);
-        change = write_difference(change, CONFIG_PREFIX, &self.configs, &configs);
-        change = write_difference(change, QUOTA_PREFIX, &self.quotas, &quotas);
-        change = write_difference(change, FEED_PREFIX, &self.feeds, &feeds);
-        change = write_difference(change, DELETION_PREFIX, &self.deletions, &deletions);
+        change = write_difference(change, CONFIG_PREFIX, &self.configs, configs);
+        change = write_difference(change, QUOTA_PREFIX, &self.quotas, quotas);
+        change = write_difference(change, FEED_PREFIX, &self.feeds, feeds);
+        change = write_difference(change, DELETION_PREFIX, &self.deletions, deletions);
         change = self.change_cursors(&Vec::from_iter(feeds.values()), change);
-        if protocols != self.protocols {
+        if *protocols != self.protocols {
             change = match protocols.is_empty() {
                 true => change.delete(PROTOCOLS_KEY),
-                false => change.put(PROTOCOLS_KEY, encode(&protocols)),
+                false => change.put(PROTOCOLS_KEY, encode(&*protocols)),
             };
         }
         let changed = catalog.tables.iter().filter(|new| self.catalog.table(&new.name) != Ok(new));
@@ -260,7 +259,7 @@ impl Router {
         &self,
         work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
-        self.edit_records_from(None, work).await
+        self.edit_known_records(&mut None, work).await
     }
 
     /// The first attempt uses `known`. That saves a linearizable read, which under load waits for the
@@ -268,6 +267,16 @@ impl Router {
     pub(super) async fn edit_records_from<T>(
         &self,
         mut known: Option<Records>,
+        work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
+    ) -> Result<T, TableError> {
+        self.edit_known_records(&mut known, work).await
+    }
+
+    /// Like `edit_records_from`, but leaves the new records in `known`, or `None` after an error. A further
+    /// edit may start from them if this one has changed at most [`TABLES_PER_EDIT`] tables.
+    pub(super) async fn edit_known_records<T>(
+        &self,
+        known: &mut Option<Records>,
         work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
         for _ in 0..MAX_TRIES {
@@ -282,9 +291,15 @@ impl Router {
             if new.catalog.tables.len() > old.catalog.tables.len() && self.is_disk_full().await {
                 return Err(TableError::NoRoom);
             }
-            if new == old || self.kv.txn(old.change_to(new).into_txn()).await?.1.succeeded {
-                return Ok(result);
+            if new != old {
+                let (header, stored) = self.kv.txn(old.change_to(&mut new).into_txn()).await?;
+                if !stored.succeeded {
+                    continue;
+                }
+                new.ledger_revision = header.revision;
             }
+            *known = Some(new);
+            return Ok(result);
         }
         Err(TableError::Unavailable("too many concurrent updates to the table catalog".into()))
     }
@@ -407,7 +422,7 @@ mod tests {
         fn edit(&mut self, work: impl FnOnce(&mut Records)) {
             let mut new = self.read();
             work(&mut new);
-            for op in self.read().change_to(new).into_txn().success {
+            for op in self.read().change_to(&mut new).into_txn().success {
                 match op {
                     TxnOp::Put(put) => self.0.insert(put.key, put.value),
                     TxnOp::DeleteRange(delete) => self.0.remove(&delete.range.key),
@@ -438,6 +453,26 @@ mod tests {
         assert_eq!(store.kind_of("vectors:a"), NEW_KIND);
         store.edit(|records| records.catalog.remove("vectors:a").unwrap());
         assert_eq!(Vec::from_iter(store.0.into_keys()), [LEDGER_KEY]);
+    }
+
+    #[test]
+    fn the_records_after_a_change_equal_the_stored_ones() {
+        let mut store = Store::default();
+        store.edit(|records| {
+            for name in ["kept", "removed"] {
+                assert!(create(records, name, PartitionKind::ROWS));
+                records.quotas.insert(name.into(), 1);
+            }
+        });
+        let delete = |records: &mut Records| {
+            records.delete("kept", 1).unwrap();
+            records.catalog.remove("removed").unwrap();
+        };
+        let mut new = store.read();
+        delete(&mut new);
+        drop(store.read().change_to(&mut new));
+        store.edit(delete);
+        assert!(new == store.read());
     }
 
     #[test]
