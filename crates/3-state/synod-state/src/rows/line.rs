@@ -111,6 +111,17 @@ impl Rows {
         std::mem::take(&mut self.line.answers)
     }
 
+    /// A part that does not wait in line must not lock a row that a waiting command wants.
+    pub(super) fn refuse_overtaking(&self, command: &Command) -> Option<Answer> {
+        let Command::PreparePart { part, .. } = command else { return None };
+        let is_wanted = |key: &Key| self.line.waiters.iter().any(|own| own.keys.contains(key));
+        let wanted = part.txn.keys().find(|key| is_wanted(key))?;
+        self.prepared
+            .holder_of(wanted)
+            .or_else(|| self.prepared.oldest().next())
+            .map(Answer::Locked)
+    }
+
     pub(super) fn join_line(
         &mut self,
         waiting: &Waiting,

@@ -126,6 +126,9 @@ impl Machine for Rows {
         command: &Command,
         batch: &mut WriteBatch,
     ) -> Result<Answer, EngineError> {
+        if let Some(refusal) = self.refuse_overtaking(command) {
+            return Ok(refusal);
+        }
         let answer = self.apply(command, batch)?;
         self.advance_line(command, batch)?;
         Ok(answer)

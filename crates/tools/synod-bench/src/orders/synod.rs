@@ -12,12 +12,12 @@ use synod_tables::{Expect, Scheme, Tables, Transaction, TxnRecord, TxnTask};
 use synod_tasks::Queue;
 use synod_topics::{TopicClient, TopicSettings};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{OrderOptions, VALUE_BYTES};
 use crate::kv::cluster::{Cluster, System};
 use crate::kv::grpc::Transport;
-use crate::partitions::{retry, settled};
+use crate::partitions::settled;
 use crate::work_dir::WorkDir;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -118,12 +118,16 @@ async fn run(options: &OrderOptions, cluster: &Cluster, load: Load) -> Result<Ru
     ensure!(waits.len() as u64 <= count, "{} events for {count} transactions", waits.len());
     if let Load::Order { .. } | Load::UnorderedOrder { .. } = load {
         let queue = Queue::new(&nodes[0], "payments")?;
-        let has_all = async || {
+        loop {
             let ready = queue.counts().await?.ready;
-            ensure!(ready == count, "{ready} tasks for {count} orders");
-            Ok(())
-        };
-        retry(has_all).await?;
+            if ready == count {
+                break;
+            }
+            let has_time = started_at.elapsed() < length + DELIVERY_TIMEOUT;
+            ensure!(has_time, "{ready} tasks for {count} orders");
+            // MariaDB's outbox is polled as often.
+            sleep(Duration::from_millis(20)).await;
+        }
     }
     let per_second = count as f64 / started_at.elapsed().as_secs_f64();
     let cpu_us = (cpu() - cpu_before).as_secs_f64() * 1e6 / count as f64;

@@ -87,6 +87,20 @@ fn failed() -> PartResult {
 }
 
 #[test]
+fn a_part_outside_the_line_cannot_take_a_free_row_that_a_waiting_one_wants() {
+    let partition = Partition::with_stock("5");
+    let [holder, waiter, late] = partition.reserve(1);
+    let lock = |id, rows: &[&'static str]| {
+        let txn = rows.iter().fold(Txn::default(), |txn, row| txn.put(*row, ""));
+        Command::PreparePart { id, part: Box::new(Part { txn, ..Part::default() }) }
+    };
+    partition.run(lock(holder, &["a"]));
+    assert_eq!(partition.in_line(1, lock(waiter, &["a", "b"])), Answer::Deferred(0));
+    assert_eq!(partition.run(lock(late, &["b"])), Answer::Locked(holder));
+    assert_eq!(partition.run(lock(late, &["c"])), Answer::Evaluated(PartResult::default()));
+}
+
+#[test]
 fn an_addition_keeps_its_bounds_and_needs_a_number() {
     let stock = Partition::with_stock("5\n");
     assert_eq!(stock.commit(add(-6)), Answer::Evaluated(failed()));

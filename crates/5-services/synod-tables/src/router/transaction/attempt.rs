@@ -4,10 +4,13 @@
 //! Parts are prepared in group order, after those of the shared table. Only the primary may be out of that
 //! order, so every deadlock includes a transaction that waits there. It soon releases its locks.
 //! Its next attempt also prepares the primary's part in its turn, and so cannot meet a lock at the end.
+//!
+//! New rows are seldom locked. A first attempt prepares them all at once, and so must not wait for any.
 
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join, join_all};
 use synod_base::{GroupId, lock};
 use synod_request::rows::{
     Answer, Command, Expect, LastPart, MAX_TXN_BYTES, Part, PartResult, Query, RequestId, Txn,
@@ -34,6 +37,14 @@ pub(super) struct Attempt<'a> {
     pub last_asked: (RetryContext<'a>, GroupId),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum EarlierAttempts {
+    None,
+    Refused,
+    /// At the primary.
+    MetLock,
+}
+
 /// What the last command does about locks on the primary's rows.
 #[derive(Clone, Copy, PartialEq)]
 enum AtPrimary {
@@ -57,10 +68,11 @@ impl<'a> Attempt<'a> {
         &mut self,
         mut parts: Parts<'a>,
         request: Option<&RequestId>,
-        has_met_lock: bool,
+        earlier_attempts: EarlierAttempts,
         may_decide: BoxFuture<'_, Result<bool, TableError>>,
     ) -> Result<Answer, TableError> {
         let (_, part) = parts.remove(&self.primary).unwrap_or_default();
+        let has_met_lock = earlier_attempts == EarlierAttempts::MetLock;
         let at_primary = self.at_primary(&part, &parts, has_met_lock);
         let others = Vec::from_iter(parts.keys().copied());
         if at_primary == AtPrimary::Locked {
@@ -68,7 +80,16 @@ impl<'a> Attempt<'a> {
             parts.insert(self.primary, (self.context.name, rows));
         }
         let limit = if request.is_some() { MAX_RECEIPT_READ_BYTES } else { MAX_TXN_BYTES as u64 };
-        let mut earlier = match join(may_decide, Box::pin(self.prepare(parts, limit))).await {
+        let at_once = self.can_lock_primary
+            && earlier_attempts == EarlierAttempts::None
+            && at_primary != AtPrimary::Locked
+            && parts.len() > 1
+            && parts.values().all(|(_, part)| has_only_new_rows(&part.txn));
+        let prepared = match at_once {
+            true => self.prepare_at_once(parts).boxed(),
+            false => self.prepare(parts, limit).boxed(),
+        };
+        let mut earlier = match join(may_decide, prepared).await {
             (Ok(true), Ok(Answer::Evaluated(result))) => result,
             (may_decide, refusal) => {
                 self.release(false);
@@ -127,8 +148,7 @@ impl<'a> Attempt<'a> {
         if parts.is_empty() {
             return Ok(Answer::Evaluated(PartResult::default()));
         }
-        let Some(number) = self.next_number().await? else { return Ok(Answer::Moved) };
-        let id = *self.id.insert(TxnId { primary: self.primary, number });
+        let Some(id) = self.assign_id().await? else { return Ok(Answer::Moved) };
         let mut all = PartResult::default();
         let mut parts = Vec::from_iter(parts);
         synod_base::sort::by_key(&mut parts, |(group, (name, _))| lock_order(name, *group));
@@ -150,7 +170,36 @@ impl<'a> Attempt<'a> {
         Ok(Answer::Evaluated(all))
     }
 
+    async fn prepare_at_once(&mut self, parts: Parts<'a>) -> Result<Answer, TableError> {
+        let Some(id) = self.assign_id().await? else { return Ok(Answer::Moved) };
+        let mut calls = Vec::with_capacity(parts.len());
+        for (group, (name, part)) in parts {
+            let context = RetryContext { name, ..self.context };
+            self.prepared.push((name.into(), group));
+            let command = Command::PreparePart { id, part: Box::new(part) };
+            calls.push(
+                async move { (context, group, context.write(group, &command).await) }.boxed(),
+            );
+        }
+        let mut all = PartResult::default();
+        for (context, group, answer) in join_all(calls).await {
+            self.last_asked = (context, group);
+            match answer? {
+                // The next attempt waits in line. It has no reason to lock the primary.
+                Answer::Locked(_) => return Ok(Answer::Retry),
+                Answer::Evaluated(result) => all.merge(result),
+                refusal => return Ok(refusal),
+            }
+        }
+        Ok(Answer::Evaluated(all))
+    }
+
     /// `None` if the table no longer has the primary.
+    async fn assign_id(&mut self) -> Result<Option<TxnId>, TableError> {
+        self.id = self.next_number().await?.map(|number| TxnId { primary: self.primary, number });
+        Ok(self.id)
+    }
+
     async fn next_number(&self) -> Result<Option<u64>, TableError> {
         let router = self.context.router;
         let cached =
@@ -159,7 +208,8 @@ impl<'a> Attempt<'a> {
             return Ok(cached);
         }
         let command = Command::Reserve { time_ms: router.clock().now_ms() };
-        let Answer::Reserved { from, to } = self.context.write(self.primary, &command).await?
+        let Answer::Reserved { from, to } =
+            Box::pin(self.context.write(self.primary, &command)).await?
         else {
             return Ok(None);
         };
@@ -229,6 +279,13 @@ impl<'a> Attempt<'a> {
         let groups = Vec::from_iter(parts.into_iter().map(|(_, group)| group));
         tokio::spawn(async move { router.resolve_reserved(&[id], &groups).await });
     }
+}
+
+/// The rows that stand for the keys of records count as new.
+fn has_only_new_rows(txn: &Txn) -> bool {
+    txn.reads.is_empty()
+        && txn.writes.len() <= txn.conditions.len()
+        && txn.conditions.iter().all(|(_, expect)| *expect == Expect::Absent)
 }
 
 /// The shared table comes first, so that it never puts a primary out of order.

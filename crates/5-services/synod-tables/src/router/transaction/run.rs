@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use synod_base::{FormatVersion, GroupId};
 use synod_request::rows::{Answer, Key, PartResult, RequestId};
 
-use super::attempt::{Attempt, MAX_RECEIPT_READ_BYTES};
+use super::attempt::{Attempt, EarlierAttempts, MAX_RECEIPT_READ_BYTES};
 use super::messages::home_of_messages;
 use super::parts::{MARKER_POSITION, Plan, Row};
 use super::shared::task_marker;
@@ -132,7 +132,7 @@ impl Run<'_> {
         mut unregistered_id: Option<&str>,
     ) -> Result<TransactionResult, TableError> {
         let context = self.router.retry_context(self.own_row.table);
-        let (other_row, mut has_met_lock) = (OnceLock::<(String, Key)>::new(), false);
+        let (other_row, mut earlier) = (OnceLock::<(String, Key)>::new(), EarlierAttempts::None);
         loop {
             let deciding = match other_row.get() {
                 Some((table, key)) => Row { table, key: key.clone() },
@@ -152,11 +152,14 @@ impl Run<'_> {
                 Ok(is_own)
             };
             let mut attempt = Attempt::new(context, primary, self.has_format_5);
-            match attempt.run(parts, request.as_ref(), has_met_lock, may_decide.boxed()).await? {
+            match attempt.run(parts, request.as_ref(), earlier, may_decide.boxed()).await? {
                 Answer::Evaluated(all) => return self.result(identity, all, false),
                 Answer::Repeated(all) => return self.result(identity, all, true),
-                Answer::Locked(_) if !has_met_lock => has_met_lock = true,
+                Answer::Locked(_) if earlier != EarlierAttempts::MetLock => {
+                    earlier = EarlierAttempts::MetLock;
+                }
                 refusal => {
+                    earlier = earlier.max(EarlierAttempts::Refused);
                     let (context, group) = attempt.last_asked;
                     Box::pin(context.on_refusal(group, refusal, request.is_some())).await?;
                 }
