@@ -1,7 +1,7 @@
 //! Counts a node's instructions for one request with callgrind, and compares them with recorded counts.
 //!
 //! The count covers all threads, but not the kernel. Timers add work in proportion to the time, so each
-//! batch is followed by a pause of the same length, whose count is subtracted.
+//! batch is followed by a pause, which shows how much to subtract.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,7 +70,7 @@ pub fn run(options: &InstructionOptions, synod: &Path, work: &WorkDir) -> Result
             counts.insert(request.to_owned(), count.median.round() as u64);
         }
     }
-    print!("\none node, one client; {BATCHES} batches of {BATCH_REQUESTS} requests\n{table}");
+    print!("\none node, one client; {BATCHES} batches of {BATCH_TIME:?}\n{table}");
     if options.record {
         recorded.extend(counts.clone());
         fs::write(&path, serde_json::to_string_pretty(&by_architecture)? + "\n")?;
@@ -153,16 +153,16 @@ impl Node {
 
     /// The instructions per request in each batch.
     fn count(&self, client: &mut Client, access: Access) -> Result<Spread> {
-        let mut batch = || (0..BATCH_REQUESTS).try_for_each(|_| client(access));
-        batch()?;
+        send_batch(client, access)?;
         let (mut counts, mut before) = (Vec::new(), self.instructions()?);
         for _ in 0..BATCHES {
             let started_at = Instant::now();
-            batch()?;
-            let (took, after) = (started_at.elapsed(), self.instructions()?);
-            std::thread::sleep(took);
-            let rested = self.instructions()?;
-            counts.push(((after - before) - (rested - after)) / f64::from(BATCH_REQUESTS));
+            let requests = send_batch(client, access)?;
+            let (after, took) = (self.instructions()?, started_at.elapsed());
+            std::thread::sleep(BATCH_TIME);
+            let (rested, pause) = (self.instructions()?, started_at.elapsed() - took);
+            let idle = (rested - after) * took.div_duration_f64(pause);
+            counts.push((after - before - idle) / f64::from(requests));
             before = rested;
         }
         Spread::of(counts).context("no batch")
@@ -180,6 +180,16 @@ impl Node {
     }
 }
 
+/// Returns the number of requests.
+fn send_batch(client: &mut Client, access: Access) -> Result<u32> {
+    let (started_at, mut requests) = (Instant::now(), 0);
+    while requests < MIN_BATCH_REQUESTS || started_at.elapsed() < BATCH_TIME {
+        client(access)?;
+        requests += 1;
+    }
+    Ok(requests)
+}
+
 /// Adds the lines `events-THREAD: COUNT`. Those with a second number are of stack frames.
 fn total(status: &str) -> u64 {
     let lines = status.lines().filter_map(|line| line.strip_prefix("events-")?.split_once(':'));
@@ -193,8 +203,10 @@ const VALGRIND_FLAGS: [&str; 3] = ["--tool=callgrind", "--instr-atstart=no", "--
 const THREAD_FLAGS: [&str; 3] =
     ["--network-threads=0", "--partition-threads=2", "--gateway-threads=1"];
 const ROUTES: &str = "route = [{ name = 'http', service = 'http' }]";
-const BATCHES: u32 = 7;
-const BATCH_REQUESTS: u32 = 100;
+const BATCHES: u32 = 5;
+/// The period of most background work.
+const BATCH_TIME: Duration = Duration::from_secs(1);
+const MIN_BATCH_REQUESTS: u32 = 20;
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub const PLAN: &[Section] = &[
         &[Valkey, Etcd, Kafka, SeaweedFs, MariaDb, Haproxy, Nginx],
         "one-client --seconds 2",
     ),
-    section("instructions", 150, &[MariaDb, Nginx], "instructions"),
+    section("instructions", 200, &[MariaDb, Nginx], "instructions"),
     section("redis-large", 110, &[Valkey], "storage --parts values"),
     section(
         "s3",
