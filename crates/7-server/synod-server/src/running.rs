@@ -177,7 +177,7 @@ impl Running {
     pub(crate) fn serve(
         mut self,
         runtime: &Runtime,
-        ready: impl FnOnce(ReadyInfo),
+        ready: Box<dyn FnOnce(ReadyInfo) + '_>,
     ) -> Result<(), ServerError> {
         let takeover = self.node_loop.takeover();
         let (node_loop, mut failed) = (self.node_loop.run(), self.failed);

@@ -50,6 +50,16 @@ pub fn run_with(
     extra: ExtraOptions,
     ready: impl FnOnce(ReadyInfo, DiscoveryAddresses),
 ) -> Result<(), ServerError> {
+    run_until_signal(options, extra, Box::new(ready))
+}
+
+/// It is not generic, or the caller's crate would compile the event loop and all its tasks again, and at its
+/// own optimization level.
+fn run_until_signal(
+    options: ServerOptions,
+    extra: ExtraOptions,
+    ready: Box<dyn FnOnce(ReadyInfo, DiscoveryAddresses) + '_>,
+) -> Result<(), ServerError> {
     let (stop, stopped) = watch::channel(false);
     let options = options.checked()?;
     let extra = extra.checked(&options)?;
@@ -64,7 +74,7 @@ pub fn run_with(
         Running::boot(options, extra, folder, listeners, supervisor, stopped).await
     });
     let ended = booted.and_then(|running| match running {
-        Some(running) => running.serve(&runtime, |info| ready(info, discovery)),
+        Some(running) => running.serve(&runtime, Box::new(|info| ready(info, discovery))),
         None => Ok(()),
     });
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
@@ -131,7 +141,7 @@ impl Server {
                     // Nobody may be waiting for it.
                     let _sent: Result<(), _> = ready.send(());
                 };
-                running.serve(&runtime, notify)
+                running.serve(&runtime, Box::new(notify))
             });
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             ended
