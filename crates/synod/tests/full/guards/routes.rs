@@ -118,6 +118,12 @@ fn send(teams: &Teams, row: &Row, method: &str, is_joe: bool) -> String {
     {
         arguments.extend(["-H", header]);
     }
+    let response = curl(&url, &arguments);
+    if !response.starts_with("curl: (92)") {
+        return response;
+    }
+    // curl 7 discards a response that arrives before it has sent the body, which then did not matter.
+    std::fs::write(&file, "").unwrap();
     curl(&url, &arguments)
 }
 
