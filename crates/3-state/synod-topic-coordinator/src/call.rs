@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_base::wire;
-use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
@@ -113,7 +112,7 @@ pub enum GroupCall {
     /// Takes each partition with its topic's name. Returns the `BTreeSet<PartitionId>` that is still in use.
     DeleteOffsets(Vec<(String, PartitionId)>),
     Delete,
-    /// Returns the `Option<InstanceHolder>` of this instance ID. Since format 5.
+    /// Returns the `Option<String>` member ID that this instance ID has. Since format 5.
     FindInstance(String),
     /// The `Join` of a static member without a member ID. It is refused unless `FindInstance` would still
     /// return `replaces`, so that a delayed call cannot fence a later one. Since format 5.
@@ -121,32 +120,11 @@ pub enum GroupCall {
         request: JoinGroupRequest,
         client: Client,
         replaces: Option<String>,
+        /// The cluster time at which the broker got the request. `FindInstance` can be delayed too, so the
+        /// call is also refused if `replaces` comes from a later request.
+        received_ms: u64,
     },
 }
-
-/// The member that has an instance ID.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct InstanceHolder {
-    member_id: String,
-    /// For how long this leader has known it.
-    age_ms: u64,
-}
-
-impl InstanceHolder {
-    pub(crate) fn new(member_id: String, age_ms: u64) -> Self {
-        InstanceHolder { member_id, age_ms }
-    }
-
-    /// The `replaces` of a join that has waited so long for `FindInstance`. If the holder may have joined
-    /// meanwhile, the error has the client repeat its join, which an abandoned one never does.
-    pub fn replace_after(self, waited_ms: u64) -> Result<String, ErrorCode> {
-        let is_earlier = waited_ms <= self.age_ms.saturating_add(PROMPT_REPLY_MS);
-        ErrorCode::NOT_COORDINATOR.unless(is_earlier).map(|()| self.member_id)
-    }
-}
-
-/// The time for a reply's way back, so that a join right after another one need not be repeated.
-const PROMPT_REPLY_MS: u64 = 100;
 
 /// Where a member runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -260,9 +238,8 @@ wire!(enum GroupCall {
     3 => Leave(members), 4 => ConsumerHeartbeat(heartbeat), 5 => DescribeClassic,
     6 => DescribeConsumer, 7 => Commit { committer, offsets }, 8 => DeleteOffsets(partitions),
     9 => Delete, 10 => FindInstance(id),
-    11 => JoinInstance { request, client, replaces },
+    11 => JoinInstance { request, client, replaces, received_ms },
 });
-wire!(struct InstanceHolder { member_id, age_ms });
 wire!(struct Client { id, host });
 wire!(struct Committer { generation, member_id, instance_id });
 wire!(struct ConsumerHeartbeat { request, client, revision, topics });

@@ -9,8 +9,8 @@ use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::messages::{ConsumerGroupHeartbeatResponse, ListedGroup};
 
 use crate::call::{
-    Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Offset, Offsets,
-    PartitionId, Subscription,
+    Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, Offset, Offsets, PartitionId,
+    Subscription,
 };
 use crate::catalog::Catalog;
 use crate::classic::{ClassicGroup, Wait};
@@ -29,7 +29,7 @@ pub(crate) struct Group {
     pub updated_ms: u64,
     /// Each is a record of its own.
     pub offsets: Volatile<Offsets>,
-    /// By member ID, the `Context::now_ms` since which this leader knows each static member.
+    /// By member ID, the `received_ms` of each static member that has joined under this leader.
     join_times_ms: Volatile<BTreeMap<String, u64>>,
 }
 
@@ -102,15 +102,18 @@ impl Group {
                 }
                 reply(self.consumer.join(request, client, needs_member_id, context)?)
             }
-            GroupCall::FindInstance(instance) => reply(self.note_holder(Some(&instance), context)),
-            GroupCall::JoinInstance { request, client, replaces } => {
+            GroupCall::FindInstance(instance) => {
+                reply(self.id_of_instance(Some(&instance)).cloned())
+            }
+            GroupCall::JoinInstance { request, client, replaces, received_ms } => {
                 let instance = request.instance_id.clone();
                 let current = self.id_of_instance(instance.as_ref());
+                let is_late = current.is_some_and(|id| self.joined_after(id, received_ms, context));
                 // Only a client that still waits for this join repeats it.
-                ErrorCode::NOT_COORDINATOR.unless(current == replaces.as_ref())?;
+                ErrorCode::NOT_COORDINATOR.unless(current == replaces.as_ref() && !is_late)?;
                 let join = GroupCall::Join { request, client, needs_member_id: false };
                 let progress = self.dispatch(id, join, context)?;
-                self.note_holder(instance.as_ref(), context);
+                self.record_join_time(instance.as_ref(), received_ms);
                 return Ok(progress);
             }
             GroupCall::Sync(request) if self.is_consumer_protocol => {
@@ -174,16 +177,18 @@ impl Group {
         self.classic.id_of_instance(instance).or_else(|| self.consumer.id_of_instance(instance))
     }
 
-    fn note_holder(
-        &mut self,
-        instance: Option<&String>,
-        context: &Context,
-    ) -> Option<InstanceHolder> {
-        let member_id = self.id_of_instance(instance)?.clone();
+    /// Without the time of the member's join, the group's last change is an upper bound.
+    fn joined_after(&self, member_id: &str, time_ms: u64, context: &Context) -> bool {
+        let joined_ms = self.join_times_ms.0.get(member_id).copied().unwrap_or(self.updated_ms);
+        // A time far ahead is from a wrong clock, and must not keep the instance from restarting.
+        time_ms < joined_ms && joined_ms <= context.wall_clock_ms + MAX_CLOCK_SKEW_MS
+    }
+
+    fn record_join_time(&mut self, instance: Option<&String>, received_ms: u64) {
+        let member_id = self.id_of_instance(instance).cloned();
         let (classic, consumer) = (&self.classic.members, &self.consumer.members);
         self.join_times_ms.0.retain(|id, _| classic.contains_key(id) || consumer.contains_key(id));
-        let since_ms = *self.join_times_ms.0.entry(member_id.clone()).or_insert(context.now_ms);
-        Some(InstanceHolder::new(member_id, context.now_ms - since_ms))
+        self.join_times_ms.0.extend(member_id.map(|id| (id, received_ms)));
     }
 
     /// The first member that uses KIP-848 joins. The group stays classic unless it is admitted.
@@ -338,3 +343,6 @@ impl Group {
         ListedGroup { group_id, protocol_type, state, group_type }
     }
 }
+
+/// Each node is within a second of the cluster time.
+const MAX_CLOCK_SKEW_MS: u64 = 2000;

@@ -20,8 +20,8 @@ mod tests;
 mod transactions;
 
 pub use call::{
-    Call, Client, Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Markers,
-    Offset, Offsets, PartitionId, Subscription, TopicId, TxnCall, TxnReply,
+    Call, Client, Committer, ConsumerHeartbeat, GroupCall, HeartbeatReply, Markers, Offset,
+    Offsets, PartitionId, Subscription, TopicId, TxnCall, TxnReply,
 };
 pub use catalog::{Catalog, CatalogEntries, GroupSettings};
 pub use coordinator::{Coordinator, SharedState};

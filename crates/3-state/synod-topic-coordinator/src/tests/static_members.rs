@@ -2,15 +2,12 @@
 
 use super::*;
 
-/// A broker's first call, whose reply comes so long after the client's request.
-fn find(leader: &mut Leader, waited_ms: u64) -> Result<Option<String>, ErrorCode> {
-    let holder: Option<InstanceHolder> =
-        leader.group(GroupCall::FindInstance("instance".into()))?;
-    holder.map(|holder| holder.replace_after(waited_ms)).transpose()
+fn find(leader: &mut Leader) -> Option<String> {
+    leader.group(GroupCall::FindInstance("instance".into())).unwrap()
 }
 
-/// Its second call. Returns the new member ID.
-fn join(leader: &mut Leader, replaces: Option<String>) -> Result<String, ErrorCode> {
+/// Makes both calls of a broker. Returns the new member ID.
+fn join(leader: &mut Leader, received_ms: u64) -> Result<String, ErrorCode> {
     let request = JoinGroupRequest {
         session_timeout_ms: 30_000,
         rebalance_timeout_ms: 30_000,
@@ -19,43 +16,34 @@ fn join(leader: &mut Leader, replaces: Option<String>) -> Result<String, ErrorCo
         protocols: vec![mixed_groups::subscription(&[])],
         ..Default::default()
     };
-    let call = GroupCall::JoinInstance { request, client: Client::default(), replaces };
+    let (client, replaces) = (Client::default(), find(leader));
+    let call = GroupCall::JoinInstance { request, client, replaces, received_ms };
     leader.group::<JoinGroupResponse>(call).map(|joined| joined.member_id)
 }
 
 #[test]
-fn a_delayed_or_resent_join_does_not_replace_a_newer_static_member() {
+fn only_a_join_that_was_received_later_replaces_a_static_member() {
     for (is_mixed, fails_over) in [(false, false), (false, true), (true, false), (true, true)] {
         let leader = &mut Leader::default();
         if is_mixed {
             leader.heartbeat("other", 0, &[]);
         }
         leader.pass(1000);
-        let current = join(leader, None).unwrap();
+        let current = join(leader, 1000).unwrap();
         if fails_over {
             leader.fail_over();
         }
-        let waited_ms = leader.clock_ms;
-        assert_eq!(find(leader, waited_ms), Err(ErrorCode::NOT_COORDINATOR));
-        assert_eq!(join(leader, None), Err(ErrorCode::NOT_COORDINATOR));
-        // A client that repeats its join succeeds, even if the broker is as slow as before.
-        leader.pass(waited_ms);
-        let replaces = find(leader, waited_ms).unwrap();
-        assert_eq!(replaces.as_ref(), Some(&current));
-        assert_ne!(join(leader, replaces.clone()).unwrap(), current);
-        assert_eq!(join(leader, replaces), Err(ErrorCode::NOT_COORDINATOR));
+        assert_eq!(join(leader, 999), Err(ErrorCode::NOT_COORDINATOR));
+        assert_eq!(find(leader).unwrap(), current);
+        let later_ms = if fails_over { leader.clock_ms } else { 1001 };
+        assert_ne!(join(leader, later_ms).unwrap(), current);
     }
 }
 
 #[test]
-fn a_join_after_an_answered_one_wins_under_a_leader_with_any_clock() {
-    for clock_ms in [0, 9000, 11_000, 3_600_000] {
-        let leader = &mut Leader::default();
-        leader.pass(10_000);
-        let old = join(leader, None).unwrap();
-        leader.clock_ms = clock_ms;
-        leader.fail_over();
-        let replaces = find(leader, 1).unwrap();
-        assert_ne!(join(leader, replaces).unwrap(), old);
-    }
+fn a_static_member_can_restart_after_a_join_with_a_time_far_ahead() {
+    let leader = &mut Leader::default();
+    let old = join(leader, 3_600_000).unwrap();
+    let now_ms = leader.clock_ms;
+    assert_ne!(join(leader, now_ms).unwrap(), old);
 }

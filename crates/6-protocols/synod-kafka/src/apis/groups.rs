@@ -9,10 +9,8 @@ use synod_base::{FormatVersion, Wire};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, RequestHeader};
 use synod_topic_coordinator::{
-    Call, Client, ConsumerHeartbeat, GroupCall, HeartbeatReply, InstanceHolder, Subscription,
-    TopicId,
+    Call, Client, ConsumerHeartbeat, GroupCall, HeartbeatReply, Subscription, TopicId,
 };
-use tokio::time::Instant;
 
 use crate::acl::CLUSTER_NAME;
 use crate::broker::{NO_COORDINATOR, for_all, or_empty};
@@ -91,16 +89,13 @@ impl Session<'_> {
         header: &RequestHeader,
     ) -> Result<JoinGroupResponse, ErrorCode> {
         let (id, client) = (request.group_id.clone(), self.client(header));
-        let received = Instant::now();
+        let received_ms = self.broker.router.clock().now_ms();
         let call = if request.member_id.is_empty()
             && let Some(instance) = request.instance_id.clone()
             && self.broker.router.has_format(FormatVersion::V5).await
         {
-            let holder: Option<InstanceHolder> =
-                self.call_group(&id, GroupCall::FindInstance(instance)).await?;
-            let waited_ms = received.elapsed().as_millis() as u64;
-            let replaces = holder.map(|holder| holder.replace_after(waited_ms)).transpose()?;
-            GroupCall::JoinInstance { request, client, replaces }
+            let replaces = self.call_group(&id, GroupCall::FindInstance(instance)).await?;
+            GroupCall::JoinInstance { request, client, replaces, received_ms }
         } else {
             GroupCall::Join { request, client, needs_member_id: header.version >= 4 }
         };
