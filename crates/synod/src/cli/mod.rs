@@ -44,6 +44,7 @@ mod lease;
 mod lock;
 mod member;
 mod mesh;
+mod moving;
 mod open_files;
 mod output;
 mod parse;
@@ -63,6 +64,7 @@ mod services;
 mod signals;
 mod site;
 mod snapshot;
+mod source_tls;
 mod sql;
 mod status;
 mod stdin;
@@ -177,6 +179,7 @@ enum Command {
     Recover(recover::Recover),
     GiveUp(give_up::GiveUp),
     Import(import::Import),
+    Move(Box<moving::Move>),
     Users(auth::Users),
     Roles(auth::Roles),
     Auth(auth::Auth),
@@ -267,6 +270,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Recover(command) => command.run(),
         Command::GiveUp(command) => command.run(),
         Command::Import(command) => command.run(),
+        Command::Move(command) => command.run(),
         Command::Users(command) => command.run(),
         Command::Roles(command) => command.run(),
         Command::Auth(command) => command.run(),

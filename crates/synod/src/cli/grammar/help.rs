@@ -6,7 +6,7 @@ use clap::Command;
 pub const GROUPS: [(&str, &str); 10] = [
     ("Server", "up server etcd"),
     ("Key-value", "put get del watch txn compact leases"),
-    ("Data", "tables topics feeds files sql sites import"),
+    ("Data", "tables topics feeds files sql sites import move"),
     ("Coordination", "lock elect counters ids tasks work"),
     ("Service", "services gateway mesh xds"),
     ("MapReduce", "run pipeline streaming hadoop jobs worker"),

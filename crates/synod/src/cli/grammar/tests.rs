@@ -7,7 +7,7 @@ use super::{COLLECTIONS, VERBS, command};
 
 /// Commands with subcommands that are not collections, and so are not plural.
 const SUBSYSTEMS: &str =
-    "auth, consensus, gateway, generate, import, mesh, sql, upgrade, xds, alerts webhook";
+    "auth, consensus, gateway, generate, import, mesh, move, sql, upgrade, xds, alerts webhook";
 
 /// The verbs and commands that need no `--json`.
 const NOT_REPORTS: &[&str] = &[
@@ -19,6 +19,7 @@ const NOT_REPORTS: &[&str] = &[
     "sql add-shard, sql set-url, sql remove-shard, sql accept-loss, sql restore-map, sql shard",
     "sql unshard, sites init, sites link, members promote, backups prune, alerts silence",
     "mesh allow, mesh deny, mesh init, mesh rotate, mesh identity, undelete, upgrade finish",
+    "move follow, move finish, move back",
     // They run a server or other programs.
     "up, server, etcd, worker, work, lock, elect, streaming, hadoop, pipeline, sql demo",
     "services check, leases keep-alive, mesh proxy",

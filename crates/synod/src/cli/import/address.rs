@@ -12,6 +12,7 @@ use super::Failure;
 const DEFAULT_PORT: &str = "6379";
 
 /// A server, and how to get in.
+#[derive(Clone)]
 pub struct Address {
     /// "source" or "target".
     role: &'static str,

@@ -20,9 +20,9 @@ const MAX_REPLY_BYTES: usize = u32::MAX as usize;
 /// Of a name or an error that a server gave.
 const MAX_SHOWN_CHARS: usize = 120;
 
-trait Socket: Read + Write {}
+trait Socket: Read + Write + Send {}
 
-impl<T: Read + Write> Socket for T {}
+impl<T: Read + Write + Send> Socket for T {}
 
 /// A connection that was let in.
 pub struct Connection {

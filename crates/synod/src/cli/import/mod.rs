@@ -12,14 +12,14 @@ mod snapshot;
 mod summary;
 mod target;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod::client::Access;
-use synod::client::tls::{Tls, Trust, authorities, certified_key};
 
 use super::access::AccessFlags;
+use super::source_tls::SourceTls;
 use super::{Failure, Outcome, parse};
 pub use address::Address;
 pub use connection::{Connection, shown};
@@ -70,15 +70,8 @@ struct Redis {
     /// How long to wait for a server to respond
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse::duration)]
     timeout: Duration,
-    /// CA bundle for verifying the source's certificate (PEM) [default: the system CAs]
-    #[arg(long, value_name = "FILE")]
-    source_cacert: Option<PathBuf>,
-    /// Client certificate, for a source that requires one (PEM)
-    #[arg(long, value_name = "FILE", requires = "source_key")]
-    source_cert: Option<PathBuf>,
-    /// Private key for --source-cert
-    #[arg(long, value_name = "FILE", requires = "source_cert")]
-    source_key: Option<PathBuf>,
+    #[command(flatten)]
+    source_tls: SourceTls,
     #[command(flatten)]
     access: AccessFlags,
 }
@@ -102,7 +95,7 @@ impl Redis {
             let snapshot = Snapshot::of_path(&self.source)?;
             return self.fill(&to, |target| snapshot.copy(target));
         };
-        let access = Access { tls: self.source_tls()?, credentials: None };
+        let access = Access { tls: self.source_tls.read()?, credentials: None };
         let from = Address::parse("source", url, access, self.timeout)?;
         if from.host_and_port == to.host_and_port {
             return Err(Failure::WrongUse(format!(
@@ -123,23 +116,5 @@ impl Redis {
         let mut target = Target::new(Connection::open(to)?, self.replace);
         let outcome = copy(&mut target).and_then(|()| target.flush());
         target.summary.report(outcome, "import", "imported")
-    }
-
-    fn source_tls(&self) -> Result<Option<Tls>, Failure> {
-        let read = |path: &Path| {
-            let wrong = |error| format!("cannot use {}: {error}", path.display());
-            std::fs::read(path).map_err(|error| Failure::WrongUse(wrong(error)))
-        };
-        let wrong = |error| Failure::WrongUse(format!("cannot set up TLS for the source: {error}"));
-        let trust = match &self.source_cacert {
-            Some(path) => Trust::Authorities(authorities(&read(path)?).map_err(wrong)?),
-            None if self.source_cert.is_some() => Trust::System,
-            None => return Ok(None),
-        };
-        let identity = match (&self.source_cert, &self.source_key) {
-            (Some(own), Some(key)) => Some(certified_key(&read(own)?, &read(key)?).map_err(wrong)?),
-            _ => None,
-        };
-        Tls::new(&trust, identity).map(Some).map_err(wrong)
     }
 }

@@ -1,0 +1,182 @@
+//! `synod move`: checks, follows and verifies another system's server, and switches to Synod or back.
+//!
+//! This file has the grammar. The scheme of the URL selects the module that does the work.
+
+mod redis;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+
+use super::connect::Cluster;
+use super::source_tls::SourceTls;
+use super::{Failure, Outcome, parse};
+
+/// Move from a running Redis or etcd to Synod, and back
+#[derive(Args, Debug)]
+#[command(after_help = "Example:
+  synod move check redis://old-host
+  synod move follow redis://old-host &
+  synod move verify redis://old-host
+  synod move finish redis://old-host --stop-writes")]
+pub struct Move {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    Check(Check),
+    Follow(Follow),
+    Verify(Verify),
+    Finish(Finish),
+    Back(Back),
+}
+
+/// Report what a server's clients use that Synod lacks, and the space that its data needs
+#[derive(Args, Debug)]
+#[command(after_help = "It writes nothing.\n\nExample:\n  synod move check redis://old-host")]
+struct Check {
+    #[command(flatten)]
+    source: Source,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Copy a server's data to Synod, and apply its changes until the move is finished
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Synod is read-only meanwhile. After an interruption, run the command again to resume.
+
+Example:
+  synod move follow redis://:secret@old-host --to redis://new-host"
+)]
+struct Follow {
+    #[command(flatten)]
+    source: Source,
+    /// Delete the data that Synod already has
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Compare all data of a server with Synod's, while clients keep writing
+#[derive(Args, Debug)]
+#[command(after_help = "The exit code is 1 if they differ.
+
+Example:
+  synod move verify redis://old-host")]
+struct Verify {
+    #[command(flatten)]
+    source: Source,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Verify the copy, stop following, and let the copy accept writes
+#[derive(Args, Debug)]
+#[command(after_help = "It refuses while the copy is behind or differs.
+
+Example:
+  synod move finish redis://old-host --stop-writes")]
+struct Finish {
+    #[command(flatten)]
+    source: Source,
+    /// Redis: make the server that clients leave reject writes from now on
+    #[arg(long)]
+    stop_writes: bool,
+    /// Redis: give up if writes would have to wait longer than this
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::duration)]
+    max_pause: Duration,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Copy Synod's data to a Redis server, and apply Synod's changes until the move is finished
+#[derive(Args, Debug)]
+#[command(after_help = "Example:
+  synod move back redis://old-host --replace &
+  synod move finish redis://old-host --stop-writes")]
+struct Back {
+    #[command(flatten)]
+    source: Source,
+    /// Delete the data that the server already has
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+// The other system's server.
+#[derive(Args, Debug)]
+struct Source {
+    /// The other server, as SCHEME://[USER:PASSWORD@]HOST[:PORT]; the scheme is redis, rediss (TLS),
+    /// redis+sentinel, etcd, kafka or consul
+    url: String,
+    /// Taken here because clap would repeat them, with any password in them.
+    #[arg(hide = true)]
+    surplus: Vec<PathBuf>,
+    #[command(flatten)]
+    tls: SourceTls,
+}
+
+// Synod. It must be a command's last field, because it starts a heading in the help.
+#[derive(Args, Debug)]
+struct Target {
+    /// Redis: URLs of Synod's nodes; the Access options apply to these connections
+    #[arg(long, value_name = "URL,..", default_value = "redis://127.0.0.1:6379")]
+    #[arg(value_delimiter = ',')]
+    to: Vec<String>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum System {
+    Redis,
+    Etcd,
+    Kafka,
+    Consul,
+}
+
+impl Move {
+    pub fn run(self) -> Outcome {
+        let (Command::Check(Check { source, .. })
+        | Command::Follow(Follow { source, .. })
+        | Command::Verify(Verify { source, .. })
+        | Command::Finish(Finish { source, .. })
+        | Command::Back(Back { source, .. })) = &self.command;
+        match (source.system()?, &self.command) {
+            (System::Redis, Command::Follow(command)) => redis::follow(command),
+            (System::Redis, Command::Verify(command)) => redis::verify(command),
+            (System::Redis, Command::Finish(command)) => redis::finish(command),
+            (System::Redis, Command::Back(command)) => redis::back(command),
+            _ => Err(Failure::WrongUse("this step does not exist for that system".into())),
+        }
+    }
+}
+
+impl Source {
+    fn system(&self) -> Result<System, Failure> {
+        let wrong = |what: &str| Err(Failure::WrongUse(what.into()));
+        match self.url.split_once("://").unwrap_or_default().0 {
+            _ if !self.surplus.is_empty() => {
+                wrong("specify exactly one URL, and Synod's address with --to or --endpoints")
+            }
+            "redis" | "rediss" | "redis+sentinel" | "rediss+sentinel" => Ok(System::Redis),
+            "etcd" => Ok(System::Etcd),
+            "kafka" => Ok(System::Kafka),
+            "consul" => Ok(System::Consul),
+            _ => wrong(
+                "the URL must start with redis://, rediss://, redis+sentinel://, etcd://, kafka:// \
+                 or consul://",
+            ),
+        }
+    }
+}

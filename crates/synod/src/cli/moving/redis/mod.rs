@@ -1,0 +1,1 @@
+//! Moving from Redis or Valkey, and back.
