@@ -4,6 +4,7 @@
 pub mod commands;
 pub mod glob;
 pub mod limits;
+pub mod moving;
 pub mod number;
 pub mod partition;
 mod reply;

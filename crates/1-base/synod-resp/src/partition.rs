@@ -8,6 +8,7 @@ use synod_base::{DecodeError, Decoder, Encoder, NodeId, Wire, wire};
 
 use crate::Protocol;
 use crate::commands::{self, ALL_PARTITIONS, CommandRules};
+use crate::moving::{MoveRequest, MoveResponse};
 use crate::sites::{SiteRequest, SiteResponse};
 use crate::stats::CommandStats;
 
@@ -77,6 +78,8 @@ pub enum Request {
     Download { number: u64, from: u64 },
     /// Fetch the names of the keys that have changed since this position.
     Invalidations { after: TermSeq, waits: bool },
+    /// `SYNOD.MOVE`. Since format 5.
+    Move { ticket: Ticket, request: MoveRequest },
 }
 
 /// Several batches, or their answers, in one message.
@@ -331,6 +334,7 @@ pub enum Answer {
     /// To the first batches of `Combined`. The others have not run.
     Combined(Combined),
     Site(Box<SiteResponse>),
+    Move(Box<MoveResponse>),
     /// The answer must be fetched in parts.
     Download {
         number: u64,
@@ -387,6 +391,7 @@ wire!(enum Request {
     4 => Stats(settings), 5 => Combined(batches), 6 => Site(request),
     7 => Upload { number, from, total, part }, 8 => Uploaded(number),
     9 => Download { number, from }, 10 => Invalidations { after, waits },
+    20 => Move { ticket, request },
 });
 wire!(struct Combined { count, all });
 wire!(struct Ticket { lane, number });
@@ -413,6 +418,7 @@ wire!(enum Answer {
     9 => KeyDumps(dumps), 10 => Stats(reported), 11 => Done, 12 => Refused(words),
     13 => Combined(answers), 14 => Site(response), 15 => Download { number, total },
     16 => Part(bytes), 17 => TransferLost, 18 => Invalidations { start, list },
+    20 => Move(response),
 });
 wire!(struct Executed { count, replies, has_more });
 wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });

@@ -9,12 +9,13 @@ use bytes::Bytes;
 use synod_base::wire;
 use synod_rdb::{FilePart, Layout};
 use synod_resp::limits::DATABASES;
+use synod_resp::moving::MovePhase;
 use synod_resp::partition::{DbKey, TxnId};
 use synod_storage::engine::{Engine, EngineError};
 
 use crate::commands::RdbKey;
-use crate::db::{Db, key_range_of};
-use crate::error::{CommandError, Halt, Result};
+use crate::db::{COPYING, Db, key_range_of};
+use crate::error::{CommandError, Halt, Result, ensure};
 use crate::hashing::SCAN_HASH_BYTES;
 use crate::leader::cross_partition::{committed_change, committed_keys, loans};
 use crate::pubsub::PubSub;
@@ -98,6 +99,7 @@ struct Export {
 
 impl Export {
     fn respond(&mut self, request: Request) -> Result<Response> {
+        ensure(self.db.move_record()?.phase != MovePhase::Copying, COPYING)?;
         let Request::Part { source, cursor } = request else {
             let (lent, committed) = (loans(&mut self.db)?, committed_keys(&mut self.db)?);
             return Ok(Response::Transactions { lent, committed });

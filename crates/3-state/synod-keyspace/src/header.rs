@@ -17,6 +17,7 @@ pub(crate) const RECEIPT: u8 = 0x14;
 pub(crate) const MERGING_KEY: u8 = 0x15;
 pub(crate) const SITE: u8 = 0x16;
 pub(crate) const SITE_POSITION: u8 = 0x17;
+pub(crate) const MOVE: u8 = 0x18;
 
 /// Partition-wide counters and settings. Every patch ends by writing it.
 #[derive(Clone, Copy, Debug)]

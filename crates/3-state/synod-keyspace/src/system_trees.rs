@@ -42,3 +42,6 @@ pub(crate) const EPOCHS: Tree = Tree(12);
 pub(crate) const SETTINGS: Tree = Tree(13);
 /// The queue of the scripts that may be evicted: each by its position, and its position by SHA-1.
 pub(crate) const EVAL_SCRIPTS: Tree = Tree(14);
+
+/// The positions in the servers that this partition follows, by name.
+pub(crate) const POSITIONS: Tree = Tree(15);

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use bytes::Bytes;
-use synod_base::NodeId;
+use synod_base::{FormatVersion, NodeId};
+use synod_resp::moving::MoveStatus;
 use synod_resp::partition::{Answer, Batch};
 use synod_resp::{Reply, slot};
 use synod_tables::{Router, TableError};
@@ -62,6 +63,14 @@ impl Inspector {
         let words = ["scan", &cursor.to_string(), "match", pattern, "count", &count.to_string()]
             .map(|word| Bytes::copy_from_slice(word.as_bytes()));
         Ok(run(&client, partition, db, words.into()).await?)
+    }
+
+    /// The state of a move from or to another server.
+    pub async fn move_status(&self) -> Result<MoveStatus, InspectError> {
+        match self.service.router.has_format(FormatVersion::V5).await {
+            true => Ok(self.client().await?.move_status().await?),
+            false => Ok(MoveStatus::default()),
+        }
     }
 
     async fn client(&self) -> Result<PartitionClient, InspectError> {

@@ -34,3 +34,4 @@ pub use request::PageRequest;
 pub use section::{Section, menu};
 pub use server::{PROTOCOL, routes};
 pub use summary::{Finding, Summary, Tile};
+pub use synod_alerts::doctor::Finding as CheckFinding;

@@ -9,6 +9,7 @@ mod args;
 mod client;
 mod command_rules;
 mod console;
+mod doctor;
 mod metrics;
 mod objects;
 mod permissions;

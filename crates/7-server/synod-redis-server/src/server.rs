@@ -13,7 +13,7 @@ use synod_net::threads::Dispatcher;
 use synod_net::tls::{Acceptor, Stream};
 use synod_protocol::objects::Objects;
 use synod_protocol::{Context, Service, Sockets, TcpPort};
-use synod_redis::{ConnectionAddrs, RedisMode, RedisService};
+use synod_redis::{Inspector, ConnectionAddrs, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -27,7 +27,9 @@ use crate::rdb_files::RdbFiles;
 
 /// One task per socket. Without sockets, nothing is started and no metric is registered.
 pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
-    crate::console::register(context);
+    let inspector = Arc::new(Inspector::new(context.tables.clone(), context.node_id));
+    crate::doctor::register(context, inspector.clone());
+    crate::console::register(context, inspector);
     let sockets = sockets.take_tcp(&LISTENER);
     let Some(first) = sockets.first() else { return Ok(Service::default()) };
     let most = context.port_options.max_connections;

@@ -165,6 +165,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Sql => " --sql",
             Kind::Sites => " --sites",
             Kind::RedisSites => " --redis-sites",
+            Kind::RedisMove => " --redis-move",
         };
         let consensus = match args.consensus {
             Consensus::Raft => "",

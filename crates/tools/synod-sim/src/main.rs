@@ -57,6 +57,9 @@ struct Arguments {
     /// Workload: the Redis clients, in a cluster that is linked to a second site.
     #[arg(long, group = "workload")]
     redis_sites: bool,
+    /// Workload: followers of a Redis server, as in `synod move follow`.
+    #[arg(long, group = "workload")]
+    redis_move: bool,
     /// Instead of a workload, measure self-tuning beside fixed settings, starting at seed `--first`.
     #[arg(long, group = "workload", conflicts_with_all = ["seeds", "consensus"])]
     tuning: bool,
@@ -97,6 +100,7 @@ fn main() -> ExitCode {
         Arguments { sql: true, .. } => Kind::Sql,
         Arguments { sites: true, .. } => Kind::Sites,
         Arguments { redis_sites: true, .. } => Kind::RedisSites,
+        Arguments { redis_move: true, .. } => Kind::RedisMove,
         _ => Kind::Keys,
     };
     let Arguments { consensus, seeds, first, verbose, until_failure, .. } = arguments;

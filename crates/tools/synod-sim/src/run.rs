@@ -152,6 +152,8 @@ pub enum Kind {
     Sites,
     /// Redis's clients, and a link to a second site.
     RedisSites,
+    /// Followers of a Redis server.
+    RedisMove,
 }
 
 /// Runs one seed from beginning to end.
@@ -187,6 +189,7 @@ impl Run {
             Kind::Tables
                 | Kind::Redis
                 | Kind::RedisSites
+                | Kind::RedisMove
                 | Kind::Topics
                 | Kind::Files
                 | Kind::Shop
@@ -222,6 +225,7 @@ impl Run {
             Kind::Tables
             | Kind::Redis
             | Kind::RedisSites
+            | Kind::RedisMove
             | Kind::Topics
             | Kind::Files
             | Kind::Shop
@@ -272,6 +276,7 @@ impl Run {
             Kind::Tables
             | Kind::Redis
             | Kind::RedisSites
+            | Kind::RedisMove
             | Kind::Topics
             | Kind::Files
             | Kind::Shop

@@ -34,7 +34,9 @@ pub(super) const CATEGORIES: [(&str, &str); 21] = [
         xautoclaim xclaim xdel xgroup|create xgroup|createconsumer xgroup|delconsumer
         xgroup|destroy xgroup|setid xreadgroup xsetid xtrim zadd zdiffstore zincrby zinterstore
         zmpop zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore
-        zunionstore"),
+        zunionstore
+        synod.apply synod.move|abandon synod.move|begin synod.move|copied synod.move|finish
+        synod.move|freeze synod.move|restart synod.move|unfreeze"),
     ("set", "
         sadd scard sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember
         smove sort sort_ro spop srandmember srem sscan sunion sunionstore"),
@@ -72,7 +74,10 @@ pub(super) const CATEGORIES: [(&str, &str); 21] = [
         acl|deluser acl|getuser acl|list acl|setuser acl|users bgsave client|kill client|list
         client|no-evict client|unblock config|get config|resetstat config|set lastsave
         latency|doctor latency|histogram latency|history latency|latest latency|reset monitor
-        module|list replconf role save slowlog|get slowlog|len slowlog|reset sync"),
+        module|list replconf role save slowlog|get slowlog|len slowlog|reset sync
+        synod.apply synod.move|abandon synod.move|begin synod.move|copied synod.move|finish
+        synod.move|freeze synod.move|restart synod.move|unfreeze
+        synod.move|changes synod.move|status"),
     ("fast", "
         append asking auth bitfield_ro bzpopmax bzpopmin dbsize decr decrby discard echo exists
         expire expireat expiretime get getbit getdel getex getset hdel hello hexists hexpire
@@ -92,7 +97,10 @@ pub(super) const CATEGORIES: [(&str, &str); 21] = [
         client|no-evict client|unblock config|get config|resetstat config|set flushall flushdb
         info keys lastsave latency|doctor latency|histogram latency|history latency|latest
         latency|reset monitor replconf restore role save slowlog|get slowlog|len slowlog|reset
-        module|list sort sort_ro swapdb sync"),
+        module|list sort sort_ro swapdb sync
+        synod.apply synod.move|abandon synod.move|begin synod.move|copied synod.move|finish
+        synod.move|freeze synod.move|restart synod.move|unfreeze
+        synod.move|changes synod.move|status"),
     ("connection", "
         asking auth client|caching client|getname client|getredir client|help client|id
         client|info client|kill client|list client|no-evict client|reply client|setinfo

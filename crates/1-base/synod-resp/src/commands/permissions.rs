@@ -23,6 +23,10 @@ impl Permissions {
             _ if !self.commands.allow(spec) => false,
             "script|kill" | "function|kill" | "slowlog|reset" | "latency|reset" => writes_all,
             "config|set" | "config|resetstat" | "client|kill" | "client|unblock" => writes_all,
+            "synod.move|status" | "synod.move|changes" => reads_all,
+            name if name == "synod.apply" || name.starts_with("synod.move|") => {
+                reads_all && writes_all
+            }
             "monitor" => false,
             "save" | "bgsave" | "sync" | "slowlog|get" => reads_all,
             name if name.starts_with("pubsub|") => reads_all,

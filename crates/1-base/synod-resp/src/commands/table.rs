@@ -126,6 +126,12 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     (SESSION, NONE, "memory|help:2 object|help:2 pubsub|help:2 script|help:2 xgroup|help:2 xinfo|help:2"),
     // Consistency across sites
     (SESSION, NONE, "synod.sync:3 synod.seen:1 synod.await:3"),
+    // Moving from another server, and back. The commands within `SYNOD.APPLY` have their own flags.
+    (NO_SCRIPT, NONE, "synod.apply:7"),
+    (SESSION | CONTAINER, NONE, "synod.move:-2"),
+    (SESSION, NONE, "synod.move|begin:-3 synod.move|copied:3 synod.move|restart:3 synod.move|finish:3"),
+    (SESSION, NONE, "synod.move|abandon:2 synod.move|freeze:2 synod.move|unfreeze:2 synod.move|changes:3"),
+    (SESSION, NONE, "synod.move|status:2 synod.move|help:2"),
     // The objects of Synod's SDK
     (SESSION | BLOCKS, NONE, "synod.lock:-3"),
     (SESSION, NONE, "synod.renew:3 synod.unlock:3 synod.id:-1 synod.counter:2 synod.add:-3 synod.replace:4"),

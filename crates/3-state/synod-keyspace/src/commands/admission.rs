@@ -1,4 +1,4 @@
-//! Whether a write may run, given free disk space, `maxmemory` and `min-replicas-to-write`.
+//! Whether a write may run, given a move, free disk space, `maxmemory` and `min-replicas-to-write`.
 
 use bytes::Bytes;
 use synod_resp::commands::{self, GROWS, WRITE};
@@ -16,6 +16,9 @@ pub(crate) fn admit_transaction(db: &mut Db, all: &[Vec<Bytes>]) -> Result<()> {
 
 /// Whether a command with these flags may run now.
 pub(super) fn check_writable(db: &Db, flags: u16) -> Result<()> {
+    if flags & WRITE != 0 {
+        db.move_rules.check_write()?;
+    }
     if flags & GROWS != 0 && !db.caller.has_room {
         ensure(!db.is_full, DISK_FULL)?;
         let fits = !db.is_over_quota() || db.eviction.backlog.is_some();

@@ -10,6 +10,7 @@ use super::merging::check_database;
 use crate::db::{Db, key_range_of};
 use crate::error::{Halt, Result, ensure};
 use crate::hashing::{SCAN_HASH_BYTES, cursor_of, scan_hash_at};
+use crate::system_trees::LIBRARIES;
 
 pub(super) const COMMANDS: Family = &[
     ("dbsize", |db, _| Ok(db.database().keys.into())),
@@ -100,6 +101,15 @@ fn flush(db: &mut Db, args: &mut Args<'_>, numbers: std::ops::Range<u32>) -> Res
         db.with_db(number, |db| touch_all(db).and_then(|()| db.flush()))?;
     }
     Ok(Reply::OK)
+}
+
+/// Deletes all keys and libraries.
+pub(crate) fn delete_everything(db: &mut Db) -> Result<()> {
+    for number in 0..DATABASES {
+        db.with_db(number, |db| touch_all(db).and_then(|()| db.flush()))?;
+    }
+    (db.header.scripts, db.lua) = (db.header.new_ids(1), None);
+    db.delete_tree(LIBRARIES)
 }
 
 fn swap(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {

@@ -4,12 +4,12 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, READ, SCRIPT, Spec};
+use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, READ, SCRIPT, Spec, WRITE};
 
 use super::admission::{SMALL_CHANGE_BYTES, check_change_fits, check_writable};
 use super::args::{Args, Family, Handler};
 use super::{
-    bitmaps, databases, dump, expiry, geo, hash_ttl, hashes, hyperloglog, keys, lcs, lists,
+    bitmaps, databases, dump, expiry, following, geo, hash_ttl, hashes, hyperloglog, keys, lcs, lists,
     merging, pubsub, scripts, sets, sort, sorted_sets, streams, strings,
 };
 use crate::db::Db;
@@ -20,6 +20,7 @@ const FAMILIES: &[Family] = &[
     databases::COMMANDS,
     dump::COMMANDS,
     expiry::COMMANDS,
+    following::COMMANDS,
     geo::COMMANDS,
     hash_ttl::COMMANDS,
     hashes::COMMANDS,
@@ -72,7 +73,15 @@ pub(crate) fn run_spec(
         )?;
         merging::check_command(db, spec, words)?;
         let (reported, stored_bytes) = (db.merging_writes.len(), db.header.bytes);
-        let reply = handler(db, &mut Args::new(spec, words))?;
+        let (rules, args) = (db.move_rules, &mut Args::new(spec, words));
+        let reply = match rules.suspends_expiry && rules.is_read_only && spec.is(READ) {
+            true => following::read(db, args, handler),
+            false => handler(db, args),
+        }?;
+        // As in Redis, a change to a consumer group does not mark its key as written.
+        if let Some(list) = db.changed_keys.as_mut().filter(|_| spec.is(WRITE)) {
+            spec.keys_in(words).for_each(|name| list.add(db.caller.db, name));
+        }
         if db.merging_writes.len() > reported {
             merging::record_writes(db, reported)?;
         }

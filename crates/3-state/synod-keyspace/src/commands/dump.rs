@@ -69,7 +69,7 @@ fn restore(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let at = if is_absolute { ttl } else { ttl.saturating_add(now as i64) };
     let expires_at = (ttl > 0).then_some(at as u64);
     let value = unpack(db, payload)?;
-    if value.is_empty_collection() || expires_at.is_some_and(|at| at <= now) {
+    if value.is_empty_collection() || expires_at.is_some_and(|at| at <= db.expiry_time()) {
         return db.delete(name).map(|_| Reply::OK);
     } else if existed {
         db.notify(name, EventClass::New, "new");
@@ -95,7 +95,7 @@ fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
         .into());
     }
     if let Value::Hash(fields) = &mut value {
-        fields.retain(|field| field.expires_at.is_none_or(|at| at >= db.now()));
+        fields.retain(|field| field.expires_at.is_none_or(|at| at >= db.expiry_time()));
     }
     Ok(value)
 }

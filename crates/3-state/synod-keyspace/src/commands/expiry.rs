@@ -98,7 +98,7 @@ fn expire(db: &mut Db, args: &mut Args<'_>, unit: Unit) -> Result<Reply> {
 
 /// The key must exist.
 pub(super) fn set(db: &mut Db, name: &Bytes, at: i64) -> Result<()> {
-    if at <= db.now() as i64 {
+    if at <= db.expiry_time() as i64 {
         return db.delete(name).map(drop);
     }
     db.report(name, || Write::Deadline(Some(at as u64)));

@@ -49,7 +49,7 @@ fn expire(db: &mut Db, args: &mut Args<'_>, unit: Unit) -> Result<Reply> {
     let at = unit.to_unix_ms(db, args, time)?;
     let done = each(db, name, args, |db, entry, field| match condition {
         Some(condition) if !allows(condition, field.expires_at, at) => Ok(0),
-        _ if at as u64 <= db.now() => entry.delete(db).map(|_| 2),
+        _ if at as u64 <= db.expiry_time() => entry.delete(db).map(|_| 2),
         _ => entry.put(db, &field.value, Some(at as u64)).map(|()| 1),
     })?;
     if let Some(hash) = db.find(name)?.filter(|_| done.iter().any(|code| *code > 0)) {

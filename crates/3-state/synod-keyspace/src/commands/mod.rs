@@ -8,6 +8,7 @@ mod databases;
 mod dispatch;
 mod dump;
 mod expiry;
+mod following;
 mod geo;
 mod hash_ttl;
 mod hashes;
@@ -28,6 +29,7 @@ mod streams;
 mod strings;
 
 pub(crate) use admission::admit_transaction;
+pub(crate) use databases::delete_everything;
 pub(crate) use dispatch::{run, run_spec};
 pub(crate) use merging::{Changed, show};
 pub(crate) use rdb::RdbKey;

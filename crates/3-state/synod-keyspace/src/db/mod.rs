@@ -3,10 +3,12 @@
 //! Every key is accessed through [`Db::find`] or [`Db::string`], which check that it belongs to this
 //! partition and is not lent, and delete it if it has expired. Any observed expiry is therefore in the log.
 
+mod changed_keys;
 mod events;
 mod eviction;
 mod field_expiry;
 mod merging;
+mod moving;
 mod object;
 mod strings;
 mod sweep;
@@ -17,6 +19,7 @@ mod watches;
 pub(crate) use crate::header::key_range_of;
 pub(crate) use events::{EventClass, parse_events, print_events};
 pub(crate) use merging::{KeyRecord, Refusal};
+pub(crate) use moving::{COPYING, MoveRecord};
 pub(crate) use object::Object;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +42,9 @@ use crate::patch::put_varint;
 use crate::pubsub::{PubSub, Publication};
 use crate::store::Store;
 use crate::tree::Tree;
+use changed_keys::ChangedKeys;
 use eviction::Eviction;
+use moving::MoveRules;
 use watches::Watches;
 
 /// The state that commands run against.
@@ -61,6 +66,9 @@ pub(crate) struct Db {
     pub site: Site,
     /// The writes to merging keys that are not yet recorded.
     pub merging_writes: Vec<(DbKey, Write)>,
+    pub move_rules: MoveRules,
+    /// `None` while nobody asks for them.
+    pub changed_keys: Option<ChangedKeys>,
     pub watches: Watches,
     pub pubsub: PubSub,
     /// Taken out while a script runs.
@@ -138,6 +146,8 @@ impl Db {
             borrowed: BTreeMap::new(),
             site: Site::default(),
             merging_writes: Vec::new(),
+            move_rules: MoveRules::default(),
+            changed_keys: None,
             watches: Watches::default(),
             pubsub,
             lua: None,
@@ -165,7 +175,7 @@ impl Db {
     pub fn find(&mut self, name: &Bytes) -> Result<Option<Object>> {
         self.check_key_access(name)?;
         let found = match self.peek(name)? {
-            Some(object) if object.deadline().is_some_and(|at| at < self.now()) => {
+            Some(object) if object.deadline().is_some_and(|at| at < self.expiry_time()) => {
                 self.expire(name, object, u64::MAX)?;
                 self.peek(name)?
             }

@@ -82,6 +82,9 @@ impl Db {
     }
 
     fn expire_some(&mut self) -> Result<u64> {
+        if self.move_rules.suspends_expiry {
+            return Ok(u64::MAX);
+        }
         let Database { id, keys: 1.., .. } = *self.database() else { return Ok(u64::MAX) };
         let (cost_limit, mut lent) = (self.cost + SWEEP_BYTES, 0);
         while let Some(first) = Tree(id).at(self, lent)? {

@@ -182,6 +182,7 @@ impl Leader {
         let has_expired =
             std::mem::replace(&mut self.announced_expirations, db.expirations) != db.expirations;
         let origin = self.origin.take().filter(|_| !has_expired);
+        db.list_written_keys();
         self.invalidations.add(origin, &db.written, std::mem::take(&mut db.is_flushed));
         self.changes += db.written.len() as u64;
         self.replication

@@ -12,6 +12,7 @@ mod direct_reads;
 mod invalidations;
 mod listings;
 mod long_replies;
+mod moving;
 mod publications;
 mod receipts;
 mod sites;
@@ -139,6 +140,7 @@ impl Leader {
         };
         let epoch = Seed(seed).hash(&(node, (term, wall_clock_ms)).to_bytes());
         leader.db.site = Site::load(&mut leader.db, epoch).map_err(fatal)?;
+        leader.db.load_move_rules().map_err(fatal)?;
         leader.load_settings().map_err(fatal)?;
         leader.load_loans().and_then(|()| leader.load_publications()).map_err(fatal)?;
         leader.cost_limit = leader.db.cost + TURN_BYTES;
@@ -338,6 +340,9 @@ impl Leader {
             }
             Request::Txn(step) => self.run_txn_step(id, step).map(Some),
             Request::Site(request) => self.serve_site(id, *request),
+            Request::Move { ticket, request } => {
+                self.serve_move(BatchId::of(id, ticket), request).map(Some)
+            }
             Request::Upload { number, from, total, part } => Ok(Some(self.transfers.upload(
                 poll_ms,
                 id,
@@ -380,8 +385,8 @@ fn advance_time(time: u64, wall_clock_ms: u64) -> u64 {
 fn clients_of(answer: &Answer) -> usize {
     match answer {
         Answer::Combined(many) => many.count as usize,
-        // Another site does not call again soon enough for a patch to wait for it.
-        Answer::Site(_) => 0,
+        // Another site, or `synod move`, does not call again soon enough for a patch to wait for it.
+        Answer::Site(_) | Answer::Move(_) => 0,
         _ => 1,
     }
 }

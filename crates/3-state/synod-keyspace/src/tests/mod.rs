@@ -8,6 +8,7 @@ mod generator;
 mod invalidations;
 mod large;
 mod listings;
+mod moving;
 mod partition;
 mod redis;
 mod sites;

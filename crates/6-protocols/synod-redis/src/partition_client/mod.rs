@@ -3,6 +3,7 @@
 
 mod batcher;
 mod cross_partition;
+mod moving;
 mod transfer;
 
 pub(crate) use batcher::Batcher;

@@ -31,6 +31,8 @@ pub(super) fn begin(spec: &Spec, words: &[Bytes], db: u32) -> Option<Change> {
         }
         "flushall" | "script|flush" | "function|flush" | "function|load" => Vec::new(),
         "save" | "bgsave" | "sync" | "monitor" => Vec::new(),
+        "synod.move|status" | "synod.move|changes" | "synod.move|help" => return None,
+        name if name.starts_with("synod.move|") => Vec::new(),
         _ => return None,
     };
     Some(Change::begin(spec.name, &object))

@@ -26,6 +26,7 @@ impl Session<'_> {
             }
             _ if sub == "help" => introspection::help(name),
             _ if name.ends_with("subscribe") => return self.subscribe(name, args, out).await,
+            "synod.move" => Box::pin(self.move_command(sub, args)).await?,
             "synod.sync" | "synod.seen" | "synod.await" => self.site_command(name, args).await,
             "acl" if sub == "cat" => introspection::categories(args)?,
             _ if name == "acl" || name.starts_with("synod.") => self.run_on_host(spec, words).await,

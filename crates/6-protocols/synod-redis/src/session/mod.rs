@@ -15,6 +15,7 @@ mod local;
 mod memory;
 mod memory_stats;
 mod monitor;
+mod moving;
 mod pubsub;
 mod rdb_transfer;
 mod routing;

@@ -10,8 +10,8 @@ use synod_console::Section;
 use synod_protocol::Context;
 use synod_redis::Inspector;
 
-pub(crate) fn register(context: &Context) {
-    context.extensions().insert(Arc::new(Inspector::new(context.tables.clone(), context.node_id)));
+pub(crate) fn register(context: &Context, inspector: Arc<Inspector>) {
+    context.extensions().insert(inspector);
     Section::new("Redis", keys::PATH, keys::list)
         .position(65)
         .summary(keys::summary)

@@ -64,6 +64,7 @@ impl ProtocolChanges {
             Kind::Tables
                 | Kind::Redis
                 | Kind::RedisSites
+                | Kind::RedisMove
                 | Kind::Topics
                 | Kind::Files
                 | Kind::Shop

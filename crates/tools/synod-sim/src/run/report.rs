@@ -47,6 +47,7 @@ impl Run {
             Kind::Tables
             | Kind::Redis
             | Kind::RedisSites
+            | Kind::RedisMove
             | Kind::Topics
             | Kind::Files
             | Kind::Shop

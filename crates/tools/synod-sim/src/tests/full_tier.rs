@@ -10,6 +10,7 @@ fn a_seed_run_twice_gives_the_same_trace() {
         Kind::Programs,
         Kind::Tables,
         Kind::Redis,
+        Kind::RedisMove,
         Kind::Topics,
         Kind::Files,
         Kind::Tasks,

@@ -21,7 +21,7 @@ use crate::launch::{BUILD_OPTIMIZED_SIM, OPTIMIZED_SIM};
 use crate::step::{self, target};
 
 /// Seeds per workload in the control run. Jobs take longer, and exercise everything that keys do.
-const CONTROL: [(&str, u64); 12] = [
+const CONTROL: [(&str, u64); 13] = [
     ("keys", 20),
     ("jobs", 5),
     ("programs", 5),
@@ -34,6 +34,7 @@ const CONTROL: [(&str, u64); 12] = [
     ("sql", 5),
     ("sites", 50),
     ("redis-sites", 2),
+    ("redis-move", 2),
 ];
 
 /// The parsed header of a patch.

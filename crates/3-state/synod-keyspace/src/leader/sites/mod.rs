@@ -102,6 +102,7 @@ impl Leader {
 
 fn set_name(db: &mut Db, name: String) -> Result<()> {
     check_name(&name)?;
+    db.move_rules.check_write()?;
     let old = &db.site.config.name;
     let linked = format!("ERR this site is named {old}; remove its links before renaming it");
     ensure(*old == name || db.site.links.is_empty(), linked)?;
@@ -117,6 +118,7 @@ fn check_name(name: &str) -> Result<()> {
 
 fn add_link(db: &mut Db, id: LinkId, name: String, other: SiteId) -> Result<()> {
     check_name(&name)?;
+    db.move_rules.check_write()?;
     let (caught_up_at_ms, (site, store)) = (db.now(), db.site_and_store());
     let is_copy = "ERR the other site's files are a copy of this site's; start it with empty ones";
     ensure(other != site.config.id, is_copy)?;

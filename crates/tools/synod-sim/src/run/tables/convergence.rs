@@ -18,6 +18,7 @@ pub(super) enum Workload {
     /// With the relay, in a run that has feeds.
     Rows(Option<std::sync::Arc<synod_feeds::Relay>>),
     Redis(Endpoint),
+    RedisMove(Endpoint),
     Topics,
     Tasks(Box<queue::Queue>),
     Shop(super::shop::Shop),
@@ -73,6 +74,7 @@ async fn look(
         Workload::Rows(None) => deletions::inspect(router).await?,
         Workload::Rows(Some(relay)) => problems = feeds::inspect(relay, router, checker).await?,
         Workload::Redis(endpoint) => return Ok(Vec::from_iter(endpoint.inspect().await)),
+        Workload::RedisMove(endpoint) => return Ok(Vec::from_iter(endpoint.inspect_move().await)),
         Workload::Tasks(_) => return Ok(problems),
         Workload::Topics => {
             problems.extend(topics::inspect(checker).await);

@@ -128,6 +128,10 @@ impl Run {
                         tasks.spawn(redis::sites::start(endpoint, host.id, peer, rng.fork()));
                     }
                     Workload::Redis(endpoint)
+                } else if self.kind == Kind::RedisMove {
+                    let endpoint = Endpoint::new(router.clone(), host.id, checker.clone());
+                    endpoint.follow(&mut tasks, rng, nodes);
+                    Workload::RedisMove(endpoint)
                 } else if self.kind == Kind::Topics {
                     topics::start_broker(&mut tasks, host, router.clone(), checker);
                     tasks.spawn(topics::move_replicas(
@@ -239,6 +243,7 @@ impl Run {
         let counted = match self.kind {
             Kind::Redis => redis::COUNTED,
             Kind::RedisSites => redis::sites::COUNTED,
+            Kind::RedisMove => redis::moving::COUNTED,
             Kind::Topics => topics::COUNTED,
             Kind::Files => files::COUNTED,
             Kind::Tasks => queue::COUNTED,

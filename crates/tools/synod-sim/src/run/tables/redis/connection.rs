@@ -23,6 +23,8 @@ pub(super) type CommandResult<T = Reply> = Result<T, Failure>;
 
 pub(super) struct Connection {
     pub checker: Shared,
+    /// The beginnings of the errors that are returned as replies.
+    pub expected_errors: &'static [&'static str],
     stream: DuplexStream,
     input: Vec<u8>,
     /// Runs within its client's task, so that the two die at the same moment.
@@ -38,7 +40,7 @@ impl Connection {
             Box::new(Open),
         ));
         endpoint.checker.open().observations.connections += 1;
-        Connection { checker: endpoint.checker.clone(), stream, input: Vec::new(), session }
+        Connection { checker: endpoint.checker.clone(), expected_errors: &[], stream, input: Vec::new(), session }
     }
 
     pub async fn ask(&mut self, words: &[&str]) -> CommandResult {
@@ -70,6 +72,9 @@ impl Connection {
 
     fn classify_reply(&self, reply: Reply) -> CommandResult {
         let Reply::Error(words) = &reply else { return Ok(reply) };
+        if self.expected_errors.iter().any(|start| words.starts_with(start.as_bytes())) {
+            return Ok(reply);
+        }
         let mut checker = self.checker.open();
         if ["TRYAGAIN ", "OOM ", "LAGGING "].iter().any(|code| words.starts_with(code.as_bytes())) {
             checker.count("tryagains");

@@ -6,6 +6,7 @@
 
 mod cache;
 mod connection;
+pub(super) mod moving;
 mod observations;
 mod pairs;
 mod registers;
@@ -46,7 +47,7 @@ impl Endpoint {
 
     /// Starts the clients, and an operator.
     pub fn open(&self, tasks: &mut JoinSet<()>, rng: &mut Rng, nodes: u64) {
-        tasks.spawn(self.clone().operate(rng.fork(), nodes));
+        tasks.spawn(self.clone().operate(rng.fork(), nodes, &[1, 3, 8]));
         tasks.spawn(self.clone().spawn_one_shot_clients(rng.fork()));
         for work in Work::ALL {
             let (endpoint, mut rng) = (self.clone(), rng.fork());
@@ -67,6 +68,22 @@ impl Endpoint {
         });
     }
 
+    /// Starts a follower of another server in place of the clients.
+    pub fn follow(&self, tasks: &mut JoinSet<()>, rng: &mut Rng, nodes: u64) {
+        tasks.spawn(self.clone().operate(rng.fork(), nodes, &[1]));
+        let (endpoint, mut rng) = (self.clone(), rng.fork());
+        tasks.spawn(async move {
+            endpoint.wait_for_table(&mut rng).await;
+            moving::run(Connection::new(&endpoint), rng).await;
+        });
+    }
+
+    /// Checks the last position, or says why it cannot.
+    pub async fn inspect_move(&self) -> Option<String> {
+        let read = moving::status(&mut Connection::new(self)).await;
+        read.err().map(|failure| format!("cannot read the state of the move: {failure:?}"))
+    }
+
     /// Reads everything once the clients have left; else says why not.
     pub async fn inspect(&self) -> Option<String> {
         let open = self.checker.open().observations.connections;
@@ -84,8 +101,8 @@ impl Endpoint {
         }
     }
 
-    async fn operate(self, mut rng: Rng, nodes: u64) {
-        let scheme = Scheme::Slots([1, 3, 8][rng.usize(..3)]);
+    async fn operate(self, mut rng: Rng, nodes: u64, partitions: &'static [u32]) {
+        let scheme = Scheme::Slots(partitions[rng.usize(..partitions.len())]);
         let replicas = self.checker.open().allowed_replicas([3, 3, 3, 3, 2, 1][rng.usize(..6)]);
         let settings = Settings { replicas, ..scheme.into() };
         while self.router.keyspace(false).await.is_err() {

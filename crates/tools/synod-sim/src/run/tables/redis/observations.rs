@@ -15,6 +15,7 @@ use crate::run::tables::checker::TableChecker;
 #[derive(Debug, Default)]
 pub(in crate::run::tables) struct Observations {
     pub sites: super::sites::SiteHistory,
+    pub(super) moving: super::moving::MoveHistory,
     /// Open now.
     pub(super) connections: u64,
     pub(super) counters: BTreeMap<u64, Counter>,
