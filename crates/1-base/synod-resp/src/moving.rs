@@ -18,12 +18,21 @@ pub enum MoveRequest {
 #[derive(Clone, PartialEq, Debug)]
 pub enum MoveStep {
     /// Start to follow, or take over from an earlier follower of the same source.
-    Begin { source: String, replaces: bool },
+    Begin {
+        source: String,
+        replaces: bool,
+    },
     /// The first copy is complete.
-    Copied { token: u64 },
+    Copied {
+        token: u64,
+    },
     /// Empty the keyspace for a new copy.
-    Restart { token: u64 },
-    Finish { copy: u64 },
+    Restart {
+        token: u64,
+    },
+    Finish {
+        copy: u64,
+    },
     Abandon,
     SetFrozen(bool),
 }

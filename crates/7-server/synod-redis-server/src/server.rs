@@ -13,7 +13,7 @@ use synod_net::threads::Dispatcher;
 use synod_net::tls::{Acceptor, Stream};
 use synod_protocol::objects::Objects;
 use synod_protocol::{Context, Service, Sockets, TcpPort};
-use synod_redis::{Inspector, ConnectionAddrs, RedisMode, RedisService};
+use synod_redis::{ConnectionAddrs, Inspector, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::watch;

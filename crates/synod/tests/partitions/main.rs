@@ -11,6 +11,7 @@ mod redis_access;
 mod redis_busy;
 mod redis_caching;
 mod redis_clients;
+mod redis_following;
 mod redis_import;
 mod redis_large;
 mod redis_monitoring;

@@ -89,6 +89,8 @@ enum Part {
     Report(report::ReportOptions),
     /// Redis's protocol beside Valkey, or Redis if Valkey is not installed.
     Redis(redis::RedisOptions),
+    /// A move from Valkey: the first copy beside a replica, the pause of writes, and memory.
+    Move(redis::moving::MoveOptions),
     /// The latency of one client in each protocol, beside its peer.
     OneClient(latency::LatencyOptions),
     /// The instructions for one request of each protocol, beside the recorded counts.
@@ -133,6 +135,7 @@ impl Part {
             Some(why) => println!("bench: Redis's protocol and sites are not measured: {why}"),
             None => parts.extend([
                 Part::Redis(Parser::parse_from(["redis"])),
+                Part::Move(Parser::parse_from(["move"])),
                 Part::Sites(Parser::parse_from(["sites"])),
             ]),
         }
@@ -181,6 +184,7 @@ impl Part {
                 Some(why) => bail!("{why}"),
                 None => ("redis", redis::run(options, synod, work)?),
             },
+            Part::Move(options) => ("move", redis::moving::run(options, synod, work)?),
             Part::OneClient(options) => ("one_client", latency::run(options, synod, work)?),
             Part::Instructions(options) => {
                 ("instructions", instructions::run(options, synod, work)?)

@@ -40,6 +40,12 @@ pub const LARGE_PIPELINED_GETS: Target = Target::AtLeast(0.8);
 /// The same for SETs without pipelining.
 pub const LARGE_SETS: Target = Target::AtLeast(0.9);
 
+/// The time of the first copy of `synod move follow`, over that of a Valkey replica.
+pub const FIRST_COPY_OVER_REPLICA: Target = Target::AtMost(3.0);
+
+/// The longest time between two acknowledged writes during `synod move finish`.
+pub const MOVE_PAUSE_MS: Target = Target::Below(1000.0);
+
 /// Bytes written to the disk per byte of values loaded.
 pub const WRITE_AMPLIFICATION: Target = Target::AtMost(4.0);
 

@@ -9,8 +9,8 @@ use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, READ, SCRIPT, Spec, WRIT
 use super::admission::{SMALL_CHANGE_BYTES, check_change_fits, check_writable};
 use super::args::{Args, Family, Handler};
 use super::{
-    bitmaps, databases, dump, expiry, following, geo, hash_ttl, hashes, hyperloglog, keys, lcs, lists,
-    merging, pubsub, scripts, sets, sort, sorted_sets, streams, strings,
+    bitmaps, databases, dump, expiry, following, geo, hash_ttl, hashes, hyperloglog, keys, lcs,
+    lists, merging, pubsub, scripts, sets, sort, sorted_sets, streams, strings,
 };
 use crate::db::Db;
 use crate::error::{CommandError, Result, ensure};

@@ -29,7 +29,8 @@ fn apply(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
         true => POSITIONS.remove(db, name)?,
         false => POSITIONS.put(db, name, to)?,
     };
-    let fits = name.len().max(to.len()) <= MAX_POSITION_BYTES && POSITIONS.len(db)? <= MAX_POSITIONS;
+    let fits =
+        name.len().max(to.len()) <= MAX_POSITION_BYTES && POSITIONS.len(db)? <= MAX_POSITIONS;
     ensure(fits, "ERR a move has at most 1024 positions, with names and values of at most 4 KiB")?;
     record.applied_at_ms = db.now();
     db.put_move_record(&record)?;

@@ -71,7 +71,9 @@ impl Db {
                 break;
             }
             // A large key frees its space only as its garbage is collected.
-            if !self.collect_next_garbage()? && (self.move_rules.is_read_only || !self.evict_one()?) {
+            if !self.collect_next_garbage()?
+                && (self.move_rules.is_read_only || !self.evict_one()?)
+            {
                 break;
             }
         }

@@ -201,7 +201,8 @@ fn call(partition: &mut Partition, request: MoveRequest) -> Answer {
 }
 
 fn apply(partition: &mut Partition, token: u64, from: &str, to: &str, lines: &str) -> Reply {
-    let (mut command, mut payload) = (words(&format!("synod.apply {token} m {from} {to} 0")), vec![]);
+    let (mut command, mut payload) =
+        (words(&format!("synod.apply {token} m {from} {to} 0")), vec![]);
     lines.split(';').for_each(|line| encode_request(&words(line), &mut payload));
     command.push(payload.into());
     partition.run(&command)

@@ -8,6 +8,7 @@ mod bare;
 pub mod cases;
 pub mod client;
 mod memory;
+pub mod moving;
 pub mod servers;
 
 use std::fmt;

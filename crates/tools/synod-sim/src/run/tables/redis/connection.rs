@@ -40,7 +40,13 @@ impl Connection {
             Box::new(Open),
         ));
         endpoint.checker.open().observations.connections += 1;
-        Connection { checker: endpoint.checker.clone(), expected_errors: &[], stream, input: Vec::new(), session }
+        Connection {
+            checker: endpoint.checker.clone(),
+            expected_errors: &[],
+            stream,
+            input: Vec::new(),
+            session,
+        }
     }
 
     pub async fn ask(&mut self, words: &[&str]) -> CommandResult {
