@@ -66,9 +66,8 @@ fn a_new_full_copy_leaves_no_key_that_the_source_has_deleted() {
 #[test]
 fn verify_finds_one_difference_in_a_million_keys_in_both_directions() {
     let Some(both) = Sides::start(1) else { return };
-    let is_full = std::env::var("SYNOD_TEST_FULL").is_ok_and(|value| value == "1");
     let mut old = both.redis.client();
-    old.call(&["DEBUG", "POPULATE", if is_full { "1000000" } else { "20000" }]);
+    old.call(&["DEBUG", "POPULATE", synod_features::by_tier("20000", "1000000")]);
     // The follower is not told of this write.
     let mut plant = |value: &str| {
         let script = "redis.set_repl(redis.REPL_NONE) redis.call('SET', 'key:12345', ARGV[1])";

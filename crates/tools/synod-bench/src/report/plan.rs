@@ -60,6 +60,7 @@ pub const PLAN: &[Section] = &[
     ),
     section("instructions", 200, &[MariaDb, Nginx], "instructions"),
     section("redis-large", 110, &[Valkey], "storage --parts values"),
+    section("move", 120, &[Valkey], "move"),
     section(
         "s3",
         55,
