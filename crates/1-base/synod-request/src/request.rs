@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use crate::auth::{AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal};
 use crate::groups::{Call, CallResult};
+use crate::kv::follow::{FollowCommand, FollowResult};
 use crate::kv::{
     Command, CommandResult, LargeRange, RangePart, RangeRequest, RangeRest, RangeResult, Refusal,
     TxnRequest, TxnResult,
@@ -100,6 +101,8 @@ pub enum Request {
     SetConsensus(ConsensusProtocol),
     /// Raises the cluster's format to the newest that this node supports.
     FinishUpgrade,
+    /// A step of a move from etcd.
+    Follow(Box<FollowCommand>),
     /// A change of users and roles.
     ChangeAuth(AuthCommand),
     /// A linearizable query about users and roles.
@@ -166,6 +169,7 @@ pub enum Response {
     ConsensusRefused(UnconfirmedMembers),
     /// To `FinishUpgrade`: the cluster's new format.
     Upgrade(Result<FormatVersion, UpgradeRefusal>),
+    Follow(FollowResult),
     /// To `ChangeAuth` and `AskAuth`.
     Auth(AuthAnswer),
     Groups(CallResult),

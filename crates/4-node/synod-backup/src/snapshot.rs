@@ -59,7 +59,7 @@ pub struct Snapshot<'a> {
     database: Database<'a>,
     buckets: BTreeMap<Vec<u8>, Bucket>,
     /// The oldest readable revision.
-    pub(crate) compacted: Revision,
+    pub compacted: Revision,
     /// etcd's storage version; `None` before etcd 3.6.
     pub storage_version: Option<String>,
     pub auth: Auth,

@@ -49,6 +49,7 @@ impl Node {
                 Ok(Item::KvBy(who, command)) => self.apply_if_allowed(now, id, &who, &command),
                 Ok(Item::Auth(who, command)) => self.apply_auth(id, &who, &command),
                 Ok(Item::Format { format, stored_on }) => self.apply_format(id, format, &stored_on),
+                Ok(Item::Follow(command)) => self.apply_follow(now, id, &command),
                 Ok(other) => self.apply_member_item(id, other),
                 Err(error) => return self.stop_on_entry(entry, &error),
             }
@@ -66,6 +67,11 @@ impl Node {
         command: &Command,
     ) {
         match self.state.auth.check_command(who, command, &self.state.kv) {
+            Ok(())
+                if self.state.kv.is_following() && !matches!(command, Command::Compact { .. }) =>
+            {
+                self.refuse_command(now, id, command, AuthRefusal::Following);
+            }
             Ok(()) => self.apply_command(now, id, command),
             Err(refusal) => self.refuse_command(now, id, command, refusal),
         }
@@ -106,7 +112,7 @@ impl Node {
     }
 
     fn apply_command(&mut self, now: Instant, id: ProposalId, command: &Command) {
-        if matches!(command, Command::Compact { .. }) {
+        if matches!(command, Command::Compact { .. }) && !self.state.kv.is_partial() {
             // Synced watchers must get this turn's earlier events before they are compacted.
             let header = self.header();
             if let Err(error) =

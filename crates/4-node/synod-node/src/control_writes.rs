@@ -164,7 +164,7 @@ impl Node {
         measured.kind_bytes > CLIENT_BYTES
     }
 
-    fn leader_lacks_space(&self) -> bool {
+    pub(crate) fn leader_lacks_space(&self) -> bool {
         let full = &self.groups.full_peers;
         full.0.contains_key(&self.consensus.view.leader)
             || full.block(&self.state.applied.membership.voters, |_| true)

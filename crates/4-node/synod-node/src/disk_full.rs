@@ -123,6 +123,7 @@ impl Node {
         if std::mem::replace(&mut self.io.log_stuck, stuck)
             && !stuck
             && self.state.leading.is_some()
+            && !self.state.kv.is_following()
         {
             for (id, lease) in self.state.kv.leases() {
                 self.state.lease_clock.start(now, id, lease.ttl_seconds);

@@ -89,6 +89,7 @@ impl Node {
             | Request::MemberPromote { .. }
             | Request::MoveLeader { .. }
             | Request::SetConsensus(_)
+            | Request::Follow(_)
             | Request::FinishUpgrade
             | Request::ChangeAuth(_)
             | Request::Groups { .. }

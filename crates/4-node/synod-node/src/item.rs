@@ -10,6 +10,7 @@ use synod_base::{
 };
 use synod_state::auth::{AuthCommand, Identity};
 use synod_state::kv::Command;
+use synod_state::kv::follow::FollowCommand;
 
 use crate::member::Member;
 use crate::queue::ITEM_OVERHEAD_BYTES;
@@ -32,6 +33,8 @@ pub enum Item {
     Auth(Identity, AuthCommand),
     /// Raises the cluster's format, if it is stored in the data directories of all members.
     Format { format: FormatVersion, stored_on: Vec<NodeId> },
+    /// A step of a move from etcd, which was authorized before it was proposed. Needs format 5.
+    Follow(Box<FollowCommand>),
 }
 
 /// A change of membership, as clients ask for it.
@@ -54,6 +57,7 @@ wire!(enum Item {
     4 => KvBy(who, command),
     5 => Auth(who, command),
     6 => Format { format, stored_on },
+    7 => Follow(command),
 });
 wire!(enum ChangeOp {
     0 => Add(member), 1 => Remove(node), 2 => Promote(node), 3 => SetProtocol(protocol),

@@ -10,6 +10,7 @@ mod cluster_time;
 mod control_writes;
 mod disk_full;
 pub mod effects;
+mod following;
 pub mod frame;
 mod full_peers;
 mod hashes;

@@ -530,7 +530,7 @@ impl Node {
     fn coordination_deadline(&self, mut next: Instant) -> Instant {
         let scrubs = self.state.kv.needs_scrub() && self.state.engine_retry.is_none();
         let reads = self.state.ranges.is_busy() || !self.state.hashes.is_empty();
-        if self.state.hub.is_busy() || scrubs || reads {
+        if (self.state.hub.is_busy() && !self.state.kv.is_partial()) || scrubs || reads {
             return Instant::ZERO;
         }
         let others = [

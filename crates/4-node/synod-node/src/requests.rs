@@ -155,7 +155,7 @@ impl Node {
                 let protocol = Response::Consensus(self.consensus.core.protocol());
                 self.reply(token, Ok((self.header(), protocol)));
             }
-            Request::SetConsensus(_) | Request::FinishUpgrade => {
+            Request::SetConsensus(_) | Request::FinishUpgrade | Request::Follow(_) => {
                 self.read(deadline, Read::Change(token, request), true)?
             }
             Request::DisarmQuota => {
@@ -268,6 +268,9 @@ impl Node {
         op: LeaseOp,
         keys: bool,
     ) -> Result<(), RequestError> {
+        if self.state.kv.is_following() {
+            return Err(AuthRefusal::Following.into());
+        }
         if self.consensus.lease_queries.len() >= MAX_WAITING_PROPOSALS {
             return Err(RequestError::Overloaded);
         }
@@ -304,11 +307,17 @@ impl Node {
         if let (Err(refusal), Some(token)) = (self.authorize_read(&read), read.token()) {
             return self.reply(token, Err(refusal.into()));
         }
+        if self.is_hidden_by_move(&read) {
+            // Another node repeats its lease query until it times out.
+            let Some(token) = read.token() else { return };
+            return self.reply(token, Err(AuthRefusal::Following.into()));
+        }
         let (token, reply) = match read {
             Read::Change(token, request) => {
                 let deadline = now.max(self.io.now) + self.config.timing.request_timeout;
                 let made = match request {
                     Request::Write(command) => self.write(deadline, token, command),
+                    Request::Follow(command) => self.follow(deadline, token, command),
                     change => self.change_members(deadline, token, change),
                 };
                 if let Err(error) = made {

@@ -29,6 +29,8 @@ mod threads;
 mod timed_engine;
 mod worker;
 
+#[doc(hidden)]
+pub use backup::SourceSnapshot;
 pub use backup::{
     BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedKey,
     ExtractedKeys, ExtractedTopic, HashCheck, RecoverError, RestoreFailure, RestoreOptions,

@@ -222,4 +222,7 @@ pub enum AuthRefusal {
     /// It would leave nobody who may change users, or the range has no keys.
     #[error("invalid auth management")]
     InvalidManagement,
+    /// No client may do this until the move from etcd is finished.
+    #[error("the cluster is still copying an etcd; see `synod move finish`")]
+    Following,
 }

@@ -4,6 +4,7 @@
 
 mod change;
 mod codec;
+pub mod follow;
 mod interval;
 pub mod parts;
 mod validate;

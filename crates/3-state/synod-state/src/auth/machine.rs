@@ -182,6 +182,32 @@ impl Auth {
         Ok(AuthAnswer::Yes)
     }
 
+    /// Creates users and roles in place of those with the same names: all of them, or none.
+    pub(crate) fn replace(
+        &mut self,
+        commands: &[AuthCommand],
+        batch: &mut WriteBatch,
+    ) -> Result<(), AuthRefusal> {
+        let (mut next, mut changes) = (self.clone(), WriteBatch::default());
+        for command in commands {
+            match command {
+                AuthCommand::UserAdd { name, .. } => drop(next.users.remove(name)),
+                AuthCommand::RoleAdd { role } => drop(next.roles.remove(role)),
+                AuthCommand::Enable { .. } | AuthCommand::Disable => {
+                    return Err(AuthRefusal::InvalidManagement);
+                }
+                _ => {}
+            }
+            next.apply(command, &mut changes)?;
+        }
+        if next.is_enabled() && !next.user(ROOT).is_some_and(|root| root.roles.contains(ROOT)) {
+            return Err(AuthRefusal::RootRoleMissing);
+        }
+        *self = next;
+        batch.ops.append(&mut changes.ops);
+        Ok(())
+    }
+
     /// Answers the queries that do not depend on the caller.
     pub fn answer(&self, question: &AuthQuestion) -> Result<AuthAnswer, AuthRefusal> {
         Ok(match question {

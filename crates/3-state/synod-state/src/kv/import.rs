@@ -161,7 +161,7 @@ impl<'a> KvImport<'a> {
 }
 
 /// Why no valid store can contain this event, if so.
-fn invalid_reason(event: &Event) -> Option<&'static str> {
+pub(super) fn invalid_reason(event: &Event) -> Option<&'static str> {
     let kv = &event.kv;
     if kv.key.is_empty() {
         return Some("the key is empty");

@@ -47,6 +47,13 @@ impl Leases {
         assert!(before.is_none(), "a lease is granted once");
     }
 
+    /// Adds the lease if necessary. Returns whether anything has changed.
+    pub fn set_ttl(&mut self, id: LeaseId, ttl_seconds: i64) -> bool {
+        let lease =
+            self.leases.entry(id).or_insert(Lease { ttl_seconds: 0, keys: BTreeSet::new() });
+        std::mem::replace(&mut lease.ttl_seconds, ttl_seconds) != ttl_seconds
+    }
+
     pub fn remove(&mut self, id: LeaseId) {
         self.leases.remove(&id);
     }

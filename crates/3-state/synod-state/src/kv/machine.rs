@@ -16,6 +16,7 @@ use synod_base::{LeaseId, Revision};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use super::feed_backlog::FeedBacklog;
+use super::follow::Position;
 use super::index::{EventRef, KeyIndex, LiveKey};
 use super::lease::{self, Lease, Leases, MAX_TTL_SECONDS};
 use super::open;
@@ -45,6 +46,8 @@ pub struct Kv {
     /// The lowest revision that somebody still reads; its history stays, though it may be compacted.
     pub(super) kept: Option<Revision>,
     pub(super) feeds: Vec<FeedBacklog>,
+    /// `None` unless the store began as a copy of an etcd.
+    pub(super) position: Option<Position>,
 }
 
 /// How much the recent-events window holds, in bytes: some seconds of writes, so that watchers and
@@ -125,7 +128,9 @@ impl Kv {
 
     /// The batches that held all changes so far are in the engine.
     pub fn on_committed(&mut self) {
-        self.committed = self.revision;
+        // The last revision of a partial copy may get more events.
+        self.committed =
+            Revision(self.revision.0 - i64::from(self.is_partial())).max(self.committed);
         self.window.evict(self.committed);
     }
 
@@ -282,7 +287,7 @@ impl Kv {
         Ok(())
     }
 
-    fn attach(&mut self, lease: LeaseId, key: &[u8]) {
+    pub(super) fn attach(&mut self, lease: LeaseId, key: &[u8]) {
         if lease != LeaseId::NONE {
             let key = self.index.own_key(key).expect("the put has just recorded the key");
             let attached = self.leases.attach(lease, key);
@@ -300,7 +305,7 @@ impl Kv {
     }
 
     /// Enters an event everywhere. Window and batch share the one record made here.
-    fn push_event(
+    pub(super) fn push_event(
         &mut self,
         id: EventId,
         kind: EventKind,

@@ -17,6 +17,7 @@
 mod as_machine;
 mod feed;
 mod feed_backlog;
+mod following;
 mod frozen;
 mod hash;
 mod history;

@@ -4,7 +4,8 @@
 //! how far scrubbing has got (it tells of the history it lies beside and travels with it in a
 //! snapshot, so it is not among the replica's local notes), and the revision that a restored state had
 //! reached. The current revision needs none otherwise: the newest event's is it, since compaction never
-//! takes the events at or above the compacted revision. (An etcd's may, so only a restore writes it.)
+//! takes the events at or above the compacted revision. (An etcd's may, so a restore or a move writes it.)
+//! `following.rs` has one more record.
 
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
@@ -65,6 +66,7 @@ pub(super) fn open(engine: Arc<dyn Engine>, window_bytes: usize) -> Result<Kv, O
         .into());
     }
     let leases = read_leases(&*engine, &index)?;
+    let position = super::following::read_position(&*engine)?;
     let mut kv = Kv {
         engine,
         index,
@@ -77,6 +79,7 @@ pub(super) fn open(engine: Arc<dyn Engine>, window_bytes: usize) -> Result<Kv, O
         scrub: ScrubState::after_open(scrubbed),
         kept: None,
         feeds: Vec::new(),
+        position,
     };
     kv.load_feeds()?;
     Ok(kv)

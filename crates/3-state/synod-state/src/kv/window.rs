@@ -15,8 +15,10 @@ use super::record::EventId;
 #[derive(Debug)]
 pub(crate) struct Window {
     events: VecDeque<Event>,
-    /// For each revision from `first` on, how many events were pushed before it.
+    /// For each revision from `indexed` on, how many events were pushed before it.
     starts: VecDeque<usize>,
+    /// Above `first` only if revisions were skipped, as in the copy of a compacted etcd.
+    indexed: Revision,
     dropped_events: usize,
     bytes: usize,
     max_bytes: usize,
@@ -33,6 +35,7 @@ impl Window {
         Window {
             events: VecDeque::new(),
             starts: VecDeque::new(),
+            indexed: revision.next(),
             dropped_events: 0,
             bytes: 0,
             max_bytes,
@@ -40,9 +43,18 @@ impl Window {
         }
     }
 
+    /// Empties the window, for the events from `revision` on.
+    pub fn restart_at(&mut self, revision: Revision) {
+        *self = Window::after(Revision(revision.0 - 1), self.max_bytes);
+    }
+
     /// Adds the newest event.
     pub fn push(&mut self, event: Event) {
-        let revisions = (event.kv.mod_revision.0 - self.first.0) as usize + 1;
+        let mut revisions = (event.kv.mod_revision.0 - self.indexed.0) as usize + 1;
+        if revisions > self.starts.len() + 1 {
+            self.starts.clear();
+            (self.indexed, revisions) = (event.kv.mod_revision, 1);
+        }
         self.starts.resize(revisions, self.dropped_events + self.events.len());
         self.bytes += cost(&event);
         self.events.push_back(event);
@@ -90,7 +102,10 @@ impl Window {
 
     /// The revision is at least `first`.
     fn position(&self, revision: Revision) -> usize {
-        let start = self.starts.get((revision.0 - self.first.0) as usize);
+        if revision < self.indexed {
+            return self.events.partition_point(|event| event.kv.mod_revision < revision);
+        }
+        let start = self.starts.get((revision.0 - self.indexed.0) as usize);
         start.map_or(self.events.len(), |start| start - self.dropped_events)
     }
 
@@ -102,7 +117,10 @@ impl Window {
             self.events.pop_front();
             self.dropped_events += 1;
         }
-        self.starts.drain(..=(revision.0 - self.first.0) as usize);
+        if revision >= self.indexed {
+            self.starts.drain(..=(revision.0 - self.indexed.0) as usize);
+            self.indexed = revision.next();
+        }
         self.first = revision.next();
     }
 }

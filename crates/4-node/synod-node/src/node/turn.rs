@@ -58,8 +58,10 @@ impl Node {
         self.compact_log(effects);
         self.state.txn_reads.end_turn();
         let header = self.header();
-        if let Err(error) =
-            self.state.hub.turn(now, header, &self.state.kv, &mut self.io.deliveries)
+        // Watchers get only whole revisions.
+        if !self.state.kv.is_partial()
+            && let Err(error) =
+                self.state.hub.turn(now, header, &self.state.kv, &mut self.io.deliveries)
         {
             self.stop_on(error);
         }
@@ -126,8 +128,7 @@ impl Node {
         let leads = view.role == Role::Leader && self.state.applied.position.term == view.term;
         if leads && self.state.leading != Some(view.term) {
             self.state.leading = Some(view.term);
-            let leases = self.state.kv.leases().map(|(id, lease)| (id, lease.ttl_seconds));
-            self.state.lease_clock.restart(now, leases);
+            self.restart_lease_clock(now);
         }
         // A joining node publishes as soon as it has applied its own addition.
         let is_member = self.state.applied.members.contains_key(&self.config.node);

@@ -8,6 +8,7 @@ mod churn;
 mod control_writes;
 mod damage;
 mod engine;
+mod following;
 mod full;
 mod groups;
 mod keyspace;

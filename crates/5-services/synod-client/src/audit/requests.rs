@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use synod_request::auth::{AuthCommand, AuthQuestion, AuthRefusal, Permission};
+use synod_request::kv::follow::FollowCommand;
 use synod_request::kv::{Command, KeyRange, TxnOp, TxnRequest};
 use synod_request::{Reply, Request, RequestError, Response};
 
@@ -93,6 +94,11 @@ fn describe_change(request: &Request) -> Option<Description> {
         Request::MoveLeader { to } => ("move leader", to.to_string()),
         Request::SetConsensus(protocol) => ("set consensus", protocol.name().into()),
         Request::FinishUpgrade => ("finish upgrade", String::new()),
+        Request::Follow(command) => match &**command {
+            FollowCommand::Begin { source, .. } => ("follow etcd", format!("{source:x}")),
+            FollowCommand::Finish { revision, .. } => ("finish etcd move", revision.to_string()),
+            FollowCommand::Status | FollowCommand::Apply { .. } => return None,
+        },
         _ => return None,
     })
 }

@@ -233,6 +233,10 @@ pub fn of_auth(refusal: AuthRefusal) -> (Code, &'static str) {
         AuthRefusal::InvalidManagement => {
             (Code::InvalidArgument, "etcdserver: invalid auth management")
         }
+        AuthRefusal::Following => (
+            Code::FailedPrecondition,
+            "etcdserver: the cluster is still copying an etcd; see `synod move finish`",
+        ),
     }
 }
 

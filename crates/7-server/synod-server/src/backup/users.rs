@@ -105,7 +105,7 @@ fn rejected(command: &AuthCommand, refusal: AuthRefusal) -> RecordError {
     RecordError { bucket, why }
 }
 
-fn commands(from: &records::Auth) -> Vec<AuthCommand> {
+pub(super) fn commands(from: &records::Auth) -> Vec<AuthCommand> {
     let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
     let mut commands = Vec::new();
     for AuthRole { name, permissions } in &from.roles {

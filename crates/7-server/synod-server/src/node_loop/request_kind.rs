@@ -84,6 +84,7 @@ impl RequestKind {
             | Request::DisarmQuota
             | Request::Consensus
             | Request::SetConsensus(_)
+            | Request::Follow(_)
             | Request::FinishUpgrade
             | Request::MoveLeader { .. } => RequestKind::Maintenance,
             Request::ChangeAuth(_) | Request::AskAuth(_) => RequestKind::Auth,

@@ -14,6 +14,7 @@ mod coordination;
 pub(crate) mod directory;
 pub(crate) mod dns;
 mod etcd;
+mod etcd_move;
 mod feeds;
 mod file_scrub;
 mod file_sync;
@@ -67,6 +68,7 @@ pub const PROTOCOLS: &[Protocol] = &[
     synod_files_server::PROTOCOL,
     quotas::PROTOCOL,
     passwords::PROTOCOL,
+    etcd_move::PROTOCOL,
     audit::PROTOCOL,
     feeds::PROTOCOL,
     tuning::PROTOCOL,

@@ -59,6 +59,7 @@ pub fn call(request: &Request) -> Option<Call> {
         | Request::DisarmQuota
         | Request::Consensus
         | Request::SetConsensus(_)
+        | Request::Follow(_)
         | Request::FinishUpgrade
         | Request::Groups { .. }
         | Request::MemberUpdate { .. } => None,

@@ -136,6 +136,7 @@ impl Loop {
             Request::Groups { .. }
             | Request::Consensus
             | Request::SetConsensus(_)
+            | Request::Follow(_)
             | Request::FinishUpgrade => {
                 panic!("etcd's API asks nothing of groups")
             }
