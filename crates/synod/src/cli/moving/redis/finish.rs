@@ -1,0 +1,214 @@
+//! `synod move finish`: verifies the copy, and then moves the right to write from one side to the other.
+//!
+//! The old side is paused until the copy has caught up, so giving up costs its clients only a delay. Then it
+//! is fenced, and the copy catches up once more, because the pause may have expired. At no time do both
+//! sides accept writes. After a crash, possibly neither does until the command is run again.
+
+use std::time::{Duration, Instant};
+
+use synod_resp::commands::{self, WRITE};
+
+use super::copier::Copier;
+use super::fence::{Fence, Mode};
+use super::position::{Position, wait_for};
+use super::synod_port::Synod;
+use super::topology::{Master, Topology};
+use super::verify::{catch_up, require_equal, while_following, without_offset};
+use super::{checked, failed, message, report, text, total, warn};
+use crate::cli::import::{Connection, users};
+use crate::cli::moving::Finish;
+use crate::cli::{Failure, Outcome};
+
+pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
+    let mut topology = Topology::new(&command.source, command.target.cluster.timeout)?;
+    let mut synod = Synod::connect(&command.target)?;
+    let status = synod.status()?;
+    if command.force {
+        synod.checked(&["SYNOD.MOVE", "FINISH", &status.copy])?;
+        report("finished without verifying: Synod accepts writes");
+        return Ok(());
+    } else if !command.stop_writes && !command.keep_writable {
+        return failed(
+            "a forgotten client would keep writing to the old server; use --stop-writes to make it \
+             reject writes, or stop all writers and use --keep-writable",
+        );
+    }
+    let (masters, max_pause) = (topology.masters()?, command.max_pause);
+    let mut switch = Switch { topology, masters, synod, max_pause, copy: status.copy.clone() };
+    let mut is_back = status.is_frozen;
+    if status.is_copy() && command.stop_writes {
+        switch.forward()?;
+    } else if status.is_copy() {
+        switch.forward_without_fence()?;
+    } else {
+        let fence = Fence::open(&switch.masters)?;
+        if fence.had_mode(Mode::Receiving) {
+            if !command.stop_writes {
+                return failed("the way back needs --stop-writes");
+            }
+            switch.back(fence, status.is_frozen)?;
+            is_back = true;
+        } else if !is_back && status.state != "finished" {
+            return failed("nothing is being moved; start `synod move follow` or `synod move back`");
+        } else if !is_back && command.stop_writes && fence.had_mode(Mode::Writable) {
+            return failed("the move was finished earlier, but this Redis accepts writes; stop it");
+        } else {
+            report("the move is already finished");
+        }
+    }
+    if command.copy_users { switch.copy_users(is_back) } else { Ok(()) }
+}
+
+struct Switch {
+    topology: Topology,
+    masters: Vec<Master>,
+    synod: Synod,
+    max_pause: Duration,
+    /// Identifies the copy that is verified. Synod refuses to finish with another.
+    copy: String,
+}
+
+impl Switch {
+    fn forward(&mut self) -> Outcome {
+        require_equal(&while_following(&mut self.synod, &self.masters)?)?;
+        self.require_same_masters()?;
+        let mut fence = Fence::open(&self.masters)?;
+        until_quick(self.max_pause, &mut || catch_up(&mut self.synod, &self.masters))?;
+        let began = Instant::now();
+        let switched = self.switch_forward(&mut fence, began);
+        let resumed = on_masters(&mut fence, &["CLIENT", "UNPAUSE"]);
+        switched?;
+        let paused = began.elapsed().as_millis();
+        report(format!("finished: Synod accepts writes; writes paused for {paused} ms"));
+        resumed.and(fence.save(Mode::Stopped)).and(fence.disconnect_waiting_clients())
+    }
+
+    fn switch_forward(&mut self, fence: &mut Fence, began: Instant) -> Outcome {
+        on_masters(fence, &["CLIENT", "PAUSE", &self.max_pause.as_millis().to_string(), "WRITE"])?;
+        self.drain(fence, began)?;
+        self.require_same_masters()?;
+        if let Err(failure) = fence.set(Some(Mode::Stopped)).and_then(|()| self.drain(fence, began)) {
+            fence.set(None).unwrap_or_else(|failure| warn(message(failure)));
+            return Err(failure);
+        }
+        self.synod.checked(&["SYNOD.MOVE", "FINISH", &self.copy]).map(drop).map_err(interrupted)
+    }
+
+    fn drain(&mut self, fence: &mut Fence, began: Instant) -> Outcome {
+        let ends = fence.masters().iter_mut().map(|own| Position::of_master(&mut own.connection));
+        let ends = ends.collect::<Result<Vec<_>, _>>()?;
+        let status = wait_for(&mut self.synod, &self.masters, &ends, Some(began + self.max_pause))?;
+        if status.copy == self.copy { Ok(()) } else { failed("the copy has started over; try again") }
+    }
+
+    fn forward_without_fence(&mut self) -> Outcome {
+        let (began, writes) = (Instant::now(), self.writes()?);
+        require_equal(&while_following(&mut self.synod, &self.masters)?)?;
+        std::thread::sleep(MIN_QUIET_TIME.saturating_sub(began.elapsed()));
+        catch_up(&mut self.synod, &self.masters)?;
+        self.require_same_masters()?;
+        if self.writes()? != writes {
+            return failed("clients are still writing to Redis; stop them, or use --stop-writes");
+        }
+        self.synod.checked(&["SYNOD.MOVE", "FINISH", &self.copy])?;
+        report("finished: Synod accepts writes; stop Redis, whose writes are no longer copied");
+        if self.writes()? == writes { Ok(()) } else { failed("a client has just written to Redis") }
+    }
+
+    /// Counts clients' commands. The offset would also count pings and expired keys.
+    fn writes(&self) -> Result<u64, Failure> {
+        fn is_write(field: &str) -> bool {
+            let name = field.trim_start_matches("cmdstat_");
+            commands::named(name.as_bytes()).is_some_and(|spec| spec.is(WRITE))
+        }
+        let mut writes = 0;
+        for master in &self.masters {
+            let info = checked(&mut Connection::open(&master.address)?, &["INFO", "commandstats"])?;
+            writes += total(&text(&info), "calls", is_write);
+        }
+        Ok(writes)
+    }
+
+    fn back(&mut self, mut fence: Fence, is_frozen: bool) -> Outcome {
+        let mut copier = Copier::find(&self.masters)?;
+        if copier.is_none() && !is_frozen {
+            return failed("Redis is behind: `synod move back` is not running");
+        }
+        require_equal(&without_offset(&mut self.synod, &self.masters, copier.as_mut())?)?;
+        let mut began = Instant::now();
+        if let Some(copier) = &mut copier {
+            until_quick(2 * self.max_pause, &mut || copier.catch_up(self.synod.address().timeout))?;
+            began = Instant::now();
+            let frozen = self.freeze(copier);
+            let resumed = self.synod.checked(&["CLIENT", "UNPAUSE"]);
+            frozen?;
+            resumed.and_then(|_| copier.disconnect()).map_err(interrupted)?;
+        }
+        fence.set(Some(Mode::Writable)).map_err(interrupted)?;
+        let paused = began.elapsed().as_millis();
+        report(format!("finished: Redis accepts writes; writes paused for {paused} ms"));
+        fence.save(Mode::Writable)
+    }
+
+    fn freeze(&mut self, copier: &mut Copier) -> Outcome {
+        let (began, pause) = (Instant::now(), self.max_pause.as_millis().to_string());
+        self.synod.checked(&["CLIENT", "PAUSE", &pause, "WRITE"])?;
+        copier.catch_up(self.max_pause.saturating_sub(began.elapsed()))?;
+        self.require_same_masters()?;
+        self.synod.checked(&["SYNOD.MOVE", "FREEZE"]).map_err(interrupted)?;
+        copier.catch_up(self.max_pause.saturating_sub(began.elapsed())).or_else(|failure| {
+            self.synod.checked(&["SYNOD.MOVE", "UNFREEZE"]).map_err(interrupted)?;
+            Err(failure)
+        })
+    }
+
+    fn require_same_masters(&mut self) -> Outcome {
+        let (old, new) = (&self.masters, self.topology.masters()?);
+        if old.len() != new.len() || !old.iter().zip(&new).all(|(old, new)| old.is_same(new)) {
+            return failed("the masters or their slots have changed; try again");
+        }
+        self.masters = new;
+        Ok(())
+    }
+
+    /// It comes last, because it may change the passwords that the move uses.
+    fn copy_users(&self, is_back: bool) -> Outcome {
+        let synod = &mut Connection::open(self.synod.address())?;
+        let mut count = 0;
+        if is_back {
+            for server in &mut Fence::open(&self.masters)?.servers {
+                count = users::copy(synod, &mut server.connection)?;
+            }
+        } else {
+            count = users::copy(&mut Connection::open(&self.masters[0].address)?, synod)?;
+        }
+        report(format!("users copied: {count}"));
+        Ok(())
+    }
+}
+
+/// Repeats `catch_up` until it takes only a part of the pause.
+fn until_quick(max_pause: Duration, catch_up: &mut dyn FnMut() -> Outcome) -> Outcome {
+    for _ in 0..MAX_CATCH_UPS {
+        let began = Instant::now();
+        catch_up()?;
+        if began.elapsed() < max_pause / 3 {
+            return Ok(());
+        }
+    }
+    failed("the copy stays too far behind; reduce the writes, or raise --max-pause")
+}
+
+/// One master's failure does not stop the others.
+fn on_masters(fence: &mut Fence, words: &[&str]) -> Outcome {
+    let all = fence.masters().iter_mut().map(|own| checked(&mut own.connection, words).map(drop));
+    Vec::from_iter(all).into_iter().collect()
+}
+
+fn interrupted(failure: Failure) -> Failure {
+    let advice = "both sides may reject writes until you run the command again";
+    Failure::Failed(format!("{}; {advice}", message(failure)))
+}
+
+const MAX_CATCH_UPS: usize = 20;
+const MIN_QUIET_TIME: Duration = Duration::from_secs(2);

@@ -1,0 +1,134 @@
+//! `synod move verify`: compares a snapshot of each side.
+//!
+//! While Synod follows, the follower is held at the offset of the source's snapshot, so the two must be
+//! exactly equal. On the way back, keys that change meanwhile may differ, because they are copied again.
+
+use std::io;
+
+use synod_rdb::Record;
+
+use super::changes::Changes;
+use super::copier::Copier;
+use super::digest::{Comparison, Report, Side};
+use super::position::{Hold, Position, wait_for};
+use super::replica::Replica;
+use super::synod_port::Synod;
+use super::topology::{Master, Topology};
+use super::{checked, failed, in_parallel, items, report, text};
+use crate::cli::import::{Connection, ProgressMeter};
+use crate::cli::moving::Verify;
+use crate::cli::output::{count, print_json};
+use crate::cli::{Failure, Outcome};
+
+pub(in crate::cli::moving) fn verify(command: &Verify) -> Outcome {
+    let mut topology = Topology::new(&command.source, command.target.cluster.timeout)?;
+    let (masters, mut synod) = (topology.masters()?, Synod::connect(&command.target)?);
+    let result = match synod.status()?.is_copy() {
+        true => while_following(&mut synod, &masters)?,
+        false => without_offset(&mut synod, &masters, Copier::find(&masters)?.as_mut())?,
+    };
+    if command.json {
+        let printed = print_json(&mut io::stdout(), &result);
+        return if result.equal { Ok(printed?) } else { Err(Failure::Code(1)) };
+    }
+    require_equal(&result)
+}
+
+/// Prints the result.
+pub fn require_equal(result: &Report) -> Outcome {
+    if !result.equal {
+        result.examples.iter().for_each(report);
+        return failed(format!("Synod and Redis differ in {} of the keys", count(result.differences)));
+    }
+    report(format!("equal: {} keys", count(result.keys)));
+    if result.changing > 0 {
+        report(format!("{} more changed meanwhile, and were copied again", count(result.changing)));
+    }
+    Ok(())
+}
+
+pub fn while_following(synod: &mut Synod, masters: &[Master]) -> Result<Report, Failure> {
+    for _ in 0..ATTEMPTS {
+        catch_up(synod, masters)?;
+        let stop = Hold::new(synod, masters, &vec![Position::default(); masters.len()])?;
+        let snapshots = snapshots_of(masters)?;
+        let goals = Vec::from_iter(snapshots.iter().map(|own| own.position.clone()));
+        let hold = Hold::new(synod, masters, &goals)?;
+        drop(stop);
+        let before = wait_for(synod, masters, &goals, None)?;
+        let own = Replica::of_synod(synod.address())?;
+        let after = synod.status()?;
+        drop(hold);
+        // A new leader may not know the hold yet, and a master may reuse a snapshot that began earlier.
+        let offsets = after.positions.values().map(|at| at.offset);
+        if after.copy == before.copy && offsets.eq(goals.iter().map(|at| at.offset)) {
+            return compare(masters, snapshots, own, 0)?.finish();
+        }
+    }
+    failed("cannot take snapshots of both sides at the same offset; try again")
+}
+
+/// Waits until Synod has all that the masters have now.
+pub fn catch_up(synod: &mut Synod, masters: &[Master]) -> Outcome {
+    let end = |master: &Master| Position::of_master(&mut Connection::open(&master.address)?);
+    let goals = masters.iter().map(end).collect::<Result<Vec<_>, _>>()?;
+    wait_for(synod, masters, &goals, None).map(drop)
+}
+
+/// Both sides expire keys by themselves.
+pub fn without_offset(
+    synod: &mut Synod,
+    masters: &[Master],
+    copier: Option<&mut Copier>,
+) -> Result<Report, Failure> {
+    let Some(copier) = copier else {
+        let (snapshots, own) = (snapshots_of(masters)?, Replica::of_synod(synod.address())?);
+        return compare(masters, snapshots, own, cutoff_ms(synod, masters)?)?.finish();
+    };
+    let (timeout, mut taken) = (synod.address().timeout, None);
+    let changed = Changes::new(synod)?.during(&mut || {
+        copier.catch_up(timeout)?;
+        taken = Some((snapshots_of(masters)?, Replica::of_synod(synod.address())?));
+        Ok(())
+    })?;
+    let ((snapshots, own), cutoff_ms) = (taken.expect("it succeeded"), cutoff_ms(synod, masters)?);
+    copier.catch_up(timeout)?;
+    let mut comparison = compare(masters, snapshots, own, cutoff_ms)?;
+    changed.read(&mut |key| comparison.mark_changing(&key[0], &key[1]))?;
+    comparison.finish()
+}
+
+/// A time that no server's clock has reached.
+fn cutoff_ms(synod: &mut Synod, masters: &[Master]) -> Result<u64, Failure> {
+    let mut times = vec![synod.checked(&["TIME"])?];
+    for master in masters {
+        times.push(checked(&mut Connection::open(&master.address)?, &["TIME"])?);
+    }
+    let seconds = times.iter().filter_map(|time| text(items(time).first()?).parse::<u64>().ok());
+    Ok(1000 * (seconds.max().unwrap_or(0) + 1))
+}
+
+fn snapshots_of(masters: &[Master]) -> Result<Vec<Replica>, Failure> {
+    in_parallel(masters, |master| Replica::full_sync(&master.address, false)).into_iter().collect()
+}
+
+fn compare(
+    masters: &[Master],
+    snapshots: Vec<Replica>,
+    own: Replica,
+    cutoff_ms: u64,
+) -> Result<Comparison, Failure> {
+    let (mut comparison, mut done) = (Comparison::new(cutoff_ms)?, 0_u64);
+    let mut meter = ProgressMeter::new("verify", Some(masters.iter().map(Master::keys).sum()), count);
+    let all = snapshots.into_iter().map(|snapshot| (Side::Redis, snapshot));
+    for (side, mut snapshot) in all.chain([(Side::Synod, own)]) {
+        snapshot.read_snapshot(&mut |record| {
+            done += u64::from(matches!(&record, Record::Piece(piece) if piece.is_last));
+            meter.show(done / 2);
+            comparison.take(side, &record)
+        })?;
+    }
+    Ok(comparison)
+}
+
+const ATTEMPTS: usize = 3;
