@@ -15,6 +15,7 @@ mod redis_following;
 mod redis_import;
 mod redis_large;
 mod redis_monitoring;
+mod redis_move;
 mod redis_objects;
 mod redis_rdb;
 mod redis_sentinel;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use rustls::{ClientConnection, StreamOwned};
@@ -20,9 +21,21 @@ const MAX_REPLY_BYTES: usize = u32::MAX as usize;
 /// Of a name or an error that a server gave.
 const MAX_SHOWN_CHARS: usize = 120;
 
-trait Socket: Read + Write + Send {}
+trait Socket: Read + Write + Send {
+    fn tcp(&self) -> &TcpStream;
+}
 
-impl<T: Read + Write + Send> Socket for T {}
+impl Socket for TcpStream {
+    fn tcp(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl Socket for StreamOwned<ClientConnection, TcpStream> {
+    fn tcp(&self) -> &TcpStream {
+        &self.sock
+    }
+}
 
 /// A connection that was let in.
 pub struct Connection {
@@ -79,7 +92,7 @@ impl Connection {
                     self.unread.advance(length);
                     return Ok(reply);
                 }
-                Ok(None) if self.unread.len() < MAX_REPLY_BYTES => self.exchange()?,
+                Ok(None) if self.unread.len() < MAX_REPLY_BYTES => self.exchange(false)?,
                 Ok(None) => {
                     return Err(self.failure("sent a reply that exceeds the limit of 4 GiB"));
                 }
@@ -97,12 +110,24 @@ impl Connection {
     /// One to `most` bytes as they come: a snapshot is not framed as replies are.
     pub fn raw(&mut self, most: usize) -> Result<BytesMut, Failure> {
         while self.unread.is_empty() {
-            self.exchange()?;
+            self.exchange(false)?;
         }
         Ok(self.unread.split_to(most.min(self.unread.len())))
     }
 
-    fn exchange(&mut self) -> Outcome {
+    /// The bytes that arrive within the read timeout, if any.
+    pub fn poll(&mut self) -> Result<BytesMut, Failure> {
+        if self.unread.is_empty() {
+            self.exchange(true)?;
+        }
+        Ok(self.unread.split())
+    }
+
+    pub fn set_read_timeout(&self, timeout: Duration) -> Outcome {
+        self.socket.tcp().set_read_timeout(Some(timeout)).map_err(|error| self.broken(&error))
+    }
+
+    fn exchange(&mut self, may_time_out: bool) -> Outcome {
         let mut chunk = [0; READ_BYTES];
         let sent = self.socket.write_all(&self.unsent).and_then(|()| self.socket.flush());
         self.unsent.clear();
@@ -111,6 +136,7 @@ impl Connection {
             Ok(0) => return Err(self.failure("closed the connection")),
             Ok(length) => self.unread.extend_from_slice(&chunk[..length]),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == ErrorKind::WouldBlock && may_time_out => {}
             Err(error) => return Err(self.broken(&error)),
         }
         Ok(())

@@ -5,7 +5,7 @@
 
 mod address;
 mod connection;
-mod large_values;
+pub mod large_values;
 mod live;
 mod meter;
 mod snapshot;

@@ -32,6 +32,7 @@ enum Command {
     Verify(Verify),
     Finish(Finish),
     Back(Back),
+    Abandon(Abandon),
 }
 
 /// Report what a server's clients use that Synod lacks, and the space that its data needs
@@ -91,6 +92,15 @@ struct Finish {
     /// Redis: make the server that clients leave reject writes from now on
     #[arg(long)]
     stop_writes: bool,
+    /// Redis: do not change the source, and refuse if a client still writes to it
+    #[arg(long, conflicts_with = "stop_writes")]
+    keep_writable: bool,
+    /// Redis: finish without contacting the source, when it is lost; its last writes may be missing
+    #[arg(long, conflicts_with_all = ["stop_writes", "keep_writable", "copy_users"])]
+    force: bool,
+    /// Redis: then copy the ACL users, including `default`, with their passwords
+    #[arg(long)]
+    copy_users: bool,
     /// Redis: give up if writes would have to wait longer than this
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::duration)]
     max_pause: Duration,
@@ -109,6 +119,19 @@ struct Back {
     /// Delete the data that the server already has
     #[arg(long)]
     replace: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Give up a move: Synod deletes an unfinished copy, and accepts writes again
+#[derive(Args, Debug)]
+#[command(after_help = "It does not contact the other server.
+
+Example:
+  synod move abandon redis://old-host")]
+struct Abandon {
+    #[command(flatten)]
+    source: Source,
     #[command(flatten)]
     target: Target,
 }
@@ -151,12 +174,14 @@ impl Move {
         | Command::Follow(Follow { source, .. })
         | Command::Verify(Verify { source, .. })
         | Command::Finish(Finish { source, .. })
+        | Command::Abandon(Abandon { source, .. })
         | Command::Back(Back { source, .. })) = &self.command;
         match (source.system()?, &self.command) {
             (System::Redis, Command::Follow(command)) => redis::follow(command),
             (System::Redis, Command::Verify(command)) => redis::verify(command),
             (System::Redis, Command::Finish(command)) => redis::finish(command),
             (System::Redis, Command::Back(command)) => redis::back(command),
+            (System::Redis, Command::Abandon(command)) => redis::abandon(&command.target),
             _ => Err(Failure::WrongUse("this step does not exist for that system".into())),
         }
     }

@@ -244,7 +244,8 @@ impl Shard {
         let mut script = Vec::from(["EVAL", SCRIPT, "0"].map(Bytes::from));
         script.append(&mut self.arguments);
         (self.bytes, self.database) = (0, 0);
-        let (fenced, connection) = (self.server.value(Mode::Receiving), &mut self.server.connection);
+        let (fenced, connection) =
+            (self.server.value(Mode::Receiving), &mut self.server.connection);
         connection.send(&["MULTI"]);
         connection.send(&["CONFIG", "SET", SETTING, "0"]);
         connection.send(&script);
@@ -260,7 +261,8 @@ impl Shard {
             return Ok(());
         }
         self.libraries.clone_from(libraries);
-        let (fenced, connection) = (self.server.value(Mode::Receiving), &mut self.server.connection);
+        let (fenced, connection) =
+            (self.server.value(Mode::Receiving), &mut self.server.connection);
         connection.send(&["CONFIG", "SET", SETTING, "0"]);
         connection.send(&["FUNCTION", "FLUSH"]);
         libraries.iter().for_each(|code| connection.send(&[&b"FUNCTION"[..], b"LOAD", &code[..]]));
@@ -279,7 +281,8 @@ fn check_replies(connection: &mut Connection, count: usize) -> Outcome {
 fn owner<'a>(shards: &'a mut [Shard], name: &[u8]) -> Result<&'a mut Shard, Failure> {
     let slot = slot::of_key(name);
     let has_slot = |&(first, last): &(u32, u32)| (first..=last).contains(&slot);
-    let found = shards.iter_mut().find(|own| own.slots.is_empty() || own.slots.iter().any(has_slot));
+    let found =
+        shards.iter_mut().find(|own| own.slots.is_empty() || own.slots.iter().any(has_slot));
     found.map_or_else(|| failed(format!("no master of the cluster has slot {slot}")), Ok)
 }
 

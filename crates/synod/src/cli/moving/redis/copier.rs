@@ -74,7 +74,11 @@ pub fn clients(connection: &mut Connection, filter: &[&str]) -> Result<Vec<Clien
     let list = text(&checked(connection, &[&["CLIENT", "LIST"][..], filter].concat())?);
     Ok(Vec::from_iter(list.lines().filter_map(|line| {
         let (run, round) = attribute(line, "name")?.strip_prefix(PREFIX)?.split_once(':')?;
-        Some(Client { id: attribute(line, "id")?.into(), run: run.into(), round: round.parse().ok()? })
+        Some(Client {
+            id: attribute(line, "id")?.into(),
+            run: run.into(),
+            round: round.parse().ok()?,
+        })
     })))
 }
 

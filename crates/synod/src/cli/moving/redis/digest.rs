@@ -136,7 +136,9 @@ impl Digest {
             Value::List(items) => items.iter().for_each(|item| self.add((self.count, item))),
             Value::Set(members) => members.iter().for_each(|member| self.add(member)),
             Value::Hash(fields) => {
-                for own in fields.iter().filter(|own| own.expires_at.is_none_or(|at| at >= cutoff_ms)) {
+                for own in
+                    fields.iter().filter(|own| own.expires_at.is_none_or(|at| at >= cutoff_ms))
+                {
                     self.add((&own.name, &own.value, own.expires_at));
                 }
             }

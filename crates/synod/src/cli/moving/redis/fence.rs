@@ -47,7 +47,9 @@ impl Fence {
                 Ok(mut replica) => {
                     let info = text(&checked(&mut replica.connection, &["INFO", "replication"])?);
                     if field(&info, "role") == "master" {
-                        return failed(format!("{address} is a second master; wait for the failover"));
+                        return failed(format!(
+                            "{address} is a second master; wait for the failover"
+                        ));
                     }
                     servers.push(replica);
                 }

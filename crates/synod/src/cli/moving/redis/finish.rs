@@ -49,7 +49,9 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
             switch.back(fence, status.is_frozen)?;
             is_back = true;
         } else if !is_back && status.state != "finished" {
-            return failed("nothing is being moved; start `synod move follow` or `synod move back`");
+            return failed(
+                "nothing is being moved; start `synod move follow` or `synod move back`",
+            );
         } else if !is_back && command.stop_writes && fence.had_mode(Mode::Writable) {
             return failed("the move was finished earlier, but this Redis accepts writes; stop it");
         } else {
@@ -87,7 +89,8 @@ impl Switch {
         on_masters(fence, &["CLIENT", "PAUSE", &self.max_pause.as_millis().to_string(), "WRITE"])?;
         self.drain(fence, began)?;
         self.require_same_masters()?;
-        if let Err(failure) = fence.set(Some(Mode::Stopped)).and_then(|()| self.drain(fence, began)) {
+        if let Err(failure) = fence.set(Some(Mode::Stopped)).and_then(|()| self.drain(fence, began))
+        {
             fence.set(None).unwrap_or_else(|failure| warn(message(failure)));
             return Err(failure);
         }
@@ -98,7 +101,11 @@ impl Switch {
         let ends = fence.masters().iter_mut().map(|own| Position::of_master(&mut own.connection));
         let ends = ends.collect::<Result<Vec<_>, _>>()?;
         let status = wait_for(&mut self.synod, &self.masters, &ends, Some(began + self.max_pause))?;
-        if status.copy == self.copy { Ok(()) } else { failed("the copy has started over; try again") }
+        if status.copy == self.copy {
+            Ok(())
+        } else {
+            failed("the copy has started over; try again")
+        }
     }
 
     fn forward_without_fence(&mut self) -> Outcome {
@@ -137,7 +144,7 @@ impl Switch {
         require_equal(&without_offset(&mut self.synod, &self.masters, copier.as_mut())?)?;
         let mut began = Instant::now();
         if let Some(copier) = &mut copier {
-            until_quick(2 * self.max_pause, &mut || copier.catch_up(self.synod.address().timeout))?;
+            until_quick(self.max_pause, &mut || copier.catch_up(self.synod.address().timeout))?;
             began = Instant::now();
             let frozen = self.freeze(copier);
             let resumed = self.synod.checked(&["CLIENT", "UNPAUSE"]);
@@ -192,7 +199,7 @@ fn until_quick(max_pause: Duration, catch_up: &mut dyn FnMut() -> Outcome) -> Ou
     for _ in 0..MAX_CATCH_UPS {
         let began = Instant::now();
         catch_up()?;
-        if began.elapsed() < max_pause / 3 {
+        if began.elapsed() < max_pause / 2 {
             return Ok(());
         }
     }

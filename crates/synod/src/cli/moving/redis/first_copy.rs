@@ -29,7 +29,11 @@ pub fn load(replica: &mut Replica, applier: &Applier, on_keys: &dyn Fn(u64) -> O
         let mut restorer = Restorer::default();
         let read = replica.read_snapshot(&mut |record| {
             batches.take(record, &mut restorer)?;
-            if batches.keys < REPORTED_KEYS { Ok(()) } else { on_keys(mem::take(&mut batches.keys)) }
+            if batches.keys < REPORTED_KEYS {
+                Ok(())
+            } else {
+                on_keys(mem::take(&mut batches.keys))
+            }
         });
         let read = read.and_then(|()| batches.send()).and_then(|()| on_keys(batches.keys));
         drop(batches);

@@ -58,6 +58,9 @@ impl Follower {
             // It is the same source, even if it is reached by another name.
             self.topology.label.clone_from(&status.source);
         }
+        if !masters[0].address.login.is_empty() && self.applier.synod.address().login.is_empty() {
+            warn("the source has a password, but Synod asks for none; see `finish --copy-users`");
+        }
         if status.state != "none" || status.is_frozen {
             self.begin()?;
         } else if !self.replace && self.applier.synod.keys()? > 0 {
@@ -130,7 +133,11 @@ impl Follower {
             return failed(format!("{why}; run the command again, or `synod move abandon`"));
         }
         self.applier.synod.checked(&["SYNOD.MOVE", "COPIED", &self.applier.token])?;
-        report(format!("copied {} keys in {}", count(done.into_inner()), duration(began.elapsed())));
+        report(format!(
+            "copied {} keys in {}",
+            count(done.into_inner()),
+            duration(began.elapsed())
+        ));
         Ok(replicas.into_iter().map(|replica| (replica.position.clone(), Some(replica))).collect())
     }
 

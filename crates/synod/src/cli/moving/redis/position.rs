@@ -101,7 +101,8 @@ impl Hold {
 
     /// The offset that the follower of this master must not pass.
     pub fn limit(synod: &mut Synod, name: &str) -> Result<u64, Failure> {
-        let channels = synod.checked(&["PUBSUB", "CHANNELS", &format!("{HOLD_CHANNEL}:{name}:*")])?;
+        let channels =
+            synod.checked(&["PUBSUB", "CHANNELS", &format!("{HOLD_CHANNEL}:{name}:*")])?;
         let offsets = items(&channels).iter().map(text);
         let offsets = offsets.filter_map(|name| name.rsplit(':').next()?.parse::<u64>().ok());
         Ok(offsets.min().unwrap_or(u64::MAX))

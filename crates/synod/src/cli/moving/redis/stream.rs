@@ -87,7 +87,8 @@ impl Applier {
             let limit = Hold::limit(&mut self.synod, &self.name)?;
             let (mut boundaries, mut offset) = (Vec::new(), at.offset);
             while offset < limit
-                && let Some(words) = parser.next(&mut input, false).or_else(|_| failed(MALFORMED))?
+                && let Some(words) =
+                    parser.next(&mut input, false).or_else(|_| failed(MALFORMED))?
             {
                 if is_shard && AFFECT_OTHER_MASTERS.iter().any(|name| is(&words, name)) {
                     return Ok(End::NeedsCopy(format!("a master has run {}", shown(&words[0]))));

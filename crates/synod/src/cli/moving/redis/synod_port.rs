@@ -114,7 +114,8 @@ impl Synod {
     pub fn status(&mut self) -> Result<Status, Failure> {
         let reply = self.checked(&["SYNOD.MOVE", "STATUS"])?;
         let pairs = items(entry(&reply, "positions")).as_chunks::<2>().0.iter();
-        let positions = pairs.filter_map(|[name, at]| Some((text(name), Position::parse(&text(at))?)));
+        let positions =
+            pairs.filter_map(|[name, at]| Some((text(name), Position::parse(&text(at))?)));
         let [state, source, copy, frozen] =
             ["state", "source", "copy", "frozen"].map(|name| text(entry(&reply, name)));
         Ok(Status { state, source, copy, is_frozen: frozen == "1", positions: positions.collect() })

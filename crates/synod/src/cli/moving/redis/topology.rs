@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synod::client::Access;
+use synod_resp::Reply;
 
 use super::digest::hash;
 use super::{attribute, checked, entry, failed, field, items, key_count, text};
@@ -113,7 +114,8 @@ impl Sentinel {
         let mut own = seed.clone();
         own.login.clone_from(&self.login);
         let connection = &mut Connection::open(&own).or_else(|_| Connection::open(seed))?;
-        let address = |server| at(seed, &text(entry(server, "ip")), &text(entry(server, "port")));
+        let address =
+            |server: &Reply| at(seed, &text(entry(server, "ip")), &text(entry(server, "port")));
         let server = checked(connection, &["SENTINEL", "MASTER", &self.master_name])?;
         let replicas = checked(connection, &["SENTINEL", "REPLICAS", &self.master_name])?;
         if text(entry(&server, "flags")).contains("failover_in_progress") {

@@ -38,7 +38,10 @@ pub(in crate::cli::moving) fn verify(command: &Verify) -> Outcome {
 pub fn require_equal(result: &Report) -> Outcome {
     if !result.equal {
         result.examples.iter().for_each(report);
-        return failed(format!("Synod and Redis differ in {} of the keys", count(result.differences)));
+        return failed(format!(
+            "Synod and Redis differ in {} of the keys",
+            count(result.differences)
+        ));
     }
     report(format!("equal: {} keys", count(result.keys)));
     if result.changing > 0 {
@@ -119,7 +122,8 @@ fn compare(
     cutoff_ms: u64,
 ) -> Result<Comparison, Failure> {
     let (mut comparison, mut done) = (Comparison::new(cutoff_ms)?, 0_u64);
-    let mut meter = ProgressMeter::new("verify", Some(masters.iter().map(Master::keys).sum()), count);
+    let mut meter =
+        ProgressMeter::new("verify", Some(masters.iter().map(Master::keys).sum()), count);
     let all = snapshots.into_iter().map(|snapshot| (Side::Redis, snapshot));
     for (side, mut snapshot) in all.chain([(Side::Synod, own)]) {
         snapshot.read_snapshot(&mut |record| {
