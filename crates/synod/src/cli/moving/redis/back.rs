@@ -86,6 +86,8 @@ impl Session {
         let masters = topology.masters()?;
         if is_synod(&mut Connection::open(&masters[0].address)?)? {
             return failed("the URL must name a Redis or Valkey server, and --to a Synod node");
+        } else if masters[0].is_before_redis_7() {
+            return failed("the way back needs Redis 7 or newer, or Valkey");
         }
         let (mut fence, mut all_libraries) = (Fence::open(&masters)?, Vec::new());
         for (master, Server { connection, mode, .. }) in masters.iter().zip(fence.masters()) {
@@ -103,8 +105,7 @@ impl Session {
             } else if status.is_frozen {
                 return failed("Synod has been moved back already; see `synod move abandon`");
             }
-            // Servers before Redis 7 have no functions, and reply with an error.
-            let libraries = libraries(&connection.call(&LIST_LIBRARIES)?);
+            let libraries = libraries(&checked(connection, &LIST_LIBRARIES)?);
             let may_delete = *mode == Mode::Receiving || command.is_some_and(|own| own.replace);
             if !may_delete && (master.keys() > 0 || !libraries.is_empty()) {
                 return Err(connection.failure("has data; use --replace to delete it"));

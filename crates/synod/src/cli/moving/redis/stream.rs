@@ -97,7 +97,7 @@ impl Applier {
                     database = number.map_or_else(|| failed(MALFORMED), |own| Ok(own as u64))?;
                 }
                 is_in_multi = is(&words, "multi") || (is_in_multi && !is(&words, "exec"));
-                if !(is(&words, "publish") && words.get(1).is_some_and(|own| own == SENTINELS)) {
+                if !is_ignored(&words) {
                     encode_request(&words, &mut payload);
                 }
                 if !is_in_multi {
@@ -138,6 +138,11 @@ impl Applier {
             outcome => outcome.map(|()| *at = to),
         }
     }
+}
+
+/// The messages between Sentinels, and the script cache, which Redis 6 replicates.
+fn is_ignored(words: &[Bytes]) -> bool {
+    is(words, "script") || (is(words, "publish") && words.get(1).is_some_and(|to| to == SENTINELS))
 }
 
 fn is(words: &[Bytes], name: &str) -> bool {

@@ -163,6 +163,12 @@ impl Master {
         key_count(&self.info)
     }
 
+    /// Such a server replicates relative expiry times, and cannot read Synod's dumps.
+    pub fn is_before_redis_7(&self) -> bool {
+        let major = field(&self.info, "redis_version").split('.').next().unwrap_or("");
+        major.parse::<u32>().is_ok_and(|major| major < 7)
+    }
+
     pub fn dialect(&self) -> synod_rdb::Dialect {
         synod_rdb::Dialect::of_server(&self.info)
     }

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use synod_rdb::Record;
+use synod_rdb::{Piece, Record};
 
 use super::changes::Changes;
 use super::copier::Copier;
@@ -14,7 +14,7 @@ use super::position::{Hold, Position, wait_for};
 use super::replica::Replica;
 use super::synod_port::Synod;
 use super::topology::{Master, Topology};
-use super::{checked, failed, in_parallel, items, report, text};
+use super::{checked, failed, in_parallel, items, report, text, warn};
 use crate::cli::import::{Connection, ProgressMeter};
 use crate::cli::moving::Verify;
 use crate::cli::output::{count, print_json};
@@ -124,10 +124,19 @@ fn compare(
     let (mut comparison, mut done) = (Comparison::new(cutoff_ms)?, 0_u64);
     let mut meter =
         ProgressMeter::new("verify", Some(masters.iter().map(Master::keys).sum()), count);
+    let has_relative_times = masters.iter().any(Master::is_before_redis_7);
+    if has_relative_times {
+        warn("before Redis 7, expiry times arrive late by the lag, so they are not compared");
+    }
     let all = snapshots.into_iter().map(|snapshot| (Side::Redis, snapshot));
     for (side, mut snapshot) in all.chain([(Side::Synod, own)]) {
-        snapshot.read_snapshot(&mut |record| {
-            done += u64::from(matches!(&record, Record::Piece(piece) if piece.is_last));
+        snapshot.read_snapshot(&mut |mut record| {
+            if let Record::Piece(Piece { key, is_last, .. }) = &mut record {
+                done += u64::from(*is_last);
+                if has_relative_times && key.expires_at.is_some_and(|at| at >= cutoff_ms) {
+                    key.expires_at = Some(u64::MAX);
+                }
+            }
             meter.show(done / 2);
             comparison.take(side, &record)
         })?;
