@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 use synod_testkit::certificates::Authority;
 use synod_testkit::clients::libraries;
 use synod_testkit::cluster::Cluster;
+use synod_testkit::etcd::Etcd;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{TIMEOUT, succeed, wait_for};
+use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
 
 /// The default: lists and watches come from a cache, which relies on Synod's progress notifications.
 #[test]
@@ -25,9 +26,42 @@ fn kube_apiserver_survives_a_failover_without_its_watch_cache() {
     survives_a_failover("--watch-cache=false");
 }
 
+#[test]
+fn kube_apiserver_moves_from_etcd_with_its_objects_and_resource_versions() {
+    let cluster = Cluster::start(3);
+    let Some(etcd) = Etcd::start(cluster.folder()) else { return };
+    let mut api = ApiServer::start(&cluster, &[etcd.endpoint()], "--watch-cache=false");
+    api.wait_ready();
+    api.expect(201, "POST", "/api/v1/namespaces", &json!({"metadata": {"name": "test"}}));
+    let a = api.create("a");
+
+    let (url, endpoints) = (format!("etcd://{}", etcd.endpoint()), cluster.endpoints());
+    let step = |name| vec!["move", name, &url, "--endpoints", &endpoints];
+    let follower = Process::start("follow", &mut synod(&step("follow")), cluster.folder());
+    wait_for("the first copy", TIMEOUT, || follower.stderr().contains("following").then_some(()));
+    let b = api.create("b");
+    let lists = [
+        CONFIG_MAPS,
+        "/api/v1/namespaces",
+        "/api/v1/services",
+        "/apis/rbac.authorization.k8s.io/v1/clusterroles",
+    ];
+    // It compares every stored object, with its revisions.
+    succeed(&[step("finish"), vec!["--stop-writes", "--max-pause=10s"]].concat());
+    let objects = lists.map(|path| api.get(path)["items"].take());
+    drop((api, etcd));
+
+    let mut api = ApiServer::start(&cluster, &cluster.clients(), "--watch-cache=false");
+    api.wait_ready();
+    assert_eq!(lists.map(|path| api.get(path)["items"].take()), objects);
+    let mut watch = api.watch(&cluster, &a);
+    api.expect(200, "PUT", &path_of("b"), &with_value(&b, "moved"));
+    assert_events(&mut watch, &["ADDED b", "MODIFIED b"]);
+}
+
 fn survives_a_failover(watch_cache: &str) {
     let mut cluster = Cluster::start(3);
-    let mut api = ApiServer::start(&cluster, watch_cache);
+    let mut api = ApiServer::start(&cluster, &cluster.clients(), watch_cache);
     api.wait_ready();
     api.expect(201, "POST", "/api/v1/namespaces", &json!({"metadata": {"name": "test"}}));
 
@@ -76,7 +110,7 @@ struct ApiServer {
 }
 
 impl ApiServer {
-    fn start(cluster: &Cluster, watch_cache: &str) -> ApiServer {
+    fn start(cluster: &Cluster, store: &[String], watch_cache: &str) -> ApiServer {
         let program = libraries("kubernetes").join("bin/kube-apiserver");
         assert!(program.is_file(), "{} is missing: run `.ci/install etcd`", program.display());
         let ca = Authority::new("ca", cluster.folder());
@@ -84,7 +118,7 @@ impl ApiServer {
         let tokens = cluster.folder().join("tokens.csv");
         fs::write(&tokens, format!("{TOKEN},admin,1,system:masters\n")).unwrap();
         let endpoints: Vec<String> =
-            cluster.clients().iter().map(|client| format!("http://{client}")).collect();
+            store.iter().map(|client| format!("http://{client}")).collect();
         let port = Ports::claim(1);
 
         let mut command = Command::new(program);

@@ -10,6 +10,8 @@ mod tls;
 mod unsupported;
 mod users;
 
+pub use unsupported::is_unsupported;
+
 use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;

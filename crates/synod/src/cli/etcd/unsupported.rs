@@ -39,6 +39,19 @@ pub fn warn_or_reject(setting: &Setting) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Whether this is a flag of etcd that asks for something that Synod lacks.
+pub fn is_unsupported(flag: &str, value: &str) -> bool {
+    match find(flag) {
+        Some((_, _, Support::Always(as_it_is))) => !is_same(value.as_ref(), as_it_is),
+        Some((_, _, Support::Missing)) => !is_same(value.as_ref(), "false"),
+        _ if flag == GATES => value.split(',').any(|gate| {
+            let (name, is_on) = gate.trim().split_once('=').unwrap_or((gate, "true"));
+            FEATURES.iter().any(|(feature, flag)| *feature == name && is_unsupported(flag, is_on))
+        }),
+        _ => false,
+    }
+}
+
 /// Several switches in one setting: `Name=true,Other=false`. Each is a flag, too, of another name.
 fn gates(setting: &Setting, value: &OsStr) -> Result<(), Failure> {
     let value = value.to_string_lossy();

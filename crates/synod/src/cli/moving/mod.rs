@@ -2,7 +2,10 @@
 //!
 //! This file has the grammar. The scheme of the URL selects the module that does the work.
 
+mod check;
+mod etcd;
 mod redis;
+mod url;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -57,7 +60,7 @@ Example:
 struct Follow {
     #[command(flatten)]
     source: Source,
-    /// Delete the data that Synod already has
+    /// Redis: delete the data that Synod already has
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -89,7 +92,7 @@ Example:
 struct Finish {
     #[command(flatten)]
     source: Source,
-    /// Redis: make the server that clients leave reject writes from now on
+    /// Make the server that clients leave reject writes from now on
     #[arg(long)]
     stop_writes: bool,
     /// Redis: do not change the source, and refuse if a client still writes to it
@@ -101,7 +104,7 @@ struct Finish {
     /// Redis: then copy the ACL users, including `default`, with their passwords
     #[arg(long)]
     copy_users: bool,
-    /// Redis: give up if writes would have to wait longer than this
+    /// Give up if writes would have to wait longer than this
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::duration)]
     max_pause: Duration,
     #[command(flatten)]
@@ -182,7 +185,17 @@ impl Move {
             (System::Redis, Command::Finish(command)) => redis::finish(command),
             (System::Redis, Command::Back(command)) => redis::back(command),
             (System::Redis, Command::Abandon(command)) => redis::abandon(&command.target),
-            _ => Err(Failure::WrongUse("this step does not exist for that system".into())),
+            (System::Etcd, Command::Follow(command)) => etcd::follow(command),
+            (System::Etcd, Command::Verify(command)) => etcd::verify(command),
+            (System::Etcd, Command::Finish(command)) => etcd::finish(command),
+            (system, Command::Check(command)) => check::check(system, command),
+            (System::Etcd, _) => Err(Failure::WrongUse(
+                "to go back to etcd, run `synod snapshots create`, then `etcdutl snapshot restore`"
+                    .into(),
+            )),
+            _ => Err(Failure::WrongUse(
+                "Kafka and Consul move with their own tools; see docs/guides/moving.md".into(),
+            )),
         }
     }
 }
@@ -195,9 +208,9 @@ impl Source {
                 wrong("specify exactly one URL, and Synod's address with --to or --endpoints")
             }
             "redis" | "rediss" | "redis+sentinel" | "rediss+sentinel" => Ok(System::Redis),
-            "etcd" => Ok(System::Etcd),
-            "kafka" => Ok(System::Kafka),
-            "consul" => Ok(System::Consul),
+            "etcd" | "etcd+tls" => Ok(System::Etcd),
+            "kafka" | "kafka+tls" => Ok(System::Kafka),
+            "consul" | "consul+tls" => Ok(System::Consul),
             _ => wrong(
                 "the URL must start with redis://, rediss://, redis+sentinel://, etcd://, kafka:// \
                  or consul://",

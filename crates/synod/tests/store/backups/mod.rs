@@ -7,5 +7,6 @@
 mod cluster;
 mod filled;
 mod from_etcd;
+mod moving;
 mod same;
 mod to_etcd;

@@ -5,6 +5,7 @@
 
 mod checks;
 mod commands;
+mod moving;
 mod pair;
 mod script;
 

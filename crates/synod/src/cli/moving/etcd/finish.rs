@@ -1,0 +1,157 @@
+//! `synod move finish` for etcd: compares, stops etcd's writes, and ends following in one log entry.
+//!
+//! The alarm CORRUPT stops the writes. Unlike NOSPACE, it also rejects deletions and the expiry of leases. It
+//! is disarmed again only if Synod certainly has not finished, so the two never both accept writes.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use futures_util::future::try_join_all;
+use prost::Message;
+use synod_proto::etcdserverpb as pb;
+use synod_proto::etcdserverpb::alarm_request::AlarmAction;
+use synod_state::auth::{AuthCommand, ROOT};
+use synod_state::kv::follow::FollowCommand;
+
+use super::source::{Etcd, EtcdError, count_keys, has_code};
+use super::target::{Synod, refused};
+use super::verify::compare;
+use crate::cli::connect::block_on;
+use crate::cli::moving::Finish;
+use crate::cli::{Failure, Outcome, output};
+
+pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
+    let line = block_on(Box::pin(async {
+        let etcd = Etcd::connect(&command.source, command.target.cluster.timeout)?;
+        let synod = Synod::connect(&command.target.cluster, &etcd)?;
+        if synod.wait_for(etcd.header().await?).await?.position.is_finished {
+            return Ok("the move is already finished".to_owned());
+        }
+        synod.check_protection(&etcd).await?;
+        let users = Users::read(&etcd).await?;
+        let comparison = Box::pin(compare(&etcd, &synod)).await?;
+        comparison.report(false)?;
+        if command.stop_writes {
+            return Box::pin(stop_and_switch(&etcd, &synod, users, command.max_pause)).await;
+        }
+        tokio::time::sleep(QUIET_TIME).await;
+        let last = Box::pin(last_entry(&etcd, &synod, users)).await?;
+        if etcd.header().await?.revision.0 != comparison.revision {
+            let why = "etcd is still being written to; stop its clients, or pass --stop-writes";
+            return Err(Failure::Failed(why.into()));
+        }
+        synod.send(&last).await?;
+        Ok(format!(
+            "finished at revision {}. etcd still accepts writes, which Synod will not get: stop \
+             etcd now, and point its clients at Synod",
+            comparison.revision
+        ))
+    }))?;
+    Ok(writeln!(std::io::stdout(), "{line}")?)
+}
+
+async fn stop_and_switch(
+    etcd: &Etcd,
+    synod: &Synod,
+    users: Users,
+    max_pause: Duration,
+) -> Result<String, Failure> {
+    synod.wait_for(etcd.header().await?).await?;
+    // Each attempt has an alarm of its own, and leaves those of others, whose outcome it does not know.
+    let (id, began) = (RandomState::new().hash_one(0) | 1, Instant::now());
+    eprintln!("stopping etcd's writes; if this command does not complete, run it again");
+    let prepared = match set_alarm(etcd, AlarmAction::Activate, id).await {
+        Ok(()) => tokio::time::timeout(max_pause, Box::pin(last_entry(etcd, synod, users))).await,
+        Err(failure) => Ok(Err(failure)),
+    };
+    let failure = match prepared {
+        Ok(Ok(last)) => match synod.request(&last).await? {
+            Ok(status) => {
+                return Ok(format!(
+                    "finished at revision {}; writes paused for {}. etcd now rejects writes: stop \
+                     it, and point its clients at Synod",
+                    status.revision,
+                    output::duration(began.elapsed())
+                ));
+            }
+            Err(refusal) => refused(refusal),
+        },
+        Ok(Err(failure)) => failure,
+        Err(_) => Failure::Failed("the switch needs more than --max-pause; raise it".into()),
+    };
+    match set_alarm(etcd, AlarmAction::Deactivate, id).await {
+        Ok(()) => eprintln!("the move is not finished, and this command's alarm is disarmed"),
+        Err(error) => {
+            error.report();
+            eprintln!("etcd may still reject writes; `etcdctl alarm disarm` ends that");
+        }
+    }
+    Err(failure)
+}
+
+/// Reads what a watch does not deliver, while nobody writes to etcd.
+async fn last_entry(etcd: &Etcd, synod: &Synod, users: Users) -> Result<FollowCommand, Failure> {
+    let header = etcd.header().await?;
+    let mut leases = BTreeMap::new();
+    let (_, ids) = etcd.remote.lease_list().await.map_err(EtcdError::Request)?;
+    for ids in ids.chunks(CONCURRENT_REQUESTS) {
+        let ttls = try_join_all(ids.iter().map(|id| etcd.ttl(*id))).await?;
+        leases.extend(ids.iter().zip(ttls).filter_map(|(id, ttl)| Some((*id, ttl?))));
+    }
+    let users = if users.are_current(etcd).await? { users } else { Users::read(etcd).await? };
+    synod.wait_for(header).await?;
+    let count = count_keys(&etcd.remote, "", header.revision).await.map_err(EtcdError::Request)?;
+    if count != count_keys(&synod.remote, "", header.revision).await? {
+        return Err(Failure::Failed("the keys differ; see `synod move verify`".into()));
+    }
+    Ok(FollowCommand::Finish { revision: header.revision, leases, users: users.commands })
+}
+
+async fn set_alarm(etcd: &Etcd, action: AlarmAction, member_id: u64) -> Outcome {
+    let alarm = pb::AlarmType::Corrupt.into();
+    let request = pb::AlarmRequest { action: action.into(), member_id, alarm };
+    etcd.call::<()>("/etcdserverpb.Maintenance/Alarm", request.encode_to_vec()).await?;
+    Ok(())
+}
+
+/// etcd's users and roles. Only a snapshot has the hashes of their passwords.
+#[derive(Default)]
+struct Users {
+    revision: Option<u64>,
+    commands: Vec<AuthCommand>,
+}
+
+impl Users {
+    async fn read(etcd: &Etcd) -> Result<Users, EtcdError> {
+        let users: pb::AuthUserListResponse =
+            etcd.call("/etcdserverpb.Auth/UserList", vec![]).await?;
+        let roles: pb::AuthRoleListResponse =
+            etcd.call("/etcdserverpb.Auth/RoleList", vec![]).await?;
+        if users.users.is_empty() && roles.roles.is_empty() {
+            return Ok(Users::default());
+        }
+        let (revision, mut commands) = etcd.snapshot().await?.users().map_err(Failure::from)?;
+        // A password that etcd never asks for must not replace the one that protects Synod.
+        if !etcd.remote.is_auth_enabled().await? {
+            commands.retain(|command| {
+                !matches!(command, AuthCommand::UserAdd { name, .. }
+                    | AuthCommand::UserGrantRole { name, .. } if name == ROOT)
+            });
+        }
+        Ok(Users { revision: Some(revision), commands })
+    }
+
+    async fn are_current(&self, etcd: &Etcd) -> Result<bool, EtcdError> {
+        match etcd.call::<pb::AuthStatusResponse>("/etcdserverpb.Auth/AuthStatus", vec![]).await {
+            // etcd 3.4 cannot tell.
+            Err(EtcdError::Request(error)) if has_code(&error, "Unimplemented") => Ok(false),
+            status => Ok(self.revision == Some(status?.auth_revision)),
+        }
+    }
+}
+
+/// Without `--stop-writes`, etcd's revision must stay the same for at least this long.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+const CONCURRENT_REQUESTS: usize = 64;

@@ -1,0 +1,60 @@
+//! `synod move check` against real servers. Consul's test is with the comparisons in `services`.
+
+use synod_testkit::apache_kafka::{ApacheKafka, run_tool};
+use synod_testkit::etcd::Etcd;
+use synod_testkit::etcdctl::Etcdctl;
+use synod_testkit::redis::RealRedis;
+use synod_testkit::{succeed, synod};
+
+fn assert_unsupported(url: &str, expected: &[&str]) {
+    let output = synod(&["move", "check", url]).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(expected.iter().all(|text| report.contains(text)), "{output:?}");
+}
+
+#[test]
+fn redis_is_checked_for_commands_databases_and_settings() {
+    let settings = ["--databases", "32", "--maxmemory-policy", "allkeys-lru"];
+    let Some(redis) = RealRedis::start(&settings) else { return };
+    let (url, mut client) = (format!("redis://{}", redis.address()), redis.client());
+    client.ask("set a 1");
+    // The commands of one check are no finding of the next.
+    for _ in 0..2 {
+        assert!(succeed(&["move", "check", &url]).contains("maxmemory-policy allkeys-lru"));
+    }
+    for line in ["select 20", "set b 1", "pfdebug encoding none"] {
+        client.ask(line);
+    }
+    assert_unsupported(&url, &["with 2 keys", "databases from 16 on: 20", "commands: PFDEBUG"]);
+}
+
+#[test]
+fn etcd_is_checked_for_reserved_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(etcd) = Etcd::start(folder.path()) else { return };
+    let Some(etcdctl) = Etcdctl::find(&etcd.endpoint()) else { return };
+    let url = format!("etcd://{}", etcd.endpoint());
+    assert!(!succeed(&["move", "check", &url]).contains("is not served"));
+    etcdctl.run(&["put", "synod/tables/x", "1"]);
+    assert_unsupported(&url, &["1 versions", "reserved prefix: synod/tables/"]);
+}
+
+#[test]
+fn kafka_is_checked_for_acls_and_configs() {
+    let kafka = ApacheKafka::start(&[
+        "log.retention.hours=2160",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ]);
+    let url = format!("kafka://{}", kafka.address);
+    assert!(succeed(&["move", "check", &url]).contains("log.retention.hours=2160"));
+    for (tool, line) in [
+        ("AclCommand", "--add --deny-principal User:ann --topic big"),
+        ("TopicCommand", "--create --topic big --config max.message.bytes=20000000"),
+    ] {
+        let words = Vec::from_iter(line.split(' ').chain(["--bootstrap-server", &kafka.address]));
+        run_tool(&format!("org.apache.kafka.tools.{tool}"), &words);
+    }
+    assert_unsupported(&url, &["ACLs that deny: User:ann on big", "above 10 MiB: big"]);
+}
