@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 use crate::format::{self, ENTRY_SAME_NAMES};
 use crate::listpack::Builder;
-use crate::{Field, Group, Stream, StreamEntry, StreamId, Value};
+use crate::{Dialect, Field, Group, Stream, StreamEntry, StreamId, Value};
 
 /// Entries in a node of a stream, as Redis has it by default.
 pub const NODE_ENTRIES: usize = 100;
 
 /// Its type in one byte, then the value.
-pub fn encode(value: &Value) -> Vec<u8> {
-    let mut out = Output(Vec::new());
+pub fn encode(value: &Value, dialect: Dialect) -> Vec<u8> {
+    let mut out = Output(Vec::new(), dialect);
     match value {
         Value::String(bytes) => {
             out.begin(format::STRING, bytes.len());
@@ -32,7 +32,7 @@ pub fn encode(value: &Value) -> Vec<u8> {
 }
 
 #[derive(Debug, Default)]
-pub struct Output(pub Vec<u8>);
+pub struct Output(pub Vec<u8>, pub Dialect);
 
 impl Output {
     fn begin(&mut self, rdb_type: u8, length: usize) {
@@ -73,18 +73,28 @@ impl Output {
 
     fn hash(&mut self, fields: &[Field]) {
         let earliest = fields.iter().filter_map(|field| field.expires_at).min();
-        self.0.push(if earliest.is_some() { format::HASH_TTL } else { format::HASH });
-        self.0.extend(earliest.into_iter().flat_map(u64::to_le_bytes));
+        self.0.push(if earliest.is_some() { self.1.hash_type() } else { format::HASH });
+        self.earliest(earliest);
         self.length(fields.len());
         fields.iter().for_each(|field| self.field(field, earliest));
     }
 
+    /// In Redis, the times of a hash's fields count from this.
+    pub fn earliest(&mut self, earliest: Option<u64>) {
+        if let (Some(earliest), Dialect::Redis) = (earliest, self.1) {
+            self.0.extend(earliest.to_le_bytes());
+        }
+    }
+
     pub fn field(&mut self, field: &Field, earliest: Option<u64>) {
-        if let Some(earliest) = earliest {
+        if let (Some(earliest), Dialect::Redis) = (earliest, self.1) {
             self.number(field.expires_at.map_or(0, |at| (at - earliest).saturating_add(1)));
         }
         self.string(&field.name);
         self.string(&field.value);
+        if let (Some(_), Dialect::Valkey) = (earliest, self.1) {
+            self.0.extend(field.expires_at.unwrap_or(u64::MAX).to_le_bytes());
+        }
     }
 
     pub fn scored(&mut self, member: &[u8], score: f64) {

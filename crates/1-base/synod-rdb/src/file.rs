@@ -3,8 +3,8 @@
 use crc::{Digest, Table};
 
 use crate::encode::{NODE_ENTRIES, Output};
-use crate::format::{self, CHECKSUM, REDIS_7_0, REDIS_7_4};
-use crate::{Field, Stream, StreamEntry};
+use crate::format::{self, CHECKSUM, REDIS_7_0, VALKEY_9};
+use crate::{Dialect, Field, Stream, StreamEntry};
 
 /// Consecutive bytes of a file's body. It may end inside a value, which the next part continues.
 #[derive(Debug, Default)]
@@ -31,6 +31,12 @@ impl FilePart {
     /// Each call of `stream_entries` but the last takes this many.
     pub const STREAM_NODE_ENTRIES: u64 = NODE_ENTRIES as u64;
 
+    /// An empty part.
+    #[must_use]
+    pub fn new(dialect: Dialect) -> Self {
+        FilePart(Output(Vec::new(), dialect))
+    }
+
     /// The following keys belong to this database.
     pub fn select_db(&mut self, db: u32) {
         self.raw(&[SELECT_DB]);
@@ -55,12 +61,12 @@ impl FilePart {
             Layout::Set => format::SET,
             Layout::SortedSet => format::ZSET_2,
             Layout::Hash(None) => format::HASH,
-            Layout::Hash(Some(_)) => format::HASH_TTL,
+            Layout::Hash(Some(_)) => self.0.1.hash_type(),
             Layout::Stream => format::STREAM_2,
         }]);
         self.0.string(name);
-        if let Layout::Hash(Some(earliest)) = layout {
-            self.raw(&earliest.to_le_bytes());
+        if let Layout::Hash(earliest) = layout {
+            self.0.earliest(earliest);
         }
         self.0.number(match layout {
             Layout::Stream => length.div_ceil(Self::STREAM_NODE_ENTRIES),
@@ -88,10 +94,15 @@ impl FilePart {
         self.0.field(field, earliest);
     }
 
-    /// Sets the length of the element or field value that was just written as empty. Its bytes follow.
-    pub fn set_last_length(&mut self, length: u64) {
-        assert_eq!(self.0.0.pop(), Some(0), "the last string is not empty");
+    /// Sets the length of the element or field value that was just written as empty. Its bytes follow,
+    /// and then those that are returned.
+    pub fn set_last_length(&mut self, layout: Layout, length: u64) -> Vec<u8> {
+        let Output(bytes, dialect) = &mut self.0;
+        let has_time = matches!((layout, *dialect), (Layout::Hash(Some(_)), Dialect::Valkey));
+        let trailer = bytes.split_off(bytes.len() - if has_time { size_of::<u64>() } else { 0 });
+        assert_eq!(bytes.pop(), Some(0), "the last string is not empty");
         self.0.number(length);
+        trailer
     }
 
     /// The next entries of a stream.
@@ -113,15 +124,11 @@ impl FilePart {
 
 /// The header and the end of a file. The version is known only after the body, so it keeps a checksum for
 /// each.
-pub struct FileFrame([Digest<'static, u64, Table<16>>; 2]);
+pub struct FileFrame([(u16, Digest<'static, u64, Table<16>>); 2]);
 
 impl Default for FileFrame {
     fn default() -> Self {
-        FileFrame(VERSIONS.map(|version| {
-            let mut digest = CHECKSUM.digest();
-            digest.update(&header(version));
-            digest
-        }))
+        FileFrame::new(Dialect::Redis)
     }
 }
 
@@ -129,26 +136,37 @@ impl FileFrame {
     /// The length of the header.
     pub const HEADER_BYTES: u64 = 9;
 
-    /// Takes the next bytes of the body.
-    pub fn add(&mut self, body: &[u8]) {
-        self.0.iter_mut().for_each(|digest| digest.update(body));
+    /// For parts of this dialect.
+    #[must_use]
+    pub fn new(dialect: Dialect) -> Self {
+        FileFrame([REDIS_7_0, dialect.version()].map(|version| {
+            let mut digest = CHECKSUM.digest();
+            digest.update(&header(version));
+            (version, digest)
+        }))
     }
 
-    /// Returns the header and the end. Redis 7.0 loads the file; with a field that expires it takes 7.4.
+    /// Takes the next bytes of the body.
+    pub fn add(&mut self, body: &[u8]) {
+        self.0.iter_mut().for_each(|(_, digest)| digest.update(body));
+    }
+
+    /// Returns the header and the end. Redis 7.0 loads the file, unless a field expires.
     #[must_use]
     pub fn finish(mut self, has_expiring_fields: bool) -> (Vec<u8>, Vec<u8>) {
         self.add(&[END]);
-        let index = usize::from(has_expiring_fields);
-        let checksum = self.0[index].clone().finalize().to_le_bytes();
-        (header(VERSIONS[index]), [&[END][..], &checksum].concat())
+        let (version, digest) = self.0[usize::from(has_expiring_fields)].clone();
+        let checksum = digest.finalize().to_le_bytes();
+        (header(version), [&[END][..], &checksum].concat())
     }
 }
 
 fn header(version: u16) -> Vec<u8> {
-    format!("REDIS{version:04}").into_bytes()
+    match version {
+        VALKEY_9.. => format!("VALKEY{version:03}").into_bytes(),
+        _ => format!("REDIS{version:04}").into_bytes(),
+    }
 }
-
-const VERSIONS: [u16; 2] = [REDIS_7_0, REDIS_7_4];
 
 const FUNCTION: u8 = 245;
 const EXPIRES_MS: u8 = 252;

@@ -4,6 +4,7 @@
 //! Every encoding is read, the plainest is written. No length in the input is trusted.
 
 mod decode;
+mod dialect;
 mod encode;
 mod error;
 mod file;
@@ -20,8 +21,9 @@ mod template;
 mod tests;
 mod value;
 
+pub use dialect::Dialect;
 pub use error::RdbError;
 pub use file::{FileFrame, FilePart, Layout};
-pub use payload::{MAX_RESTORED_BYTES, dump, restore};
+pub use payload::{MAX_RESTORED_BYTES, dump, dump_for, restore};
 pub use reader::{Key, Piece, Reader, Record};
 pub use value::{Consumer, Field, Group, Pending, Stream, StreamEntry, StreamId, Value};

@@ -1,20 +1,25 @@
 //! What `DUMP` gives and `RESTORE` takes: one value, and a footer of version and checksum.
 
-use crate::Value;
 use crate::decode::{Decoder, payload_type};
 use crate::encode::encode;
 use crate::error::{RdbError, Result, ensure};
-use crate::format::{CHECKSUM, HASH_TTL, REDIS_7_0, REDIS_7_4, known_version};
+use crate::format::{CHECKSUM, REDIS_7_0, known_version};
 use crate::input::Input;
 use crate::template::Templates;
+use crate::{Dialect, Value};
 
 /// By how much a payload may expand, with 32 bytes for every element.
 pub const MAX_RESTORED_BYTES: u64 = 128 * 1024 * 1024;
 
 /// A payload that Redis 7.0 restores; with a field that expires it takes 7.4.
 pub fn dump(value: &Value) -> Vec<u8> {
-    let mut payload = encode(value);
-    let version = if payload.first() == Some(&HASH_TTL) { REDIS_7_4 } else { REDIS_7_0 };
+    dump_for(value, Dialect::Redis)
+}
+
+/// Like [`dump`]. In Valkey's dialect, a field that expires takes Valkey 9.
+pub fn dump_for(value: &Value, dialect: Dialect) -> Vec<u8> {
+    let mut payload = encode(value, dialect);
+    let version = if payload[0] == dialect.hash_type() { dialect.version() } else { REDIS_7_0 };
     payload.extend(version.to_le_bytes());
     payload.extend(CHECKSUM.checksum(&payload).to_le_bytes());
     payload

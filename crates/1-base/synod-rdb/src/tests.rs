@@ -259,3 +259,23 @@ fn a_large_payload_that_does_not_expand_is_restored() {
     let value = Value::String(vec![0; crate::MAX_RESTORED_BYTES as usize + 1].into());
     assert!(restore(&dump(&value)).is_ok_and(|restored| restored == value));
 }
+
+#[test]
+fn expiring_fields_are_written_as_valkey_writes_them() {
+    let hash = Value::Hash(vec![field("a", "x", Some(5)), field("b", "y", None)]);
+    let fields = b"\x02\x01a\x01x\x05\0\0\0\0\0\0\0\x01b\x01y\xff\xff\xff\xff\xff\xff\xff\xff";
+    assert_eq!(dump_for(&hash, Dialect::Valkey), summed(&[b"\x16", fields, b"\x50\0"]));
+
+    let (mut part, layout) = (FilePart::new(Dialect::Valkey), Layout::Hash(Some(5)));
+    part.begin_key(b"k", None, layout, 2);
+    part.field(&field("a", "", Some(5)), Some(5));
+    let trailer = part.set_last_length(layout, 1);
+    part.raw(b"x");
+    part.raw(&trailer);
+    part.field(&field("b", "y", None), Some(5));
+    let mut frame = FileFrame::new(Dialect::Valkey);
+    frame.add(part.bytes());
+    let (header, end) = frame.finish(true);
+    let file = [&header[..], part.bytes(), &end[..]].concat();
+    assert_eq!(file, summed(&[b"VALKEY080\x16\x01k", fields, b"\xff"]));
+}

@@ -1,6 +1,7 @@
 //! The Redis protocol as plain types: requests, replies, the command table, and the messages between a
 //! client's node and a partition leader.
 
+pub mod acl;
 pub mod commands;
 pub mod glob;
 pub mod limits;

@@ -3,17 +3,21 @@
 //! Every request may be resent, even to another leader: a [`Batch`] that changed something leaves a receipt
 //! in the log, from which a retry is answered.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use synod_base::{DecodeError, Decoder, Encoder, NodeId, Wire, wire};
 
 use crate::Protocol;
+use crate::acl::Selector;
 use crate::commands::{self, ALL_PARTITIONS, CommandRules};
 use crate::moving::{MoveRequest, MoveResponse};
 use crate::sites::{SiteRequest, SiteResponse};
 use crate::stats::CommandStats;
 
 /// The `CONFIG` settings that are replicated with the data.
-pub const SETTINGS: [&str; 14] = [
+pub const SETTINGS: [&str; 15] = [
+    RDB_DIALECT,
     BUSY_THRESHOLD,
     "notify-keyspace-events",
     "stream-node-max-entries",
@@ -34,6 +38,12 @@ pub const BUSY_THRESHOLD: &str = "busy-reply-threshold";
 /// The error for a command that would have to wait for such a script.
 pub const BUSY: &str =
     "BUSY Redis is busy running a script. Try again later, or stop it with SCRIPT KILL.";
+/// The setting for the dialect of `DUMP` and of RDB files. Since format 5.
+pub const RDB_DIALECT: &str = "rdb-dialect";
+/// A pseudo-setting: the milliseconds for which writes are paused, or nothing to resume them. Since format 5.
+pub const PAUSE_WRITES: &str = "pause-writes";
+/// The same for the other commands. It is sent together with [`PAUSE_WRITES`].
+pub const PAUSE_ALL: &str = "pause-all";
 /// A pseudo-setting that stands for `CONFIG RESETSTAT`.
 pub const RESET_STATS: &str = "resetstat";
 
@@ -182,6 +192,8 @@ pub struct Permissions {
     /// To change, and to publish.
     pub write: NameRanges,
     pub commands: CommandRules,
+    /// The rules of a user that roles cannot express. The ranges add to the first selector. Since format 5.
+    pub selectors: Option<Arc<Vec<Selector>>>,
 }
 
 /// Half-open ranges of names. An end of `None` is unbounded.
@@ -309,6 +321,8 @@ pub enum Answer {
     NeedsKey(DbKey),
     /// Not run: this transaction holds a lock.
     Locked(TxnId),
+    /// Not run, because of `CLIENT PAUSE`. Since format 5.
+    Paused,
     /// The batch may have run but its replies are lost, or the mailbox is unknown.
     Forgotten,
     /// To `Watch`.
@@ -416,26 +430,36 @@ wire!(enum Answer {
     3 => NeedsKey(key), 4 => Locked(id),
     5 => Forgotten, 6 => Watching(mark), 7 => Messages { mailbox, up_to, messages }, 8 => Begun(id),
     9 => KeyDumps(dumps), 10 => Stats(reported), 11 => Done, 12 => Refused(words),
-    13 => Combined(answers), 14 => Site(response), 15 => Download { number, total },
+    21 => Paused, 13 => Combined(answers), 14 => Site(response), 15 => Download { number, total },
     16 => Part(bytes), 17 => TransferLost, 18 => Invalidations { start, list },
     20 => Move(response),
 });
 wire!(struct Executed { count, replies, has_more });
 wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });
 
-/// The command rules are sent as the start of a last, empty range, which released versions ignore.
+/// The command rules and the selectors are each sent as the start of a last, empty range.
 impl Wire for Permissions {
     fn put(&self, out: &mut Encoder) {
-        let rules =
-            (!self.commands.0.is_empty()).then(|| (self.commands.0.clone(), Some(Bytes::new())));
-        out.var(self.read.0.len() as u64 + u64::from(rules.is_some()));
-        self.read.0.iter().chain(&rules).for_each(|range| range.put(out));
-        self.write.put(out);
+        let rules = (!self.commands.0.is_empty()).then(|| self.commands.0.clone());
+        let selectors = self.selectors.as_deref().map(Wire::to_bytes);
+        for (ranges, extra) in [(&self.read, rules), (&self.write, selectors)] {
+            let extra = extra.map(|bytes| (bytes, Some(Bytes::new())));
+            out.var(ranges.0.len() as u64 + u64::from(extra.is_some()));
+            ranges.0.iter().chain(&extra).for_each(|range| range.put(out));
+        }
     }
 
     fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
-        let (mut read, write) = <(NameRanges, NameRanges)>::take(input)?;
-        let rules = read.0.pop_if(|(_, to)| to.as_ref().is_some_and(Bytes::is_empty));
-        Ok(Permissions { read, write, commands: CommandRules(rules.unwrap_or_default().0) })
+        let (mut read, mut write) = <(NameRanges, NameRanges)>::take(input)?;
+        let [rules, selectors] = [&mut read, &mut write].map(|ranges| {
+            ranges.0.pop_if(|(_, to)| to.as_ref().is_some_and(Bytes::is_empty)).map(|extra| extra.0)
+        });
+        let selectors = selectors.map(Vec::from_bytes).transpose()?.map(Arc::new);
+        Ok(Permissions {
+            read,
+            write,
+            commands: CommandRules(rules.unwrap_or_default()),
+            selectors,
+        })
     }
 }

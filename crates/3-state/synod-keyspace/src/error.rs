@@ -28,6 +28,7 @@ pub(crate) enum Halt {
     },
     NeedsKey(DbKey),
     Locked(TxnId),
+    Paused,
     /// A resource limit was exceeded; holds the error reply.
     Exceeded(String),
     Engine(EngineError),
@@ -44,8 +45,7 @@ pub(crate) const NOT_FLOAT: CommandError = error("ERR value is not a valid float
 pub(crate) const NO_KEY: CommandError = error("ERR no such key");
 pub(crate) const WRONG_TYPE: CommandError =
     error("WRONGTYPE Operation against a key holding the wrong kind of value");
-pub(crate) const NO_PERMISSION: CommandError =
-    error("NOPERM this user has no permissions to access one of the keys used as arguments");
+pub(crate) const NO_PERMISSION: CommandError = error("NOPERM No permissions to access a key");
 pub(crate) const DISK_FULL: CommandError =
     error("OOM command not allowed when the disk is full. Bytes, inodes or the quota are used up.");
 

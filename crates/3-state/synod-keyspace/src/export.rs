@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::wire;
-use synod_rdb::{FilePart, Layout};
+use synod_rdb::{Dialect, FilePart, Layout};
 use synod_resp::limits::DATABASES;
 use synod_resp::moving::MovePhase;
-use synod_resp::partition::{DbKey, TxnId};
+use synod_resp::partition::{DbKey, RDB_DIALECT, TxnId};
 use synod_storage::engine::{Engine, EngineError};
 
 use crate::commands::RdbKey;
@@ -20,7 +20,7 @@ use crate::hashing::SCAN_HASH_BYTES;
 use crate::leader::cross_partition::{committed_change, committed_keys, loans};
 use crate::pubsub::PubSub;
 use crate::store::Store;
-use crate::system_trees::LIBRARIES;
+use crate::system_trees::{LIBRARIES, SETTINGS};
 use crate::tree::LargeValue;
 
 /// What is asked of one partition.
@@ -30,6 +30,10 @@ pub enum Request {
     Transactions,
     /// The next part of a source. The cursor starts as the default.
     Part { source: Source, cursor: Cursor },
+    /// The same in Valkey's dialect. Since format 5.
+    ValkeyPart { source: Source, cursor: Cursor },
+    /// The setting `rdb-dialect`. Since format 5.
+    Dialect,
 }
 
 /// What is written to the file.
@@ -59,26 +63,44 @@ pub struct Cursor {
 #[derive(Debug)]
 pub enum Response {
     /// The keys that this partition has lent, and the borrowed keys whose changes it has committed.
-    Transactions { lent: Vec<(TxnId, Vec<DbKey>)>, committed: Vec<(TxnId, Vec<DbKey>)> },
-    /// `has_expiring_fields`: the file needs the version of Redis 7.4.
-    Part { bytes: Bytes, has_expiring_fields: bool, next: Option<Cursor> },
+    Transactions {
+        lent: Vec<(TxnId, Vec<DbKey>)>,
+        committed: Vec<(TxnId, Vec<DbKey>)>,
+    },
+    /// `has_expiring_fields`: the file needs the version of Redis 7.4 or Valkey 9.
+    Part {
+        bytes: Bytes,
+        has_expiring_fields: bool,
+        next: Option<Cursor>,
+    },
     /// A limit was exceeded.
     Failed(String),
+    Dialect {
+        is_valkey: bool,
+    },
 }
 
-wire!(enum Request { 0 => Transactions, 1 => Part { source, cursor } });
+wire!(enum Request {
+    0 => Transactions, 1 => Part { source, cursor }, 2 => ValkeyPart { source, cursor },
+    3 => Dialect,
+});
 wire!(enum Source { 0 => Libraries, 1 => KeysExcept(keys), 2 => Borrowed { id, key } });
 wire!(struct Cursor { db, cell, offset, sent_bytes });
 wire!(enum Response {
     0 => Transactions { lent, committed }, 1 => Part { bytes, has_expiring_fields, next },
-    2 => Failed(why),
+    2 => Failed(why), 3 => Dialect { is_valkey },
 });
 
 /// Answers from a state that has no buffered changes. It does not write to the engine.
 pub fn respond(state: Arc<dyn Engine>, request: Request) -> Result<Response, EngineError> {
     let db = Db::new(Store::open(state, 0)?, 0, PubSub::new(0, 0, 0));
-    let mut export =
-        Export { db, out: FilePart::default(), tail: None, has_expiring_fields: false };
+    let mut export = Export {
+        db,
+        out: FilePart::default(),
+        tail: None,
+        trailer: Vec::new(),
+        has_expiring_fields: false,
+    };
     export.respond(request).or_else(|error| match error {
         CommandError::Reply(why) => Ok(Response::Failed(String::from_utf8_lossy(&why).into())),
         CommandError::Halt(halt) => match *halt {
@@ -94,15 +116,28 @@ struct Export {
     out: FilePart,
     /// Follows `out`. Each response reads only the bytes that it sends.
     tail: Option<LargeValue>,
+    /// Follows `tail`.
+    trailer: Vec<u8>,
     has_expiring_fields: bool,
 }
 
 impl Export {
     fn respond(&mut self, request: Request) -> Result<Response> {
         ensure(self.db.move_record()?.phase != MovePhase::Copying, COPYING)?;
-        let Request::Part { source, cursor } = request else {
-            let (lent, committed) = (loans(&mut self.db)?, committed_keys(&mut self.db)?);
-            return Ok(Response::Transactions { lent, committed });
+        let (source, cursor) = match request {
+            Request::Transactions => {
+                let (lent, committed) = (loans(&mut self.db)?, committed_keys(&mut self.db)?);
+                return Ok(Response::Transactions { lent, committed });
+            }
+            Request::Dialect => {
+                let name = SETTINGS.get(&mut self.db, RDB_DIALECT.as_bytes())?.unwrap_or_default();
+                return Ok(Response::Dialect { is_valkey: name == Dialect::Valkey.name() });
+            }
+            Request::Part { source, cursor } => (source, cursor),
+            Request::ValkeyPart { source, cursor } => {
+                self.out = FilePart::new(Dialect::Valkey);
+                (source, cursor)
+            }
         };
         let mut next = None;
         match source {
@@ -169,12 +204,12 @@ impl Export {
         {
             next = key.write(&mut self.db, offset, &mut self.out)?;
         }
-        self.tail = key.unwritten;
+        (self.tail, self.trailer) = (key.unwritten, key.trailer);
         Ok(next)
     }
 
     fn length(&self) -> usize {
-        self.out.bytes().len() + self.tail.map_or(0, |tail| tail.length)
+        self.out.bytes().len() + self.tail.map_or(0, |tail| tail.length) + self.trailer.len()
     }
 
     /// The bytes of one response.
@@ -184,6 +219,9 @@ impl Export {
         if let Some(tail) = self.tail {
             let unsent = tail.skip(from.saturating_sub(self.out.bytes().len()).min(tail.length));
             bytes.extend_from_slice(&unsent.read(&mut self.db, MAX_RESPONSE_BYTES - bytes.len())?);
+        }
+        if from + bytes.len() + self.trailer.len() == self.length() {
+            bytes.extend_from_slice(&self.trailer);
         }
         Ok(bytes.into())
     }

@@ -2,9 +2,10 @@
 
 use std::ops::RangeInclusive;
 
+use synod_rdb::Dialect;
 use synod_resp::limits::{DEFAULT_BULK_BYTES, MAX_CALL_BYTES, MAX_COMMAND_BYTES};
 use synod_resp::number;
-use synod_resp::partition::BUSY_THRESHOLD;
+use synod_resp::partition::{BUSY_THRESHOLD, PAUSE_ALL, PAUSE_WRITES, RDB_DIALECT};
 
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -23,6 +24,10 @@ pub(crate) struct Settings {
     pub busy_ms: usize,
     pub script_bytes: usize,
     master_names: String,
+    pub dialect: Dialect,
+    /// When `CLIENT PAUSE` ends, in Unix milliseconds. Reads are never paused for longer than writes.
+    pub writes_paused_until: u64,
+    pub reads_paused_until: u64,
 }
 
 /// `maxmemory-policy`.
@@ -68,6 +73,9 @@ impl Default for Settings {
             busy_ms: 0,
             script_bytes: 512 * MIB,
             master_names: "mymaster".into(),
+            dialect: Dialect::Redis,
+            writes_paused_until: 0,
+            reads_paused_until: 0,
         }
     }
 }
@@ -82,6 +90,13 @@ impl Settings {
                 known.ok_or(format!("argument(s) must be one of the following: {names}"))?;
         } else if name == "sentinel-master-names" {
             self.master_names = value.into();
+        } else if name == RDB_DIALECT {
+            let known =
+                [Dialect::Redis, Dialect::Valkey].into_iter().find(|own| own.name() == value);
+            self.dialect =
+                known.ok_or("argument(s) must be one of the following: redis, valkey")?;
+        } else if let Some(end) = self.end_of_pause(name) {
+            *end = value.parse().map_err(|_| "invalid time")?;
         } else {
             let found = self.numbers().into_iter().find(|own| own.0 == name);
             let (_, own, range) = found.ok_or("unknown setting")?;
@@ -95,10 +110,20 @@ impl Settings {
         Ok(())
     }
 
+    /// `None` unless this is the name of a pause.
+    pub fn end_of_pause(&mut self, name: &str) -> Option<&mut u64> {
+        match name {
+            PAUSE_WRITES => Some(&mut self.writes_paused_until),
+            PAUSE_ALL => Some(&mut self.reads_paused_until),
+            _ => None,
+        }
+    }
+
     /// Names and values.
     pub fn all(mut self) -> Vec<(&'static str, String)> {
         let mut all = Vec::from(self.numbers().map(|(name, value, _)| (name, value.to_string())));
         all.push(("maxmemory-policy", self.policy.name.into()));
+        all.push((RDB_DIALECT, self.dialect.name().into()));
         all.push(("sentinel-master-names", self.master_names));
         all
     }

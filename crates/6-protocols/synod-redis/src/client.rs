@@ -28,6 +28,7 @@ pub(crate) struct ClientState {
     pub last: Option<(&'static str, Instant)>,
     pub topics: usize,
     pub is_tracking: bool,
+    pub is_paused: bool,
     pub is_blocked: bool,
     // This field and the following ones are written by other tasks.
     pub is_killed: bool,
@@ -36,6 +37,12 @@ pub(crate) struct ClientState {
     pub messages: Vec<Message>,
     pub notices: Vec<Notice>,
     pub message_bytes: usize,
+}
+
+impl ClientState {
+    pub fn is_waiting(&self) -> bool {
+        self.is_blocked || self.is_paused
+    }
 }
 
 impl Client {
@@ -95,7 +102,7 @@ impl Client {
         let (state, id, ConnectionAddrs { remote, local }) = (self.state(), self.id, &self.addrs);
         let (command, at) = state.last.unwrap_or(("NULL", self.since));
         let (age, idle) = (self.since.elapsed().as_secs(), at.elapsed().as_secs());
-        let flags = match (state.is_blocked, state.topics) {
+        let flags = match (state.is_waiting(), state.topics) {
             (true, _) => 'b',
             (_, 0) if state.is_tracking => 't',
             (_, 0) => 'N',

@@ -26,7 +26,11 @@ pub trait Host: Send + Sync {
 
     /// Runs an `ACL` subcommand, `SAVE`, `BGSAVE`, `LASTSAVE`, or a `SYNOD.…` command that no partition
     /// handles. For a command with the flag `BLOCKS`, the future is dropped if the client disconnects.
+    /// For `ACL LOG`, it only replies `OK` if the user may see the log.
     fn run<'a>(&'a mut self, spec: &'static Spec, words: &'a [Bytes]) -> BoxFuture<'a, Reply>;
+
+    /// Tells the selected database before an `ACL` subcommand runs.
+    fn select(&mut self, _db: u32) {}
 
     /// The addresses of all nodes that accept Redis clients, including this one. Called only once the
     /// keyspace exists.
@@ -85,6 +89,18 @@ pub enum Access {
     Unauthenticated,
     Some(Permissions),
     All,
+}
+
+impl Access {
+    /// `None` if everything is allowed.
+    #[must_use]
+    pub fn permissions(&self) -> Option<Permissions> {
+        match self {
+            Access::Unauthenticated => Some(Permissions::default()),
+            Access::Some(permissions) => Some(permissions.clone()),
+            Access::All => None,
+        }
+    }
 }
 
 /// The address at which a node accepts Redis clients.

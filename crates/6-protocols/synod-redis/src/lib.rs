@@ -4,6 +4,7 @@
 //! itself and sends all others, a pipeline at a time, to partition leaders (`partition_client`).
 //! `subscriptions` fetches the messages for all subscribers on the node.
 
+mod acl_log;
 mod client;
 mod host;
 mod inspector;

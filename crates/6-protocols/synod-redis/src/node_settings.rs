@@ -10,13 +10,15 @@ pub(crate) const SLOWLOG_MICROS: Setting = Setting(0);
 pub(crate) const SLOWLOG_LENGTH: Setting = Setting(1);
 pub(crate) const LATENCY_MILLIS: Setting = Setting(2);
 pub(crate) const TRACKING_MAX_KEYS: Setting = Setting(3);
+pub(crate) const ACL_LOG_LENGTH: Setting = Setting(4);
 
 /// The name, the default, the minimum and the maximum.
-const ALL: [(&str, i64, i64, i64); 4] = [
+const ALL: [(&str, i64, i64, i64); 5] = [
     ("slowlog-log-slower-than", 10_000, -1, i64::MAX),
     ("slowlog-max-len", 128, 0, 100_000),
     ("latency-monitor-threshold", 0, 0, i64::MAX),
     ("tracking-table-max-keys", 1_000_000, 0, i64::MAX),
+    ("acllog-max-len", 128, 0, 100_000),
 ];
 
 pub(crate) struct NodeSettings([AtomicI64; ALL.len()]);

@@ -10,6 +10,7 @@ use synod_tables::Router;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Semaphore;
 
+use crate::acl_log::AclLog;
 use crate::client::Client;
 use crate::latency::{SlowLog, Spikes};
 use crate::node_settings::NodeSettings;
@@ -33,6 +34,7 @@ pub struct RedisService {
     pub(crate) repeated_reads: Semaphore,
     pub(crate) stats: Mutex<NodeStats>,
     pub(crate) slow_log: Mutex<SlowLog>,
+    pub(crate) acl_log: Mutex<AclLog>,
     pub(crate) spikes: Mutex<Spikes>,
     pub(crate) tracking: Tracking,
     pub(crate) sentinel: Mutex<SentinelState>,
@@ -72,6 +74,7 @@ impl RedisService {
             repeated_reads: Semaphore::new(MAX_REPEATED_READS),
             stats: Mutex::default(),
             slow_log: Mutex::default(),
+            acl_log: Mutex::default(),
             spikes: Mutex::default(),
             monitors: Mutex::default(),
             settings: NodeSettings::default(),
@@ -112,13 +115,23 @@ impl RedisService {
         self.clients().iter().for_each(|client| client.kill());
     }
 
+    /// Makes blocked, subscribed and tracking clients check their permissions.
+    pub fn on_users_changed(&self) {
+        for client in self.clients() {
+            let state = client.state();
+            if state.is_blocked || state.topics > 0 || state.is_tracking {
+                client.notify.notify_one();
+            }
+        }
+    }
+
     /// The current values of the metrics.
     #[must_use]
     pub fn counts(&self) -> ServiceStats {
         let clients = self.clients();
         ServiceStats {
             connections: clients.len() as u64,
-            blocked: clients.iter().filter(|client| client.state().is_blocked).count() as u64,
+            blocked: clients.iter().filter(|client| client.state().is_waiting()).count() as u64,
             commands: self.traffic.commands.load(Relaxed),
             unavailable: self.unavailable.load(Relaxed),
         }

@@ -6,14 +6,15 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_api::etcd::common_name::CommonName;
 use synod_client::audit;
-use synod_net::auth::AuthSnapshot;
-use synod_node::{Identity, RequestError};
+use synod_net::auth::{AuthSnapshot, Passwords};
+use synod_node::{Identity, Request, RequestError};
 use synod_redis::{Access, Address, Host, ProcessStats, RdbFile, RedisMode};
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
-use synod_state::auth::{AuthRefusal, AuthRevision};
+use synod_state::auth::{AuthQuestion, AuthRefusal, AuthRevision};
 use tokio::sync::watch;
 
+use super::acl::record;
 use super::args::{Args, not_applied};
 use super::{RedisServer, acl, objects, permissions};
 
@@ -30,6 +31,9 @@ pub(super) struct Client {
     users: watch::Receiver<AuthSnapshot>,
     /// As of the `users` that were last seen.
     access: Access,
+    /// Whether it needed no login when it connected, or at its last `RESET`.
+    was_admitted: bool,
+    db: u32,
     port: u16,
 }
 
@@ -39,35 +43,35 @@ impl Client {
             Some(CommonName(name)) => Identity::User { name, proved_at: BY_CERTIFICATE },
             None => Identity::Nobody,
         };
-        audit::set_user(&who);
-        let mut users = server.users.clone();
-        let access = permissions::client_access(&users.borrow_and_update(), &who);
-        Client { server, initial: who.clone(), who, users, access, port }
+        let (users, access) = (server.users.clone(), Access::Unauthenticated);
+        let mut client = Client {
+            server,
+            initial: who.clone(),
+            who,
+            users,
+            access,
+            was_admitted: false,
+            db: 0,
+            port,
+        };
+        client.log_out();
+        client
     }
 
     fn refresh_access(&mut self) {
         audit::set_user(&self.who);
-        self.access = permissions::client_access(&self.users.borrow_and_update(), &self.who);
+        self.access = permissions::client_access(
+            &self.users.borrow_and_update(),
+            &self.who,
+            self.was_admitted,
+        );
     }
 
     async fn authenticate(&mut self, user: Option<Bytes>, password: Bytes) -> Result<(), Reply> {
         let claimed = user.as_deref().unwrap_or(DEFAULT_USER.as_bytes());
-        let text = |word: &[u8]| {
-            String::from_utf8(word.to_vec()).map_err(|_| {
-                audit::login_failed(&String::from_utf8_lossy(claimed), "invalid UTF-8");
-                Reply::error(WRONG)
-            })
-        };
-        let name = text(claimed)?;
-        let known = self.users.borrow().users.get(&name).cloned();
-        let passwords = &self.server.passwords;
-        let proved = match known.and_then(|user| user.password) {
-            _ if passwords.is_auth_enabled() => {
-                self.server.logins.log_in(name, text(&password)?).await
-            }
-            // So programs can be given their passwords before these are asked for.
-            Some(_) => passwords.log_in_locally(&name, &text(&password)?).await,
-            None => Err(AuthRefusal::NotEnabled.into()),
+        let proved = match str::from_utf8(claimed) {
+            Ok(name) => self.prove(name, &password).await,
+            Err(_) => Err(self.server.passwords.refuse(&String::from_utf8_lossy(claimed)).await),
         };
         self.who = match (proved, user) {
             (Ok(who), _) => who,
@@ -77,6 +81,7 @@ impl Client {
             (Err(RequestError::Forbidden(AuthRefusal::NotEnabled)), Some(user))
                 if user == DEFAULT_USER =>
             {
+                self.was_admitted = true;
                 self.initial.clone()
             }
             (Err(RequestError::Forbidden(_)), _) => return Err(Reply::error(WRONG)),
@@ -84,6 +89,54 @@ impl Client {
         };
         self.refresh_access();
         Ok(())
+    }
+
+    /// Fails with `NotEnabled` if neither the cluster nor this user has a password to check.
+    async fn prove(&self, name: &str, password: &[u8]) -> Result<Identity, RequestError> {
+        let (server, passwords) = (&self.server, &self.server.passwords);
+        let is_open = name == DEFAULT_USER && permissions::needs_no_login(&self.users.borrow());
+        if !is_open {
+            if let Some(who) = self.prove_by_record(name, password) {
+                return Ok(who);
+            }
+            if passwords.hashes_of(name).is_empty()
+                || record::of(&self.users.borrow(), name).is_some()
+            {
+                // The password may have been set through another node just now.
+                server.node.request(Request::AskAuth(AuthQuestion::Status)).await?;
+                if let Some(who) = self.prove_by_record(name, password) {
+                    return Ok(who);
+                }
+            }
+        }
+        let who = match str::from_utf8(password) {
+            Ok(text) if passwords.is_auth_enabled() => {
+                server.logins.log_in(name.into(), text.into()).await?
+            }
+            _ if is_open && passwords.hashes_of(name).is_empty() => {
+                return Err(AuthRefusal::NotEnabled.into());
+            }
+            // So programs can be given their passwords before these are asked for.
+            Ok(text) if !passwords.hashes_of(name).is_empty() => {
+                passwords.log_in_locally(name, text).await?
+            }
+            _ => return Err(passwords.refuse(name).await),
+        };
+        let record = record::of(&self.users.borrow(), name);
+        if is_open || record.is_none_or(|own| own.is_on && record::has_cluster_password(&own)) {
+            return Ok(who);
+        }
+        audit::set_user(&self.who);
+        Err(passwords.refuse(name).await)
+    }
+
+    fn prove_by_record(&self, name: &str, password: &[u8]) -> Option<Identity> {
+        let known = self.users.borrow();
+        let user = record::of(&known, name).filter(|user| user.is_on)?;
+        // `synod auth enable` closes the port even if the default user has no password.
+        let is_valid = (user.accepts_any_password && name != DEFAULT_USER)
+            || user.hashes.contains(&Passwords::sha256(password));
+        is_valid.then(|| Identity::User { name: name.into(), proved_at: known.revision() })
     }
 }
 
@@ -106,7 +159,12 @@ impl Host for Client {
         Box::pin(self.authenticate(user, password))
     }
 
+    fn select(&mut self, db: u32) {
+        self.db = db;
+    }
+
     fn log_out(&mut self) {
+        self.was_admitted = permissions::needs_no_login(&self.users.borrow());
         self.who = self.initial.clone();
         self.refresh_access();
     }
@@ -116,7 +174,10 @@ impl Host for Client {
             let (server, who) = (&self.server, &self.who);
             let (Ok(reply) | Err(reply)) = match spec.name.strip_prefix("acl|") {
                 Some("whoami") => Ok(self.user().into()),
-                Some(command) => acl::run(server, who, command, Args::after(2, args)).await,
+                Some("genpass") => acl::generate_password(&server.passwords, Args::after(2, args)),
+                Some(command) => {
+                    acl::run(server, who, self.db, command, Args::after(2, args)).await
+                }
                 None if spec.name.ends_with("save") => {
                     Ok(server.rdb_files.run(spec.name, &args[1..]).await)
                 }

@@ -7,7 +7,6 @@ mod acl;
 mod addresses;
 mod args;
 mod client;
-mod command_rules;
 mod console;
 mod doctor;
 mod metrics;
@@ -19,7 +18,6 @@ mod rdb_export;
 mod rdb_files;
 mod rdb_sources;
 mod rdb_stream;
-mod rules;
 mod server;
 
 pub use permissions::access;

@@ -1,15 +1,18 @@
 //! Roles apply to the key-value store, so the Redis key or channel K is checked as `synod/redis/K`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use synod_net::auth::AuthSnapshot;
 use synod_node::Identity;
 use synod_redis::Access;
+use synod_resp::acl::Selector;
 use synod_resp::partition::{NameRanges, Permissions};
 use synod_state::auth::Access::{Read, Write};
 use synod_state::auth::{Permission, ROOT, RangePermissions};
 use synod_state::kv::KeyRange;
 
-use crate::acl::role_of;
+use crate::acl::{ranges, record, role_of};
 use crate::client::{BY_CERTIFICATE, DEFAULT_USER};
 
 pub(super) const PREFIX: &[u8] = b"synod/redis/";
@@ -17,33 +20,70 @@ pub(super) const PREFIX: &[u8] = b"synod/redis/";
 /// From one name on, and before another or to the end.
 pub(super) type Span = (Bytes, Option<Bytes>);
 
-/// A user's access to Redis keys. One who was deleted or has a new password must log in again.
+/// A user's access to Redis keys through another port. One who was deleted or has a new password must log in
+/// again.
 pub fn access(known: &AuthSnapshot, who: &Identity) -> Access {
-    if known.enabled { access_by_roles(known, who) } else { Access::All }
+    match who {
+        _ if !known.enabled => Access::All,
+        Identity::User { name, proved_at } if known.user(who).is_some() => {
+            // A login that the Redis port would refuse gives no keys here either.
+            let is_accepted = record::of(known, name).is_none_or(|own| {
+                own.is_on
+                    && (*proved_at == BY_CERTIFICATE
+                        || own.accepts_any_password
+                        || record::has_cluster_password(&own))
+            });
+            if is_accepted { of_user(known, name) } else { Access::Some(Permissions::default()) }
+        }
+        _ => Access::Unauthenticated,
+    }
 }
 
-/// A client's access. As in Redis, a user's rules apply once it has logged in, even if others need no login.
-pub(super) fn client_access(known: &AuthSnapshot, who: &Identity) -> Access {
-    if known.enabled {
-        return access_by_roles(known, who);
-    }
-    let Identity::User { name, proved_at } = who else { return Access::All };
+/// A client's access. As in Redis, a user's rules apply once it has logged in, even if others need no login,
+/// and a client that `was_admitted` without one stays when the default user gets a password.
+pub(super) fn client_access(known: &AuthSnapshot, who: &Identity, was_admitted: bool) -> Access {
+    let (name, is_certified) = match who {
+        Identity::User { name, proved_at } => (Some(&**name), *proved_at == BY_CERTIFICATE),
+        _ => (None, false),
+    };
     // A certificate may be meant only for TLS, or for other protocols.
-    let has_rules = known.user(who).is_some_and(|user| user.roles.contains(&role_of(name)));
-    if &**name == DEFAULT_USER || (*proved_at == BY_CERTIFICATE && !has_rules) {
-        return Access::All;
-    }
-    match access_by_roles(known, who) {
-        Access::Some(own) if own == merged(&granted(known, [&ROOT.to_owned()])) => Access::All,
-        access => access,
-    }
+    let has_rules =
+        |name: &str| known.user(who).is_some_and(|user| user.roles.contains(&role_of(name)));
+    let is_off = |name: &str| record::of(known, name).is_some_and(|own| !own.is_on);
+    let access = match name.filter(|name| known.enabled || !is_certified || has_rules(name)) {
+        Some(name) if known.user(who).is_some() && !(is_certified && is_off(name)) => {
+            of_user(known, name)
+        }
+        None | Some(DEFAULT_USER) if !known.enabled && (was_admitted || needs_no_login(known)) => {
+            of_user(known, DEFAULT_USER)
+        }
+        _ => Access::Unauthenticated,
+    };
+    // Batches are cheaper without permissions.
+    let is_unrestricted = |own: &Permissions| match &own.selectors {
+        Some(all) => own.commands.0.is_empty() && all.contains(&Selector::unrestricted()),
+        None => !known.enabled && *own == merged(&granted(known, [&ROOT.to_owned()])),
+    };
+    if matches!(&access, Access::Some(own) if is_unrestricted(own)) { Access::All } else { access }
 }
 
-fn access_by_roles(known: &AuthSnapshot, who: &Identity) -> Access {
-    match known.user(who) {
+/// Whether a new connection is the default user's.
+pub(super) fn needs_no_login(known: &AuthSnapshot) -> bool {
+    !known.enabled
+        && record::of(known, DEFAULT_USER).is_none_or(|own| own.is_on && own.accepts_any_password)
+}
+
+/// What the user may do once it has logged in.
+pub(super) fn of_user(known: &AuthSnapshot, name: &str) -> Access {
+    let selectors =
+        record::of(known, name).map(|own| Arc::new([vec![own.root], own.selectors].concat()));
+    match known.users.get(name) {
+        _ if !known.enabled && name == DEFAULT_USER && selectors.is_none() => Access::All,
         None => Access::Unauthenticated,
         Some(user) if user.roles.contains(ROOT) => Access::All,
-        Some(user) => Access::Some(merged(&granted(known, &user.roles))),
+        Some(user) => {
+            Access::Some(Permissions { selectors, ..merged(&granted(known, &user.roles)) })
+        }
     }
 }
 
@@ -65,7 +105,7 @@ pub(super) fn granted<'a>(
 pub(super) fn merged(permissions: &[Permission]) -> Permissions {
     let ranges = RangePermissions::merged(permissions.iter()).ranges();
     let [read, write] = ranges.map(|all| NameRanges(all.iter().filter_map(span).collect()));
-    Permissions { read, write, commands: crate::command_rules::of(permissions) }
+    Permissions { read, write, commands: ranges::command_rules(permissions), selectors: None }
 }
 
 /// Redis's names in this range of Synod's keys.

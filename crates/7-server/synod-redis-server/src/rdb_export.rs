@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::disk::MinFreeSpace;
-use synod_base::{DecodeError, Wire};
+use synod_base::{DecodeError, FormatVersion, Wire};
 use synod_keyspace::export::{Cursor, Request, Response, Source};
-use synod_rdb::FileFrame;
+use synod_rdb::{Dialect, FileFrame};
 use synod_tables::{Capture, CapturedPartition, REDIS_TABLE, Router, Scheme, TableError};
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
@@ -42,6 +42,7 @@ pub(crate) async fn export(router: &Router, file: Arc<File>) -> Result<u64, Expo
         file,
         length: FileFrame::HEADER_BYTES,
         frame: FileFrame::default(),
+        dialect: Dialect::Redis,
         has_expiring_fields: false,
     };
     let renew = async {
@@ -61,12 +62,24 @@ struct Export<'a> {
     file: Arc<File>,
     length: u64,
     frame: FileFrame,
+    dialect: Dialect,
     has_expiring_fields: bool,
 }
 
 impl Export<'_> {
     async fn run(mut self) -> Result<u64, ExportError> {
-        for (partition, source) in self.sources().await? {
+        let sources = self.sources().await?;
+        // One partition decides for all, because the setting may be changing.
+        if let Some((first, _)) = sources.first()
+            && self.router.has_format(FormatVersion::V5).await
+            && matches!(
+                self.ask(first, Request::Dialect).await?,
+                Response::Dialect { is_valkey: true }
+            )
+        {
+            (self.dialect, self.frame) = (Dialect::Valkey, FileFrame::new(Dialect::Valkey));
+        }
+        for (partition, source) in sources {
             self.append(&partition, source).await?;
         }
         let (header, end) = std::mem::take(&mut self.frame).finish(self.has_expiring_fields);
@@ -98,8 +111,11 @@ impl Export<'_> {
     ) -> Result<(), ExportError> {
         let mut cursor = Some(Cursor::default());
         while let Some(from) = cursor {
-            let response =
-                self.ask(partition, Request::Part { source: source.clone(), cursor: from }).await?;
+            let request = match self.dialect {
+                Dialect::Redis => Request::Part { source: source.clone(), cursor: from },
+                Dialect::Valkey => Request::ValkeyPart { source: source.clone(), cursor: from },
+            };
+            let response = self.ask(partition, request).await?;
             let Response::Part { bytes, has_expiring_fields, next } = response else {
                 return Err(unexpected());
             };

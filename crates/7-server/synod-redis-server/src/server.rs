@@ -86,7 +86,13 @@ impl RedisServer {
     async fn listen(self: Arc<Self>, bound: Bound, threads: Dispatcher) {
         let serve = |socket, acceptor| self.clone().serve(socket, acceptor);
         let stop = async {
-            self.port.stopped().await;
+            let mut users = self.users.clone();
+            loop {
+                tokio::select! {
+                    () = self.port.stopped() => break,
+                    Ok(()) = users.changed() => self.service.on_users_changed(),
+                }
+            }
             self.service.stop();
         };
         tokio::join!(stop, self.port.listen(bound, threads, serve));

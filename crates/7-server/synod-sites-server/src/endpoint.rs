@@ -18,6 +18,7 @@ use synod_node::Identity;
 use synod_protocol::objects::ObjectError;
 use synod_redis::Access;
 use synod_redis::sites::{Site, SiteError};
+use synod_resp::acl::Need;
 use synod_resp::commands::printable;
 use synod_resp::partition::Permissions;
 use synod_resp::sites::{LinkId, SiteRequest, SiteResponse};
@@ -102,7 +103,11 @@ impl RestrictedCaller {
             SiteRequest::Declare { prefixes, .. } => self.check_prefixes(prefixes)?,
             SiteRequest::Merge(batch) => {
                 self.check_prefixes(&batch.prefixes)?;
-                if !batch.changes.iter().all(|change| self.permissions.write.has(&change.key)) {
+                if !batch
+                    .changes
+                    .iter()
+                    .all(|change| self.permissions.has_key(change.db, &change.key, Need::Write))
+                {
                     return Err(refused("the link's user may not write a key of the batch"));
                 }
             }
@@ -138,8 +143,7 @@ impl RestrictedCaller {
     }
 
     fn check_prefixes(&self, prefixes: &BTreeSet<Bytes>) -> Result<(), SiteError> {
-        let Permissions { read, write, .. } = &self.permissions;
-        match prefixes.iter().find(|own| !read.has_prefix(own) || !write.has_prefix(own)) {
+        match prefixes.iter().find(|own| !self.permissions.has_prefix(own, Need::Both)) {
             None => Ok(()),
             Some(prefix) => Err(refused(format!(
                 "the link's user needs read-write permission on the prefix synod/redis/{}",

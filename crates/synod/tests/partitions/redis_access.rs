@@ -13,7 +13,7 @@ use synod_testkit::{TIMEOUT, http, leave_out, refused, succeed, synod, wait_for}
 use tempfile::TempDir;
 
 /// Through etcd's API, as the operator does.
-fn ask_for_users(nodes: &Nodes) -> Client {
+pub(super) fn ask_for_users(nodes: &Nodes) -> Client {
     let mut root = nodes.client(0);
     talk(&mut root, "ACL SETUSER root on >r +@all -> OK");
     for (path, body) in [("user/grant", r#"{"user":"root","role":"root"}"#), ("enable", "{}")] {
@@ -87,7 +87,7 @@ fn without_users_it_is_a_redis_without_a_password() {
          AUTH default x -> OK
          ACL WHOAMI -> default
          ACL LIST -> user default on nopass ~* &* +@all
-         ACL SETUSER default >secret -> ERR
+         ACL DELUSER default -> ERR
          SET a 1 -> OK",
     );
 }
@@ -101,7 +101,6 @@ fn rules_apply_from_the_login_on_although_authentication_is_disabled() {
         "MSET cart:1 x secret 42 -> OK
          ACL SETUSER report on >r ~* +@read -> OK
          ACL SETUSER shop on >s ~cart:* &cart:* +@all -@admin -del -client|setname -> OK
-         ACL SETUSER news on >n ~* &news +@all -> ERR Error in ACL SETUSER
          ACL SETUSER report &news -> ERR Error in ACL SETUSER",
     );
     talk(
@@ -172,27 +171,27 @@ fn a_user_has_its_keys_and_no_others_and_changes_reach_open_connections() {
 }
 
 #[test]
-fn a_rule_that_roles_cannot_express_changes_nothing() {
+fn a_command_with_an_invalid_rule_changes_nothing() {
     let nodes = Nodes::start(1);
     let root = &mut ask_for_users(&nodes);
     for _ in 0..2 {
         talk(root, r"ACL SETUSER ann on >a %R~a* %W~a* %R~b\* +@all -> OK");
     }
-    let rules =
-        "off nopass >second resetpass reset +nosuch -@nosuch ~a*b ~? &* resetchannels (~a) x";
+    let rules = "<other #abc +nosuch -@nosuch db=x (on) x";
     for rule in rules.split(' ') {
         talk(root, &format!("ACL SETUSER ann ~more {rule} -> ERR Error in ACL SETUSER"));
     }
     talk(
         root,
         r"ACL SETUSER root -get -> ERR
-          ACL SETUSER bob >b ~* +@all -> ERR
+          ACL SETUSER root off -> ERR
+          ACL SETUSER bob on >b ~* +nosuch -> ERR
           ACL SETUSER root resetkeys -> ERR
           ACL DELUSER ann root -> ERR
           ACL USERS -> ann root
           ACL GETUSER bob -> Nil
           ACL GETUSER ann -> flags on passwords  commands +@all keys ~a* %R~b\* channels
-          ACL LIST -> user ann on ~a* %R~b\* &a* %R&b\* +@all user root on ~* &* +@all",
+          ACL LIST -> user ann on ~a* %R~b\* resetchannels &a* %R&b\* +@all user root on ~* &* +@all",
     );
 }
 

@@ -71,6 +71,7 @@ pub(super) const CATEGORIES: [(&str, &str); 21] = [
         psubscribe publish pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels
         pubsub|shardnumsub punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe"),
     ("admin", "
+        acl|dryrun acl|load acl|log acl|save client|pause client|unpause
         acl|deluser acl|getuser acl|list acl|setuser acl|users bgsave client|kill client|list
         client|no-evict client|unblock config|get config|resetstat config|set lastsave
         latency|doctor latency|histogram latency|history latency|latest latency|reset monitor
@@ -93,6 +94,7 @@ pub(super) const CATEGORIES: [(&str, &str); 21] = [
         blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin synod.lock xread
         xreadgroup"),
     ("dangerous", "
+        acl|dryrun acl|load acl|log acl|save client|pause client|unpause
         acl|deluser acl|getuser acl|list acl|setuser acl|users bgsave client|kill client|list
         client|no-evict client|unblock config|get config|resetstat config|set flushall flushdb
         info keys lastsave latency|doctor latency|histogram latency|history latency|latest
@@ -102,6 +104,7 @@ pub(super) const CATEGORIES: [(&str, &str); 21] = [
         synod.move|freeze synod.move|restart synod.move|unfreeze
         synod.move|changes synod.move|status"),
     ("connection", "
+        client|pause client|unpause
         asking auth client|caching client|getname client|getredir client|help client|id
         client|info client|kill client|list client|no-evict client|reply client|setinfo
         client|setname client|tracking client|trackinginfo client|unblock command command|count
@@ -119,8 +122,7 @@ pub(super) const CATEGORIES: [(&str, &str); 21] = [
 
 /// Commands of Redis that Synod lacks. Rules may name them, so that existing ACL scripts work.
 pub(super) const UNSUPPORTED: &str = "
-    acl|dryrun acl|genpass acl|load acl|log acl|save bgrewriteaof client|pause
-    client|unpause cluster|addslots cluster|addslotsrange cluster|bumpepoch
+    bgrewriteaof cluster|addslots cluster|addslotsrange cluster|bumpepoch
     cluster|count-failure-reports cluster|countkeysinslot cluster|delslots
     cluster|delslotsrange cluster|failover cluster|flushslots cluster|forget
     cluster|getkeysinslot cluster|links cluster|meet cluster|replicas cluster|replicate

@@ -1,7 +1,6 @@
 //! Static command metadata: arity, flags and key positions.
 
 mod categories;
-mod permissions;
 mod rules;
 mod table;
 

@@ -119,6 +119,8 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     (SESSION, NONE, "cluster|slots:2 cluster|shards:2 cluster|nodes:2 cluster|info:2 cluster|myid:2"),
     (SESSION, NONE, "cluster|keyslot:3 readonly:1 readwrite:1 asking:1"),
     (SESSION, NONE, "acl|whoami:2 acl|users:2 acl|list:2 acl|getuser:3 acl|setuser:-3 acl|deluser:-3"),
+    (SESSION, NONE, "acl|log:-2 acl|dryrun:-4 acl|genpass:-2 acl|load:2 acl|save:2"),
+    (SESSION, NONE, "client|pause:-3 client|unpause:2"),
     (SESSION | CONTAINER, NONE, "acl:-2 client:-2 cluster:-2 command:-1 config:-2 function:-2 memory:-2"),
     (SESSION | CONTAINER, NONE, "object:-2 pubsub:-2 script:-2 xgroup:-2 xinfo:-2"),
     (SESSION | CONTAINER, NONE, "latency:-2 module:-2 sentinel:-2 slowlog:-2"),

@@ -1,7 +1,7 @@
 //! Whether a write may run, given a move, free disk space, `maxmemory` and `min-replicas-to-write`.
 
 use bytes::Bytes;
-use synod_resp::commands::{self, GROWS, WRITE};
+use synod_resp::commands::{self, GROWS, Spec, WRITE};
 
 use crate::db::Db;
 use crate::error::{DISK_FULL, Halt, Result, ensure};
@@ -26,6 +26,13 @@ pub(super) fn check_writable(db: &Db, flags: u16) -> Result<()> {
     }
     let is_safe = flags & WRITE == 0 || db.synced_replicas >= db.header.min_replicas;
     ensure(is_safe, "NOREPLICAS Not enough good replicas to write.")
+}
+
+/// Call it during `CLIENT PAUSE`. A script or transaction that reaches a paused command is rolled back.
+#[cold]
+pub(super) fn check_pause(db: &Db, spec: &Spec) -> Result<()> {
+    let writes = spec.is(WRITE) || spec.name.ends_with("publish");
+    ensure(!writes && db.now() >= db.settings.reads_paused_until, Halt::Paused)
 }
 
 /// The size of a change is known only after it has run. This fails the whole script or transaction, which

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use synod_resp::acl::Need;
 use synod_resp::commands::Spec;
 use synod_resp::{Reply, number};
 
@@ -39,9 +40,7 @@ impl<'a> Args<'a> {
     /// misleads the generic check.
     pub fn target(&mut self, db: &Db) -> Result<&'a Bytes> {
         let name = self.word()?;
-        let may =
-            db.caller.permissions.as_ref().is_none_or(|permissions| permissions.write.has(name));
-        ensure(may, NO_PERMISSION)?;
+        ensure(db.may_access(name, Need::Write), NO_PERMISSION)?;
         db.refuse_merging(name, "STORE", Refusal::NoMergeRule).map(|()| name)
     }
 

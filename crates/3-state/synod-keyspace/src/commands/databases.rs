@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use synod_resp::Reply;
+use synod_resp::acl::Need;
 use synod_resp::limits::DATABASES;
 
 use super::args::{Args, Family};
@@ -76,7 +77,10 @@ fn page(db: &mut Db, scan: &Scan<'_>) -> Result<(Vec<Bytes>, Option<u64>)> {
         // Cells that have just been deleted count for little.
         left = left.saturating_sub(cells.len().max(1) as u64);
         for name in cells.iter().map(|cell| cell.slice(prefix.len() + SCAN_HASH_BYTES..)) {
-            if scan.wants(db, &name)? && (!must_load || is_listed(db, &name, scan.kind)?) {
+            if scan.wants(db, &name)?
+                && db.may_access(&name, Need::Any)
+                && (!must_load || is_listed(db, &name, scan.kind)?)
+            {
                 names.push(name);
             }
         }

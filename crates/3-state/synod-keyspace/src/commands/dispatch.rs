@@ -6,7 +6,7 @@ use bytes::Bytes;
 use synod_resp::Reply;
 use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, READ, SCRIPT, Spec, WRITE};
 
-use super::admission::{SMALL_CHANGE_BYTES, check_change_fits, check_writable};
+use super::admission::{SMALL_CHANGE_BYTES, check_change_fits, check_pause, check_writable};
 use super::args::{Args, Family, Handler};
 use super::{
     bitmaps, databases, dump, expiry, following, geo, hash_ttl, hashes, hyperloglog, keys, lcs,
@@ -62,10 +62,12 @@ pub(crate) fn run_spec(
     db.counts_lookups = spec.flags == READ;
     let done = db.atomically(|db| {
         let handler = HANDLERS[spec.id].ok_or("ERR Command not allowed inside a transaction")?;
-        db.caller
-            .permissions
-            .as_ref()
-            .map_or(Ok(()), |permissions| permissions.check(spec, words))?;
+        if let Some(permissions) = &db.caller.permissions {
+            permissions.check(db.caller.db, spec, words).map_err(|denial| denial.in_partition())?;
+        }
+        if db.is_paused() {
+            check_pause(db, spec)?;
+        }
         check_writable(db, spec.flags)?;
         ensure(
             db.partitions == 1 || !spec.is(forbidden_flags & ALL_PARTITIONS),

@@ -18,7 +18,7 @@ pub(super) const COMMANDS: Family = &[("dump", dump), ("restore", restore)];
 fn dump(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
     let value = db.find(name)?.map(|object| export(db, name, object)).transpose()?;
-    Ok(value.as_ref().map(synod_rdb::dump).into())
+    Ok(value.map(|value| synod_rdb::dump_for(&value, db.settings.dialect)).into())
 }
 
 fn export(db: &mut Db, name: &Bytes, object: Object) -> Result<Value> {

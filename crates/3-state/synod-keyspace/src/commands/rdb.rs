@@ -15,6 +15,8 @@ pub(crate) struct RdbKey {
     pub layout: Layout,
     /// The bytes that must follow the last write. They are too many to read at once.
     pub unwritten: Option<LargeValue>,
+    /// What must follow `unwritten`.
+    pub trailer: Vec<u8>,
     name: Bytes,
     object: Object,
     /// In elements, or in bytes for a string.
@@ -31,6 +33,7 @@ impl RdbKey {
                     object,
                     length: object.length,
                     unwritten: None,
+                    trailer: Vec::new(),
                 });
             }
             Kind::List => Layout::List,
@@ -40,7 +43,14 @@ impl RdbKey {
             Kind::Hash => Layout::Hash(object.fields_expire_at),
             Kind::Stream => Layout::Stream,
         };
-        Ok(RdbKey { layout, name, object, length: object.tree().len(db)?, unwritten: None })
+        Ok(RdbKey {
+            layout,
+            name,
+            object,
+            length: object.tree().len(db)?,
+            unwritten: None,
+            trailer: Vec::new(),
+        })
     }
 
     /// Writes the elements from `offset` on, which is 0 at first. Returns where to continue, if at all.
@@ -74,7 +84,7 @@ impl RdbKey {
                 end = offset + items.len() as u64;
                 self.write_items(items, out);
                 if let Some(large) = self.unwritten {
-                    out.set_last_length(large.length as u64);
+                    self.trailer = out.set_last_length(layout, large.length as u64);
                 }
             }
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use synod_lua::{Entry, Host, Library, Limits, Scripts, Sha};
+use synod_resp::acl::Need;
 use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, NO_SCRIPT, Spec, WRITE};
 use synod_resp::{Protocol, Reply, glob};
 
@@ -65,8 +66,11 @@ fn with_lua(
 
 fn load(db: &mut Db, lua: &mut ScriptCache, text: &[u8], is_for_eval: bool) -> Result<Sha> {
     let sha = lua.scripts.compile(text)?;
-    let may_store =
-        db.caller.permissions.as_ref().is_none_or(|permissions| !permissions.write.0.is_empty());
+    let may_store = db
+        .caller
+        .permissions
+        .as_ref()
+        .is_none_or(|permissions| permissions.has_some_key(Need::Write));
     if may_store && !db.is_full {
         match is_for_eval {
             true => store_evictable(db, &sha, text, &mut lua.used)?,
@@ -192,7 +196,7 @@ impl Host for ScriptHost<'_> {
             .caller
             .permissions
             .as_ref()
-            .is_none_or(|permissions| permissions.check(spec, words).is_ok()))
+            .is_none_or(|permissions| permissions.check(self.db.caller.db, spec, words).is_ok()))
     }
 }
 

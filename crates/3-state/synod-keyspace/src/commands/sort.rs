@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use synod_resp::Reply;
+use synod_resp::acl::Need;
 use synod_resp::commands::WRITE;
 use synod_resp::limits::MAX_KEY_BYTES;
 
@@ -46,6 +47,14 @@ enum Pattern<'a> {
 
 fn sort(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, mut options) = (args.word()?, Options::read(db, args)?);
+    if db.caller.permissions.as_ref().is_some_and(|own| !own.may_look_up(db.caller.db, args.spec)) {
+        let is_key = |pattern: &Pattern<'_>| matches!(pattern, Pattern::Key { .. });
+        let denied = |option: &str| {
+            format!("ERR {option} option of SORT denied due to insufficient ACL permissions.")
+        };
+        ensure(!is_key(&options.by), denied("BY"))?;
+        ensure(!options.gets.iter().any(is_key), denied("GET"))?;
+    }
     let elements = db.find(name)?.map(|object| options.select(db, object)).transpose()?;
     let mut values = Vec::new();
     for element in elements.unwrap_or_default() {
@@ -167,10 +176,7 @@ impl<'a> Pattern<'a> {
             }
         };
         db.charge(name.len() + field.map_or(0, <[u8]>::len))?;
-        ensure(
-            db.caller.permissions.as_ref().is_none_or(|permissions| permissions.read.has(&name)),
-            NO_PERMISSION,
-        )?;
+        ensure(db.may_access(&name, Need::Read), NO_PERMISSION)?;
         let found = if name.len() <= MAX_KEY_BYTES { db.find(&name)? } else { None };
         Ok(match (found, field) {
             (Some(string), None) if string.kind == Kind::String => {

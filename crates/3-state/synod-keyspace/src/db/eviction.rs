@@ -64,7 +64,7 @@ impl Db {
     pub fn evict(&mut self) -> Result<()> {
         let last_size = self.eviction.backlog.take().unwrap_or(u64::MAX);
         let cost_limit = self.cost + STEP_BYTES;
-        while self.is_over_quota() && self.settings.policy.order.is_some() {
+        while self.is_over_quota() && self.settings.policy.order.is_some() && !self.is_paused() {
             self.end_command();
             if self.cost > cost_limit && self.header.bytes < last_size {
                 self.eviction.backlog = Some(self.header.bytes);

@@ -28,6 +28,7 @@ use std::ops::{Deref, DerefMut};
 use bytes::Bytes;
 use synod_base::Interrupt;
 use synod_lua::Scripts;
+use synod_resp::acl::Need;
 use synod_resp::limits::MAX_KEY_BYTES;
 use synod_resp::partition::{DbKey, Permissions, TxnId};
 use synod_resp::stats::CommandStats;
@@ -169,6 +170,16 @@ impl Db {
     /// Unix milliseconds; constant during a batch.
     pub fn now(&self) -> u64 {
         self.header.time
+    }
+
+    /// Whether `CLIENT PAUSE` holds back writes.
+    pub fn is_paused(&self) -> bool {
+        self.now() < self.settings.writes_paused_until
+    }
+
+    /// Whether the caller has this access to a key that the command table does not name.
+    pub fn may_access(&self, name: &[u8], need: Need) -> bool {
+        self.caller.permissions.as_ref().is_none_or(|own| own.has_key(self.caller.db, name, need))
     }
 
     /// The key of this name, of any kind.

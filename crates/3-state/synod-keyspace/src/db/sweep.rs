@@ -61,6 +61,10 @@ impl Db {
 
     /// Does a bounded amount of work, and returns when more is due, in Unix milliseconds.
     pub fn sweep(&mut self) -> Result<u64> {
+        if self.is_paused() {
+            // The patch of `CLIENT UNPAUSE` makes a sweep due, too.
+            return Ok(self.settings.writes_paused_until);
+        }
         let (cost_limit, mut due) = (self.cost + SWEEP_BYTES, u64::MAX);
         for db in 0..DATABASES {
             due = due.min(self.with_db(db, Db::expire_some)?);

@@ -398,6 +398,7 @@ fn failure_answer(failure: CommandError) -> Result<Answer, EngineError> {
         CommandError::Halt(halt) => match *halt {
             Halt::NeedsKey(key) => Answer::NeedsKey(key),
             Halt::Locked(holder) => Answer::Locked(holder),
+            Halt::Paused => Answer::Paused,
             Halt::Exceeded(words) => Answer::Refused(words.into()),
             Halt::Wait { timeout, words, .. } => Answer::Blocked { words, timeout },
             Halt::Engine(error) => return Err(error),

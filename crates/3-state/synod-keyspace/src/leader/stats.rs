@@ -64,6 +64,11 @@ fn set(db: &mut Db, settings: &mut Settings, name: &str, value: &str) -> Result<
     let failed = format!("ERR CONFIG SET failed (possibly related to argument '{name}')");
     let invalid = || format!("{failed} - invalid value");
     let amount = || amount(value).ok_or_else(invalid);
+    if let Some(end) = settings.end_of_pause(name) {
+        // A second pause never shortens the first.
+        *end = if value.is_empty() { 0 } else { db.now().saturating_add(amount()?).max(*end) };
+        return SETTINGS.put(db, name.as_bytes(), end.to_string().as_bytes()).map(drop);
+    }
     match name {
         RESET_STATS => (db.stats, db.counters) = Default::default(),
         "notify-keyspace-events" => db.header.events = parse_events(value).ok_or_else(invalid)?,

@@ -157,3 +157,27 @@ fn only_unused_scripts_of_eval_are_evicted() {
     let exist = run(&format!("script exists {}", hashes.join(" ")));
     assert_eq!(exist, Reply::array([1, 1, 1, 0].map(Reply::Int)));
 }
+
+#[test]
+fn a_pause_holds_every_kind_of_write_and_outlasts_its_leader() {
+    let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
+    partition.run(&words("set brief 1 px 10"));
+    partition.configure(synod_resp::partition::PAUSE_WRITES, "5000");
+    partition.configure(synod_resp::partition::PAUSE_WRITES, "1");
+    partition.wall_clock_ms += 1000;
+    partition.change_leader();
+    for (mode, line) in [
+        (Mode::Each, "publish a b"),
+        (Mode::Each, "eval return(redis.pcall('incr','a')) 0"),
+        (Mode::Exec(Vec::new()), "incr a"),
+        (Mode::Wait, "blpop a 0"),
+    ] {
+        partition.batch.ticket.number += 1;
+        let batch = Batch { mode, commands: vec![words(line)], ..partition.batch.clone() };
+        assert_eq!(partition.request(Request::Run(batch)), Answer::Paused, "{line}");
+    }
+    assert_eq!(partition.run(&words("dbsize")), Reply::Int(1));
+    partition.wall_clock_ms += 5000;
+    assert_eq!(partition.run(&words("incr a")), Reply::Int(1));
+    assert_eq!(partition.run(&words("dbsize")), Reply::Int(1));
+}

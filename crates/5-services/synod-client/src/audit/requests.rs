@@ -127,7 +127,8 @@ fn describe_auth(command: &AuthCommand) -> Description {
 }
 
 fn describe_range(KeyRange { key, range_end }: &KeyRange) -> String {
-    match range_end.is_empty() {
+    // The range of a Redis ACL record ends with password hashes.
+    match range_end.is_empty() || key.starts_with(b"synod/redis-acl/") {
         true => key.escape_ascii().to_string(),
         false => format!("[{}, {})", key.escape_ascii(), range_end.escape_ascii()),
     }

@@ -14,9 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_base::{Encoder, GroupId, Wire};
 use synod_resp::commands::{self, Spec};
-use synod_resp::partition::{
-    Answer, BUSY, Batch, Call, DbKey, Executed, Mode, Request, Ticket, TxnId,
-};
+use synod_resp::partition::{Answer, BUSY, Batch, Call, Executed, Mode, Request, Ticket, TxnId};
 use synod_resp::{Reply, slot};
 use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -270,18 +268,6 @@ impl PartitionClient {
                 other => return other,
             }
             answer = Box::pin(self.send_with_new_ticket(partition, batch, started_at)).await?;
-        }
-    }
-
-    /// Runs one command or transaction in the partitions that own `keys`.
-    pub async fn run_for_keys(
-        &self,
-        keys: Vec<DbKey>,
-        batch: &mut Batch,
-    ) -> Result<Answer, CommandError> {
-        match self.common_partition(keys.iter().map(|key| &key.1)) {
-            Some(partition) => self.run(partition, batch).await,
-            None => Box::pin(self.run_cross_partition(batch, keys)).await,
         }
     }
 

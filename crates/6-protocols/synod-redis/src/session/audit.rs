@@ -26,7 +26,7 @@ pub(super) fn begin(spec: &Spec, words: &[Bytes], db: u32) -> Option<Change> {
         "flushdb" => db.to_string().into_bytes(),
         "swapdb" => join(&Vec::from_iter(&words[1..])),
         "config|set" => join(&Vec::from_iter(words[2..].iter().step_by(2).take(MAX_NAMES))),
-        "function|delete" | "client|kill" => {
+        "function|delete" | "client|kill" | "client|pause" | "client|unpause" => {
             join(&Vec::from_iter(words[2..].iter().take(MAX_NAMES)))
         }
         "flushall" | "script|flush" | "function|flush" | "function|load" => Vec::new(),

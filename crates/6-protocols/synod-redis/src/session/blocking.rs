@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
-use synod_resp::commands::{Keys, Spec};
+use synod_resp::commands::{self, Keys, Spec};
 use synod_resp::partition::{Answer, Batch, Mode};
 use synod_resp::{Reply, number};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Session, Words};
+use crate::Access;
 use crate::partition_client::{CommandError, PartitionClient};
 
 impl Session<'_> {
@@ -34,23 +35,35 @@ impl Session<'_> {
         let (client, started_at) = (self.partition_client().await?, Instant::now());
         let partition = client.common_partition(spec.keys_in(&words));
         let mut batch = self.batch(Mode::Wait, vec![words]);
-        let mut answer = match partition {
-            Some(partition) => client.run(partition, &mut batch).await?,
-            None => poll_partitions(&client, spec, &batch).await?,
-        };
-        while let Answer::Blocked { words, timeout } = answer {
-            batch.commands = words.map_or(batch.commands, |words| vec![words]);
-            let end =
-                (timeout > 0).then(|| started_at + Duration::from_millis(timeout).min(MAX_TIMEOUT));
+        let mut answer = attempt(&client, partition, spec, &mut batch).await?;
+        let mut end = None;
+        loop {
+            let is_paused = answer == Answer::Paused;
+            if let Answer::Blocked { words, timeout } = answer {
+                batch.commands = words.map_or(batch.commands, |words| vec![words]);
+                end = (timeout > 0)
+                    .then(|| started_at + Duration::from_millis(timeout).min(MAX_TIMEOUT));
+            } else if !is_paused {
+                break;
+            }
             self.client.state().is_blocked = true;
             answer = match partition {
-                Some(partition) => self.poll_blocked(&client, partition, &mut batch, end).await?,
-                None => tokio::select! {
+                Some(partition) if !is_paused => {
+                    self.poll_blocked(&client, partition, &mut batch, end).await?
+                }
+                _ => tokio::select! {
                     biased;
-                    () = self.interrupted(end) => Answer::Nothing,
-                    () = sleep(POLL_INTERVAL) => poll_partitions(&client, spec, &batch).await?,
+                    () = self.interrupted(end, &batch) => Answer::Nothing,
+                    () = sleep(POLL_INTERVAL) => {
+                        attempt(&client, partition, spec, &mut batch).await?
+                    }
                 },
             };
+        }
+        if answer == Answer::Nothing
+            && let Err(Reply::Error(why)) = self.authorize(spec, &batch.commands[0])
+        {
+            return Err(CommandError::Refused(why));
         }
         if self.client.state().is_blocked {
             // The write that ended the wait may have ended the tracking too.
@@ -70,7 +83,7 @@ impl Session<'_> {
         let mut copy = batch.clone();
         let answer = tokio::select! {
             biased;
-            () = self.interrupted(end) => None,
+            () = self.interrupted(end, batch) => None,
             answer = client.send(partition, &mut copy) => answer.ok(),
         };
         match answer {
@@ -82,6 +95,7 @@ impl Session<'_> {
                     client.send(partition, batch).await.map_err(CommandError::into_unknown)?;
                 batch.mode = Mode::Wait;
                 let is_over = self.is_closing
+                    || self.is_revoked(batch)
                     || self.client.state().unblocked.is_some()
                     || end.is_some_and(|end| end <= Instant::now());
                 match answer {
@@ -95,13 +109,20 @@ impl Session<'_> {
         }
     }
 
-    /// Returns on timeout, `CLIENT UNBLOCK` or disconnection.
-    async fn interrupted(&mut self, end: Option<Instant>) {
-        // Close the connection if its permissions changed after the command was admitted.
-        self.is_closing |= self.host.access() != self.access;
+    /// Whether the user has lost the right to the command since it was admitted.
+    fn is_revoked(&self, batch: &Batch) -> bool {
+        let Access::Some(own) = &self.access else { return self.access != Access::All };
+        let words = &batch.commands[0];
+        commands::find(words).is_ok_and(|spec| own.check(batch.db, spec, words).is_err())
+    }
+
+    /// Returns on timeout, `CLIENT UNBLOCK`, disconnection or a lost permission.
+    async fn interrupted(&mut self, end: Option<Instant>, batch: &Batch) {
         loop {
+            self.refresh_access();
             self.process_messages();
-            if self.is_closing || self.client.state().unblocked.is_some() {
+            if self.is_closing || self.is_revoked(batch) || self.client.state().unblocked.is_some()
+            {
                 return;
             }
             tokio::select! {
@@ -114,11 +135,16 @@ impl Session<'_> {
     }
 }
 
-async fn poll_partitions(
+/// Runs the command under a new ticket. Without a partition, its keys are in several.
+async fn attempt(
     client: &PartitionClient,
+    partition: Option<u32>,
     spec: &Spec,
-    batch: &Batch,
+    batch: &mut Batch,
 ) -> Result<Answer, CommandError> {
+    if let Some(partition) = partition {
+        return client.run(partition, batch).await;
+    }
     let (Keys::Span(1, -2, 1), [name, keys @ .., time]) = (spec.keys, &batch.commands[0][..])
     else {
         return Box::pin(client.run_cross_partition(batch, Vec::new())).await;

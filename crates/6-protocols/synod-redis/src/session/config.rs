@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use synod_base::FormatVersion;
 use synod_resp::commands::printable;
-use synod_resp::partition::{BUSY_THRESHOLD, RESET_STATS, SETTINGS};
+use synod_resp::partition::{BUSY_THRESHOLD, RDB_DIALECT, RESET_STATS, SETTINGS};
 use synod_resp::{Reply, glob};
 
 use super::info::partition_stats;
@@ -118,6 +119,9 @@ impl Session<'_> {
                     return Err(format!("{unknown} - '{name}'").into());
                 }
             }
+        }
+        if replicated.iter().any(|(name, _)| name == RDB_DIALECT) {
+            self.service.router.require_format(FormatVersion::V5, RDB_DIALECT).await?;
         }
         if !replicated.is_empty() {
             partition_stats(&self.partition_client().await?, replicated).await?;

@@ -96,6 +96,7 @@ pub(super) fn stats(service: &RedisService, all: Partitions<'_>, errors: u64) ->
             ("tracking_total_prefixes", prefixes),
             ("migrate_cached_sockets", 0),
         ])
+        + &locked(&service.acl_log).info_lines()
 }
 
 pub(super) fn cpu(process: ProcessStats) -> String {

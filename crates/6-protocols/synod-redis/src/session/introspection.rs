@@ -33,7 +33,7 @@ pub(super) fn categories(args: &[Bytes]) -> Result<Reply, CommandError> {
     let name = match args {
         [] => return Ok(Reply::array(commands::category_names())),
         [name] => name,
-        _ => return Err(super::SYNTAX.into()),
+        _ => return Err("ERR unknown subcommand or wrong number of arguments for 'CAT'.".into()),
     };
     let known = commands::category_names().find(|own| super::is(name, own));
     let known =

@@ -29,7 +29,9 @@ impl Session<'_> {
             "synod.move" => Box::pin(self.move_command(sub, args)).await?,
             "synod.sync" | "synod.seen" | "synod.await" => self.site_command(name, args).await,
             "acl" if sub == "cat" => introspection::categories(args)?,
-            _ if name == "acl" || name.starts_with("synod.") => self.run_on_host(spec, words).await,
+            "acl" => self.acl(spec, words).await?,
+            "client" if sub.ends_with("pause") => self.pause(args).await?,
+            _ if name.starts_with("synod.") => self.run_on_host(spec, words).await,
             "command" => introspection::command(sub, args)?,
             "client" if matches!(sub, "tracking" | "trackinginfo" | "caching" | "getredir") => {
                 self.tracking_command(sub, args).await?
@@ -123,6 +125,9 @@ impl Session<'_> {
         }
         let done = self.host.log_in(user.first().cloned(), password.clone()).await;
         self.client.state().user = self.host.user();
+        if matches!(&done, Err(Reply::Error(why)) if why.starts_with(b"WRONGPASS")) {
+            self.log_failed_login(user.first());
+        }
         Ok(done.err().unwrap_or(Reply::OK))
     }
 
@@ -136,24 +141,33 @@ impl Session<'_> {
                 return Err("ERR Protocol version is not an integer or out of range".into());
             }
         };
+        let (mut login, mut name) = (None, None);
         while let Some(option) = args.split_off_first() {
-            let reply = match args.split_off(..if is(option, "auth") { 2 } else { 1 }) {
-                Some(login @ [_, _]) => self.log_in(login).await?,
-                Some(name) if is(option, "setname") => self.client_command("setname", name)?,
-                _ => Reply::error(format!(
-                    "ERR Syntax error in HELLO option '{}'",
-                    printable(option)
-                )),
-            };
-            if reply != Reply::OK {
-                return Ok(reply);
+            match args.split_off(..if is(option, "auth") { 2 } else { 1 }) {
+                Some(words @ [_, _]) => login = Some(words),
+                Some(words) if is(option, "setname") => name = Some(words),
+                _ => {
+                    return Err(format!(
+                        "ERR Syntax error in HELLO option '{}'",
+                        printable(option)
+                    )
+                    .into());
+                }
             }
+        }
+        if let Some(login) = login
+            && let refusal @ Reply::Error(_) = self.log_in(login).await?
+        {
+            return Ok(refusal);
         }
         if self.host.access() == Access::Unauthenticated {
             return Err(
                 "NOAUTH HELLO must be called with the client already authenticated, or with AUTH"
                     .into(),
             );
+        }
+        if let Some(name) = name {
+            self.client_command("setname", name)?;
         }
         self.protocol = protocol;
         // A connection can be set up even while the leaders are unknown.

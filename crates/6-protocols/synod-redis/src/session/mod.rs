@@ -1,6 +1,7 @@
 //! [`Session`]: one connection. Consecutive key commands are pipelined; any other command waits for their
 //! replies.
 
+mod access;
 mod audit;
 mod blocking;
 mod clients;
@@ -16,6 +17,7 @@ mod memory;
 mod memory_stats;
 mod monitor;
 mod moving;
+mod pause;
 mod pubsub;
 mod rdb_transfer;
 mod routing;
@@ -160,7 +162,7 @@ impl<'a> Session<'a> {
     }
 
     async fn process_commands(&mut self) {
-        self.access = self.host.access();
+        self.refresh_access();
         self.connection.memory.set_waits_for_client(false);
         let (mut bytes, mut last) = (0, None);
         while !self.is_closing && !self.connection.is_output_full() {
@@ -234,15 +236,8 @@ impl<'a> Session<'a> {
             check_large_command(spec, words)?;
         }
         let name = spec.name;
-        match &self.access {
-            Access::Unauthenticated if !matches!(name, "auth" | "hello" | "quit" | "reset") => {
-                audit::on_denied(spec, words, "NOAUTH");
-                return Err(Reply::error("NOAUTH Authentication required."));
-            }
-            Access::Some(permissions) => permissions
-                .check(spec, words)
-                .inspect_err(|_| audit::on_denied(spec, words, "NOPERM"))?,
-            _ => {}
+        if !matches!(self.access, Access::All) {
+            self.authorize(spec, words)?;
         }
         if self.is_in_subscribed_mode()
             && !name.ends_with("subscribe")
@@ -322,7 +317,7 @@ impl<'a> Session<'a> {
         self.connection.append(reply.into());
         // Subscription confirmations are pushes, which `CLIENT REPLY` does not suppress.
         self.discard_reply(if spec.name.ends_with("subscribe") { usize::MAX } else { from });
-        self.access = self.host.access();
+        self.refresh_access();
     }
 
     /// Drops the output after offset `from` if `CLIENT REPLY` suppresses it.
@@ -348,11 +343,7 @@ impl<'a> Session<'a> {
     }
 
     fn batch(&self, mode: Mode, commands: Vec<Words>) -> Batch {
-        let permissions = match &self.access {
-            Access::Unauthenticated => Some(Default::default()),
-            Access::Some(permissions) => Some(permissions.clone()),
-            Access::All => None,
-        };
+        let permissions = self.access.permissions();
         Batch {
             db: self.db,
             protocol: self.protocol,

@@ -5,15 +5,15 @@ use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use synod_base::FormatVersion;
 use synod_base::memory::{LARGE_BYTES, Reservation};
-use synod_resp::commands::{Spec, WRITE};
+use synod_resp::commands::{SCRIPT, Spec, WRITE};
 use synod_resp::partition::{Answer, Executed, MAX_EVAL_SCRIPTS, Mode};
 use synod_resp::{Reply, number, slot};
 use tokio::time::Instant;
 
 use super::{PendingWrites, Session, Words};
-use crate::RedisMode;
 use crate::latency::abbreviate;
 use crate::partition_client::{CommandError, PartitionClient};
+use crate::{Access, RedisMode};
 
 impl Session<'_> {
     pub(super) async fn flush_pipeline(&mut self, mut started_at: Instant) {
@@ -26,13 +26,13 @@ impl Session<'_> {
         let (mut specs, mut failed) = (&all_specs[..], None);
         let mut granted = None;
         while !all.is_empty() {
-            let (from, mut count) = (self.connection.output.len(), 1);
+            let mut count = 1;
             // Once a batch has found no leader, fail the rest rather than let each time out.
             let done = match failed.clone() {
                 Some(error) => Err(error),
                 None => self.send_next_batch(specs, &mut all, &mut count).await,
             };
-            let reserved = granted.take();
+            let (from, reserved) = (self.connection.output.len(), granted.take());
             match done {
                 Ok(executed)
                     if executed.replies.len() > LARGE_BYTES
@@ -64,6 +64,9 @@ impl Session<'_> {
             }
             drop(reserved);
             let replies = &self.connection.output[from..];
+            if matches!(self.access, Access::Some(_)) && specs.iter().any(|spec| spec.is(SCRIPT)) {
+                self.log_denials(&specs[..count], replies);
+            }
             let micros = super::stats::count(&self.service, &specs[..count], replies, started_at);
             self.record_if_slow(
                 micros,
@@ -165,7 +168,7 @@ impl Session<'_> {
         let direct = partition
             .filter(|_| is_short_read)
             .and_then(|partition| partition_client.read_directly(partition, &mut batch));
-        let answer = match (direct, partition) {
+        let mut answer = match (direct, partition) {
             (Some(executed), _) => {
                 // A long pipeline over many partitions must let the other tasks of this thread run.
                 tokio::task::coop::consume_budget().await;
@@ -176,6 +179,11 @@ impl Session<'_> {
                 Box::pin(partition_client.run_cross_partition(&batch, Vec::new())).await
             }
         };
+        if matches!(answer, Ok(Answer::Paused)) {
+            answer =
+                Box::pin(self.resume(&partition_client, partition, &mut batch, Answer::Paused))
+                    .await;
+        }
         *all = batch.commands;
         all.append(&mut behind);
         expect_executed(answer?)
@@ -271,7 +279,7 @@ impl Session<'_> {
         if partition_client.partitions() == 1 {
             let mut batch = self.batch(Mode::Each, vec![words]);
             out.extend_from_slice(
-                &expect_executed(partition_client.run(0, &mut batch).await?)?.replies,
+                &expect_executed(self.run_in(&partition_client, 0, &mut batch).await?)?.replies,
             );
             return Ok(());
         } else if spec.name == "scan" {
@@ -318,7 +326,7 @@ impl Session<'_> {
         }
         let mut batch = self.batch(Mode::Each, vec![words]);
         out.extend_from_slice(
-            &expect_executed(partition_client.run(partition, &mut batch).await?)?.replies,
+            &expect_executed(self.run_in(partition_client, partition, &mut batch).await?)?.replies,
         );
         Ok(())
     }
@@ -331,13 +339,20 @@ impl Session<'_> {
         words: Words,
     ) -> Result<Vec<Reply>, CommandError> {
         let batch = &self.batch(mode, vec![words]);
-        let request = |partition| async move {
-            let replies =
-                expect_executed(partition_client.run(partition, &mut batch.clone()).await?)?
-                    .replies;
-            Ok(Reply::decode(&replies).ok().flatten().ok_or_else(CommandError::unexpected)?.0)
-        };
-        try_join_all(Vec::from_iter(partitions.iter().copied().map(request))).await
+        let request =
+            |partition| async move { partition_client.run(partition, &mut batch.clone()).await };
+        let answers = try_join_all(Vec::from_iter(partitions.iter().copied().map(request))).await?;
+        let mut all = Vec::new();
+        for (index, answer) in answers.into_iter().enumerate() {
+            let answer = self
+                .resume(partition_client, Some(partitions[index]), &mut batch.clone(), answer)
+                .await?;
+            let replies = expect_executed(answer)?.replies;
+            all.push(
+                Reply::decode(&replies).ok().flatten().ok_or_else(CommandError::unexpected)?.0,
+            );
+        }
+        Ok(all)
     }
 }
 

@@ -8,7 +8,6 @@ use synod_resp::partition::{Message, Topic};
 use synod_resp::{Protocol, Reply};
 
 use super::Session;
-use crate::Access;
 use crate::partition_client::CommandError;
 
 /// Channels, patterns, and channels of shards.
@@ -82,19 +81,23 @@ impl Session<'_> {
         let (messages, notices) =
             (std::mem::take(&mut state.messages), std::mem::take(&mut state.notices));
         drop(state);
-        let access = self.host.access();
-        self.write_notices(notices, &access);
+        self.refresh_access();
+        if self.is_closing {
+            return;
+        }
+        let permissions = self.access.permissions();
+        self.write_notices(notices, permissions.as_ref());
         for Message { topic, channel, text } in messages {
             if channel.is_empty() && topic == super::monitor::MONITOR_TOPIC {
-                if self.is_monitor && access == Access::All {
+                if self.is_monitor {
                     Reply::Status(text).encode(self.protocol, &mut self.connection.output);
                 }
                 continue;
-            } else if !self.topics.iter().any(|own| own.contains(&topic)) {
+            } else if !self.topics.iter().any(|own| own.contains(&topic))
+                || permissions.as_ref().is_some_and(|own| !own.may_receive(&channel))
+            {
+                // A pattern may match the events of a database that the user lacks.
                 continue;
-            } else if !may_receive(&access, &channel) {
-                self.is_closing = true;
-                return;
             }
             let mut push: Vec<Reply> = match topic {
                 Topic::Channel(_) => vec!["message".into()],
@@ -105,11 +108,6 @@ impl Session<'_> {
             Reply::Push(push).encode(self.protocol, &mut self.connection.output);
         }
     }
-}
-
-pub(super) fn may_receive(access: &Access, channel: &[u8]) -> bool {
-    matches!(access, Access::Some(permissions) if permissions.may_subscribe(channel))
-        || *access == Access::All
 }
 
 /// Per connection and kind of topic.

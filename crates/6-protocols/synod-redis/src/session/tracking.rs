@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_resp::acl::Need;
 use synod_resp::commands::{ALL_PARTITIONS, INVALIDATE_CHANNEL, SCRIPT, Spec, WRITE, printable};
-use synod_resp::limits::MAX_KEY_BYTES;
+use synod_resp::limits::{DATABASES, MAX_KEY_BYTES};
+use synod_resp::partition::Permissions;
 use synod_resp::{Protocol, Reply};
 
-use super::subscribe::may_receive;
 use super::{SYNTAX, Session, int, is};
 use crate::Access;
 use crate::node_settings::TRACKING_MAX_KEYS;
@@ -142,12 +143,23 @@ impl Session<'_> {
         }
     }
 
-    pub(super) fn write_notices(&mut self, notices: Vec<Notice>, access: &Access) {
+    /// An invalidation does not say which database its key is in, so `BCAST` needs all of them.
+    pub(super) fn may_keep_tracking(&self, permissions: &Permissions) -> bool {
+        let mut prefixes = self.tracking.iter().flat_map(|own| &own.tracker.prefixes);
+        prefixes.all(|prefix| permissions.has_prefix(prefix, Need::Read))
+    }
+
+    pub(super) fn write_notices(
+        &mut self,
+        notices: Vec<Notice>,
+        permissions: Option<&Permissions>,
+    ) {
+        let may_know = |key: &Bytes| {
+            permissions.is_none_or(|own| (0..DATABASES).any(|db| own.has_key(db, key, Need::Read)))
+        };
         for notice in notices {
             let (kind, content) = match notice {
-                Notice::Keys(keys) if keys.iter().all(|key| may_receive(access, key)) => {
-                    (INVALIDATE, Reply::array(keys))
-                }
+                Notice::Keys(keys) if keys.iter().all(may_know) => (INVALIDATE, Reply::array(keys)),
                 Notice::Keys(_) | Notice::AllKeys => (INVALIDATE, Reply::NilArray),
                 Notice::BrokenRedirect(id) => ("tracking-redir-broken", id.into()),
             };
@@ -218,8 +230,10 @@ impl Session<'_> {
             if let Some(other) = old.iter().chain(&new[index + 1..]).find(overlaps) {
                 let [prefix, other] = [prefix, other].map(|own| printable(own));
                 return Err(format!("ERR Prefix '{prefix}' overlaps with prefix '{other}'").into());
-            } else if matches!(&self.access, Access::Some(own) if !own.read.has_prefix(prefix)) {
-                return Err("NOPERM this user may not read all keys with this prefix".into());
+            } else if let Access::Some(own) = &self.access
+                && !own.has_prefix(prefix, Need::Read)
+            {
+                return Err("NOPERM this user may not read this prefix in all databases".into());
             }
         }
         Ok(())

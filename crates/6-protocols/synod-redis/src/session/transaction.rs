@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_base::MemoryBudget;
 use synod_resp::commands::{LOCAL, Spec};
-use synod_resp::limits::{MAX_CALL_BYTES, MAX_COMMAND_BYTES};
+use synod_resp::limits::{DATABASES, MAX_CALL_BYTES, MAX_COMMAND_BYTES};
 use synod_resp::partition::{Answer, BUSY, Mode, TermSeq, Watched};
-use synod_resp::{ProtocolError, Reply};
+use synod_resp::{ProtocolError, Reply, number};
 
 use super::routing::expect_executed;
 use super::stats::reply_length;
@@ -20,6 +20,8 @@ pub(super) struct Transaction {
     commands: Vec<Command>,
     pub bytes: usize,
     pub is_aborted: bool,
+    /// The database of the last queued `SELECT`.
+    pub db: Option<u32>,
 }
 
 impl Transaction {
@@ -37,6 +39,10 @@ impl Transaction {
             (self.commands, self.bytes) = (Vec::new(), 0);
             Reply::error("OOM transactions exceed the node's --memory-budget; try again")
         } else {
+            if spec.name == "select" {
+                let db = number::int(&words[1]).and_then(|db| u32::try_from(db).ok());
+                self.db = db.filter(|db| *db < DATABASES).or(self.db);
+            }
             self.commands.push((spec, words));
             return Reply::status("QUEUED");
         };
@@ -108,7 +114,12 @@ impl Session<'_> {
         let partition_client = self.partition_client().await?;
         self.broadcast_scripts(&partition_client, &sent).await?;
         let mut batch = self.batch(Mode::Exec(watched), sent);
-        let replies = match partition_client.run_for_keys(keys, &mut batch).await? {
+        let partition = partition_client.common_partition(keys.iter().map(|key| &key.1));
+        let answer = match partition {
+            Some(partition) => partition_client.run(partition, &mut batch).await?,
+            None => Box::pin(partition_client.run_cross_partition(&batch, keys)).await?,
+        };
+        let replies = match self.resume(&partition_client, partition, &mut batch, answer).await? {
             Answer::Nothing => {
                 Reply::NilArray.encode(self.protocol, out);
                 return Ok(());
@@ -126,10 +137,9 @@ impl Session<'_> {
             let length = if is_sent(spec) { reply_length(rest) } else { 0 };
             let theirs = rest.split_off(..length).unwrap_or_default();
             if !spec.is(LOCAL) {
+                self.log_denials(&[spec], theirs);
                 out.extend_from_slice(theirs);
-            } else if let Some(Err(refusal)) =
-                batch.permissions.as_ref().map(|r| r.check(spec, &words))
-            {
+            } else if let Err(refusal) = self.authorize(spec, &words) {
                 refusal.encode(self.protocol, out);
             } else if out.len() > replies.len() + MAX_CALL_BYTES && !is_sent(spec) {
                 Reply::error("ERR the transaction's replies are too large")

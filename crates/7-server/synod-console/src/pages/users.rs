@@ -103,6 +103,8 @@ fn permission_row(Permission { access, range }: &Permission) -> [Html; 3] {
     let subject = subject.map_or("keys", |(_, subject)| subject);
     let (keys, subject) = match (&range.key[..], &range.range_end[..]) {
         (_, []) => (from, subject),
+        // The end of this range has password hashes.
+        (key, _) if key.starts_with(b"synod/redis-acl/") => (from, subject),
         ([] | [0], [0]) => (text("all keys"), "all data"),
         _ if *range == KeyRange::prefix(range.key.clone()) => (html!("prefix {}", from), subject),
         (_, [0]) => (html!("from {}", from), "a range of keys"),
@@ -130,12 +132,13 @@ fn joined(mut names: impl Iterator<Item = Html>) -> Html {
 }
 
 /// What permissions on the keys with a prefix stand for.
-const SUBJECTS: [(&str, &str); 8] = [
+const SUBJECTS: [(&str, &str); 9] = [
     ("synod/rows/", "table rows"),
     ("synod/topics/", "topics"),
     ("synod/topic-groups/", "consumer groups"),
     ("synod/redis/", "Redis keys and channels"),
     ("synod/redis-commands/", "Redis commands"),
+    ("synod/redis-acl/", "Redis ACL rules"),
     ("synod/fs/", "files"),
     ("synod/tasks/", "task queues"),
     ("synod/services/", "services"),

@@ -145,6 +145,22 @@ impl Passwords {
         report_login(name, self.verify_any(name, password, self.hashes_of(name)).await)
     }
 
+    /// Whether the user has this password, by this node's copy of the users. It is not a login.
+    #[doc(hidden)]
+    pub async fn matches(&self, name: &str, password: &str) -> Result<bool, RequestError> {
+        match self.verify_any(name, password, self.hashes_of(name)).await {
+            Err(RequestError::Forbidden(_)) => Ok(false),
+            other => other.map(|_| true),
+        }
+    }
+
+    /// The hash of Redis's ACLs: SHA-256 in hexadecimal.
+    #[doc(hidden)]
+    pub fn sha256(password: &[u8]) -> String {
+        let digest = ring::digest::digest(&ring::digest::SHA256, password);
+        String::from_iter(digest.as_ref().iter().map(|byte| format!("{byte:02x}")))
+    }
+
     /// The user's valid hashes, each with the `proved_at` of a login with it.
     #[doc(hidden)]
     pub fn hashes_of(&self, name: &str) -> Vec<(PasswordHash, AuthRevision)> {

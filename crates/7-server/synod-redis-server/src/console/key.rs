@@ -85,7 +85,7 @@ async fn length(viewer: &Viewer, key: &Bytes, kind: &str) -> Result<u64, PageErr
         "list" => ("llen", &["lrange"]),
         _ => ("xlen", &["xrange", "xread"]),
     };
-    viewer.require_any(readers)?;
+    viewer.require_any(readers, Some(&key[..]))?;
     Ok(viewer.number(command, key).await?.unwrap_or(0))
 }
 

@@ -68,7 +68,7 @@ async fn find(
     if !pattern.contains(['*', '?', '[', '\\']) {
         return Ok((vec![pattern.to_owned().into()], None));
     }
-    viewer.require_any(&["scan", "keys"])?;
+    viewer.require_any(&["scan", "keys"], None)?;
     let (mut names, mut next, mut step, mut searched) = (Vec::new(), Some(from), ROWS, 0);
     while let Some(cursor) = next.filter(|_| names.len() < ROWS && searched < MAX_SEARCHED) {
         let (found, after) = viewer.scan(cursor, pattern, step).await?;

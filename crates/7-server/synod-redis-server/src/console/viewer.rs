@@ -9,6 +9,7 @@ use synod_console::widgets::text;
 use synod_console::{Link, PageError, PageRequest};
 use synod_net::html::Html;
 use synod_redis::{Access, InspectError, Inspector};
+use synod_resp::acl::Need;
 use synod_resp::limits::DATABASES;
 use synod_resp::partition::Permissions;
 use synod_resp::{Reply, commands, number};
@@ -32,7 +33,7 @@ impl Viewer {
     pub fn of(request: &PageRequest) -> Result<Viewer, PageError> {
         let permissions = match request.rights(&crate::access) {
             Access::All => None,
-            Access::Some(own) if !own.read.0.is_empty() => Some(own),
+            Access::Some(own) if own.has_some_key(Need::Read) => Some(own),
             _ => return Err(PageError::denied()),
         };
         let db = request.fields.number("db")?.unwrap_or(0);
@@ -41,16 +42,18 @@ impl Viewer {
         }
         let viewer = Viewer { db, inspector: request.extension()?, permissions };
         if db != 0 {
-            viewer.require_any(&["select"])?;
+            viewer.require_any(&["select"], None)?;
         }
         Ok(viewer)
     }
 
-    /// Fails unless the user's rules allow one of these commands.
-    pub fn require_any(&self, names: &[&str]) -> Result<(), PageError> {
+    /// Fails unless the user's rules allow one of these commands, and on this key if there is one.
+    pub fn require_any(&self, names: &[&str], key: Option<&[u8]>) -> Result<(), PageError> {
         let mut specs = names.iter().filter_map(|name| commands::named(name.as_bytes()));
-        let is_allowed =
-            self.permissions.as_ref().is_none_or(|own| specs.any(|spec| own.commands.allow(spec)));
+        let is_allowed = self
+            .permissions
+            .as_ref()
+            .is_none_or(|own| specs.any(|spec| own.may_read_with(self.db, spec, key)));
         if is_allowed { Ok(()) } else { Err(PageError::denied()) }
     }
 
@@ -108,7 +111,7 @@ impl Viewer {
     }
 
     fn may_read(&self, key: &[u8]) -> bool {
-        self.permissions.as_ref().is_none_or(|own| own.read.has(key))
+        self.permissions.as_ref().is_none_or(|own| own.has_key(self.db, key, Need::Read))
     }
 }
 

@@ -4,6 +4,7 @@
 //! results. `synod backups restore` writes and counts keys with the same code.
 
 mod address;
+mod changes;
 mod connection;
 pub mod large_values;
 mod live;
@@ -11,7 +12,9 @@ mod meter;
 mod snapshot;
 mod summary;
 mod target;
+pub mod users;
 
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -45,7 +48,8 @@ enum Command {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Each key is imported atomically, so an interrupted import can be run again. The exit code
-is 1 if anything was skipped, other than keys that had expired and items that already existed.
+is 1 if anything was skipped, other than keys that had expired and items that already existed,
+or if the source was written to meanwhile.
 
 Examples:
   synod import redis dump.rdb
@@ -67,6 +71,9 @@ struct Redis {
     /// Copy one key at a time; the source does not fork, but the copy is not a point-in-time snapshot
     #[arg(long)]
     scan: bool,
+    /// Import users instead of keys, from an ACL file or a server; they replace users of the same name
+    #[arg(long, conflicts_with_all = ["scan", "replace"])]
+    users: bool,
     /// How long to wait for a server to respond
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse::duration)]
     timeout: Duration,
@@ -92,6 +99,9 @@ impl Redis {
         }
         let to = Address::parse("target", &self.to, self.access.read()?, self.timeout)?;
         let Some(url) = self.source.to_str().filter(|text| text.contains("://")) else {
+            if self.users {
+                return report_users(users::copy_file(&self.source, &mut Connection::open(&to)?)?);
+            }
             let snapshot = Snapshot::of_path(&self.source)?;
             return self.fill(&to, |target| snapshot.copy(target));
         };
@@ -102,12 +112,25 @@ impl Redis {
                 "{from} is also the target; specify a different target with --to"
             )));
         }
+        if self.users {
+            return report_users(users::copy(
+                &mut Connection::open(&from)?,
+                &mut Connection::open(&to)?,
+            )?);
+        }
         // A snapshot is work for the source: not for a target that is not there.
         Connection::open(&to)?;
         live::warn_of_cluster(&from)?;
-        match if self.scan { None } else { live::sync(&from)? } {
+        let writes = changes::Writes::of(&from)?;
+        let copied = match if self.scan { None } else { live::sync(&from)? } {
             Some(snapshot) => self.fill(&to, |target| snapshot.copy(target)),
             None => self.fill(&to, |target| live::scan(&from, target)),
+        };
+        match (copied, writes.check(&from)) {
+            (Err(Failure::Failed(first)), Err(Failure::Failed(second))) => {
+                Err(Failure::Failed(format!("{first}; also, {second}")))
+            }
+            (copied, unchanged) => copied.and(unchanged),
         }
     }
 
@@ -117,4 +140,8 @@ impl Redis {
         let outcome = copy(&mut target).and_then(|()| target.flush());
         target.summary.report(outcome, "import", "imported")
     }
+}
+
+fn report_users(count: u64) -> Outcome {
+    Ok(writeln!(io::stdout(), "imported {count} {}", if count == 1 { "user" } else { "users" })?)
 }

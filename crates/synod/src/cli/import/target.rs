@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hasher};
 use std::mem;
 use std::ops::RangeInclusive;
 
-use synod_rdb::{Key, Piece, Record, Value};
+use synod_rdb::{Dialect, Key, Piece, Record, Value};
 use synod_resp::limits::{DATABASES, DEFAULT_BULK_BYTES, MAX_KEY_BYTES};
 use synod_resp::{Reply, slot};
 
@@ -27,6 +27,8 @@ pub struct Target {
     connection: Connection,
     replace: bool,
     database: u64,
+    /// Asked for when the first value depends on it.
+    dialect: Option<Dialect>,
     /// The keys whose `RESTORE` has no reply yet, with their payloads.
     awaited: Vec<(Key, Vec<u8>)>,
     /// `None` also while the rest of a key that is left out goes by.
@@ -62,7 +64,16 @@ impl Target {
     /// With `replace`, what is there is overwritten.
     pub fn new(connection: Connection, replace: bool) -> Target {
         let (awaited, importing, summary) = (Vec::new(), Vec::new(), Summary::new());
-        Target { connection, replace, database: 0, awaited, temporary: None, importing, summary }
+        Target {
+            connection,
+            replace,
+            database: 0,
+            dialect: None,
+            awaited,
+            temporary: None,
+            importing,
+            summary,
+        }
     }
 
     /// Writes it, now or at the latest with [`Target::flush`].
@@ -182,9 +193,12 @@ impl Target {
         if *is_first {
             self.select_database(key)?;
             // The length spares a huge string a copy.
-            if *is_last && value.length() <= COMMAND_BYTES {
+            if *is_last
+                && value.length() <= COMMAND_BYTES
+                && let Some(dialect) = self.dialect_for(value)?
+            {
                 unless(value.is_empty_collection(), Reason::Expired)?;
-                let payload = synod_rdb::dump(value);
+                let payload = synod_rdb::dump_for(value, dialect);
                 if payload.len() <= COMMAND_BYTES {
                     return Ok(self.restore(key, payload)?);
                 }
@@ -209,6 +223,19 @@ impl Target {
             unless(self.call(&[measure, &name])? != Reply::from(length), Reason::Disturbed)?;
         }
         self.publish(&name, key)
+    }
+
+    /// `None` if the server does not tell. The value is then built with ordinary commands.
+    fn dialect_for(&mut self, value: &Value) -> Result<Option<Dialect>, Failure> {
+        if !matches!(value, Value::Hash(all) if all.iter().any(|own| own.expires_at.is_some())) {
+            return Ok(Some(Dialect::Redis));
+        } else if self.dialect.is_none() {
+            self.flush()?;
+            if let Reply::Bulk(info) = self.connection.call(&["INFO", "server"])? {
+                self.dialect = Some(Dialect::of_server(&String::from_utf8_lossy(&info)));
+            }
+        }
+        Ok(self.dialect)
     }
 
     /// Selects its database, if it can be imported at all.

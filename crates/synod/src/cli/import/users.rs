@@ -1,0 +1,107 @@
+//! Copies users with their password hashes, from an ACL file or a server. Each replaces the target's user of
+//! that name.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use bytes::Bytes;
+use synod_resp::Reply;
+use synod_resp::acl::User;
+
+use super::{Connection, Failure, shown};
+
+/// Copies all users of a server, and returns how many.
+pub fn copy(from: &mut Connection, to: &mut Connection) -> Result<u64, Failure> {
+    let reply = from.call(&["ACL", "LIST"])?;
+    let Reply::Array(lines) = &reply else { return Err(from.unexpected("ACL LIST", &reply)) };
+    let mut users = Vec::new();
+    for line in lines {
+        let Reply::Bulk(line) = line else { return Err(from.unexpected("ACL LIST", line)) };
+        users.push(
+            User::split_line(line)
+                .map_err(|why| from.failure(format!("listed an invalid user: {why}")))?,
+        );
+    }
+    write(users, to)
+}
+
+/// The same for a file, or `-`. Nothing is written unless all its lines are valid.
+pub fn copy_file(path: &Path, to: &mut Connection) -> Result<u64, Failure> {
+    // The path is not shown, because it may be a mistyped URL with a password.
+    let refuse = |why: String| Failure::Failed(format!("cannot import the ACL file: {why}"));
+    let mut text = Vec::new();
+    let read = match path == Path::new("-") {
+        true => io::stdin().take(MAX_FILE_BYTES).read_to_end(&mut text),
+        false => File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut text)),
+    };
+    if read.map_err(|error| refuse(error.to_string()))? as u64 == MAX_FILE_BYTES {
+        return Err(refuse(format!("it must be smaller than {MAX_FILE_BYTES} bytes")));
+    }
+    let mut users: Vec<(String, Vec<Bytes>)> = Vec::new();
+    for (index, line) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).enumerate() {
+        if line.is_empty() || line.starts_with(b"#") {
+            continue;
+        }
+        let invalid =
+            |why: String| refuse(format!("line {}: {}", index + 1, shown(why.as_bytes())));
+        let user = User::from_line(line).and_then(|_| User::split_line(line)).map_err(invalid)?;
+        if users.iter().any(|other| other.0 == user.0) {
+            return Err(invalid(format!("the user {} is defined twice", user.0)));
+        }
+        users.push(user);
+    }
+    write(users, to)
+}
+
+fn write(mut users: Vec<(String, Vec<Bytes>)>, to: &mut Connection) -> Result<u64, Failure> {
+    // The connection's own user may lose the right to go on.
+    let own = to.call(&["ACL", "WHOAMI"])?;
+    if let Some(at) = users.iter().position(|user| Reply::bulk(&user.0) == own) {
+        users[at..].rotate_left(1);
+    }
+    let (mut count, mut refused) = (0, Vec::new());
+    for (name, rules) in users {
+        let has =
+            |wanted: &str| rules.iter().any(|rule| rule.eq_ignore_ascii_case(wanted.as_bytes()));
+        let has_password = rules.iter().any(|rule| matches!(rule.first(), Some(b'#' | b'>')));
+        let label = shown(name.as_bytes());
+        if name == "default" && has("on") && has("nopass") && !is_open(to)? {
+            eprintln!(
+                "note: the user default has no password, and is not copied to a target that needs one"
+            );
+            continue;
+        } else if has("on") && !has("nopass") && !has_password {
+            eprintln!(
+                "note: the source shows no password for the user {label}; set one with ACL SETUSER"
+            );
+        }
+        // The second rule keeps Synod from granting channels with keys.
+        let head = ["ACL", "SETUSER", name.as_str(), "reset", "resetchannels"].map(str::as_bytes);
+        let mut words = head.to_vec();
+        // This is the default, but only Valkey 9.1 and later know the word.
+        let names_databases = rules.iter().any(|rule| rule.starts_with(b"db=")) || has("resetdbs");
+        words.extend(
+            rules.iter().map(|rule| &rule[..]).filter(|rule| names_databases || *rule != b"alldbs"),
+        );
+        match to.call(&words)? {
+            Reply::Error(why) => refused.push(format!("{label} ({})", shown(&why))),
+            _ => count += 1,
+        }
+    }
+    match refused.is_empty() {
+        true => Ok(count),
+        false => Err(to.failure(format!("took {count} users, and refused {}", refused.join(", ")))),
+    }
+}
+
+/// Whether the server's default user needs no password.
+fn is_open(server: &mut Connection) -> Result<bool, Failure> {
+    let Reply::Array(fields) = server.call(&["ACL", "GETUSER", "default"])? else {
+        return Ok(false);
+    };
+    let Some(Reply::Array(flags)) = fields.get(1) else { return Ok(false) };
+    Ok(flags.contains(&Reply::from("on")) && flags.contains(&Reply::from("nopass")))
+}
+
+const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
