@@ -61,7 +61,7 @@ impl Stores {
         Stores { local, ..self }
     }
 
-    /// Notes that the cluster has no authentication, so that commands may run unconfined.
+    /// Notes that the cluster has no authentication.
     #[doc(hidden)]
     pub fn without_users(mut self) -> Stores {
         if let Some(sandbox) = &mut self.local.sandbox {

@@ -28,6 +28,12 @@ pub(crate) fn of_node(
     // They may be links to other disks.
     protected.extend(folder.state_paths());
     protected.extend(extra.backups.as_ref().map(|schedule| PathBuf::from(&schedule.location)));
+    if extra.backups.as_ref().is_some_and(|schedule| schedule.location.starts_with("s3")) {
+        let tokens = ["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"];
+        // Kubernetes replaces the tokens, so their directories are protected.
+        let tokens = tokens.into_iter().filter_map(std::env::var_os);
+        protected.extend(tokens.filter_map(|file| Path::new(&file).parent().map(Path::to_owned)));
+    }
     protected.extend_from_slice(&extra.config_files);
     let audit_log = extra.settings.value(&settings::AUDIT_LOG);
     protected.extend(audit_log.as_deref().map(synod_net::audit::rotated_path));

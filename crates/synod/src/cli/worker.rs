@@ -66,8 +66,7 @@ pub struct Worker {
     /// except for the worker's own files]
     #[arg(long, value_name = "DIR,..", value_parser = |text: &str| JOB_DIRECTORIES.parse(text))]
     job_directories: Option<Directories>,
-    /// Whether the commands of jobs are confined; if not, they can read keys and data [default: true with
-    /// TLS, users or --job-directories]
+    /// Whether the commands of jobs are confined; if not, they can read keys and data [default: true]
     #[arg(long, value_name = "BOOL")]
     job_sandbox: Option<bool>,
     /// Percentage of free disk space that each job may use to prefetch map outputs from other machines while

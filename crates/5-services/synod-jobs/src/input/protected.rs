@@ -25,7 +25,7 @@ pub struct Confinement {
     pub sandbox: Option<SandboxOptions>,
 }
 
-/// Commands are confined if that is required, or if there are users or listed directories.
+/// The sandbox is stricter if it is required, or if there are users or listed directories.
 #[derive(Clone, Copy, Debug)]
 pub struct SandboxOptions {
     /// The worker has keys, or its operator has asked for the sandbox.

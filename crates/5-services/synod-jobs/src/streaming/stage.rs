@@ -2,7 +2,7 @@
 
 use super::child::folder::AttemptFolder;
 use super::child::launch::Launch;
-use super::child::sandbox::{Grant, Sandbox};
+use super::child::sandbox::Grant;
 use super::child::{Command, Outcome, Timeouts};
 use super::environment::{self, CommandContext};
 use super::job::{Streaming, attempt_name};
@@ -58,7 +58,7 @@ impl<'a> Stage<'a> {
             CommandContext { task, range, folder: &work, output: &output, temporary: &temporary };
         let (settings, properties) = (&job.settings, &job.properties);
         let outer =
-            std::env::vars_os().filter(|(name, _)| task.sandbox.is_none() || !Sandbox::hides(name));
+            std::env::vars_os().filter(|(name, _)| task.sandbox.is_none_or(|own| !own.hides(name)));
         let (environment, truncated) = environment::build(properties, settings, &context, outer);
         for name in truncated {
             task.log.line(format!("[environment variable {name} was truncated]").as_bytes());

@@ -147,8 +147,7 @@ declare_settings! {
     /// [default: all, except for the node's own files]
     pub JOB_DIRECTORIES: Vec<PathBuf> = "job-directories",
         setting_type!(Vec<PathBuf>, "DIR,..", directories, |list| directories_text(list));
-    /// Whether the commands of jobs are confined; if not, they can read keys and data [default: true with
-    /// TLS, users or --job-directories]
+    /// Whether the commands of jobs are confined; if not, they can read keys and data [default: true]
     pub JOB_SANDBOX: bool = "job-sandbox", SettingType::BOOL;
     /// Percentage of free disk space that each job may use to prefetch map output from other
     /// machines while maps are still running; 0 disables prefetching [default: 10]

@@ -71,7 +71,6 @@ fn assert_commands(cluster: &Cluster, user: Option<&str>, folder: &Path, rows: &
         "echo a > a && ln -s a b && mv a $(mktemp) && cat m.sh > /dev/null",
         "echo a > $mapreduce_task_output_dir/side",
         "python3 -c 'import tempfile; tempfile.TemporaryFile()'",
-        "! cat /proc/$PPID/cmdline",
         "! cat /proc/$PPID/task/*/environ | grep -a PATH",
         "! env | grep ^SYNOD_LOG=",
     ];
@@ -104,8 +103,7 @@ fn a_confined_command_uses_all_files_except_those_of_nodes() {
     let (own, config) = (folder.path().join("own"), settings.path().join("synod.toml"));
     fs::write(&own, "a").unwrap();
     fs::write(&config, "job_slots = 1").unwrap();
-    let cluster =
-        Cluster::start_with(2, &["--job-sandbox", "true", "--config", config.to_str().unwrap()]);
+    let cluster = Cluster::start_with(2, &["--config", config.to_str().unwrap()]);
     cluster.wait_for_leader();
     let mut rows = [uses_of(&own, true), uses_of(&config, false)].concat();
     for node in &cluster.nodes {
@@ -138,6 +136,8 @@ fn a_command_on_a_node_with_users_gets_the_listed_directories_or_all() {
             fs::write(place.join("file"), "a").unwrap();
             rows.extend(uses_of(&place.join("file"), succeeds));
         }
+        rows.push(("cat /proc/$PPID/cmdline".into(), false));
+        rows.push((format!("chmod 777 {}", teams.cluster.nodes[0].data().display()), false));
         rows.push((format!("ln -s in {path}/link"), false));
         assert_commands(&teams.cluster, Some("root:pw"), folder.path(), &rows);
     }

@@ -39,9 +39,13 @@ pub struct Launch {
 impl Launch {
     /// Starts it. The pipes on our side do not block.
     pub fn start(&self) -> Result<ProcessGroup, LaunchError> {
+        Launch::spawn(self.command(&|_| true)?)
+    }
+
+    /// `is_own` tells by its resolved path whether the program may be made executable.
+    pub(super) fn command(&self, is_own: &dyn Fn(&Path) -> bool) -> Result<Command, LaunchError> {
         let name = self.arguments.first().map(String::as_str).unwrap_or_default();
-        let program = self.program(name)?;
-        let mut command = Command::new(&program);
+        let mut command = Command::new(self.program(name, is_own)?);
         command
             .args(&self.arguments[1..])
             .current_dir(&self.folder)
@@ -51,6 +55,11 @@ impl Launch {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .process_group(0);
+        Ok(command)
+    }
+
+    pub(super) fn spawn(mut command: Command) -> Result<ProcessGroup, LaunchError> {
+        let program = PathBuf::from(command.get_program());
         watchdog::prepare();
         let mut tries = 0;
         let child = loop {
@@ -88,14 +97,16 @@ impl Launch {
 
     /// The program's file: as it is if it is absolute, else below the working folder, else on PATH. A
     /// file in the working folder is made executable; the folder is the attempt's own.
-    fn program(&self, name: &str) -> Result<PathBuf, LaunchError> {
+    fn program(&self, name: &str, is_own: &dyn Fn(&Path) -> bool) -> Result<PathBuf, LaunchError> {
         let path = Path::new(name);
         if path.is_absolute() {
             return Ok(path.to_owned());
         }
         let here = self.folder.join(path);
         if here.is_file() {
-            make_executable(&here);
+            if let Some(file) = here.canonicalize().ok().filter(|file| is_own(file)) {
+                make_executable(&file);
+            }
             return Ok(here);
         }
         let on_path = self.environment.get(OsStr::new("PATH"));

@@ -18,7 +18,7 @@
 
 use super::end::{ProcessGroup, code_of, timespec};
 use super::holders::holders;
-use super::launch::{Launch, PIPE_BYTES, WIDE_PIPE_BYTES, widen};
+use super::launch::{Launch, LaunchError, PIPE_BYTES, WIDE_PIPE_BYTES, widen};
 use super::poll_interval::PollInterval;
 use super::sandbox::Grant;
 use crate::error::JobError;
@@ -126,14 +126,21 @@ impl<'a> Command<'a> {
         task: &'a TaskContext<'a>,
         timeouts: Timeouts,
     ) -> Result<Command<'a>, JobError> {
-        let started = match &task.sandbox {
-            Some(sandbox) => sandbox.run(own_paths, || launch.start())?,
-            None => launch.start(),
-        };
-        let mut group = started.map_err(|error| JobError::NotStarted {
+        let not_started = |error: LaunchError| JobError::NotStarted {
             permanent: error.is_permanent(task.on_cluster),
             message: error.to_string(),
-        })?;
+        };
+        let is_own = |file: &std::path::Path| {
+            let mut own = own_paths.iter().filter_map(|(path, _)| path.canonicalize().ok());
+            task.sandbox.is_none() || own.any(|path| file.starts_with(path))
+        };
+        let mut command = launch.command(&is_own).map_err(not_started)?;
+        if let Some(sandbox) = &task.sandbox
+            && let Some(note) = sandbox.confine(&mut command, own_paths)?
+        {
+            task.log.line(note.as_bytes());
+        }
+        let mut group = Launch::spawn(command).map_err(not_started)?;
         let child = group.leader();
         let (stdin, stdout, stderr) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take());

@@ -1,66 +1,79 @@
-//! Confines commands with Landlock.
-//!
-//! Code between `fork` and `exec` would be unsafe, so a short-lived thread confines itself and starts the
-//! command. Landlock lets the command trace that one thread, which shares the worker's memory. The process is
-//! therefore not dumpable while the thread exists, and the command lacks the capability to override that.
+//! Applies a plan between `fork` and `exec`. Landlock guards the contents and names of files. Their modes and
+//! owners are guarded by read-only mounts or, without a mount namespace, by a seccomp filter.
 
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use std::{fs, io, thread};
+use std::process::Command;
+use std::sync::OnceLock;
+use std::{fs, io};
 
 use landlock::{
     ABI, Access, AccessFs, BitFlags, CompatLevel, Compatible, PathBeneath, Ruleset, RulesetAttr,
-    RulesetCreated, RulesetCreatedAttr, Scope,
+    RulesetCreatedAttr, Scope,
 };
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
-use rustix::process::{DumpableBehavior, dumpable_behavior, set_dumpable_behavior};
-use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
-use synod_base::lock;
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities, set_no_new_privs};
 
-use super::Grant;
-use crate::streaming::child::watchdog;
+use super::namespace::Namespace;
+use super::{Grant, Mount, Plan, seccomp, system_calls};
+use crate::error::is_resource_exhausted;
 
 /// The first version that can forbid truncation.
 const VERSION: ABI = ABI::V3;
-/// Held while the process is not dumpable.
-static STARTING: Mutex<()> = Mutex::new(());
 
-/// Fails with `Unsupported`, before it calls `start`, if the kernel cannot confine.
-pub(super) fn run_confined<T: Send>(
-    grants: &[(PathBuf, Grant)],
-    start: &(impl Fn() -> T + Sync),
-) -> io::Result<T> {
-    let ruleset = ruleset(grants)?;
-    // It serves all commands, so the confined thread must not be the one that starts it.
-    watchdog::prepare();
-    let _starting = lock(&STARTING);
-    let was_dumpable = dumpable_behavior()? == DumpableBehavior::Dumpable;
-    set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    let confined = move || -> io::Result<(T, PathBuf)> {
-        let entry = fs::canonicalize("/proc/thread-self")?;
+/// Fails with `Unsupported` if the kernel cannot confine.
+pub(super) fn confine(command: &mut Command, plan: &Plan) -> io::Result<()> {
+    let ruleset = ruleset(&plan.grants)?;
+    let folder = command.get_current_dir().unwrap_or(Path::new("/"));
+    let mut namespace = plan.mounts.as_ref().map(|own| Namespace::new(own, folder)).transpose()?;
+    let filter = plan.needs_filter.then(seccomp::filter).transpose()?;
+    before_exec(command, move || {
+        namespace.as_mut().map_or(Ok(()), Namespace::enter)?;
         drop_capabilities()?;
-        // This also sets `no_new_privs`, so `exec` does not give the capabilities back to root.
-        ruleset.restrict_self().map_err(io::Error::other)?;
-        Ok((start(), entry))
-    };
-    let (started, entry) = thread::scope(|scope| {
-        let builder = thread::Builder::new().name("job-sandbox".to_owned());
-        let joined = builder.spawn_scoped(scope, confined)?.join();
-        joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })?;
-    // `join` returns just before the kernel removes the thread.
-    while entry.exists() {
-        thread::yield_now();
-    }
-    if was_dumpable {
-        set_dumpable_behavior(DumpableBehavior::Dumpable)?;
-    }
-    Ok(started)
+        // Otherwise `exec` would give the capabilities back to root.
+        set_no_new_privs(true)?;
+        system_calls::landlock_restrict_self(&ruleset)?;
+        filter.as_deref().map_or(Ok(()), system_calls::set_seccomp_filter)
+    });
+    Ok(())
 }
 
-fn ruleset(grants: &[(PathBuf, Grant)]) -> io::Result<RulesetCreated> {
+/// Containers, systemd and AppArmor forbid namespaces at different steps, so a child process tries them all.
+pub(super) fn has_namespaces() -> io::Result<bool> {
+    const SUCCEEDED: Errno = Errno::CANCELED;
+    static KNOWN: OnceLock<bool> = OnceLock::new();
+    if let Some(known) = KNOWN.get() {
+        return Ok(*known);
+    }
+    let mounts = [("/proc".into(), Mount::Hidden), ("/proc/sys".into(), Mount::ReadOnly)];
+    let mut namespace = Namespace::new(&mounts, Path::new("/"))?;
+    let mut command = Command::new("/");
+    before_exec(&mut command, move || namespace.enter().and(Err(SUCCEEDED.into())));
+    match command.status() {
+        Err(error)
+            if is_resource_exhausted(&error) || error.kind() == io::ErrorKind::WouldBlock =>
+        {
+            Err(error)
+        }
+        ended => {
+            let works = ended.is_err_and(|error| Errno::from_io_error(&error) == Some(SUCCEEDED));
+            Ok(*KNOWN.get_or_init(|| works))
+        }
+    }
+}
+
+#[expect(unsafe_code, reason = "only a process with one thread can create a user namespace")]
+fn before_exec(
+    command: &mut Command,
+    step: impl FnMut() -> io::Result<()> + Send + Sync + 'static,
+) {
+    // SAFETY: both callers only make system calls with prepared arguments. They neither allocate nor lock.
+    unsafe { command.pre_exec(step) };
+}
+
+fn ruleset(grants: &[(PathBuf, Grant)]) -> io::Result<OwnedFd> {
     let mut ruleset = Ruleset::default()
         .set_compatibility(CompatLevel::HardRequirement)
         .handle_access(AccessFs::from_all(VERSION))
@@ -81,7 +94,7 @@ fn ruleset(grants: &[(PathBuf, Grant)]) -> io::Result<RulesetCreated> {
             ruleset = ruleset.add_rule(PathBeneath::new(file, access)).map_err(io::Error::other)?;
         }
     }
-    Ok(ruleset)
+    Option::from(ruleset).ok_or_else(|| io::ErrorKind::Unsupported.into())
 }
 
 /// `None` if the path is inaccessible, or has come to lead elsewhere since it was resolved.

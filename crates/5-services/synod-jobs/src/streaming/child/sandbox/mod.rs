@@ -1,21 +1,28 @@
-//! Decides which files and variables a command gets on a node or a dedicated worker. `linux.rs` enforces it.
-//!
-//! Landlock only grants, and a grant covers a whole tree. So a directory that contains something protected is
-//! replaced by its other entries, and a command cannot add or remove entries directly in it.
+//! Confines the commands of jobs on a node or a dedicated worker. `plan.rs` decides which files they get, and
+//! `linux.rs` enforces it.
 
 #[cfg(target_os = "linux")]
 mod linux;
+#[cfg(target_os = "linux")]
+mod namespace;
+mod plan;
 mod program_files;
+#[cfg(target_os = "linux")]
+mod seccomp;
+#[cfg(target_os = "linux")]
+mod system_calls;
+#[cfg(all(test, target_os = "linux"))]
+mod tests;
 
 use std::ffi::OsStr;
-use std::os::unix::fs::FileTypeExt;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::process::Command;
 
 use crate::error::JobError;
-use crate::input::{Confinement, SandboxOptions};
+use crate::input::{Confinement, SandboxOptions, scheme_of};
 #[cfg(target_os = "linux")]
-use linux::run_confined;
+use linux::{confine, has_namespaces};
 
 /// The limits of one attempt's commands.
 #[derive(Clone, Copy)]
@@ -38,121 +45,90 @@ pub(crate) enum Grant {
     All,
 }
 
-impl Sandbox<'_> {
-    /// Calls `start` so that the processes that it starts are confined. `own` are the task's paths.
-    pub fn run<T: Send>(
-        &self,
-        own: &[(PathBuf, Grant)],
-        start: impl Fn() -> T + Sync,
-    ) -> Result<T, JobError> {
-        let SandboxOptions { is_required, has_users, .. } = self.options;
-        if !is_required && !has_users && self.confinement.directories.is_none() {
-            // Its clients can change all data anyway, and Landlock would forbid new files beside the data.
-            return Ok(start());
-        }
-        run_confined(&self.grants(own), &start).map_err(|error| not_started(&error))
-    }
-
-    /// Whether a variable can hold the worker's settings or its credentials for the cluster.
-    pub fn hides(variable: &OsStr) -> bool {
-        let name = variable.to_string_lossy();
-        ["SYNOD_", "ETCD", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix))
-            && !name.ends_with("_ENDPOINTS")
-    }
-
-    /// The paths are resolved. Those that cannot be resolved or listed get no grant.
-    fn grants(&self, own: &[(PathBuf, Grant)]) -> Vec<(PathBuf, Grant)> {
-        let mut roots = Vec::new();
-        if let Some(listed) = &self.confinement.directories {
-            roots.extend(program_files::readable().into_iter().map(|path| (path, Grant::Read)));
-            roots.extend(DEVICES.map(|name| (Path::new("/dev").join(name), Grant::Write)));
-            roots.extend(listed.iter().map(|path| (path.clone(), Grant::Write)));
-        } else {
-            roots.push((PathBuf::from("/"), Grant::Write));
-        }
-        let mut grants =
-            Vec::from(MACHINE_FACTS.map(|name| (Path::new("/proc").join(name), Grant::Read)));
-        let job_folder = self.job_folder.canonicalize();
-        for (path, grant) in own {
-            let Ok(path) = path.canonicalize() else { continue };
-            if job_folder.as_ref().is_ok_and(|folder| path.starts_with(folder)) {
-                grants.push((path, *grant));
-            } else if *grant == Grant::Write && self.confinement.check(&path).is_ok() {
-                // Only the directory for side files lies elsewhere, in the job's output.
-                roots.push((path, *grant));
-            }
-        }
-        let protected = self.confinement.protected_paths();
-        for (root, grant) in roots {
-            if let Ok(root) = root.canonicalize()
-                && !root.ancestors().any(|path| self.confinement.protects(&protected, path))
-            {
-                self.grant_around(&protected, root, grant, &mut grants);
-            }
-        }
-        grants
-    }
-
-    fn grant_around(
-        &self,
-        protected: &[PathBuf],
-        path: PathBuf,
-        grant: Grant,
-        grants: &mut Vec<(PathBuf, Grant)>,
-    ) {
-        let contains_protected = protected.iter().any(|own| own.starts_with(&path))
-            || (self.options.is_data_directory)(&path)
-            // The disks in it hold every file.
-            || path == Path::new("/dev");
-        if !contains_protected {
-            grants.push((path, grant));
-            return;
-        }
-        for entry in fs::read_dir(&path).into_iter().flatten().flatten() {
-            if entry.file_type().is_ok_and(|kind| !kind.is_symlink() && !kind.is_block_device())
-                && !self.confinement.protects(protected, &entry.path())
-            {
-                self.grant_around(protected, entry.path(), grant, grants);
-            }
-        }
-        grants.push((path, Grant::List));
-    }
+/// What a command's mount namespace has at a path.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Mount {
+    /// An empty directory, except for the mounts below it.
+    Hidden,
+    ReadOnly,
+    Writable,
 }
 
-fn not_started(error: &io::Error) -> JobError {
-    let message = match error.kind() {
-        io::ErrorKind::Unsupported => UNSUPPORTED.to_owned(),
-        _ => format!("the command was not started, because it cannot be confined: {error}"),
-    };
-    JobError::NotStarted { message, permanent: false }
+/// The paths are resolved.
+#[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux applies it"))]
+struct Plan {
+    grants: Vec<(PathBuf, Grant)>,
+    /// Sorted by path. `None` if the machine allows no mount namespaces.
+    mounts: Option<Vec<(PathBuf, Mount)>>,
+    needs_filter: bool,
+}
+
+impl Sandbox<'_> {
+    /// Makes the command start confined. `own` are the task's paths. Returns a note for the task's log.
+    pub fn confine(
+        &self,
+        command: &mut Command,
+        own: &[(PathBuf, Grant)],
+    ) -> Result<Option<&'static str>, JobError> {
+        let refusal = |message: String| JobError::NotStarted { message, permanent: false };
+        let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        if self.protects_s3() && !S3_SECRETS.iter().any(is_set) {
+            return Err(refusal(SHARED_ROLE.into()));
+        }
+        let confined = has_namespaces().and_then(|has_namespaces| {
+            let plan = plan::plan(self, own, has_namespaces);
+            confine(command, &plan).map(|()| plan.needs_filter.then_some(FILTERED))
+        });
+        confined.or_else(|error| match error.kind() {
+            io::ErrorKind::Unsupported if self.is_open() && !self.protects_s3() => {
+                Ok(Some(UNCONFINED))
+            }
+            io::ErrorKind::Unsupported => Err(refusal(UNSUPPORTED.into())),
+            _ => Err(refusal(format!("the command cannot be confined: {error}"))),
+        })
+    }
+
+    /// Whether a variable can hold the worker's settings, or its credentials for the cluster or for backups.
+    pub fn hides(&self, variable: &OsStr) -> bool {
+        let name = variable.to_string_lossy();
+        let is_own = ["SYNOD_", "ETCD", "CONSUL_"].iter().any(|prefix| name.starts_with(prefix));
+        (is_own && !name.ends_with("_ENDPOINTS"))
+            || (name.starts_with("AWS_") && self.protects_s3())
+    }
+
+    /// Whether the worker has no keys, and every client of its cluster is an administrator.
+    fn is_open(&self) -> bool {
+        let SandboxOptions { is_required, has_users, .. } = self.options;
+        !is_required && !has_users && self.confinement.directories.is_none()
+    }
+
+    fn protects_s3(&self) -> bool {
+        self.confinement.protected.iter().any(|own| !matches!(scheme_of(own), None | Some("file")))
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn run_confined<T>(_: &[(PathBuf, Grant)], _: &impl Fn() -> T) -> io::Result<T> {
+fn has_namespaces() -> io::Result<bool> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-const DEVICES: [&str; 6] = ["null", "zero", "full", "random", "urandom", "shm"];
-/// The entries of `/proc` that runtimes read, and that describe no process.
-const MACHINE_FACTS: [&str; 7] =
-    ["cpuinfo", "filesystems", "loadavg", "meminfo", "stat", "uptime", "sys/vm"];
-const UNSUPPORTED: &str = "this worker cannot confine \
-                           commands without Landlock (Linux 6.2 or later); to let commands use all \
-                           its files, start it with --job-sandbox false";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_can_inherit_s3_credentials_but_not_those_for_the_cluster() {
-        let names = ["AWS_SECRET_ACCESS_KEY", "SYNOD_ENDPOINTS", "SYNOD_USER"];
-        assert_eq!(names.map(|name| Sandbox::hides(OsStr::new(name))), [false, false, true]);
-    }
-
-    #[test]
-    fn without_landlock_the_error_names_the_setting() {
-        let error = not_started(&io::ErrorKind::Unsupported.into());
-        assert!(error.to_string().contains("--job-sandbox false"), "{error}");
-    }
+#[cfg(not(target_os = "linux"))]
+fn confine(_: &mut Command, _: &Plan) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
+
+/// Without one of these, the worker gets its credentials from an address that commands can ask too.
+const S3_SECRETS: [&str; 3] = [
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+];
+const SHARED_ROLE: &str = "a command could use this machine's role to reach the node's backups in \
+                           S3; run it on a dedicated worker, or start the node with --job-sandbox \
+                           false";
+const UNSUPPORTED: &str = "this worker cannot confine commands without Landlock (Linux 6.2 or \
+                           later); to let commands use all its files, start it with --job-sandbox \
+                           false";
+const UNCONFINED: &str = "[the command is not confined, which needs Linux 6.2 or later]";
+const FILTERED: &str = "[this worker allows no user namespaces, so the command cannot change modes \
+                        or owners, or open Unix sockets]";
