@@ -22,6 +22,7 @@ mod marks;
 mod message;
 mod outbox;
 mod partition;
+mod peer_reads;
 mod peers;
 mod readers;
 mod record;
@@ -53,6 +54,7 @@ pub use partition::{
     ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, MemoryLimits, OpenContext,
     Partition, PartitionStatus,
 };
+pub use peer_reads::PeerRead;
 pub use readers::{Reader, Readers};
 pub use restore::{ReplicaRestore, RestoredGroup, first_id_at};
 pub use transfer_rate::TransferRate;

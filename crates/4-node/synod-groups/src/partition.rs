@@ -86,7 +86,7 @@ pub trait Partition: Send {
 
     /// Answers a read on its connection's thread, while this leader is idle and all its changes are
     /// committed. It must return `None` rather than read the disk, take long or change replicated state.
-    /// Needs [`Kind::with_direct_reads`].
+    /// Needs [`Kind::with_direct_reads`]. A request from another node is its encoding, as [`Bytes`].
     fn read_directly(&mut self, _request: &dyn Any, _wall_clock_ms: u64) -> Option<Vec<u8>> {
         None
     }

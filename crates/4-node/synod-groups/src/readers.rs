@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_base::{GroupId, Instant, lock};
 
 use crate::led_outboxes::LedOutboxes;
-use crate::replica::ReadSlot;
+use crate::replica::{Access, ReadSlot};
 
 /// The result of [`Partition::reader`](crate::Partition::reader).
 pub type Reader = Arc<dyn Any + Send + Sync>;
@@ -46,8 +46,7 @@ impl Readers {
         request: &dyn Any,
         read_clocks: impl FnOnce() -> (Instant, Duration),
     ) -> Option<Vec<u8>> {
-        let slot = self.3.read().unwrap_or_else(PoisonError::into_inner).get(&group)?.upgrade()?;
-        slot.read(request, read_clocks)
+        self.slot(group)?.read(Access::Alone, request, read_clocks).map(|(_, answer)| answer)
     }
 
     /// The messages that this node has to deliver.
@@ -71,6 +70,10 @@ impl Readers {
             Some(at_ms) => lock(&self.2).insert(group, at_ms),
             None => lock(&self.2).remove(&group),
         };
+    }
+
+    pub(crate) fn slot(&self, group: GroupId) -> Option<Arc<ReadSlot>> {
+        self.3.read().unwrap_or_else(PoisonError::into_inner).get(&group)?.upgrade()
     }
 
     pub(crate) fn set_slot(&self, group: GroupId, slot: &Arc<ReadSlot>) {

@@ -42,8 +42,8 @@ use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
 use crate::options::ServerOptions;
 use crate::peer::{
-    Capacity, Dialer, Directories, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Replacer,
-    Topic, Transport, refuse_all,
+    Capacity, Dialer, DirectReads, Directories, HELLO_TIMEOUT, Listener, Local,
+    PEER_EVENTS_WAITING, Replacer, Topic, Transport, refuse_all,
 };
 use crate::pki::{self, AuthGate, Authority, JoinTokens};
 use crate::protocols::alerts::AlertState;
@@ -238,7 +238,7 @@ struct BootedNode {
     handle: NodeHandle,
     storage: Storage,
     readers: Readers,
-    clock: Clock,
+    reads: Arc<DirectReads>,
     metrics: Arc<Metrics>,
     users: watch::Receiver<AuthSnapshot>,
     peers: PeerPort,
@@ -323,6 +323,8 @@ impl Startup<'_> {
         let handle = handle.with_snapshots(Arc::new(snapshots));
         let (users, known) = watch::channel(AuthSnapshot::of(node.auth()));
         let (storage, readers) = (node.storage(), node.readers());
+        let reads = DirectReads::new(readers.clone(), clock, &transport);
+        peers.set_reads(reads.clone());
         let node_loop = NodeLoop::new(LoopParts {
             node,
             effects,
@@ -357,7 +359,7 @@ impl Startup<'_> {
             directories.run(folder.path().into(), metrics.clone(), node_loop.has_leader()),
         ));
         let peers = PeerPort { local, dialer, listener: peers };
-        Ok(BootedNode { node_loop, handle, storage, readers, clock, metrics, users: known, peers })
+        Ok(BootedNode { node_loop, handle, storage, readers, reads, metrics, users: known, peers })
     }
 
     fn start_protocols(
@@ -430,10 +432,7 @@ impl Startup<'_> {
             .with_mandatory(self.authority.is_some());
         let keep_deleted = protocols::keep_deleted(&self.extra.settings);
         let tables = synod_tables::Router::new(handle.clone()).with_keep_deleted(keep_deleted);
-        let (readers, clock) = (node.readers.clone(), node.clock);
-        let tables = tables.with_direct_reads(move |group, request| {
-            readers.read_directly(group, request, || (clock.now(), synod_client::system_time()))
-        });
+        let tables = node.reads.clone().attach(tables);
         let broker =
             broker_options(&self.extra.settings, node.peers.local.node, node.readers.clone());
         let broker = Broker::new(tables.clone(), broker);

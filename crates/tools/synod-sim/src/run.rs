@@ -90,6 +90,7 @@ enum Alarm {
     Jobs(JobAlarm),
     Programs(ProgramAlarm),
     Tables,
+    PeerRead(u64),
     RemoveHost(NodeId),
     ProtocolChange,
     FinishUpgrade,
@@ -360,6 +361,7 @@ impl Run {
             Alarm::Jobs(alarm) => self.on_job_alarm(alarm),
             Alarm::Programs(alarm) => self.on_program_alarm(alarm),
             Alarm::Tables => self.tables_tick(),
+            Alarm::PeerRead(number) => self.deliver_peer_read(number),
             Alarm::RemoveHost(host) => {
                 self.world.remove_host(host);
                 self.disconnect_all(host);

@@ -2,6 +2,7 @@
 
 mod full_tier;
 mod leases;
+mod peer_reads;
 mod scripted;
 
 use crate::run::{Consensus, Kind, run};

@@ -360,6 +360,7 @@ impl PartitionHost {
             }
             replica.end_direct_reads();
             replica.turn(now, &mut self.out)?;
+            replica.publish_term(&self.out);
             let outbox = replica.status.outbox.as_ref().filter(|_| replica.is_leader());
             self.readers.outboxes().set(group, outbox);
             let expiry_ms = replica.status.next_expiry_ms.filter(|_| replica.is_leader());
@@ -372,7 +373,7 @@ impl PartitionHost {
             if replica.wants_task() {
                 self.tasks.runnable.insert(group);
             } else if !self.awaits_time {
-                replica.allow_direct_reads(now, self.wall_clock_ms);
+                replica.allow_direct_reads(now, self.wall_clock_ms, &self.out);
             }
         }
         self.out.round.end_turn(now);

@@ -8,6 +8,7 @@ use synod_base::{Decoder, LogStart, ProposalId, Wire};
 use synod_keyspace::{Answered, Cells, Leader, Output, adapt_restored, busy, export};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_request::rows::{Answer, Command, Summary};
+use synod_resp::partition::Call;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
 use crate::partition::{
@@ -75,7 +76,13 @@ impl Partition for RedisPartition {
     }
 
     fn read_directly(&mut self, request: &dyn Any, wall_clock_ms: u64) -> Option<Vec<u8>> {
-        self.leader.as_mut()?.read_directly(request.downcast_ref()?, wall_clock_ms)
+        let leader = self.leader.as_mut()?;
+        if let Some(call) = request.downcast_ref::<Call>() {
+            return leader.read_directly(call, wall_clock_ms);
+        }
+        // The ordinary path reports a malformed call.
+        let call = Call::from_bytes(request.downcast_ref::<Bytes>()?.clone()).ok();
+        leader.read_directly(&call.filter(|call| call.partition < call.partitions)?, wall_clock_ms)
     }
 
     fn execute(&mut self, input: LeaderInput) -> Result<Execution, EngineError> {

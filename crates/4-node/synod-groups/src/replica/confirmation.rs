@@ -44,11 +44,7 @@ impl Replica {
             return;
         }
         let status = self.core.status();
-        let may_check = out.has_term_checks
-            && self.membership.voters.len() > 1
-            && !self.membership.is_joint()
-            && self.applied.term == status.term
-            && (self.applied.term, self.applied.index) >= self.last_change;
+        let may_check = self.may_check_terms(status.term, out);
         let mut must_renew = false;
         if let Some(index) = self.core.local_read_index(now) {
             // A backup never depends on clocks.
@@ -68,6 +64,15 @@ impl Replica {
             self.start_check(now, status.term, read, out.uses_leases);
         }
         self.send_checks(now, out);
+    }
+
+    /// Whether it has applied an entry of this term, and its voters are not changing.
+    pub(super) fn may_check_terms(&self, term: Term, out: &Outbox) -> bool {
+        out.has_term_checks
+            && self.membership.voters.len() > 1
+            && !self.membership.is_joint()
+            && self.applied.term == term
+            && (self.applied.term, self.applied.index) >= self.last_change
     }
 
     fn leave_to_callers(&mut self, term: Term, index: LogIndex, out: &mut Outbox) {

@@ -19,7 +19,7 @@ mod turn;
 mod unapplied;
 mod writes;
 
-pub(crate) use direct_reads::ReadSlot;
+pub(crate) use direct_reads::{Access, ReadSlot};
 
 use std::sync::Arc;
 

@@ -16,6 +16,7 @@ mod keyspace;
 mod lifecycle;
 mod line;
 mod outbox;
+mod peer_reads;
 mod queues;
 mod quotas;
 pub(crate) mod records;
@@ -55,6 +56,7 @@ pub struct Router {
     pub(crate) kv: Embedded,
     cache: Arc<Mutex<RouteCache>>,
     direct_reads: Option<direct_reads::DirectReads>,
+    peer_reads: Option<peer_reads::PeerReads>,
     quotas: Arc<quotas::QuotaCache>,
     transactions: Arc<transaction::TransactionCache>,
     pub(crate) keep_deleted: Duration,
@@ -84,6 +86,7 @@ impl Router {
             kv: Embedded::new(node),
             cache: Arc::default(),
             direct_reads: None,
+            peer_reads: None,
             quotas: Arc::default(),
             transactions: Arc::default(),
             keep_deleted: DEFAULT_KEEP_DELETED,

@@ -161,10 +161,16 @@ impl PartitionClient {
         out.into_bytes()
     }
 
-    /// Runs reads on this thread, if the partition's leader is on this node and can answer at once.
-    pub fn read_directly(&self, partition: u32, batch: &mut Batch) -> Option<Executed> {
-        let read = |call: &Call| self.service.router.read_directly(self.group(partition), call);
-        let replies = self.with_call(partition, batch, read)?.into();
+    /// Runs reads without a call, if the partition's leader can answer at once.
+    pub async fn read_directly(&self, partition: u32, batch: &mut Batch) -> Option<Executed> {
+        let (router, group) = (&self.service.router, self.group(partition));
+        let local = self.with_call(partition, batch, |call| router.read_directly(group, call));
+        let replies = match local {
+            Some(replies) => Bytes::from(replies),
+            None => {
+                self.with_call(partition, batch, |call| router.read_with_peer(group, call))?.await?
+            }
+        };
         Some(Executed { count: batch.commands.len() as u32, replies, has_more: false })
     }
 

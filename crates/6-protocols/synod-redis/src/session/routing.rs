@@ -165,9 +165,10 @@ impl Session<'_> {
         let mut batch = self.batch(Mode::Each, std::mem::take(all));
         let is_short_read =
             length <= MAX_DIRECT_READS && specs[..length].iter().all(|spec| spec.only_reads());
-        let direct = partition
-            .filter(|_| is_short_read)
-            .and_then(|partition| partition_client.read_directly(partition, &mut batch));
+        let direct = match partition.filter(|_| is_short_read) {
+            Some(partition) => partition_client.read_directly(partition, &mut batch).await,
+            None => None,
+        };
         let mut answer = match (direct, partition) {
             (Some(executed), _) => {
                 // A long pipeline over many partitions must let the other tasks of this thread run.

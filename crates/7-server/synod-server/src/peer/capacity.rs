@@ -41,5 +41,5 @@ impl Default for Capacity {
 /// For nodes that join, and for members that this node does not know yet.
 const MIN_CONNECTIONS: usize = 128;
 
-/// Frames, transfers, three topics of gossip, and short requests.
+/// Frames, transfers, direct reads, three topics of gossip, and short requests.
 const CONNECTIONS_PER_MEMBER: usize = 8;

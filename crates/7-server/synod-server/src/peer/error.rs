@@ -61,6 +61,8 @@ pub(super) enum ServeError {
     HandshakeTimeout,
     #[error("{}", super::incoming::describe(.0))]
     Refused(HelloRefusal),
+    #[error("malformed direct read: {0}")]
+    MalformedRead(DecodeError),
     #[error("the node stopped")]
     NodeStopped,
     #[error("the join token is wrong, expired or revoked")]

@@ -57,6 +57,8 @@ pub(super) enum Hello {
         to: NodeId,
         directories: Option<ExpectedDirectories>,
     },
+    /// A peer that will ask the questions of direct reads (`reads.rs`). It needs format 5.
+    Reads { cluster: ClusterId, from: NodeId, to: NodeId, directories: Option<ExpectedDirectories> },
     /// A new member that asks for the cluster's id and members. It supports formats up to this one.
     Join { format: FormatVersion },
     /// A peer that will exchange gossip (`gossip.rs`).
@@ -165,8 +167,10 @@ impl Hello {
                 out.u8(kind).u64(cluster.0).u64(from.0).u64(to.0).str(peer_url);
                 directories.iter().for_each(|expected| expected.encode(&mut out));
             }
-            Hello::Transfer { cluster, from, to, directories } => {
-                out.u8(57).u64(cluster.0).u64(from.0).u64(to.0);
+            Hello::Transfer { cluster, from, to, directories }
+            | Hello::Reads { cluster, from, to, directories } => {
+                let kind = if matches!(self, Hello::Reads { .. }) { 76 } else { 57 };
+                out.u8(kind).u64(cluster.0).u64(from.0).u64(to.0);
                 directories.iter().for_each(|expected| expected.encode(&mut out));
             }
             Hello::Gossip { topic, cluster, from, to } => {
@@ -228,6 +232,15 @@ impl Hello {
                     _ => Some(ExpectedDirectories::decode(&mut input)?),
                 },
             },
+            76 => Hello::Reads {
+                cluster: ClusterId(input.u64("cluster")?),
+                from: NodeId(input.u64("from")?),
+                to: NodeId(input.u64("to")?),
+                directories: match input.remaining() {
+                    0 => None,
+                    _ => Some(ExpectedDirectories::decode(&mut input)?),
+                },
+            },
             1 => Hello::Join { format: FormatVersion::V3 },
             58 => Hello::Join { format },
             55 => Hello::Probe {
@@ -269,6 +282,7 @@ impl Hello {
         match self {
             Hello::Peer { cluster, .. }
             | Hello::Transfer { cluster, .. }
+            | Hello::Reads { cluster, .. }
             | Hello::Gossip { cluster, .. }
             | Hello::Probe { cluster, .. }
             | Hello::Registry { cluster, .. }
@@ -279,6 +293,7 @@ impl Hello {
             }
             Hello::Peer { to, from, .. }
             | Hello::Transfer { to, from, .. }
+            | Hello::Reads { to, from, .. }
             | Hello::Gossip { to, from, .. }
                 if *to != local.node || *from == local.node =>
             {

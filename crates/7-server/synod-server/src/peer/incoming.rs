@@ -25,6 +25,7 @@ use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::gossip::Gossip;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
 use super::outdated::check_format;
+use super::reads::DirectReads;
 use super::registry::encode_registry;
 use super::replace::Replacer;
 use super::token_exchange;
@@ -35,13 +36,20 @@ use crate::pki::JoinTokens;
 #[derive(Debug)]
 pub(crate) struct Connection {
     from: NodeId,
-    is_for_transfers: bool,
+    purpose: Purpose,
     closed: Notify,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Purpose {
+    Frames,
+    Transfers,
+    Reads,
+}
+
 impl Connection {
-    fn new(from: NodeId, is_for_transfers: bool) -> Arc<Self> {
-        Arc::new(Connection { from, is_for_transfers, closed: Notify::new() })
+    fn new(from: NodeId, purpose: Purpose) -> Arc<Self> {
+        Arc::new(Connection { from, purpose, closed: Notify::new() })
     }
 
     /// Ends the connection: it sent what no peer may send, or a newer one replaces it.
@@ -76,12 +84,13 @@ struct Shared {
     directories: Arc<Directories>,
     events: mpsc::Sender<PeerEvent>,
     /// The newest connection of each kind from each peer. It replaces an older one, which may be half-open.
-    newest: Mutex<BTreeMap<(NodeId, bool), Arc<Connection>>>,
+    newest: Mutex<BTreeMap<(NodeId, Purpose), Arc<Connection>>>,
     capacity: Capacity,
     alert_gossip: Arc<Gossip>,
     redis_gossip: Arc<Gossip>,
     kafka_gossip: Arc<Gossip>,
     replacer: OnceLock<Replacer>,
+    reads: OnceLock<Arc<DirectReads>>,
     health: OnceLock<NodeHealth>,
     join_tokens: OnceLock<JoinTokens>,
     warnings: Mutex<LogLimit>,
@@ -125,6 +134,7 @@ impl Listener {
                 redis_gossip: Arc::default(),
                 kafka_gossip: Arc::default(),
                 replacer: OnceLock::new(),
+                reads: OnceLock::new(),
                 health: OnceLock::new(),
                 join_tokens: OnceLock::new(),
                 warnings: Mutex::new(LogLimit::new()),
@@ -141,6 +151,11 @@ impl Listener {
     /// Lets it answer nodes that have a join token instead of a certificate.
     pub(crate) fn set_join_tokens(&self, tokens: JoinTokens) {
         self.shared.join_tokens.get_or_init(|| tokens);
+    }
+
+    /// Lets it answer the questions of direct reads.
+    pub(crate) fn set_reads(&self, reads: Arc<DirectReads>) {
+        self.shared.reads.get_or_init(|| reads);
     }
 
     /// Lets it answer probes.
@@ -217,15 +232,21 @@ impl Shared {
             Ok(Ok(Session::Gossip(topic))) => return Ok(self.gossip(topic).serve(reader).await?),
             Ok(Ok(Session::Peer(connection))) => connection,
         };
-        let key = (connection.from, connection.is_for_transfers);
+        let key = (connection.from, connection.purpose);
         if let Some(older) = self.newest().insert(key, connection.clone()) {
             older.close();
         }
         reader.allow(MAX_PEER_FRAME_BYTES);
+        let serving = Box::pin(async {
+            if connection.purpose != Purpose::Reads {
+                return self.read_frames(reader, &connection).await.map_err(ServeError::Frame);
+            }
+            self.reads.get().ok_or(ServeError::NodeStopped)?.serve(connection.from, reader).await
+        });
         let ended = tokio::select! {
             biased;
             () = connection.closed.notified() => Ok(()),
-            ended = self.read_frames(reader, &connection) => ended,
+            ended = serving => ended,
         };
         let mut newest = self.newest();
         if newest.get(&key).is_some_and(|c| Arc::ptr_eq(c, &connection)) {
@@ -234,8 +255,8 @@ impl Shared {
         drop(newest);
         match ended {
             // A disconnect is logged by the dialing side.
-            Ok(()) | Err(FrameReadError::Io(_) | FrameReadError::Torn) => Ok(()),
-            Err(bad) => Err(bad.into()),
+            Err(ServeError::Frame(FrameReadError::Io(_) | FrameReadError::Torn)) => Ok(()),
+            other => other,
         }
     }
 
@@ -276,6 +297,7 @@ impl Shared {
         let hello = hello.and_then(|hello| {
             hello.check(&self.local)?;
             if let Hello::Peer { from, to, directories: Some(expected), .. }
+            | Hello::Reads { from, to, directories: Some(expected), .. }
             | Hello::Transfer { from, to, directories: Some(expected), .. } = hello
             {
                 self.directories.check(from, to, expected)?;
@@ -338,11 +360,15 @@ impl Shared {
             Ok(Hello::Peer { from, peer_url, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;
                 self.send_event(PeerEvent::Connected { from, peer_url }).await?;
-                Ok(Session::Peer(Connection::new(from, false)))
+                Ok(Session::Peer(Connection::new(from, Purpose::Frames)))
             }
             Ok(Hello::Transfer { from, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;
-                Ok(Session::Peer(Connection::new(from, true)))
+                Ok(Session::Peer(Connection::new(from, Purpose::Transfers)))
+            }
+            Ok(Hello::Reads { from, .. }) => {
+                answer(reader, &HelloAnswer::Welcome).await?;
+                Ok(Session::Peer(Connection::new(from, Purpose::Reads)))
             }
         }
     }
@@ -380,7 +406,7 @@ impl Shared {
         self.events.send(event).await.map_err(|_| ServeError::NodeStopped)
     }
 
-    fn newest(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeId, bool), Arc<Connection>>> {
+    fn newest(&self) -> std::sync::MutexGuard<'_, BTreeMap<(NodeId, Purpose), Arc<Connection>>> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -1,5 +1,6 @@
 //! How nodes talk: framed TCP, one connection per direction. Each node dials its peers and sends on
 //! the connections it dialled; what it accepted it only reads. State transfers have a second connection.
+//! Direct reads have a third, which also carries their answers (`read_link.rs`).
 //!
 //! ```text
 //! frame    length u32 | crc32c of the body u32 | body
@@ -27,6 +28,8 @@ mod join;
 mod link;
 mod outdated;
 mod probe;
+mod read_link;
+mod reads;
 mod registry;
 mod replace;
 mod send_queue;
@@ -46,6 +49,7 @@ pub(crate) use hello::{JoinAnswer, Local, Topic};
 pub(crate) use incoming::{Connection, FramePermit, HELLO_TIMEOUT, Listener};
 pub(crate) use join::{check_founder, join_cluster, recorded_directories, wait_for_founders};
 pub(crate) use probe::is_healthy;
+pub(crate) use reads::DirectReads;
 pub(crate) use registry::fetch_registry;
 pub(crate) use replace::{Replacer, request_replacement};
 pub(crate) use starting::refuse_all;

@@ -1,6 +1,7 @@
 //! Real sockets on loopback: what the peer port takes, what it refuses, and that frames arrive.
 
 mod links;
+mod read_links;
 
 use std::sync::LazyLock;
 use std::time::Duration;

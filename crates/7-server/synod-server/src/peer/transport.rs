@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::link::{Link, Origin, Queued, Route};
+use super::read_link::ReadLinks;
 use super::{Capacity, Dialer, Directories, Local, PeerEvent};
 
 /// The outgoing links to all peers.
@@ -26,6 +27,7 @@ pub(crate) struct Transport {
     peers: BTreeMap<NodeId, Peer>,
     /// Links with frames queued since the last flush.
     queued: Vec<Arc<Link>>,
+    pub(super) read_links: Arc<ReadLinks>,
 }
 
 #[derive(Debug)]
@@ -55,7 +57,13 @@ impl Transport {
     ) -> Self {
         let own_url = watch::Sender::new(own_url);
         let origin = Arc::new(Origin { local, own_url, dialer, directories, capacity });
-        Transport { origin, events, peers: BTreeMap::new(), queued: Vec::new() }
+        Transport {
+            origin,
+            events,
+            peers: BTreeMap::new(),
+            queued: Vec::new(),
+            read_links: Arc::default(),
+        }
     }
 
     /// Follows the member table: new voters are dialled, and connected peers are told where this node has
@@ -77,6 +85,7 @@ impl Transport {
     /// Follows the member table: removed members are dropped.
     pub(crate) fn drop_removed(&mut self, members: &[Member]) {
         self.peers.retain(|id, peer| !peer.is_member || members.iter().any(|m| m.id == *id));
+        self.read_links.retain(|id| self.peers.contains_key(&id));
     }
 
     /// A node greeted us and said where it is. The member table may know better; but this node, or the
@@ -120,6 +129,7 @@ impl Transport {
         let entry = self.peers.entry(id).and_modify(|peer| peer.main.link.route.set_address(url));
         entry.or_insert_with(|| {
             let link = Link::new(Route::new(self.origin.clone(), id, url));
+            self.read_links.insert(id, link.route.clone());
             let task = runtime(&self.origin)
                 .spawn(essential("peer-link", link.clone().run(self.events.clone())));
             Peer { main: RunningLink { link, task }, transfers: None, is_member: false }

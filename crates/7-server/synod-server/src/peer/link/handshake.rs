@@ -7,6 +7,7 @@ use bytes::BytesMut;
 use rustix::net::sockopt;
 use synod_base::FormatVersion;
 use synod_client::tls::reason_of_io;
+use synod_net::tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -40,6 +41,12 @@ impl Route {
         self.open(&self.address(), Hello::Transfer { cluster, from, to, directories }).await
     }
 
+    pub(in crate::peer) async fn connect_for_reads(&self) -> Result<Stream, DialError> {
+        let (Local { cluster, node: from }, to) = (self.origin.local, self.peer);
+        let directories = self.origin.directories.expected(to);
+        self.greet(&self.address(), Hello::Reads { cluster, from, to, directories }).await
+    }
+
     async fn compare_directories(&self, address: &PeerAddress) -> Result<(), DialError> {
         let Local { cluster, node } = self.origin.local;
         let mut stream = self.origin.dialer.dial(address).await?;
@@ -58,13 +65,18 @@ impl Route {
     }
 
     async fn open(&self, address: &PeerAddress, hello: Hello) -> Result<Wire, DialError> {
+        let stream = Box::pin(self.greet(address, hello)).await?;
+        Ok(Wire::new(stream, &self.origin.capacity.memory)?)
+    }
+
+    async fn greet(&self, address: &PeerAddress, hello: Hello) -> Result<Stream, DialError> {
         if self.origin.directories.needs_comparison(self.peer) {
             Box::pin(self.compare_directories(address)).await?;
         }
         let mut stream = self.origin.dialer.dial(address).await?;
         set_timeouts(stream.socket())?;
         match exchange(&mut stream, &hello).await? {
-            HelloAnswer::Welcome => Ok(Wire::new(stream, &self.origin.capacity.memory)?),
+            HelloAnswer::Welcome => Ok(stream),
             HelloAnswer::Refused(refusal) => {
                 if let HelloRefusal::LostData(member) = refusal {
                     self.origin.directories.report_lost(member);

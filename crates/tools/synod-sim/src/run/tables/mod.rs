@@ -14,6 +14,7 @@ mod deletions;
 mod expiry;
 mod feeds;
 mod files;
+mod peer_reads;
 mod queue;
 mod redis;
 mod shop;
@@ -50,6 +51,7 @@ pub(super) struct Tables {
     clients: JoinSet<()>,
     checker: Shared,
     peer: redis::sites::Peer,
+    peer_reads: peer_reads::PeerReads,
 }
 
 /// What runs in one process beside its node.
@@ -73,6 +75,7 @@ impl Default for Tables {
             clients: JoinSet::new(),
             checker: Shared::default(),
             peer: redis::sites::Peer::default(),
+            peer_reads: peer_reads::PeerReads::default(),
         }
     }
 }
@@ -114,6 +117,8 @@ impl Run {
                     let answer = own.read_directly(group, request, || *lock(&clocks));
                     answer.inspect(|_| counts.open().count("direct-reads"))
                 });
+                let router =
+                    self.tables.peer_reads.attach(router, host.id, &readers, &host_clocks, checker);
                 tasks.spawn(
                     router
                         .clone()
@@ -267,6 +272,7 @@ impl Run {
             tokio::time::advance(Duration::from_nanos(passed)).await;
             tokio::task::yield_now().await;
         });
+        self.send_peer_reads();
         for (host, site) in &mut self.tables.sites {
             while let Ok(Inbound::Request(request, reply)) = site.inbox.try_recv() {
                 self.protocol_changes.on_request(&request);
