@@ -58,7 +58,13 @@ pub(super) enum Hello {
         directories: Option<ExpectedDirectories>,
     },
     /// A peer that will ask the questions of direct reads (`reads.rs`). It needs format 5.
-    Reads { cluster: ClusterId, from: NodeId, to: NodeId, directories: Option<ExpectedDirectories> },
+    Reads {
+        cluster: ClusterId,
+        from: NodeId,
+        to: NodeId,
+        /// A node that has lost its votes must confirm no term.
+        directories: Option<ExpectedDirectories>,
+    },
     /// A new member that asks for the cluster's id and members. It supports formats up to this one.
     Join { format: FormatVersion },
     /// A peer that will exchange gossip (`gossip.rs`).
