@@ -51,6 +51,7 @@ use crate::protocols::audit::AUDIT_LOG;
 use crate::protocols::{self, PeerPort, ServerContext};
 use crate::repair;
 use crate::server::{ReadyInfo, make_runtime};
+use crate::threads::poll_when_woken;
 use crate::timed_engine::TimedEngine;
 
 /// A node with its ports open, about to run.
@@ -186,8 +187,8 @@ impl Running {
             tokio::select! {
                 biased;
                 ended = node_loop => ended,
-                Some(error) = failed.recv() => Err(error.into()),
-                end = supervisor.run() => Err(ServerError::of_task(end)),
+                Some(error) = poll_when_woken(failed.recv()) => Err(error.into()),
+                end = poll_when_woken(supervisor.run()) => Err(ServerError::of_task(end)),
             }
         });
         // `ready` is not `Send`, so until then the loop stays on this thread.

@@ -58,7 +58,7 @@ use crate::cluster_time::ClusterTime;
 use crate::error::ServerError;
 use crate::metrics::Metrics;
 use crate::peer::{Directories, JoinAnswer, PeerEvent, Transport};
-use crate::threads::Takeover;
+use crate::threads::{Takeover, poll_when_woken};
 use deferred_reads::DeferredReads;
 use disk_space::DiskMonitor;
 use log_writer::LogWriter;
@@ -230,7 +230,7 @@ impl NodeLoop {
     /// Runs until told to stop, or until the node cannot go on.
     pub(crate) async fn run(mut self) -> Result<(), ServerError> {
         let mut stop = self.stop.clone();
-        let mut stop = pin!(async { drop(stop.wait_for(|stop| *stop).await) });
+        let mut stop = pin!(poll_when_woken(async { drop(stop.wait_for(|stop| *stop).await) }));
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let (mut was_busy, mut idle_at) = (true, None);
         loop {

@@ -2,9 +2,11 @@
 
 mod pool;
 mod takeover;
+mod when_woken;
 
 pub(crate) use pool::Pool;
 pub(crate) use takeover::Takeover;
+pub(crate) use when_woken::poll_when_woken;
 
 use std::num::NonZeroUsize;
 
