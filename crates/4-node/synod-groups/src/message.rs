@@ -197,6 +197,9 @@ pub(crate) fn encode(
     header: FrameHeader,
     messages: &mut Vec<(NodeId, Message)>,
 ) -> Vec<(NodeId, Bytes)> {
+    if messages.is_empty() {
+        return Vec::new();
+    }
     let mut frames: Vec<(NodeId, Encoder)> = Vec::new();
     let mut rest = messages.drain(..);
     while let Some((to, message)) = rest.next() {

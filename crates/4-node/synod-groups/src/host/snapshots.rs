@@ -90,6 +90,10 @@ impl Transfers {
 impl PartitionHost {
     /// Starts transfers, resends chunks, and abandons transfers that have timed out.
     pub(super) fn turn_transfers(&mut self, now: Instant) -> Result<(), StopReason> {
+        let transfer_count = self.transfers.outgoing.len() + self.transfers.incoming.len();
+        if transfer_count == 0 && self.out.snapshot_requests.is_empty() {
+            return Ok(());
+        }
         let mut postponed = Vec::new();
         while self.transfers.outgoing.len() < MAX_OUTGOING
             && let Some((group, to)) = self.out.snapshot_requests.pop_first()
