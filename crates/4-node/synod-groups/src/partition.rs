@@ -152,6 +152,8 @@ pub struct Kind {
     pub(crate) has_direct_reads: bool,
     /// Nothing reads from its followers, so they learn of commits late and apply in batches.
     pub(crate) has_lazy_followers: bool,
+    /// Its leader's calls and direct reads use only the state ahead of the log, so it applies in batches.
+    pub(crate) has_lazy_leader: bool,
     pub(crate) max_command_bytes: usize,
     pub(crate) open: fn(OpenContext) -> Result<Box<dyn Partition>, EngineError>,
     pub(crate) check_command: fn(&Bytes, bool) -> Result<(), CallError>,
@@ -182,6 +184,7 @@ impl Kind {
             executes_on_leader: false,
             has_direct_reads: false,
             has_lazy_followers: false,
+            has_lazy_leader: false,
             busy_rules: None,
             loss_command: None,
             max_command_bytes: MAX_ENTRY_BYTES - HEADERS_BYTES,

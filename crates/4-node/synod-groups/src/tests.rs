@@ -3,6 +3,7 @@
 mod damage;
 mod direct_reads;
 mod file_space;
+mod lazy_apply;
 mod transfers;
 
 use std::collections::BTreeMap;

@@ -334,7 +334,7 @@ impl PartitionHost {
     }
 
     /// Reports all replicas without waking them.
-    fn host_report(&self) -> HostReport {
+    pub(crate) fn host_report(&self) -> HostReport {
         let last = [
             self.replicas.keys().next_back(),
             self.unreadable.keys().next_back(),

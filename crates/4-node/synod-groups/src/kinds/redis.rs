@@ -17,6 +17,7 @@ use crate::partition::{
 };
 
 pub(super) const KIND: Kind = Kind {
+    has_lazy_leader: true,
     busy_rules: Some(BusyRules { may_run_long: busy::runs_script, refusal: busy::refusal }),
     ..Kind::new::<RedisPartition>(PartitionKind::REDIS).executes_on_leader().with_direct_reads()
 };

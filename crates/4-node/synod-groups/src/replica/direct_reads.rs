@@ -118,7 +118,9 @@ impl Replica {
 
     /// Called at the end of its turn. It does nothing unless the replica is an idle leader.
     pub fn allow_direct_reads(&mut self, now: Instant, cluster_time_ms: u64, out: &Outbox) {
-        if !self.kind.has_direct_reads || self.has_partition_work() || self.has_callers() {
+        let is_current =
+            !self.is_task_running() && !self.must_step_down && self.is_ahead_of_apply_queue();
+        if !self.kind.has_direct_reads || !is_current || self.has_callers() {
             return;
         }
         let (applied, status) = (self.applied.index, self.core.status());

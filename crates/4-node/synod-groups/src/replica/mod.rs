@@ -9,6 +9,7 @@ mod confirmation;
 mod direct_reads;
 mod hold;
 mod lag;
+mod lazy_apply;
 mod leader;
 mod linger;
 mod placement;

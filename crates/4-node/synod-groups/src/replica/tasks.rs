@@ -25,7 +25,7 @@ impl Replica {
         self.is_task_running() || !self.apply_queue.is_empty() || self.must_step_down
     }
 
-    /// When this follower will apply the entries that it is collecting.
+    /// When this replica will apply the entries that it is collecting.
     pub fn deferred_until(&self) -> Option<Instant> {
         self.apply_queue.deferred_until
     }
@@ -88,7 +88,10 @@ impl Replica {
         self.end_direct_reads();
         let needs_apply = self.needs_apply();
         let limit = self.apply_limit();
-        self.apply_queue.fill(&mut self.machine.as_mut()?.input, limit);
+        let input = &mut self.machine.as_mut()?.input;
+        if needs_apply {
+            self.apply_queue.fill(input, limit);
+        }
         let leader =
             wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full, room_bytes));
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
@@ -175,7 +178,7 @@ impl Replica {
         is_disk_full: bool,
         room_bytes: u64,
     ) -> Option<LeaderInput> {
-        if !self.apply_queue.is_empty() || !self.wants_execution() {
+        if !self.is_ahead_of_apply_queue() || !self.wants_execution() {
             return None;
         }
         let awaits_round = self.awaits_round();

@@ -51,8 +51,8 @@ impl Replica {
         if let Some(leader) = &mut self.leader {
             leader.release(self.applied.index, out);
         }
-        let is_observed = is_leader || self.capture.is_some() || self.is_held();
-        self.apply_queue.defer(now, self.kind.has_lazy_followers && !is_observed);
+        let may_wait = self.may_defer_entries(is_leader);
+        self.apply_queue.defer(now, may_wait);
         Ok(())
     }
 

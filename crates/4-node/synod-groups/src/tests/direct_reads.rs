@@ -12,11 +12,11 @@ fn redis_call(number: u64, command: &str) -> partition::Call {
     partition::Call { partition: 0, partitions: 1, request: partition::Request::Run(batch) }
 }
 
-fn execute(fixture: &Fixture, command: &str) -> LeaderCall {
+pub(super) fn execute(fixture: &Fixture, command: &str) -> LeaderCall {
     LeaderCall::Execute(redis_call(fixture.number, command).to_bytes())
 }
 
-fn redis_after(commands: &[&str]) -> Fixture {
+pub(super) fn redis_after(commands: &[&str]) -> Fixture {
     let mut fixture = Fixture::with(create(PartitionKind::REDIS, ME));
     for command in commands {
         fixture.ask(execute(&fixture, command)).unwrap();
@@ -32,7 +32,7 @@ fn read_later(fixture: &Fixture, command: &str, elapsed_ms: [u64; 2]) -> Option<
     Some(String::from_utf8(reply).unwrap().trim_end().to_owned())
 }
 
-fn read(fixture: &Fixture, command: &str) -> Option<String> {
+pub(super) fn read(fixture: &Fixture, command: &str) -> Option<String> {
     read_later(fixture, command, [0, 0])
 }
 
