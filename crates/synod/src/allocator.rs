@@ -2,12 +2,15 @@
 //!
 //! mimalloc needs less CPU time per request, and more memory.
 
+#[cfg(feature = "mimalloc")]
+mod global;
+
 use synod::jobs::memory_limit::MemoryLimit;
 
 /// Many small buffers live between two turns of the node.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: global::Allocator = global::Allocator;
 
 /// Has memory that is freed given back to the system at once, not after a second: for processes that do
 /// nothing but jobs, so that the resident memory is that of the job's budget. A node rather keeps it for what
