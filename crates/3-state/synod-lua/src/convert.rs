@@ -1,7 +1,7 @@
 //! [`Converter`]: replies into Lua's values and back. Tables are read raw, so no script runs meanwhile.
 
 use bytes::Bytes;
-use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
+use mlua::{IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
 use synod_resp::{Protocol, Reply, number};
 
 use crate::call::{digits_of, number_of};
@@ -32,6 +32,16 @@ impl Converter<'_> {
             (_, Some(number)) => Some(digits_of(self.meter, number, 17)?.into()),
             _ => None,
         })
+    }
+
+    /// `None` if any cannot be a word.
+    pub fn words(&self, values: &MultiValue) -> Result<Option<Vec<Bytes>>> {
+        let mut words = Vec::with_capacity(values.len());
+        for value in values.iter() {
+            let Some(word) = self.word(value)? else { return Ok(None) };
+            words.push(word);
+        }
+        Ok(Some(words))
     }
 
     pub fn value(&self, reply: &Reply) -> Result<Value> {

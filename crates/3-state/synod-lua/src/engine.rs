@@ -230,7 +230,10 @@ impl Engine {
         if count > UNTRACKED_STRINGS {
             return self.run.call((code, Value::Nil, self.strings(keys)?, self.strings(args)?));
         }
-        let words = Variadic::from_iter(keys.iter().chain(args).map(LuaString::wrap));
+        let bytes = keys.iter().chain(args).map(Bytes::len).sum();
+        let words: Variadic<LuaString> = self.meter.create_strings(&self.lua, count, bytes, || {
+            keys.iter().chain(args).map(|word| self.lua.create_string(word)).collect()
+        })?;
         self.run.call((code, keys.len(), words))
     }
 
@@ -238,11 +241,11 @@ impl Engine {
         let (is_check, is_resp3, count, values) = request;
         self.meter.charge(meter::COMMAND)?;
         let converter = self.converter(is_resp3);
-        let words: Result<Option<Vec<Bytes>>> = match (count, values.front()) {
+        let words = match (count, values.front()) {
             (Some(count), Some(Value::Table(table))) => {
                 (1..=count).map(|at| converter.word(&table.raw_get(at)?)).collect()
             }
-            _ => values.iter().map(|value| converter.word(value)).collect(),
+            _ => converter.words(&values),
         };
         let reply = match words?.as_deref() {
             None => Reply::error("ERR Lua redis lib command arguments must be strings or integers"),

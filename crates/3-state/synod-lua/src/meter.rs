@@ -19,6 +19,8 @@ const MIN_GARBAGE_BYTES: usize = 256 << 10;
 const WARM_BYTES: usize = 16 << 20;
 /// Allocation beyond this between two checks is assumed to be a few large objects, which are cheap.
 const SMALL_OBJECT_BYTES: usize = 8 << 10;
+/// More than Lua adds to the bytes of a string.
+const STRING_HEADER_BYTES: usize = 64;
 /// More slots of the stack than any function uses.
 const FRAME_SLOTS: usize = 256;
 
@@ -154,11 +156,30 @@ impl Meter {
 
     /// Makes a string of Lua's, and pays for it.
     pub fn string(&self, lua: &Lua, bytes: &[u8]) -> Result<Value> {
-        let text = lua.create_string(bytes)?;
+        let text = self.create_strings(lua, 1, bytes.len(), || lua.create_string(bytes))?;
         if bytes.len() >= LONG_BYTES {
             self.charge_long_string(&text.as_bytes())?;
         }
         Ok(Value::String(text))
+    }
+
+    /// Runs `create`, which only makes `count` strings of `bytes` in total. Under a memory limit, mlua makes
+    /// each in a protected call, at three times the cost. So the limit is lifted if they cannot reach it.
+    pub fn create_strings<T>(
+        &self,
+        lua: &Lua,
+        count: usize,
+        bytes: usize,
+        create: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        // Lua's table of strings may double, but stays smaller than the strings in it.
+        if lua.used_memory() + count * STRING_HEADER_BYTES + bytes > self.memory_limit() / 4 {
+            return create();
+        }
+        let limit = lua.set_memory_limit(0)?;
+        let created = create();
+        lua.set_memory_limit(limit)?;
+        created
     }
 
     /// Pays for a long string that Lua has just made; the bytes are Lua's own.
@@ -225,5 +246,29 @@ impl Meter {
         self.live_bytes.store(lua.used_memory(), Relaxed);
         self.charged_bytes.store(lua.used_memory(), Relaxed);
         outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strings_of_any_length_stay_within_the_memory_limit() {
+        for length in [8, 1000, 200_000, 2_000_000] {
+            let (lua, meter, limit) = (Lua::new(), Meter::default(), 1 << 20);
+            lua.gc_stop();
+            meter.set_memory_limit(&lua, limit).unwrap();
+            let mut text = vec![0; length];
+            for number in 0..u64::MAX {
+                text[length - 8..].copy_from_slice(&number.to_be_bytes());
+                let created = meter.create_strings(&lua, 1, length, || lua.create_string(&text));
+                // mlua's own functions for a protected call are exempt.
+                assert!(lua.used_memory() <= limit + 1024, "{length}");
+                if created.is_err() {
+                    break;
+                }
+            }
+        }
     }
 }
