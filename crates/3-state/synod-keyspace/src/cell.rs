@@ -48,7 +48,7 @@ impl Cell {
     }
 
     /// The keys of pages and receipts need no call of `memcmp`.
-    #[inline]
+    #[inline(always)]
     pub fn has_key(&self, key: &[u8]) -> bool {
         let own = self.key();
         match key.len() {
@@ -74,6 +74,18 @@ impl Cell {
         }
     }
 
+    /// A byte of the value.
+    #[inline]
+    pub fn byte_mut(&mut self, at: usize) -> Option<&mut u8> {
+        match self {
+            Cell::Short { key_bytes, end, bytes, .. } => {
+                bytes[usize::from(*key_bytes)..usize::from(*end)].get_mut(at)
+            }
+            Cell::ShortKey { value, .. } => value.get_mut(at),
+            Cell::Long { key_bytes, bytes, .. } => bytes[*key_bytes as usize..].get_mut(at),
+        }
+    }
+
     pub fn heap_bytes(&self) -> usize {
         match self {
             Cell::Short { .. } => 0,
@@ -82,11 +94,13 @@ impl Cell {
     }
 
     /// `None` if a splice is out of bounds or the cell is absent.
+    #[inline]
     pub fn apply(&mut self, edit: &Edit<'_>) -> Option<()> {
         match (edit, self.value().map(<[u8]>::len)) {
             (Edit::Delete, _) => *self = Cell::new(self.key(), None),
             (Edit::Put(new), Some(length)) if length == new.len() => self.splice(0..length, new),
             (Edit::Put(new), _) => *self = Cell::new(self.key(), Some(new)),
+            (Edit::Splice(span, [new]), _) if span.len() == 1 => *self.byte_mut(span.start)? = *new,
             (Edit::Splice(span, new), Some(length)) if span.end <= length => {
                 self.splice(span.clone(), new);
             }

@@ -18,6 +18,7 @@ pub(crate) enum Edit<'a> {
 }
 
 impl<'a> Edit<'a> {
+    #[inline(always)]
     pub fn write(&self, key: &[u8], out: &mut Vec<u8>) {
         put_bytes(out, key);
         match self {
@@ -36,6 +37,7 @@ impl<'a> Edit<'a> {
     }
 
     /// Returns the cell key and the edit.
+    #[inline(always)]
     pub fn read(input: &mut &'a [u8]) -> Option<(&'a [u8], Self)> {
         let key = take_bytes(input)?;
         let edit = match input.split_off_first()? {
@@ -52,7 +54,7 @@ impl<'a> Edit<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -61,7 +63,7 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);

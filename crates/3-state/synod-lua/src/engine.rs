@@ -231,9 +231,10 @@ impl Engine {
             return self.run.call((code, Value::Nil, self.strings(keys)?, self.strings(args)?));
         }
         let bytes = keys.iter().chain(args).map(Bytes::len).sum();
-        let words: Variadic<LuaString> = self.meter.create_strings(&self.lua, count, bytes, || {
-            keys.iter().chain(args).map(|word| self.lua.create_string(word)).collect()
-        })?;
+        let words: Variadic<LuaString> =
+            self.meter.create_strings(&self.lua, count, bytes, || {
+                keys.iter().chain(args).map(|word| self.lua.create_string(word)).collect()
+            })?;
         self.run.call((code, keys.len(), words))
     }
 

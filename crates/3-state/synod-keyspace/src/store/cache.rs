@@ -6,7 +6,6 @@
 use std::sync::Arc;
 
 use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
 use synod_storage::engine::{Engine, EngineError};
 
 use super::filter::Filter;
@@ -86,18 +85,21 @@ impl Cache {
     }
 
     /// Also returns the byte counts, to which the caller adds any growth.
+    #[inline(always)]
     pub(super) fn slot(&mut self, key: &[u8]) -> Result<(&mut Slot, Loads<'_>), EngineError> {
         let hash = self.make_room(key);
         self.slot_at(hash, key)
     }
 
     /// Packs and evicts in the key's shard if that is due, and returns the key's hash.
-    #[inline]
+    #[inline(always)]
     fn make_room(&mut self, key: &[u8]) -> u64 {
         let (hash, budget) = (self.seed.hash(key), self.budget_bytes / SHARDS);
         let shard = &mut self.shards[shard_of(hash)];
         let (key_count, before) = (shard.slots[1].len(), shard.load);
-        if (key_count > MAX_KEY_SLOTS || 2 * key_count * SLOT_BYTES > budget)
+        // Pages and receipts are never packed, and are most of the lookups.
+        if key[0] == KEY
+            && (key_count > MAX_KEY_SLOTS || 2 * key_count * SLOT_BYTES > budget)
             && key_count > shard.unpacked_count * 5 / 4
         {
             shard.pack(self.seed, self.stored_patches);
@@ -109,17 +111,17 @@ impl Cache {
         hash
     }
 
-    #[inline]
+    #[inline(always)]
     fn slot_at(&mut self, hash: u64, key: &[u8]) -> Result<(&mut Slot, Loads<'_>), EngineError> {
         let (seed, shard) = (self.seed, &mut self.shards[shard_of(hash)]);
         let is_it = |slot: &Slot| slot.cell.has_key(key);
         let slots = &mut shard.slots[usize::from(key[0] == KEY)];
-        let slot = match slots.entry(hash, is_it, |slot| seed.hash(slot.cell.key())) {
-            Entry::Occupied(mut found) => {
+        let slot = match slots.find_entry(hash, is_it) {
+            Ok(mut found) => {
                 found.get_mut().is_used = true;
                 found
             }
-            Entry::Vacant(place) => {
+            Err(absent) => {
                 let (cell, is_used) = match shard.packed.remove(hash, key) {
                     Some(cell) => (cell, true),
                     None => (fetch(key, &*self.engine, &mut self.filter)?, false),
@@ -127,7 +129,7 @@ impl Cache {
                 let slot = Slot { cell, patch: 0, is_used };
                 shard.load += slot.bytes();
                 self.load += slot.bytes();
-                place.insert(slot)
+                absent.into_table().insert_unique(hash, slot, |slot| seed.hash(slot.cell.key()))
             }
         };
         Ok((slot.into_mut(), [&mut shard.load, &mut self.load]))

@@ -80,6 +80,31 @@ impl Store {
         Ok(self.cache.value(key)?)
     }
 
+    /// Like `cell`, but compiled for the key of a page.
+    #[inline(always)]
+    pub fn page(&mut self, key: &[u8; 9]) -> Result<Option<&[u8]>> {
+        if self.is_cache_only {
+            return self.cell(key);
+        }
+        self.charge(CELL_COST)?;
+        Ok(self.cache.slot(key)?.0.cell.value())
+    }
+
+    /// A splice of one byte. Most edits of a tree are such changes of an item count.
+    #[inline(always)]
+    pub fn set_page_byte(&mut self, key: &[u8; 9], at: usize, new: u8) -> Result<()> {
+        self.check_change_limit()?;
+        self.cost += CELL_COST;
+        let (slot, _) = self.cache.slot(key)?;
+        let byte = slot.cell.byte_mut(at).ok_or_else(too_short)?;
+        let old = std::mem::replace(byte, new);
+        slot.patch = self.header.patches + 1;
+        self.undo_starts.push(self.undo.len());
+        Edit::Splice(at..at + 1, &[old]).write(key, &mut self.undo);
+        Edit::Splice(at..at + 1, &[new]).write(key, &mut self.patch);
+        Ok(())
+    }
+
     pub fn put_cell(&mut self, key: &[u8], cell: &[u8]) -> Result<()> {
         self.edit(key, Edit::Put(cell))
     }
@@ -92,13 +117,19 @@ impl Store {
         self.edit(key, Edit::Splice(span, bytes))
     }
 
-    fn edit(&mut self, key: &[u8], edit: Edit<'_>) -> Result<()> {
+    #[inline(always)]
+    fn check_change_limit(&self) -> Result<()> {
         if self.changed_bytes() > self.settings.change_bytes && self.has_limits {
             let limit = format!("{} MiB (max-change-bytes)", self.settings.change_bytes >> 20);
             return Err(exceeded(&format!(
                 "a command, script or transaction may change at most {limit}"
             )));
         }
+        Ok(())
+    }
+
+    fn edit(&mut self, key: &[u8], edit: Edit<'_>) -> Result<()> {
+        self.check_change_limit()?;
         self.cost += match edit {
             Edit::Put(bytes) | Edit::Splice(_, bytes) => CELL_COST + bytes.len() / 2,
             Edit::Delete => CELL_COST,
@@ -107,9 +138,7 @@ impl Store {
         let inverse = match (&edit, slot.cell.value()) {
             (Edit::Delete, None) => return Ok(()),
             (Edit::Splice(span, bytes), cell) => {
-                let old = cell.and_then(|cell| cell.get(span.clone()));
-                let old =
-                    old.ok_or_else(|| corruption("a stored record is shorter than expected"))?;
+                let old = cell.and_then(|cell| cell.get(span.clone())).ok_or_else(too_short)?;
                 Edit::Splice(span.start..span.start + bytes.len(), old)
             }
             (_, cell) => cell.map_or(Edit::Delete, Edit::Put),
@@ -133,6 +162,7 @@ impl Store {
     }
 
     /// Charges work or memory against the per-command limit. Trees and strings charge for what they return.
+    #[inline]
     pub fn charge(&mut self, bytes: usize) -> Result<()> {
         if self.cost.saturating_add(bytes) > self.cost_limit && self.has_limits {
             return Err(self.access_exceeded());
@@ -228,6 +258,10 @@ impl Store {
         self.cache.on_stored(patches);
         self.unflushed_keys.on_stored(patches);
     }
+}
+
+fn too_short() -> EngineError {
+    corruption("a stored record is shorter than expected")
 }
 
 fn exceeded(limit: &str) -> CommandError {

@@ -173,7 +173,7 @@ impl Walk {
 }
 
 fn page_of(store: &mut Store, page: u64) -> Result<&[u8]> {
-    Ok(store.cell(&cell_of(page))?.unwrap_or(EMPTY))
+    Ok(store.page(&cell_of(page))?.unwrap_or(EMPTY))
 }
 
 /// A page has a few of them, and must fit into a frame between nodes.

@@ -29,6 +29,7 @@ pub(super) struct Child {
 /// The width of the item count that ends an encoded child.
 pub(super) const COUNT_BYTES: usize = 5;
 
+#[inline]
 pub(super) fn cell_of(page: u64) -> [u8; 9] {
     let mut key = [PAGE; 9];
     key[1..].copy_from_slice(&page.to_be_bytes());

@@ -51,8 +51,9 @@ impl Tree {
     }
 
     fn descend(self, store: &mut Store, target: impl SearchTarget) -> Result<Path> {
-        let (mut above, mut at, mut rank, mut is_last) = (Vec::new(), self.0, 0, true);
+        let (mut at, mut rank, mut is_last) = (self.0, 0, true);
         let mut page = page_of(store, at)?;
+        let mut above = Vec::with_capacity(usize::from(page[0]));
         let is_before = |rank: u64, word: u64| target.is_surely_after(rank, word);
         while page[0] > 0 {
             let (mut all, first_rank) = skip_entries::<false>(page, rank, is_before);
@@ -236,10 +237,17 @@ impl Path {
 }
 
 impl Step {
+    /// Writes the low bytes that change, usually one.
     fn count(&mut self, store: &mut Store, items: u64) -> Result<()> {
-        self.items = items;
-        let span = self.span.end - COUNT_BYTES..self.span.end;
-        store.splice(&cell_of(self.page), span, &items.to_le_bytes()[..COUNT_BYTES])
+        let (mut old, mut new) = (std::mem::replace(&mut self.items, items), items);
+        for at in self.span.end - COUNT_BYTES..self.span.end {
+            if old == new {
+                break;
+            }
+            store.set_page_byte(&cell_of(self.page), at, new as u8)?;
+            (old, new) = (old >> 8, new >> 8);
+        }
+        Ok(())
     }
 }
 
