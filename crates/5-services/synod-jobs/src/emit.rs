@@ -244,7 +244,7 @@ impl<'t, J: Job> Emitter<'t, J> {
                 Mode::Combine(buffers) => Mode::Append(buffers),
                 failed => failed,
             };
-        } else if !buffers.grow_table(key) {
+        } else if buffers.needs_largest_table() || !buffers.grow_table(key) {
             let size = buffers.largest_table();
             self.seal();
             if let Mode::Combine(buffers) = &mut self.mode {

@@ -21,6 +21,9 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The number of pairs after which the combine table's hit rate is evaluated.
 const BYPASS_AFTER_PAIRS: u64 = 1 << 16;
 
+/// The largest factor by which a table grows on an estimate. It limits the waste if the input ends soon.
+const MAX_TABLE_GROWTH: f64 = 16.0;
+
 /// The minimum number of runs for another combiner pass, like Hadoop's `combine.minspills`.
 const MIN_RUNS_TO_RECOMBINE: usize = 3;
 
@@ -97,6 +100,18 @@ impl<'t> MapBuffers<'t> {
         let (pairs, keys) = (self.table_pairs as f64, self.table.keys() as f64);
         let growth = (self.largest_table().keys as f64 / keys).max(1.0);
         self.table_pairs >= BYPASS_AFTER_PAIRS && (pairs - keys) / pairs * growth < 0.1
+    }
+
+    /// Whether more keys are expected than a table can reach by doubling, which needs the old and the new
+    /// slots at once. Changing to the largest table early keeps the first run small.
+    pub fn needs_largest_table(&self) -> bool {
+        let (pairs, keys) = (self.table_pairs as f64, self.table.keys() as f64);
+        let largest = self.largest_table().keys as f64;
+        // Among `n` evenly distributed keys, about `keys * keys / 2n` pairs have been repeats.
+        let expected = keys * keys / (2.0 * (pairs - keys).max(1.0));
+        self.table_pairs >= BYPASS_AFTER_PAIRS
+            && keys * MAX_TABLE_GROWTH >= largest
+            && expected > largest / 2.0
     }
 
     /// The largest table for keys like the present ones.

@@ -23,8 +23,8 @@ const PREFETCH_PAIRS: usize = 32;
 /// A table with more slots is not expected to be in the CPU's caches.
 const CACHED_SLOTS: usize = 1 << 19;
 
-/// The number of keys that are looked up together.
-const BATCH: usize = 64;
+/// The number of keys that are looked up together: one for each bit of a mask.
+const BATCH: usize = u64::BITS as usize;
 
 /// A pending lookup: the key's head, its length and the first slot to probe.
 #[derive(Clone, Copy)]
@@ -35,7 +35,7 @@ struct Lookup {
 }
 
 impl Slot {
-    /// Whether it holds this key, which is no longer than a head.
+    /// Whether its key has this head and length, which identify a key that is no longer than a head.
     #[inline]
     fn is(&self, wanted: &Lookup) -> bool {
         let head = words(&self.head);
@@ -124,11 +124,10 @@ impl CombineTable {
                 let home = home(hash, self.slots.len()) as u32;
                 *wanted = Lookup { head, len: (end - start) as u32, home };
             }
-            let batch = &batch[..keys.len()];
-            self.prefetch(batch, 0);
+            let batch = &mut batch[..keys.len()];
+            self.prefetch(batch);
             if self.slots.len() > CACHED_SLOTS {
-                // Many probes continue into the next cache line.
-                self.prefetch(batch, 2);
+                self.skip_other_keys(batch);
             }
             for (at, wanted) in batch.iter().enumerate() {
                 if value.len() <= INLINE_VALUE_BYTES
@@ -149,11 +148,31 @@ impl CombineTable {
         keys.len()
     }
 
-    /// Loads the slot at this distance from the start of each probe.
+    /// Loads the first slot of each probe.
     #[inline]
-    fn prefetch(&self, batch: &[Lookup], distance: usize) {
-        let slots = batch.iter().filter_map(|key| self.slots.get(key.home as usize + distance));
+    fn prefetch(&self, batch: &[Lookup]) {
+        let slots = batch.iter().filter_map(|key| self.slots.get(key.home as usize));
         std::hint::black_box(slots.fold(0, |sum, slot| sum ^ slot.len));
+    }
+
+    /// Advances each probe of a non-empty batch to the first slot that is empty or may hold its key. The
+    /// probes take turns and no branch depends on a single slot, so their cache misses overlap.
+    fn skip_other_keys(&self, batch: &mut [Lookup]) {
+        let slots = self.slots.as_slice();
+        let mut unfinished = u64::MAX >> (BATCH - batch.len());
+        while unfinished != 0 {
+            let mut round = std::mem::take(&mut unfinished);
+            while round != 0 {
+                let at = round.trailing_zeros();
+                round &= round - 1;
+                let wanted = &mut batch[at as usize];
+                let slot = &slots[wanted.home as usize];
+                let step = u32::from(!slot.is(wanted)) & u32::from(slot.len != EMPTY);
+                let next = wanted.home + step;
+                wanted.home = if next as usize == slots.len() { 0 } else { next };
+                unfinished |= u64::from(step) << at;
+            }
+        }
     }
 
     /// The slot of a key that is no longer than a head, if it is there.
@@ -408,6 +427,28 @@ mod tests {
                 table.allocate(size);
             }
             assert!(held[1] > held[0], "{held:?}");
+        }
+    }
+
+    #[test]
+    fn probes_that_advance_together_stop_at_their_keys_or_at_an_empty_slot() {
+        for seed in 0..8 {
+            let mut table = CombineTable::new(0, seed);
+            table.allocate(TableSize { keys: 4_000, arena_bytes: 0 });
+            let mut lookups = Vec::new();
+            for number in 0..4_100_u32 {
+                let key = number.to_le_bytes();
+                let head = crate::hash::head_of(&key);
+                assert_eq!(table.upsert(head, &key, &[], add) == Upsert::Done, number < 4_000);
+                let home = home(table.hash.hash_head(head), table.slots.len()) as u32;
+                lookups.push(Lookup { head, len: 4, home });
+            }
+            for batch in lookups.chunks_mut(BATCH) {
+                table.skip_other_keys(batch);
+            }
+            let (present, absent) = lookups.split_at(4_000);
+            assert!(present.iter().all(|key| table.slots[key.home as usize].is(key)));
+            assert!(absent.iter().all(|key| table.slots[key.home as usize].len == EMPTY));
         }
     }
 

@@ -12,10 +12,16 @@ use crate::error::JobError;
 use crate::ids::TaskId;
 use crate::map_task::{MapContext, MapRuns};
 use crate::run::store::RunStore;
+use crate::spec::JobSpec;
 use crate::task::TaskKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
+
+/// The memory for the buffers of all slots. With a combiner, larger buffers make fewer and smaller runs.
+pub(super) fn map_buffer_bytes(spec: &JobSpec, has_combiner: bool) -> u64 {
+    if has_combiner { spec.data_bytes() / 10 * 7 } else { spec.data_bytes() / 2 }
+}
 
 impl LocalRun<'_> {
     /// Maps these splits.
@@ -28,7 +34,8 @@ impl LocalRun<'_> {
             self.job.max_attempts(false).map,
         );
         let slots = u64::from(self.slots).min(maps.len().max(1) as u64);
-        let buffer_bytes = (self.spec.data_bytes() / 2 / slots).max(MIN_BUFFER_BYTES);
+        let buffer_bytes =
+            (map_buffer_bytes(self.spec, self.job.has_combiner()) / slots).max(MIN_BUFFER_BYTES);
         thread::scope(|scope| {
             spawn_up_to(scope, 1..slots, || self.map_slot(&queue, buffer_bytes));
             self.map_slot(&queue, buffer_bytes);

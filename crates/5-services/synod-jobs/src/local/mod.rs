@@ -1,7 +1,8 @@
 //! Runs a whole job in this process: one thread per slot, intermediate data handed over in memory.
 //!
 //! Of the memory budget a part is kept back for reading and writing; half of the rest is for the buffers
-//! of running map tasks, half for finished runs. What exceeds either goes to disk.
+//! of running map tasks, half for finished runs (70 % and 30 % with a combiner). What exceeds either goes
+//! to disk.
 //!
 //! Map tasks are in `maps.rs`, reduce tasks in `reduces.rs`, what they share in `process.rs`. What happened
 //! when is in `history.rs`.
@@ -112,7 +113,9 @@ fn run(
         slots,
         work: output.temporary(),
         spill: spill.path.clone(),
-        budget: MemoryBudget::new(spec.data_bytes() / 2),
+        budget: MemoryBudget::new(
+            spec.data_bytes() - maps::map_buffer_bytes(spec, job.has_combiner()),
+        ),
         skip_limit: SkipLimit::new(spec.skip_bad_records),
         failed_maps: FailureLimit::new(TaskKind::Map, spec.failed_maps_percent, maps.len() as u64),
         failed_reduces: FailureLimit::new(
