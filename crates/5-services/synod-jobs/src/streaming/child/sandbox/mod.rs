@@ -11,7 +11,8 @@ mod program_files;
 mod seccomp;
 #[cfg(target_os = "linux")]
 mod system_calls;
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 
 use std::ffi::OsStr;
