@@ -95,10 +95,10 @@ struct Finish {
     /// Make the server that clients leave reject writes from now on
     #[arg(long)]
     stop_writes: bool,
-    /// Redis: do not change the source, and refuse if a client still writes to it
+    /// Do not change the source, and refuse if a client still writes to it
     #[arg(long, conflicts_with = "stop_writes")]
     keep_writable: bool,
-    /// Redis: finish without contacting the source, when it is lost; its last writes may be missing
+    /// Finish without contacting the source, when it is lost; its last writes may be missing
     #[arg(long, conflicts_with_all = ["stop_writes", "keep_writable", "copy_users"])]
     force: bool,
     /// Redis: then copy the ACL users, including `default`, with their passwords
@@ -189,7 +189,11 @@ impl Move {
             (System::Etcd, Command::Verify(command)) => etcd::verify(command),
             (System::Etcd, Command::Finish(command)) => etcd::finish(command),
             (system, Command::Check(command)) => check::check(system, command),
-            (System::Etcd, _) => Err(Failure::WrongUse(
+            (System::Etcd, Command::Abandon(_)) => Err(Failure::WrongUse(
+                "the cluster has only the copy of etcd; stop it, and delete its data directories"
+                    .into(),
+            )),
+            (System::Etcd, Command::Back(_)) => Err(Failure::WrongUse(
                 "to go back to etcd, run `synod snapshots create`, then `etcdutl snapshot restore`"
                     .into(),
             )),

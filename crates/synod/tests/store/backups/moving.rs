@@ -166,4 +166,6 @@ fn a_finish_is_refused_if_it_would_take_too_long_or_the_keys_differ() {
         );
     }
     moving.new.fail(&["put", "d", "1"]);
+    succeed(&moving.words("finish --force"));
+    moving.new.run(&["put", "d", "1"]);
 }

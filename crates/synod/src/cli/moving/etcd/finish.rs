@@ -13,7 +13,7 @@ use prost::Message;
 use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::alarm_request::AlarmAction;
 use synod_state::auth::{AuthCommand, ROOT};
-use synod_state::kv::follow::FollowCommand;
+use synod_state::kv::follow::{FollowCommand, FollowStatus};
 
 use super::source::{Etcd, EtcdError, count_keys, has_code};
 use super::target::{Synod, refused};
@@ -23,11 +23,19 @@ use crate::cli::moving::Finish;
 use crate::cli::{Failure, Outcome, output};
 
 pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
+    if !(command.stop_writes || command.keep_writable || command.force) {
+        let why = "pass --stop-writes to make etcd reject writes, or --keep-writable if its \
+                   clients have stopped";
+        return Err(Failure::WrongUse(why.into()));
+    }
     let line = block_on(Box::pin(async {
         let etcd = Etcd::connect(&command.source, command.target.cluster.timeout)?;
         let synod = Synod::connect(&command.target.cluster, &etcd)?;
+        if command.force {
+            return Box::pin(finish_without_etcd(&synod)).await;
+        }
         if synod.wait_for(etcd.header().await?).await?.position.is_finished {
-            return Ok("the move is already finished".to_owned());
+            return Ok(ALREADY_FINISHED.to_owned());
         }
         synod.check_protection(&etcd).await?;
         let users = Users::read(&etcd).await?;
@@ -50,6 +58,21 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
         ))
     }))?;
     Ok(writeln!(std::io::stdout(), "{line}")?)
+}
+
+async fn finish_without_etcd(synod: &Synod) -> Result<String, Failure> {
+    let FollowStatus { position, revision, .. } = synod.send(&FollowCommand::Status).await?;
+    if position.is_finished {
+        return Ok(ALREADY_FINISHED.into());
+    }
+    if position.partial.is_some() {
+        return Err(Failure::Failed("the copy is incomplete; restore a backup of etcd".into()));
+    }
+    synod.send(&FollowCommand::Finish { revision, leases: BTreeMap::new(), users: vec![] }).await?;
+    Ok(format!(
+        "finished at revision {revision}, without etcd's users and later writes. Restart its \
+         clients, which may have seen later revisions"
+    ))
 }
 
 async fn stop_and_switch(
@@ -152,6 +175,7 @@ impl Users {
     }
 }
 
-/// Without `--stop-writes`, etcd's revision must stay the same for at least this long.
+const ALREADY_FINISHED: &str = "the move is already finished";
+/// With `--keep-writable`, etcd's revision must stay the same for at least this long.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 const CONCURRENT_REQUESTS: usize = 64;
