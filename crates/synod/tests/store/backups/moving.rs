@@ -77,7 +77,7 @@ async fn history_and_leases_move_through_kills_and_compactions_and_return() {
     old.lease_grant(LeaseId(0x2345), 6_000).await.unwrap();
     moving.old.run(&["put", "last", "1"]);
     succeed(&moving.words(FINISH));
-    assert!(follower.wait(TIMEOUT).success());
+    follower.kill();
     assert!(succeed(&moving.words(FINISH)).contains("already finished"));
     moving.old.fail(&["del", "last"]);
 
@@ -110,6 +110,24 @@ fn restore_etcd(from: &Etcdctl, folder: &Path) -> Etcd {
     restore.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(folder.join("etcd"));
     assert!(restore.output().unwrap().status.success());
     Etcd::start(folder).unwrap()
+}
+
+#[test]
+fn a_lease_that_is_still_renewed_in_etcd_does_not_expire_in_synod() {
+    let Some(moving) = Move::start(1) else { return };
+    let [_held, mut other] = [("held", "--ttl=5"), ("other", "--ttl=8")].map(|(name, ttl)| {
+        let mut holder = moving.old.start(&["lock", name, ttl], moving.cluster.folder());
+        holder.wait_for_output(|output| output.contains(name));
+        holder
+    });
+    let mut follower = moving.follow();
+    succeed(&moving.words(FINISH));
+    other.kill();
+    let is_free = |name: &str| moving.new.run(&["get", "--prefix", name]).is_empty();
+    wait_for("the longer lease to expire", TIMEOUT, || is_free("other").then_some(()));
+    assert!(!is_free("held"));
+    drop(moving.etcd);
+    assert!(follower.wait(TIMEOUT).success());
 }
 
 #[test]

@@ -77,8 +77,10 @@ fn check_settings(server: &mut Connection, report: &mut Report) -> Outcome {
 fn check_users(server: &mut Connection, report: &mut Report) -> Outcome {
     for line in list(server, &["ACL", "LIST"], report)?.iter().map(text) {
         let name = line.split(' ').nth(1).unwrap_or_default();
-        if name != "default" || !line.contains(" nopass ") {
-            report.note("replication does not copy users", name);
+        if let Err(why) = synod_resp::acl::User::from_line(line.as_bytes()) {
+            report.lacks("ACL rules", &format!("{name} ({why})"));
+        } else if name != "default" || !line.contains(" nopass ") {
+            report.note("finish with --copy-users for these users", name);
         }
     }
     Ok(())

@@ -15,7 +15,7 @@ use synod_proto::etcdserverpb::alarm_request::AlarmAction;
 use synod_state::auth::{AuthCommand, ROOT};
 use synod_state::kv::follow::{FollowCommand, FollowStatus};
 
-use super::source::{Etcd, EtcdError, count_keys, has_code};
+use super::source::{CONCURRENT_REQUESTS, Etcd, EtcdError, count_keys, has_code};
 use super::target::{Synod, refused};
 use super::verify::compare;
 use crate::cli::connect::block_on;
@@ -178,4 +178,3 @@ impl Users {
 const ALREADY_FINISHED: &str = "the move is already finished";
 /// With `--keep-writable`, etcd's revision must stay the same for at least this long.
 const QUIET_TIME: Duration = Duration::from_secs(2);
-const CONCURRENT_REQUESTS: usize = 64;

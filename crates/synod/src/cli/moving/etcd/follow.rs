@@ -46,6 +46,7 @@ pub(in crate::cli::moving) fn follow(command: &Follow) -> Outcome {
             outcome => outcome?,
         }
     }
+    runtime.block_on(Box::pin(super::renewals::pass_on(&follower.etcd, &follower.synod)))?;
     Ok(writeln!(std::io::stdout(), "the move is finished")?)
 }
 

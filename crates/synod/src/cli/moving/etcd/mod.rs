@@ -3,6 +3,7 @@
 
 mod finish;
 mod follow;
+mod renewals;
 mod source;
 mod target;
 mod verify;

@@ -116,3 +116,6 @@ impl From<EtcdError> for Failure {
         Failure::Failed(format!("etcd: {text}{hint}"))
     }
 }
+
+/// For requests about single leases.
+pub const CONCURRENT_REQUESTS: usize = 64;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod::client::{Advice, ClientError, Header, Remote};
-use synod_base::Wire;
+use synod_base::{LeaseId, Wire};
 use synod_state::auth::AuthRefusal;
 use synod_state::kv::follow::{
     FOLLOW_PATH, FollowCommand, FollowRefusal, FollowResult, FollowStatus,
@@ -83,6 +83,14 @@ impl Synod {
                 )));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The leases after the finish, and the client whose login is valid then.
+    pub async fn leases(&self) -> Result<(&Remote, Vec<LeaseId>), Failure> {
+        match (self.remote.lease_list().await, &self.after_finish) {
+            (Err(_), Some(remote)) => Ok((remote, remote.lease_list().await?.1)),
+            (listed, _) => Ok((&self.remote, listed?.1)),
         }
     }
 
