@@ -249,6 +249,8 @@ impl Cells {
         }
         if self.flushing.is_empty() {
             (self.stored, self.flushing_bytes) = (self.flush_point, 0);
+            // The next flush allocates its own list.
+            self.flushing = Vec::new();
         }
     }
 

@@ -46,6 +46,11 @@ impl Marks {
         is_catching_up.then(|| FIRST_RATE >> (self.postponed - THROTTLE_AT_POSTPONED))
     }
 
+    /// The engine is durable as of the last mark, and the group has no other member that could lag.
+    pub(crate) fn release_last_interval(&mut self) {
+        self.previous = self.last;
+    }
+
     /// The last index that may be removed, given the match indexes of the live followers.
     pub fn truncation_index(&mut self, followers: impl Iterator<Item = LogIndex>) -> LogIndex {
         match followers
@@ -77,6 +82,16 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sole_member_truncates_to_its_last_mark_until_another_joins() {
+        let mut marks = Marks::default();
+        marks.set(LogIndex(100));
+        marks.release_last_interval();
+        assert_eq!(marks.truncation_index(std::iter::empty()), LogIndex(100));
+        marks.set(LogIndex(200));
+        assert_eq!(marks.truncation_index([LogIndex(200)].into_iter()), LogIndex(100));
+    }
 
     #[test]
     fn writes_slow_down_with_every_mark_but_only_for_a_follower_that_is_catching_up() {

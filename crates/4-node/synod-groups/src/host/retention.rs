@@ -2,7 +2,8 @@
 //!
 //! One old entry of any group keeps its segment and all later ones, so all groups truncate together.
 //! Each time the WAL has grown by its limit, every replica marks its stored position and the engine is
-//! made durable. Then each truncates up to its previous mark. `logged.rs` moves the entries that remain.
+//! made durable. Then each truncates up to its previous mark, or up to the new one if it is the only member
+//! of its group. `logged.rs` moves the entries that remain.
 
 use synod_base::Instant;
 use synod_storage::engine::Space;
@@ -73,6 +74,9 @@ impl PartitionHost {
         self.logged.on_truncation(self.config.mark_every_bytes);
         self.truncate_unreadable_logs();
         for (group, replica) in &mut self.replicas {
+            if replica.membership.all().len() == 1 {
+                replica.marks.release_last_interval();
+            }
             let followers = replica.core.progress().into_iter();
             let alive = followers.filter(|p| self.peers.is_alive(p.node)).map(|p| p.matched);
             if let Some(start) = replica.core.compact(replica.marks.truncation_index(alive)) {
