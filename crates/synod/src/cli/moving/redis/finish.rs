@@ -140,6 +140,9 @@ impl Switch {
         let mut copier = Copier::find(&self.masters)?;
         if copier.is_none() && !is_frozen {
             return failed("Redis is behind: `synod move back` is not running");
+        } else if is_frozen {
+            // An interrupted run may have frozen only some partitions.
+            self.synod.checked(&["SYNOD.MOVE", "FREEZE"])?;
         }
         require_equal(&without_offset(&mut self.synod, &self.masters, copier.as_mut())?)?;
         let mut began = Instant::now();

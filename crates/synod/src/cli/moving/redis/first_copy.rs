@@ -41,14 +41,15 @@ pub fn load(replica: &mut Replica, applier: &Applier, on_keys: &dyn Fn(u64) -> O
     })
 }
 
-/// Its position is the number of batches, which makes a retry safe.
+/// Its position is the number of batches, which makes a retry safe. It stays stored, or a delayed duplicate
+/// of the first batch would be applied again.
 fn write(mut applier: Applier, batches: Receiver<Vec<u8>>) -> Outcome {
     let mut position = String::new();
     for (index, payload) in batches.into_iter().enumerate() {
         let from = mem::replace(&mut position, (index + 1).to_string());
         applier.apply(&from, &position, 0, &payload)??;
     }
-    applier.apply(&position, "", 0, &[])?
+    Ok(())
 }
 
 #[derive(Default)]
