@@ -26,13 +26,15 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
 
     upgrade(&mut cluster, &writers, [0, 1, 2]);
     deletions::check_before_finish(&cluster);
-    check_that_new_features_are_refused(&cluster);
+    let mut redis = Client::connect(cluster.address(0).redis_port);
+    talk(&mut redis, "SYNOD.MOVE FREEZE -> ERR cannot use `synod move` before");
+    check_that_task_options_are_refused(&cluster);
     let (backup, positions) = (tempfile::tempdir().unwrap(), writers.positions());
     cluster.address(1).cli(&format!("backups create {}", backup.path().display()));
 
     roll_back(&mut cluster, &writers);
     deletions::check_after_rollback(&cluster);
-    check_that_new_features_are_refused(&cluster);
+    check_that_task_options_are_refused(&cluster);
 
     upgrade(&mut cluster, &writers, [2, 0, 1]);
     finish(&mut cluster, &writers);
@@ -101,9 +103,7 @@ fn finish(cluster: &mut Cluster, writers: &Writers) {
 
 const WRITES_PER_STATE: usize = 4;
 
-fn check_that_new_features_are_refused(cluster: &Cluster) {
-    let mut redis = Client::connect(cluster.address(0).redis_port);
-    talk(&mut redis, "SYNOD.MOVE FREEZE -> ERR cannot use `synod move` before");
+fn check_that_task_options_are_refused(cluster: &Cluster) {
     for command in WITH_TASK_OPTIONS {
         let error = cluster.address(0).refusal(command);
         assert!(error.contains("run `synod upgrade finish`"), "{error}");
