@@ -186,6 +186,7 @@ fn finish_refuses_while_behind_and_a_lost_source_does_not_empty_the_copy() {
     let (moving, client) =
         (Move::new(format!("redis://{}", source.address())), &mut source.client());
     talk(client, "INCR n -> 1");
+    moving.run("back --replace", 1, "Synod has no keys");
     moving.start("follow").kill();
     talk(client, "INCR n -> 2");
     moving.run("finish", 1, "--stop-writes");

@@ -184,7 +184,7 @@ impl Move {
             (System::Redis, Command::Verify(command)) => redis::verify(command),
             (System::Redis, Command::Finish(command)) => redis::finish(command),
             (System::Redis, Command::Back(command)) => redis::back(command),
-            (System::Redis, Command::Abandon(command)) => redis::abandon(&command.target),
+            (System::Redis, Command::Abandon(command)) => redis::abandon(command),
             (System::Etcd, Command::Follow(command)) => etcd::follow(command),
             (System::Etcd, Command::Verify(command)) => etcd::verify(command),
             (System::Etcd, Command::Finish(command)) => etcd::finish(command),

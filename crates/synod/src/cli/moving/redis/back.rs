@@ -15,11 +15,12 @@ use synod_resp::{Reply, number, slot};
 use super::changes::Changes;
 use super::digest::hash;
 use super::fence::{Fence, Mode, SETTING, Server};
+use super::finish::MIN_QUIET_TIME;
 use super::replica::Replica;
 use super::restore::Restorer;
 use super::synod_port::{Synod, final_reply, is_synod};
-use super::topology::Topology;
-use super::{checked, copier, entry, failed, items, message, report, warn};
+use super::topology::{Master, Topology, write_count};
+use super::{checked, copier, entry, failed, items, key_count, message, report, text, warn};
 use crate::cli::import::{Connection, ProgressMeter, shown};
 use crate::cli::moving::Back;
 use crate::cli::output::{count, duration};
@@ -43,6 +44,10 @@ pub(in crate::cli::moving) fn back(command: &Back) -> Outcome {
             sleep(RETRY_INTERVAL);
             // This is how `finish` stops a copier: it freezes Synod, and closes the connections.
             if synod.status()?.is_frozen {
+                let fence = topology.masters().and_then(|masters| Fence::open(&masters));
+                if fence.is_ok_and(|fence| fence.had_mode(Mode::Receiving)) {
+                    continue;
+                }
                 report("stopped by `synod move finish`: Synod rejects writes");
                 return Ok(());
             }
@@ -111,6 +116,9 @@ impl Session {
                 return Err(connection.failure("has data; use --replace to delete it"));
             }
             all_libraries.push(libraries);
+        }
+        if command.is_some() {
+            check_replaceable(synod, &masters, fence.had_mode(Mode::Writable))?;
         }
         fence.set(Some(Mode::Receiving))?;
         fence.save(Mode::Receiving)?;
@@ -270,6 +278,26 @@ impl Shard {
         connection.send(&["CONFIG", "SET", SETTING, &fenced]);
         check_replies(connection, libraries.len() + 3)
     }
+}
+
+/// Refuses to empty a Redis that is in use, has the only data, or lacks Synod's databases.
+fn check_replaceable(synod: &mut Synod, masters: &[Master], is_writable: bool) -> Outcome {
+    let info = text(&synod.checked(&["INFO", "keyspace"])?);
+    if key_count(&info) == 0 && masters.iter().any(|master| master.keys() > 0) {
+        return failed("Synod has no keys, but Redis has; check --to, or empty Redis yourself");
+    }
+    let connection = &mut Connection::open(&masters[0].address)?;
+    for (database, _) in info.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')) {
+        checked(connection, &["SELECT", database])?;
+    }
+    if is_writable {
+        let writes = write_count(masters)?;
+        sleep(MIN_QUIET_TIME);
+        if write_count(masters)? != writes {
+            return failed("clients are writing to this Redis; stop them before it is replaced");
+        }
+    }
+    Ok(())
 }
 
 fn check_replies(connection: &mut Connection, count: usize) -> Outcome {

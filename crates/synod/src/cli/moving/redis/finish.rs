@@ -6,15 +6,13 @@
 
 use std::time::{Duration, Instant};
 
-use synod_resp::commands::{self, WRITE};
-
 use super::copier::Copier;
 use super::fence::{Fence, Mode};
 use super::position::{Position, wait_for};
 use super::synod_port::Synod;
-use super::topology::{Master, Topology};
+use super::topology::{Master, Topology, write_count};
 use super::verify::{catch_up, require_equal, while_following, without_offset};
-use super::{checked, failed, message, report, text, total, warn};
+use super::{checked, failed, message, report, warn};
 use crate::cli::import::{Connection, users};
 use crate::cli::moving::Finish;
 use crate::cli::{Failure, Outcome};
@@ -23,7 +21,9 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
     let mut topology = Topology::new(&command.source, command.target.cluster.timeout)?;
     let mut synod = Synod::connect(&command.target)?;
     let status = synod.status()?;
-    if command.force {
+    if command.force && !status.is_copy() {
+        return failed("Synod is not following, so there is nothing to force");
+    } else if command.force {
         synod.checked(&["SYNOD.MOVE", "FINISH", &status.copy])?;
         report("finished without verifying: Synod accepts writes");
         return Ok(());
@@ -109,31 +109,21 @@ impl Switch {
     }
 
     fn forward_without_fence(&mut self) -> Outcome {
-        let (began, writes) = (Instant::now(), self.writes()?);
+        let (began, writes) = (Instant::now(), write_count(&self.masters)?);
         require_equal(&while_following(&mut self.synod, &self.masters)?)?;
         std::thread::sleep(MIN_QUIET_TIME.saturating_sub(began.elapsed()));
         catch_up(&mut self.synod, &self.masters)?;
         self.require_same_masters()?;
-        if self.writes()? != writes {
+        if write_count(&self.masters)? != writes {
             return failed("clients are still writing to Redis; stop them, or use --stop-writes");
         }
         self.synod.checked(&["SYNOD.MOVE", "FINISH", &self.copy])?;
         report("finished: Synod accepts writes; stop Redis, whose writes are no longer copied");
-        if self.writes()? == writes { Ok(()) } else { failed("a client has just written to Redis") }
-    }
-
-    /// Counts clients' commands. The offset would also count pings and expired keys.
-    fn writes(&self) -> Result<u64, Failure> {
-        fn is_write(field: &str) -> bool {
-            let name = field.trim_start_matches("cmdstat_");
-            commands::named(name.as_bytes()).is_some_and(|spec| spec.is(WRITE))
+        if write_count(&self.masters)? == writes {
+            Ok(())
+        } else {
+            failed("a client has just written to Redis")
         }
-        let mut writes = 0;
-        for master in &self.masters {
-            let info = checked(&mut Connection::open(&master.address)?, &["INFO", "commandstats"])?;
-            writes += total(&text(&info), "calls", is_write);
-        }
-        Ok(writes)
     }
 
     fn back(&mut self, mut fence: Fence, is_frozen: bool) -> Outcome {
@@ -221,4 +211,6 @@ fn interrupted(failure: Failure) -> Failure {
 }
 
 const MAX_CATCH_UPS: usize = 20;
-const MIN_QUIET_TIME: Duration = Duration::from_secs(2);
+
+/// For how long a Redis must get no writes to count as unused.
+pub const MIN_QUIET_TIME: Duration = Duration::from_secs(2);

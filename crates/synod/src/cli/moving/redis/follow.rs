@@ -100,7 +100,7 @@ impl Follower {
         let copied = self.applier.synod.keys()?;
         let has_restarted = !status.positions.values().all(|at| is_known(masters, at));
         // A source that has restarted without its data leaves Synod with the only copy.
-        if has_restarted && keys < copied - copied / 10 {
+        if has_restarted && keys < copied - copied / (10 * masters.len() as u64) {
             return failed(format!(
                 "the source has restarted with {keys} keys, and Synod has {copied}; keep Synod's \
                  with `synod move finish --force`, or delete them with `synod move abandon`"

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use synod_resp::Reply;
 
-use super::{Source, Target};
+use super::{Abandon, Source};
 use crate::cli::import::{Address, Connection};
 use crate::cli::{Failure, Outcome};
 pub(super) use back::back;
@@ -44,12 +44,16 @@ pub(super) fn masters(source: &Source, timeout: Duration) -> Result<Vec<Address>
     Ok(masters.into_iter().map(|master| master.address).collect())
 }
 
-pub(super) fn abandon(target: &Target) -> Outcome {
+pub(super) fn abandon(Abandon { source, target }: &Abandon) -> Outcome {
     let mut synod = Synod::connect(target)?;
-    let was_copy = synod.status()?.is_copy();
+    let status = synod.status()?;
+    if status.is_copy() && status.source != Topology::new(source, target.cluster.timeout)?.label {
+        return failed(format!("Synod has a copy of {}; specify that URL", status.source));
+    }
     synod.checked(&["SYNOD.MOVE", "ABANDON"])?;
-    let data = if was_copy { "deleted its copy" } else { "kept its data" };
+    let data = if status.is_copy() { "deleted its copy" } else { "kept its data" };
     report(format!("abandoned: Synod has {data} and accepts writes"));
+    report(format!("Redis is unchanged; if it answers NOREPLICAS, reset its {}", fence::SETTING));
     Ok(())
 }
 

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use synod::client::Access;
 use synod_resp::Reply;
+use synod_resp::commands::{self, WRITE};
 
 use super::digest::hash;
-use super::{attribute, checked, entry, failed, field, items, key_count, text};
+use super::{attribute, checked, entry, failed, field, items, key_count, text, total};
 use crate::cli::Failure;
 use crate::cli::import::{Address, Connection};
 use crate::cli::moving::Source;
@@ -181,6 +182,20 @@ impl Master {
     pub fn is_same(&self, other: &Master) -> bool {
         self.name == other.name && self.address.host_and_port == other.address.host_and_port
     }
+}
+
+/// Counts clients' commands. The offset would also count pings and expired keys.
+pub fn write_count(masters: &[Master]) -> Result<u64, Failure> {
+    fn is_write(field: &str) -> bool {
+        let name = field.trim_start_matches("cmdstat_");
+        commands::named(name.as_bytes()).is_some_and(|spec| spec.is(WRITE))
+    }
+    let mut writes = 0;
+    for master in masters {
+        let info = checked(&mut Connection::open(&master.address)?, &["INFO", "commandstats"])?;
+        writes += total(&text(&info), "calls", is_write);
+    }
+    Ok(writes)
 }
 
 fn add_once(all: &mut Vec<Address>, address: Address) {
