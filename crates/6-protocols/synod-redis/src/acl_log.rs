@@ -46,12 +46,14 @@ impl AclLog {
         self.entries.truncate(max_entries);
     }
 
-    pub fn clear(&mut self) {
-        self.entries.clear();
+    /// With a user, only its entries.
+    pub fn clear(&mut self, user: Option<&str>) {
+        self.entries.retain(|entry| user.is_some_and(|user| entry.event.user != user));
     }
 
-    pub fn newest(&self, count: usize, now_ms: u64) -> Reply {
-        Reply::array(self.entries.iter().take(count).map(|entry| {
+    pub fn newest(&self, user: Option<&str>, count: usize, now_ms: u64) -> Reply {
+        let is_shown = |entry: &&Entry| user.is_none_or(|user| entry.event.user == user);
+        Reply::array(self.entries.iter().filter(is_shown).take(count).map(|entry| {
             Reply::fields([
                 ("count", entry.count.into()),
                 ("reason", entry.event.reason.name().into()),

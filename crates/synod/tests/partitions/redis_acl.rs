@@ -104,6 +104,7 @@ fn an_application_cannot_reach_the_database_of_another() {
          MONITOR -> NOPERM
          CLIENT TRACKING ON BCAST -> NOPERM
          ACL SETUSER shop alldbs -> NOPERM
+         ACL GETUSER default -> NOPERM
          FLUSHDB -> OK",
     );
     assert_eq!(text(&listener.receive()), "pmessage * __keyevent@1__:set a");

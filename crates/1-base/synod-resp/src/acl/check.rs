@@ -97,14 +97,16 @@ impl Grant<'_> {
         };
         let (reach, of_all_keys) = needs::reach(spec, self.selector.is_some());
         if self.selector.is_some_and(|own| own.databases.is_some()) {
-            let reached = match reach {
-                Reach::None => 0..0,
-                Reach::Selected => db..db + 1,
-                Reach::All => 0..DATABASES,
+            let has_reach = match reach {
+                Reach::None => true,
+                Reach::Selected => self.has_database(db),
+                Reach::All => self.has_all_databases(),
             };
-            let named = needs::databases(spec, words).iter().filter_map(|word| database(word));
-            if let Some(missing) = named.chain(reached).find(|db| !self.has_database(*db)) {
-                return deny(Reason::Database, 0, missing.to_string().as_bytes());
+            let lacks = |word: &&Bytes| database(word).is_some_and(|db| !self.has_database(db));
+            if let Some(named) = needs::databases(spec, words).iter().find(lacks) {
+                return deny(Reason::Database, 0, named);
+            } else if !has_reach {
+                return deny(Reason::Database, 0, spec.name.as_bytes());
             }
         }
         if !self.has_command(spec, words.get(1))

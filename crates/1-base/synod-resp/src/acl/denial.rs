@@ -38,7 +38,14 @@ impl Denial {
             Reason::Database => {
                 format!("User {user} has no permissions to access database {}", self.object)
             }
-            _ => format!("User {user} {}", self.predicate()),
+            Reason::Command => {
+                format!("User {user} has no permissions to run the '{}' command", self.object)
+            }
+            other => format!(
+                "User {user} has no permissions to access the '{}' {}",
+                self.object,
+                other.name()
+            ),
         }
     }
 
@@ -52,24 +59,22 @@ impl Denial {
         })
     }
 
-    /// The error in a script or a transaction. A partition does not know the user's name.
+    /// The error of a partition, which does not know the user's name.
     #[must_use]
-    pub fn in_partition(&self) -> String {
-        format!("NOPERM this user {}", self.predicate())
+    pub fn in_partition(&self, is_script: bool) -> String {
+        let context = if is_script { "ACL failure in script: " } else { "" };
+        let verb = if self.reason == Reason::Command { "run" } else { "access" };
+        format!("NOPERM {context}No permissions to {verb} {} '{}'", self.reason.name(), self.object)
     }
 
     /// The reverse of [`Denial::in_partition`], from an encoded reply.
     #[must_use]
     pub fn from_reply(reply: &[u8]) -> Option<Denial> {
-        let text = String::from_utf8_lossy(reply.strip_prefix(b"-NOPERM this user")?);
-        let (object, rest) = text.lines().next()?.split_once('\'')?.1.rsplit_once("' ")?;
+        let text = String::from_utf8_lossy(reply.strip_prefix(b"-NOPERM ")?);
+        let (head, rest) = text.lines().next()?.split_once(" '")?;
+        let (object, _) = rest.rsplit_once('\'')?;
         let all = [Reason::Database, Reason::Command, Reason::Key, Reason::Channel];
-        let reason = all.into_iter().find(|own| rest.starts_with(own.name()))?;
+        let reason = all.into_iter().find(|own| head.ends_with(own.name()))?;
         Some(Denial { reason, position: 0, object: crate::commands::printable(object.as_bytes()) })
-    }
-
-    fn predicate(&self) -> String {
-        let verb = if self.reason == Reason::Command { "run" } else { "access" };
-        format!("has no permissions to {verb} the '{}' {}", self.object, self.reason.name())
     }
 }

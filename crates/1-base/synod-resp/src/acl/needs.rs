@@ -65,6 +65,8 @@ pub(super) fn reach(spec: &Spec, has_selectors: bool) -> (Reach, Need) {
         "save" | "bgsave" | "sync" | "slowlog|get" | "monitor" => (Reach::All, Need::Read),
         "synod.move|status" | "synod.move|changes" => (Reach::All, Need::Read),
         name if name.starts_with("synod.move") || name == "synod.apply" => (Reach::All, Need::Both),
+        // Without all databases, these show only the caller.
+        "acl|log" | "acl|getuser" => (Reach::None, Need::Nothing),
         name if name.starts_with("acl|") && spec.is_in(b"admin") => (Reach::All, Need::Nothing),
         name if name.starts_with("pubsub|") && !has_selectors => (Reach::None, Need::Read),
         _ if spec.is(READ | WRITE) => (Reach::All, Need::of_flags(spec)),
@@ -120,6 +122,7 @@ pub(super) fn key_in_selector(spec: &Spec, words: &[Bytes], position: usize) -> 
             Need::Write
         }
         "move" | "pfmerge" if position == 0 => Need::Both,
+        "xreadgroup" => Need::Read,
         "bitfield" if !has_any(&words[2..], &["set", "incrby"]) => Need::Read,
         name if name.starts_with("object|") => Need::Any,
         name if spec.is(SCRIPT) => {

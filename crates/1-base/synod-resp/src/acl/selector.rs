@@ -92,6 +92,7 @@ impl Selector {
             b"resetdbs" => self.databases = Some(BTreeSet::new()),
             b"allcommands" => self.commands.push(b"+@all")?,
             b"nocommands" => self.commands.push(b"-@all")?,
+            b"%r" | b"%w" | b"%rw" | b"%wr" => self.apply(&[rule, b"~"].concat())?,
             lower @ [b'+' | b'-', ..] => self.commands.push(lower)?,
             [b'd', b'b', b'=', list @ ..] => {
                 self.databases =

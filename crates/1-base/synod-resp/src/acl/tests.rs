@@ -88,7 +88,7 @@ fn one_selector_must_allow_the_whole_command() {
     }
     for (db, line) in [(0, "select 1"), (2, "get a"), (1, "set b 1"), (1, "copy a b db 2")] {
         let denial = denial(&own, db, line).unwrap();
-        let reply = format!("-{}\r\n", denial.in_partition());
+        let reply = format!("-{}\r\n", denial.in_partition(true));
         assert_eq!(Denial::from_reply(reply.as_bytes()), Some(denial));
     }
 }

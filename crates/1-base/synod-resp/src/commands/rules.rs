@@ -71,6 +71,7 @@ fn is_subject(subject: &str) -> bool {
             let module = subject.split_once('.').map(|parts| parts.0);
             named(subject.as_bytes()).is_some()
                 || is_among(UNSUPPORTED)
+                || is_among(NEWER_COMMANDS)
                 || module.is_some_and(|module| module != "synod" && !module.contains('|'))
         }
     }
@@ -112,3 +113,10 @@ const ALL: &[u8] = b"+@all";
 const UNKNOWN: &str = "Unknown command or category name in ACL";
 const OTHER_CATEGORIES: &str =
     "@all @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk";
+/// Commands of Valkey 9 and Redis 8 that ACL files may name, whether or not Synod has them.
+const NEWER_COMMANDS: &str = "
+    client|import-source cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations
+    cluster|migrateslots cluster|migration cluster|myshardid cluster|slot-stats cluster|syncslots
+    clusterscan commandlog commandlog|get commandlog|help commandlog|len commandlog|reset digest
+    hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop script|show sflush
+    trimslots xcfgset xidmprecord";

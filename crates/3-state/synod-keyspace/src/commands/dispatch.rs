@@ -63,7 +63,9 @@ pub(crate) fn run_spec(
     let done = db.atomically(|db| {
         let handler = HANDLERS[spec.id].ok_or("ERR Command not allowed inside a transaction")?;
         if let Some(permissions) = &db.caller.permissions {
-            permissions.check(db.caller.db, spec, words).map_err(|denial| denial.in_partition())?;
+            permissions
+                .check(db.caller.db, spec, words)
+                .map_err(|denial| denial.in_partition(db.caller.is_script))?;
         }
         if db.is_paused() {
             check_pause(db, spec)?;

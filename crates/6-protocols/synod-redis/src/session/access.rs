@@ -4,6 +4,7 @@ use bytes::Bytes;
 use synod_resp::Reply;
 use synod_resp::acl::{Denial, Reason};
 use synod_resp::commands::{SCRIPT, Spec, printable};
+use synod_resp::limits::DATABASES;
 
 use super::stats::reply_length;
 use super::{SYNTAX, Session, audit, int, is};
@@ -93,6 +94,17 @@ impl Session<'_> {
         spec: &'static Spec,
         words: &[Bytes],
     ) -> Result<Reply, CommandError> {
+        // The log names keys, and a hash may reveal the password of another database's user.
+        let is_confined = self
+            .access
+            .permissions()
+            .is_some_and(|own| !(0..DATABASES).all(|db| own.may_read_with(db, spec, None)));
+        let only = is_confined.then(|| self.host.user());
+        if spec.name == "acl|getuser" && only.as_ref().is_some_and(|own| words[2] != own.as_bytes())
+        {
+            let denial = Denial { reason: Reason::Database, position: 0, object: spec.name.into() };
+            return Ok(self.deny(spec, words, denial));
+        }
         self.host.select(self.db);
         let reply = self.host.run(spec, words).await;
         self.is_closing |=
@@ -104,13 +116,13 @@ impl Session<'_> {
         let count = match &words[2..] {
             [] => DEFAULT_ENTRIES,
             [word] if is(word, "reset") => {
-                log.clear();
+                log.clear(only.as_deref());
                 return Ok(Reply::OK);
             }
             [count] => int(count)?.max(0) as usize,
             _ => return Err(SYNTAX.into()),
         };
-        Ok(log.newest(count, synod_client::system_time_ms()))
+        Ok(log.newest(only.as_deref(), count, synod_client::system_time_ms()))
     }
 }
 
