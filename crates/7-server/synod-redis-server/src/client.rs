@@ -11,7 +11,7 @@ use synod_node::{Identity, Request, RequestError};
 use synod_redis::{Access, Address, Host, ProcessStats, RdbFile, RedisMode};
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
-use synod_state::auth::{AuthQuestion, AuthRefusal, AuthRevision};
+use synod_state::auth::{AuthQuestion, AuthRefusal, AuthRevision, ROOT};
 use tokio::sync::watch;
 
 use super::acl::record;
@@ -134,7 +134,8 @@ impl Client {
         let known = self.users.borrow();
         let user = record::of(&known, name).filter(|user| user.is_on)?;
         // `synod auth enable` closes the port even if the default user has no password.
-        let is_valid = (user.accepts_any_password && name != DEFAULT_USER)
+        let needs_password = name == DEFAULT_USER || known.users.get(name)?.roles.contains(ROOT);
+        let is_valid = (user.accepts_any_password && !needs_password)
             || user.hashes.contains(&Passwords::sha256(password));
         is_valid.then(|| Identity::User { name: name.into(), proved_at: known.revision() })
     }

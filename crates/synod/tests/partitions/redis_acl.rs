@@ -1,7 +1,7 @@
 //! Users that come from Redis's ACL files, and rights for each database.
 
 use synod_testkit::redis::{Nodes, talk, text};
-use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, http, refused, succeed, wait_for};
 
 use super::redis_access::ask_for_users;
 
@@ -71,6 +71,21 @@ fn a_cluster_user_keeps_its_password_and_rights_when_it_gets_further_rules() {
     );
     talk(root, "ACL SETUSER ann <a resetkeys -> OK\nACL SETUSER default on nopass -> ERR");
     talk(ann, "GET a -> NOPERM\nAUTH ann a -> WRONGPASS\nAUTH ann b -> OK");
+    talk(root, "ACL SETUSER ann resetpass >c >d -> OK");
+    talk(ann, "PING -> NOAUTH\nAUTH ann b -> WRONGPASS\nAUTH ann c -> OK\nAUTH ann d -> OK");
+}
+
+#[test]
+fn a_new_cluster_password_ends_the_passwords_of_the_acl() {
+    let nodes = Nodes::start(1);
+    let client = &mut nodes.client(0);
+    talk(client, "ACL SETUSER ann on >a ~* +@all -> OK\nACL SETUSER ann >b -> OK");
+    let body = r#"{"name":"ann","password":"c"}"#;
+    assert_eq!(
+        http::send(&nodes.endpoints(), "POST", "/v3/auth/user/changepw", body).unwrap().0,
+        200
+    );
+    talk(client, "AUTH ann a -> WRONGPASS\nAUTH ann b -> WRONGPASS\nAUTH ann c -> OK");
 }
 
 #[test]

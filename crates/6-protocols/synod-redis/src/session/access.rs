@@ -38,7 +38,7 @@ impl Session<'_> {
                 if !matches!(spec.name, "auth" | "hello" | "quit" | "reset") =>
             {
                 audit::on_denied(spec, words, "NOAUTH");
-                Err(Reply::error("NOAUTH Authentication required."))
+                Err(Reply::error(NOAUTH))
             }
             Access::Some(permissions) => {
                 let db = self.transaction.as_ref().and_then(|own| own.db).unwrap_or(self.db);
@@ -125,6 +125,8 @@ impl Session<'_> {
         Ok(log.newest(only.as_deref(), count, synod_client::system_time_ms()))
     }
 }
+
+pub(super) const NOAUTH: &str = "NOAUTH Authentication required.";
 
 const DEFAULT_ENTRIES: usize = 10;
 const MAX_CLIENT_CHARS: usize = 1024;

@@ -9,8 +9,10 @@ use synod_resp::partition::{Answer, Batch, PAUSE_ALL, PAUSE_WRITES};
 use synod_resp::{Reply, number};
 use tokio::time::{Instant, sleep};
 
+use super::access::NOAUTH;
 use super::info::partition_stats;
 use super::{Session, is};
+use crate::Access;
 use crate::partition_client::{CommandError, PartitionClient};
 
 impl Session<'_> {
@@ -58,6 +60,7 @@ impl Session<'_> {
             batch.permissions = self.access.permissions();
             answer = match partition {
                 _ if self.is_closing => Err(CommandError::NotExecuted("clients are paused".into())),
+                _ if self.access == Access::Unauthenticated => Err(NOAUTH.into()),
                 Some(partition) => Box::pin(client.run(partition, batch)).await,
                 None => Box::pin(client.run_cross_partition(batch, Vec::new())).await,
             };

@@ -150,10 +150,14 @@ async fn delete(
             return Err(Reply::error(format!("ERR The '{name}' user cannot be removed")));
         }
         let role = role_of(name);
-        if known.roles.contains_key(&role) && !is_shared(known, name) {
-            steps.push(AuthCommand::RoleDelete { role });
-        }
         steps.push(AuthCommand::UserDelete { name: name.to_owned() });
+        if known.roles.contains_key(&role) && !is_shared(known, name) {
+            // The role restricts its user, so it goes last, unless that user must delete it.
+            steps.insert(
+                steps.len() - usize::from(is_caller(who, name)),
+                AuthCommand::RoleDelete { role },
+            );
+        }
     }
     make(server, who, steps).await.map(|()| names.len().into())
 }

@@ -36,10 +36,10 @@ impl SetUser<'_> {
         editable.retain(|own| ranges::is_pattern(own) || ranges::line_of(own).is_some());
         let old = load(known, name, &editable).unwrap_or_default();
         let mut new = self.apply(old.clone()).await?;
-        let password = self.take_cluster_password(&old, &mut new).await?;
+        let password = self.take_cluster_password(&mut new).await?;
         let wanted = match self.as_ranges(&new) {
             Some(ranges) => ranges,
-            None => vec![self.as_record(&new).await?],
+            None => vec![self.as_record(&new, password.as_ref()).await?],
         };
         self.check(&old, &new)?;
         let record = wanted.first().filter(|own| record::version(own).is_some());
@@ -89,19 +89,15 @@ impl SetUser<'_> {
 
     /// A password in clear is for all protocols if it replaces such a one, or if its user is new and needs no
     /// record.
-    async fn take_cluster_password(
-        &self,
-        old: &User,
-        new: &mut User,
-    ) -> Answer<Option<PasswordHash>> {
+    async fn take_cluster_password(&self, new: &mut User) -> Answer<Option<PasswordHash>> {
         let last = self.rules.iter().rev().find_map(|rule| for_cluster(rule.strip_prefix(b">")?));
         let Some(password) = last else { return Ok(None) };
         let (sha256, mut changed) = (Passwords::sha256(password.as_bytes()), new.clone());
         let Some(at) = new.hashes.iter().position(|own| *own == sha256) else { return Ok(None) };
         changed.hashes[at] = CLUSTER_PASSWORD.to_owned();
-        let is_wanted = match self.known.users.contains_key(self.name) {
-            true => record::has_cluster_password(old) && self.has(&["reset", "resetpass"]),
-            false => self.as_ranges(&changed).is_some(),
+        let is_wanted = match self.known.users.get(self.name) {
+            Some(user) => user.password.is_some() && self.has(&["reset", "resetpass"]),
+            None => self.as_ranges(&changed).is_some(),
         };
         if !is_wanted {
             return Ok(None);
@@ -135,10 +131,16 @@ impl SetUser<'_> {
         ranges::of_selector(&user.root).filter(|_| fits)
     }
 
-    async fn as_record(&self, user: &User) -> Answer<Permission> {
+    async fn as_record(
+        &self,
+        user: &User,
+        new_password: Option<&PasswordHash>,
+    ) -> Answer<Permission> {
         let finished = self.server.tables.require_format(FormatVersion::V5, "this ACL rule").await;
         finished.map_err(|error| refusal(&error.to_string()))?;
-        let record = record::next(own_role(self.known, self.name), user);
+        let password =
+            new_password.or_else(|| self.known.users.get(self.name)?.original_password());
+        let record = record::next(own_role(self.known, self.name), user, password);
         if record.range.range_end.len() > MAX_RULE_BYTES { Err(too_long()) } else { Ok(record) }
     }
 
@@ -149,11 +151,20 @@ impl SetUser<'_> {
         let has_other_keys = permissions::granted(self.known, others)
             .iter()
             .any(|own| permissions::span(&own.range).is_some());
+        let is_for_redis = |own: &Permission| own.range.key.starts_with(b"synod/redis");
+        let has_other_rights = user.is_some_and(|user| user.roles.iter().any(|own| *own != role))
+            || !own_role(self.known, self.name).iter().all(is_for_redis);
+        let drops_password =
+            record::has_cluster_password(old) && !record::has_cluster_password(new);
         let is_root = user.is_some_and(|user| user.roles.contains(ROOT));
         let restricts = (new.root.commands != old.root.commands && !new.root.commands.0.is_empty())
             || (new.root.databases != old.root.databases && new.root.databases.is_some());
         Err(refusal(if has_other_keys && self.has(&["reset", "resetkeys", "resetchannels"]) {
             "this user has key permissions from other roles; revoke those roles first"
+        } else if drops_password && has_other_rights {
+            "other protocols use this user's password; replace it with 'resetpass >password'"
+        } else if is_root && new.accepts_any_password {
+            "a user with the role root needs a password"
         } else if is_root && restricts {
             "a user with the role root can run all commands in all databases"
         } else if is_root && !self.has_record() && self.as_ranges(new).is_none() {

@@ -16,6 +16,9 @@ const SCAN_COUNT: &str = "100";
 /// So many databases are tried where `INFO` does not say which have keys.
 const MAX_DATABASES_TRIED: u64 = 1024;
 
+/// Only a rule for all keys grants this one.
+const UNLIKELY_KEY: &str = "\u{1}";
+
 /// Of the line before a snapshot.
 const MAX_HEAD_BYTES: usize = 1024;
 
@@ -88,6 +91,7 @@ pub fn scan(from: &Address, target: &mut Target) -> Outcome {
     eprintln!("copying with SCAN and DUMP, one key at a time: concurrent writes may be missed");
     let connection = &mut Connection::open(from)?;
     libraries(connection, target)?;
+    let is_synod = info(connection, "server")?.is_some_and(|text| text.contains("synod_version:"));
     let sizes: Option<Vec<(u64, u64)>> = info(connection, "keyspace")?
         .map(|text| text.lines().filter_map(database_and_size).collect());
     let (databases, total): (Vec<u64>, _) = match &sizes {
@@ -106,6 +110,11 @@ pub fn scan(from: &Address, target: &mut Target) -> Outcome {
                 Reply::Error(why) if sizes.is_none() && why.starts_with(b"ERR") => break,
                 other => return Err(connection.unexpected("SELECT", &other)),
             }
+        }
+        if is_synod && let Reply::Error(_) = connection.call(&["EXISTS", UNLIKELY_KEY])? {
+            return Err(
+                connection.failure("lists only this user's keys; use one that may read all keys")
+            );
         }
         let mut cursor = Some(Bytes::from("0"));
         while let Some(at) = cursor {

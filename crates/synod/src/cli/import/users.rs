@@ -76,14 +76,18 @@ fn write(mut users: Vec<(String, Vec<Bytes>)>, to: &mut Connection) -> Result<u6
                 "note: the source shows no password for the user {label}; set one with ACL SETUSER"
             );
         }
+        if !has("resetchannels")
+            && !has("allchannels")
+            && !rules.iter().any(|rule| rule.contains(&b'&'))
+        {
+            eprintln!(
+                "note: the user {label} has no rule for channels, and gets none as in Redis 7"
+            );
+        }
         // The second rule keeps Synod from granting channels with keys.
         let head = ["ACL", "SETUSER", name.as_str(), "reset", "resetchannels"].map(str::as_bytes);
         let mut words = head.to_vec();
-        // This is the default, but only Valkey 9.1 and later know the word.
-        let names_databases = rules.iter().any(|rule| rule.starts_with(b"db=")) || has("resetdbs");
-        words.extend(
-            rules.iter().map(|rule| &rule[..]).filter(|rule| names_databases || *rule != b"alldbs"),
-        );
+        words.extend(rules.iter().map(|rule| &rule[..]));
         match to.call(&words)? {
             Reply::Error(why) => refused.push(format!("{label} ({})", shown(&why))),
             _ => count += 1,
