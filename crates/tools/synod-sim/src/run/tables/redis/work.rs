@@ -41,6 +41,7 @@ impl Work {
                 Work::Count => count(redis, rng, own).await,
                 Work::Push => push(redis, rng).await,
                 Work::Pop => pop(redis, rng).await,
+                Work::Bank if rng.u32(..200) == 0 => pause_writes(redis, rng).await,
                 Work::Bank if rng.u32(..4) == 0 => audit(redis).await,
                 Work::Bank => transfer(redis, rng).await,
                 Work::Lock => lock(redis, rng).await,
@@ -210,6 +211,23 @@ async fn read(redis: &mut Connection, accounts: &[usize]) -> CommandResult<Vec<A
     Ok(found)
 }
 
+/// Everybody's counter must stand still during `CLIENT PAUSE`.
+async fn pause_writes(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
+    let until = Instant::now() + PAUSE_TIME;
+    let millis = (PAUSE_TIME + 2 * MAX_WALL_SKEW).as_millis().to_string();
+    let expected = std::mem::replace(&mut redis.expected_errors, &["ERR cannot use CLIENT PAUSE"]);
+    let reply = redis.ask(&["CLIENT", "PAUSE", &millis, "WRITE"]).await;
+    redis.expected_errors = expected;
+    if reply? == Reply::OK {
+        let before = redis.ask(&["GET", "counter:0"]).await?;
+        pause(rng, 300).await;
+        let after = redis.ask(&["GET", "counter:0"]).await?;
+        let holds = before == after || Instant::now() >= until;
+        redis.checker.open().require(holds, "pause", || format!("{before:?} became {after:?}"));
+    }
+    Ok(())
+}
+
 async fn audit(redis: &mut Connection) -> CommandResult<()> {
     let all = read(redis, &Vec::from_iter(0..ACCOUNTS.len())).await?;
     redis.checker.open().audit(&all);
@@ -297,6 +315,7 @@ pub(super) fn items(reply: Reply) -> Vec<Reply> {
 /// Of three partitions each has at least two.
 const ACCOUNTS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 const PASSING_MOMENTS: u64 = 200;
+const PAUSE_TIME: Duration = Duration::from_millis(400);
 const LOCK_TIME: Duration = Duration::from_millis(1_500);
 
 const SWAP: &str = "local old = redis.call('GET', KEYS[1]) \
