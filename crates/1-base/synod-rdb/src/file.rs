@@ -168,7 +168,7 @@ fn header(version: u16) -> Vec<u8> {
     }
 }
 
-const FUNCTION: u8 = 245;
+pub(crate) const FUNCTION: u8 = 245;
 const EXPIRES_MS: u8 = 252;
 const SELECT_DB: u8 = 254;
 const END: u8 = 255;

@@ -24,6 +24,6 @@ mod value;
 pub use dialect::Dialect;
 pub use error::RdbError;
 pub use file::{FileFrame, FilePart, Layout};
-pub use payload::{MAX_RESTORED_BYTES, dump, dump_for, restore};
+pub use payload::{MAX_RESTORED_BYTES, dump, dump_for, dump_libraries, restore, restore_libraries};
 pub use reader::{Key, Piece, Reader, Record};
 pub use value::{Consumer, Field, Group, Pending, Stream, StreamEntry, StreamId, Value};

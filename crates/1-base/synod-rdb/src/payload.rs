@@ -1,8 +1,11 @@
 //! What `DUMP` gives and `RESTORE` takes: one value, and a footer of version and checksum.
 
+use bytes::Bytes;
+
 use crate::decode::{Decoder, payload_type};
-use crate::encode::encode;
+use crate::encode::{Output, encode};
 use crate::error::{RdbError, Result, ensure};
+use crate::file::FUNCTION;
 use crate::format::{CHECKSUM, REDIS_7_0, known_version};
 use crate::input::Input;
 use crate::template::Templates;
@@ -18,8 +21,22 @@ pub fn dump(value: &Value) -> Vec<u8> {
 
 /// Like [`dump`]. In Valkey's dialect, a field that expires takes Valkey 9.
 pub fn dump_for(value: &Value, dialect: Dialect) -> Vec<u8> {
-    let mut payload = encode(value, dialect);
+    let payload = encode(value, dialect);
     let version = if payload[0] == dialect.hash_type() { dialect.version() } else { REDIS_7_0 };
+    with_footer(payload, version)
+}
+
+/// The payload of `FUNCTION DUMP`, from the code of each library.
+pub fn dump_libraries(libraries: &[Bytes]) -> Vec<u8> {
+    let mut out = Output(Vec::new(), Dialect::Redis);
+    for code in libraries {
+        out.0.push(FUNCTION);
+        out.string(code);
+    }
+    with_footer(out.0, REDIS_7_0)
+}
+
+fn with_footer(mut payload: Vec<u8>, version: u16) -> Vec<u8> {
     payload.extend(version.to_le_bytes());
     payload.extend(CHECKSUM.checksum(&payload).to_le_bytes());
     payload
@@ -36,6 +53,18 @@ pub fn restore(payload: &[u8]) -> Result<Value> {
     ensure(!value.is_empty_collection(), "a collection is empty")?;
     ensure(input.source.is_empty(), "unexpected trailing bytes after the value")?;
     Ok(value)
+}
+
+/// Decodes the payload of `FUNCTION DUMP` into the code of each library.
+pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Bytes>> {
+    let (body, _) = open(payload)?;
+    let mut input = Input::new(body, MAX_RESTORED_BYTES + body.len() as u64);
+    let mut libraries = Vec::new();
+    while !input.source.is_empty() {
+        ensure(input.byte()? == FUNCTION, "the payload is not a library of functions")?;
+        libraries.push(input.string()?);
+    }
+    input.take_defect().map(|()| libraries)
 }
 
 /// Verifies the footer, and returns the body and the version.

@@ -19,5 +19,8 @@ mod tests;
 pub use reply::{Malformed, Protocol, Reply};
 pub use request::{Parser, ProtocolError, encode_request};
 
-/// The Redis version reported to clients.
-pub const REDIS_VERSION: &str = "7.0.15";
+/// The Valkey version reported to clients.
+pub const VALKEY_VERSION: &str = "9.1.0";
+
+/// The Redis version reported to clients, which is the one that Valkey reports.
+pub const REDIS_VERSION: &str = "7.2.4";

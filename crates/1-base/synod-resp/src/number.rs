@@ -50,7 +50,25 @@ pub fn int_text(number: i64) -> Bytes {
     Bytes::copy_from_slice(itoa::Buffer::new().format(number).as_bytes())
 }
 
-/// As C's `%.{digits}g`: scores have 17 digits, Lua's numbers 14.
+/// The shortest text that reads back as this number, with an exponent where Valkey uses one.
+#[must_use]
+pub fn float_text(number: f64) -> String {
+    if !number.is_finite() || number == 0.0 {
+        return number.to_string().to_lowercase();
+    } else if number.fract() == 0.0 && number.abs() <= (1_u64 << 62) as f64 {
+        return (number as i64).to_string();
+    }
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e').expect("it was asked for");
+    let exponent: i32 = exponent.parse().expect("it is a number");
+    let decimals = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32 - 1 - exponent;
+    match (-7..7).contains(&decimals) || exponent.abs() < 4 {
+        true => number.to_string(),
+        false => format!("{mantissa}e{exponent:+}"),
+    }
+}
+
+/// As C's `%.{digits}g`.
 #[must_use]
 pub fn format_g(number: f64, digits: usize) -> String {
     if !number.is_finite() {
@@ -126,6 +144,11 @@ mod tests {
             printed,
             ["0.10000000000000001", "1e+20", "inf", "3", small, "10000000000000000"]
         );
+        for text in
+            "0.1 -0 -inf 3 10000000000000000 1e+20 1.5e-7 0.000001 1.23451234567e+4".split(' ')
+        {
+            assert_eq!(float_text(text.parse().unwrap()), text);
+        }
         for [a, b, sum] in [["0.1", "0.2", "0.3"], ["5.0e3", "-.5", "4999.5"], ["-1", "1", "0"]] {
             assert_eq!(decimal_sum(a.as_bytes(), b.as_bytes()).unwrap(), sum);
         }

@@ -115,6 +115,8 @@ pub struct Batch {
     pub ticket: Ticket,
     /// Another copy may be in flight, so the batch leaves a receipt even if it changes nothing.
     pub is_retry: bool,
+    /// `CLIENT NO-TOUCH`: eviction does not count these accesses. Since format 5.
+    pub is_no_touch: bool,
     /// The selected database.
     pub db: u32,
     /// The encoding of the replies.
@@ -409,7 +411,6 @@ wire!(enum Request {
 });
 wire!(struct Combined { count, all });
 wire!(struct Ticket { lane, number });
-wire!(struct Batch { ticket, is_retry, db, protocol, permissions, mode, commands });
 wire!(enum Mode {
     0 => Each, 1 => Exec(watched), 2 => Wait, 3 => CancelWait, 4 => Watch, 5 => LoadForEval,
 });
@@ -436,6 +437,33 @@ wire!(enum Answer {
 });
 wire!(struct Executed { count, replies, has_more });
 wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });
+
+/// The flags share the byte that has only `is_retry` before format 5.
+impl Wire for Batch {
+    fn put(&self, out: &mut Encoder) {
+        self.ticket.put(out);
+        out.u8(u8::from(self.is_retry) | (u8::from(self.is_no_touch) << 1));
+        self.db.put(out);
+        self.protocol.put(out);
+        self.permissions.put(out);
+        self.mode.put(out);
+        self.commands.put(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        let (ticket, flags) = (Ticket::take(input)?, input.u8("the flags of a batch")?);
+        Ok(Batch {
+            ticket,
+            is_retry: flags & 1 != 0,
+            is_no_touch: flags & 2 != 0,
+            db: Wire::take(input)?,
+            protocol: Wire::take(input)?,
+            permissions: Wire::take(input)?,
+            mode: Wire::take(input)?,
+            commands: Wire::take(input)?,
+        })
+    }
+}
 
 /// The command rules and the selectors are each sent as the start of a last, empty range.
 impl Wire for Permissions {

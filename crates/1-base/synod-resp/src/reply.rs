@@ -111,8 +111,8 @@ impl Reply {
             Reply::Int(number) => head(b':', *number, out),
             Reply::Bool(flag) if is_resp3 => line(b'#', if *flag { b"t" } else { b"f" }, out),
             Reply::Bool(flag) => head(b':', u8::from(*flag), out),
-            Reply::Double(n) if is_resp3 => line(b',', number::format_g(*n, 17).as_bytes(), out),
-            Reply::Double(n) => blob(b'$', number::format_g(*n, 17).as_bytes(), out),
+            Reply::Double(n) if is_resp3 => line(b',', number::float_text(*n).as_bytes(), out),
+            Reply::Double(n) => blob(b'$', number::float_text(*n).as_bytes(), out),
             Reply::BigNumber(digits) if is_resp3 => line(b'(', digits, out),
             Reply::Verbatim(format, text) if is_resp3 => {
                 blob(b'=', &[&format[..], b":", text].concat(), out);

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
 use synod_resp::{Protocol, Reply, number};
 
-use crate::call::{digits_of, number_of};
-use crate::meter::{BYTE, Meter, VALUE};
+use crate::call::number_of;
+use crate::meter::{BYTE, FRACTION, Meter, VALUE};
 
 /// Deeper values are replaced with an error, because other nodes must be able to decode the reply.
 const MAX_REPLY_DEPTH: usize = 100;
@@ -29,7 +29,13 @@ impl Converter<'_> {
         self.meter.charge(VALUE / 2)?;
         Ok(match (value, number_of(value)) {
             (Value::String(text), _) => Some(self.copy(text)?),
-            (_, Some(number)) => Some(digits_of(self.meter, number, 17)?.into()),
+            (_, Some(whole)) if whole.fract() == 0.0 && whole.abs() < 1e18 => {
+                Some(number::int_text(whole as i64))
+            }
+            (_, Some(other)) => {
+                self.meter.charge(FRACTION)?;
+                Some(number::float_text(other).into())
+            }
             _ => None,
         })
     }
@@ -56,7 +62,7 @@ impl Converter<'_> {
             Reply::Bool(flag) if is_new => Ok(Value::Boolean(*flag)),
             Reply::Bool(flag) => Ok(Value::Integer((*flag).into())),
             Reply::Double(double) if is_new => self.typed_table("double", *double),
-            Reply::Double(double) => self.string(number::format_g(*double, 17).as_bytes()),
+            Reply::Double(double) => self.string(number::float_text(*double).as_bytes()),
             Reply::BigNumber(digits) if is_new => {
                 self.typed_table("big_number", self.string(digits)?)
             }

@@ -158,7 +158,7 @@ impl Engine {
             Ok(text.to_string_lossy())
         };
         let name = label(fields.raw_get("function_name")?)?;
-        header::check_name(&name).map_err(mlua::Error::runtime)?;
+        header::check_name("Function", &name).map_err(mlua::Error::runtime)?;
         let description = fields.raw_get::<Option<_>>("description")?.map(label).transpose()?;
         let mut flags = Flags::declared();
         for flag in fields.raw_get::<Table>("flags")?.sequence_values() {
@@ -249,10 +249,8 @@ impl Engine {
             _ => converter.words(&values),
         };
         let reply = match words?.as_deref() {
-            None => Reply::error("ERR Lua redis lib command arguments must be strings or integers"),
-            Some([]) => {
-                Reply::error("ERR Please specify at least one argument for this redis lib call")
-            }
+            None => Reply::error("ERR Command arguments must be strings or integers"),
+            Some([]) => Reply::error("ERR Please specify at least one argument for this call"),
             Some(words) if is_check => match host.is_permitted(words) {
                 Ok(may) => return Ok((Value::Boolean(may), Some(false))),
                 Err(reply) => reply,

@@ -5,7 +5,7 @@
 pub enum HeaderError {
     #[error("Invalid script shebang")]
     InvalidShebang,
-    #[error("Unexpected engine in script shebang: {0}")]
+    #[error("Could not find scripting engine '{0}'")]
     UnexpectedEngine(String),
     #[error("Unknown lua shebang option: {0}")]
     UnknownOption(String),
@@ -24,10 +24,10 @@ pub enum HeaderError {
     #[error("Engine '{0}' not found")]
     EngineNotFound(String),
     #[error(
-        "Library names can only contain letters, numbers, or underscores(_) \
+        "{0} names can only contain letters, numbers, or underscores(_) \
          and must be at least one character long"
     )]
-    InvalidName,
+    InvalidName(&'static str),
 }
 
 /// An error raised by the interpreter, with the message that a script would see.

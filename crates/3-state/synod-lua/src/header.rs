@@ -55,8 +55,8 @@ pub fn parse_script(body: &[u8]) -> Result<(Flags, &[u8]), HeaderError> {
     }
     let (line, source) = first_line(body).ok_or(HeaderError::InvalidShebang)?;
     let mut words = line.split_ascii_whitespace();
-    if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
-        return Err(HeaderError::UnexpectedEngine(engine.into()));
+    if let Some(engine) = words.next().filter(|engine| !engine.eq_ignore_ascii_case("#!lua")) {
+        return Err(HeaderError::UnexpectedEngine(engine[2..].into()));
     }
     let mut flags = Flags::declared();
     for word in words {
@@ -87,17 +87,17 @@ pub fn parse_library(code: &[u8]) -> Result<(String, &[u8]), HeaderError> {
         }
     }
     let name = name.ok_or(HeaderError::MissingName)?;
-    check_name(name)?;
+    check_name("Library", name)?;
     if !engine.eq_ignore_ascii_case("lua") {
         return Err(HeaderError::EngineNotFound(engine.into()));
     }
     Ok((name.to_owned(), source))
 }
 
-/// Validates a library or function name. Redis uses one message for both.
-pub fn check_name(name: &str) -> Result<(), HeaderError> {
+/// Validates a library or function name.
+pub fn check_name(what: &'static str, name: &str) -> Result<(), HeaderError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-        return Err(HeaderError::InvalidName);
+        return Err(HeaderError::InvalidName(what));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Lua scripts and functions as Redis 7.0 runs them, with limits on work and memory.
+//! Lua scripts and functions as Valkey 9 runs them, with limits on work and memory.
 //!
 //! [`Scripts`] caches compiled code and runs it against a [`Host`]. The interpreter is stock Lua 5.1.
 //! `meter` counts work without a clock, `bytecode` charges expensive instructions by operand size, and the

@@ -112,6 +112,11 @@ impl Scripts {
         self.script_engine.as_ref().map_or(0, Engine::memory_bytes)
     }
 
+    /// What Lua holds for functions.
+    pub fn function_memory_bytes(&self) -> usize {
+        self.function_engine.as_ref().map_or(0, Engine::memory_bytes)
+    }
+
     /// Loads a library and tells its name. After an error the libraries are as they were.
     pub fn load_library(&mut self, code: &[u8], replace: bool) -> Result<String, Reply> {
         let (name, source) = header::parse_library(code).map_err(error_reply)?;
@@ -140,7 +145,9 @@ impl Scripts {
                 return Err(error_reply(format!("Function {} already exists", function.name)));
             }
         }
-        self.functions.retain(|_, compiled| is_foreign(compiled));
+        for old in self.libraries.get(&name).iter().flat_map(|library| &library.functions) {
+            self.functions.remove(&old.name.as_bytes().to_ascii_lowercase());
+        }
         let mut functions = Vec::new();
         for (function, code) in registered {
             let compiled = Compiled { code, flags: function.flags, library: Some(name.clone()) };

@@ -23,6 +23,8 @@ pub(crate) struct Client {
 pub(crate) struct ClientState {
     // This field and those up to `is_blocked` are written by the client's own session.
     pub name: Bytes,
+    pub library_name: String,
+    pub library_version: String,
     pub user: String,
     pub db: u32,
     pub last: Option<(&'static str, Instant)>,
@@ -111,8 +113,8 @@ impl Client {
         let (name, user) = (String::from_utf8_lossy(&state.name), state.user.escape_default());
         format!(
             "id={id} addr={remote} laddr={local} name={name} age={age} idle={idle} flags={flags} db={} \
-             sub={} cmd={command} user={user}\n",
-            state.db, state.topics
+             sub={} cmd={command} user={user} lib-name={} lib-ver={}\n",
+            state.db, state.topics, state.library_name, state.library_version
         )
     }
 }

@@ -301,7 +301,9 @@ fn the_commands_that_redis_has_too_are_in_the_same_categories() {
         clients.each_mut().map::<_, BTreeSet<_>>(names)
     };
     let ([ours, theirs], [categories, expected]) = (ask("COMMAND LIST"), ask("ACL CAT"));
-    let common = &ours & &theirs;
+    let mut common = &ours & &theirs;
+    // It has been in `@blocking` only since Redis 7.2.
+    common.remove("wait");
     assert!(common.contains("config|get") && common.len() > 250, "{common:?}");
     assert_eq!(categories, expected);
     for category in categories {

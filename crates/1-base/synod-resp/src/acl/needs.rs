@@ -59,10 +59,12 @@ pub(super) fn reach(spec: &Spec, has_selectors: bool) -> (Reach, Need) {
             (Reach::Selected, Need::of_flags(spec))
         }
         "swapdb" => (Reach::None, Need::Write),
-        "script|kill" | "function|kill" | "slowlog|reset" | "latency|reset" | "config|set"
-        | "config|resetstat" | "client|kill" | "client|unblock" | "client|pause"
-        | "client|unpause" => (Reach::All, Need::Write),
-        "save" | "bgsave" | "sync" | "slowlog|get" | "monitor" => (Reach::All, Need::Read),
+        "script|kill" | "function|kill" | "slowlog|reset" | "commandlog|reset"
+        | "latency|reset" | "config|set" | "config|resetstat" | "client|kill"
+        | "client|unblock" | "client|pause" | "client|unpause" => (Reach::All, Need::Write),
+        "save" | "bgsave" | "sync" | "slowlog|get" | "commandlog|get" | "monitor" => {
+            (Reach::All, Need::Read)
+        }
         "synod.move|status" | "synod.move|changes" => (Reach::All, Need::Read),
         name if name.starts_with("synod.move") || name == "synod.apply" => (Reach::All, Need::Both),
         // Without all databases, these show only the caller.
@@ -108,7 +110,8 @@ pub(super) fn key_in_selector(spec: &Spec, words: &[Bytes], position: usize) -> 
         "exists" | "touch" | "type" | "watch" | "strlen" | "hlen" | "hexists" | "hstrlen"
         | "llen" | "scard" | "sismember" | "zcard" | "xlen" | "memory|usage" => Need::Any,
         "zadd" | "geoadd" | "lrem" | "ltrim" | "srem" | "zrem" | "zremrangebyrank"
-        | "zremrangebyscore" | "zremrangebylex" | "xdel" | "xtrim" | "xack" => Need::Write,
+        | "zremrangebyscore" | "zremrangebylex" | "xdel" | "xtrim" | "xack" | "xdelex"
+        | "xackdel" | "xnack" => Need::Write,
         "copy" | "sort" | "georadius" | "georadiusbymember" => {
             if position == 0 {
                 Need::Read

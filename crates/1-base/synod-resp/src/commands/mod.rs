@@ -65,6 +65,8 @@ pub enum Keys {
     Span(usize, isize, usize),
     /// The position of `numkeys`, which the keys follow. With [`STORES`], word 1 is a key too.
     Counted(usize),
+    /// Word 1 is `numkeys`, and each key is followed by its value.
+    CountedPairs,
     /// The first half of what follows `STREAMS`, which is looked for from here.
     Streams(usize),
     /// Word 1, and what follows `STORE` or `STOREDIST`, which are looked for from here.
@@ -111,6 +113,10 @@ impl Spec {
             Keys::Counted(at) => {
                 let count = words.get(at).and_then(|word| number::int(word)).unwrap_or(0);
                 (words.get(1).filter(|_| self.is(STORES)), at + 1, count.max(0) as usize, 1)
+            }
+            Keys::CountedPairs => {
+                let count = words.get(1).and_then(|word| number::int(word)).unwrap_or(0);
+                (None, 2, (count.max(0) as usize).saturating_mul(2), 2)
             }
             Keys::Streams(from) => match (from..words.len()).find(|at| is(at, "streams")) {
                 Some(at) => (None, at + 1, (words.len() - at - 1) / 2, 1),

@@ -26,6 +26,8 @@ pub(super) const COMMANDS: Family = &[
     ("ping", ping),
     ("time", time),
     ("info", info),
+    ("wait", |db, _| Ok(db.synced_replicas.into())),
+    ("waitaof", |db, _| Ok(Reply::array([1, db.synced_replicas]))),
 ];
 
 pub(super) fn database(number: i64) -> Result<u32> {
@@ -36,7 +38,7 @@ pub(super) fn database(number: i64) -> Result<u32> {
 }
 
 fn keys(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let all = Scan { cursor: 0, count: u64::MAX, pattern: Some(args.word()?), kind: None };
+    let all = Scan { cursor: 0, count: u64::MAX, pattern: Some(args.word()?), ..Scan::default() };
     Ok(Reply::array(page(db, &all)?.0))
 }
 
@@ -55,7 +57,7 @@ fn random_key(db: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
         let mut count = RANDOM_KEY_CANDIDATES.saturating_sub(names.len() as u64);
         let mut next = Some(cursor).filter(|_| count > 0);
         while let Some(cursor) = next {
-            let (more, after) = page(db, &Scan { cursor, count, pattern: None, kind: None })?;
+            let (more, after) = page(db, &Scan { cursor, count, ..Scan::default() })?;
             next = after.filter(|_| more.is_empty());
             names.extend(more);
             count = (2 * count).min(MAX_LIST_BATCH);
@@ -164,9 +166,9 @@ fn time(db: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
 
 /// The subset of `INFO` that scripts get.
 fn info(_: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
-    let version = synod_resp::REDIS_VERSION;
+    let (redis, valkey) = (synod_resp::REDIS_VERSION, synod_resp::VALKEY_VERSION);
     Ok(Reply::text(format!(
-        "# Server\r\nredis_version:{version}\r\n\r\n# Replication\r\nrole:master\r\n"
+        "# Server\r\nredis_version:{redis}\r\nvalkey_version:{valkey}\r\n\r\n# Replication\r\nrole:master\r\n"
     )))
 }
 

@@ -9,8 +9,8 @@ use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, READ, SCRIPT, Spec, WRIT
 use super::admission::{SMALL_CHANGE_BYTES, check_change_fits, check_pause, check_writable};
 use super::args::{Args, Family, Handler};
 use super::{
-    bitmaps, databases, dump, expiry, following, geo, hash_ttl, hashes, hyperloglog, keys, lcs,
-    lists, merging, pubsub, scripts, sets, sort, sorted_sets, streams, strings,
+    bitmaps, databases, dump, expiry, following, functions, geo, hash_ttl, hashes, hyperloglog,
+    keys, lcs, lists, merging, pubsub, scripts, sets, sort, sorted_sets, streams, strings,
 };
 use crate::db::Db;
 use crate::error::{CommandError, Result, ensure};
@@ -21,6 +21,7 @@ const FAMILIES: &[Family] = &[
     dump::COMMANDS,
     expiry::COMMANDS,
     following::COMMANDS,
+    functions::COMMANDS,
     geo::COMMANDS,
     hash_ttl::COMMANDS,
     hashes::COMMANDS,
@@ -92,7 +93,7 @@ pub(crate) fn run_spec(
         if spec.is(GROWS) || db.header.bytes > stored_bytes + SMALL_CHANGE_BYTES as u64 {
             check_change_fits(db)?;
         }
-        if db.tracks_usage() && is_access(spec) {
+        if db.tracks_usage() && is_access(spec, db.caller.is_no_touch) {
             spec.keys_in(words).try_for_each(|name| db.record_access(name))?;
         }
         Ok(reply)
@@ -105,7 +106,11 @@ pub(crate) fn run_spec(
 }
 
 /// Whether the command counts as a use of its keys for eviction. A script's own commands do.
-fn is_access(spec: &Spec) -> bool {
+fn is_access(spec: &Spec, is_no_touch: bool) -> bool {
+    if is_no_touch {
+        // A new key without an access would be the first to be evicted.
+        return spec.is(GROWS) || spec.name == "touch";
+    }
     let is_inspection = matches!(spec.name, "type" | "exists" | "ttl" | "pttl" | "memory|usage");
     !is_inspection && !spec.is(SCRIPT) && !spec.name.starts_with("object|")
 }

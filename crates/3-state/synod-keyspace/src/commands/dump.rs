@@ -83,10 +83,7 @@ fn restore(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 /// Decodes a payload and drops expired hash fields.
 fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
     db.charge(payload.len())?;
-    let mut value = synod_rdb::restore(payload).map_err(|error| match error.is_footer_error() {
-        true => "ERR DUMP payload version or checksum are wrong",
-        false => "ERR Bad data format",
-    })?;
+    let mut value = synod_rdb::restore(payload).map_err(invalid_payload)?;
     if largest_element(&value).is_some_and(|bytes| bytes > db.settings.bulk_bytes) {
         return Err(format!(
             "ERR element exceeds the limit of {} MiB",
@@ -98,6 +95,13 @@ fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
         fields.retain(|field| field.expires_at.is_none_or(|at| at >= db.expiry_time()));
     }
     Ok(value)
+}
+
+pub(super) fn invalid_payload(error: synod_rdb::RdbError) -> &'static str {
+    match error.is_footer_error() {
+        true => "ERR DUMP payload version or checksum are wrong",
+        false => "ERR Bad data format",
+    }
 }
 
 /// After decompression, an element can be longer than any argument.

@@ -57,16 +57,29 @@ impl Unit {
         at.ok_or_else(|| invalid(args))
     }
 
-    /// Like `to_unix_ms`, for an argument that must be positive.
-    pub fn positive(self, db: &Db, args: &Args<'_>, word: &[u8]) -> Result<u64> {
+    /// Like `to_unix_ms`, for an argument with a lower bound: 1 for strings, and 0 for hash fields.
+    pub fn at_least(self, least: i64, db: &Db, args: &Args<'_>, word: &[u8]) -> Result<u64> {
         match number::int(word).ok_or(NOT_INT)? {
-            time @ 1.. => Ok(self.to_unix_ms(db, args, time)? as u64),
+            time if time >= least => Ok(self.to_unix_ms(db, args, time)? as u64),
             _ => Err(invalid(args)),
         }
     }
 }
 
-pub(super) const CONDITIONS: [&str; 4] = ["nx", "xx", "gt", "lt"];
+const CONDITIONS: [&str; 4] = ["nx", "xx", "gt", "lt"];
+
+/// Reads all remaining words.
+pub(super) fn conditions(args: &mut Args<'_>) -> Result<Vec<&'static str>> {
+    let given = Vec::from_iter(std::iter::from_fn(|| args.one_of(&CONDITIONS)));
+    if let Some(other) = args.rest.first() {
+        return Err(format!("ERR Unsupported option {}", printable(other)).into());
+    }
+    let [nx, xx, gt, lt] = CONDITIONS.map(|word| given.contains(&word));
+    let clash = "ERR NX and XX, GT or LT options at the same time are not compatible";
+    ensure(!(nx && (xx || gt || lt)), clash)?;
+    ensure(!(gt && lt), "ERR GT and LT options at the same time are not compatible")?;
+    Ok(given)
+}
 
 /// No TTL counts as endless.
 pub(super) fn allows(condition: &str, old: Option<u64>, new: i64) -> bool {
@@ -80,14 +93,7 @@ pub(super) fn allows(condition: &str, old: Option<u64>, new: i64) -> bool {
 
 fn expire(db: &mut Db, args: &mut Args<'_>, unit: Unit) -> Result<Reply> {
     let (name, time) = (args.word()?, args.word()?);
-    let given = Vec::from_iter(std::iter::from_fn(|| args.one_of(&CONDITIONS)));
-    if let Some(other) = args.rest.first() {
-        return Err(format!("ERR Unsupported option {}", printable(other)).into());
-    }
-    let [nx, xx, gt, lt] = CONDITIONS.map(|word| given.contains(&word));
-    let clash = "ERR NX and XX, GT or LT options at the same time are not compatible";
-    ensure(!(nx && (xx || gt || lt)), clash)?;
-    ensure(!(gt && lt), "ERR GT and LT options at the same time are not compatible")?;
+    let given = conditions(args)?;
     let at = unit.to_unix_ms(db, args, number::int(time).ok_or(NOT_INT)?)?;
     let holds = db.find(name)?.is_some_and(|o| given.iter().all(|c| allows(c, o.expires_at, at)));
     if holds {
@@ -99,7 +105,7 @@ fn expire(db: &mut Db, args: &mut Args<'_>, unit: Unit) -> Result<Reply> {
 /// The key must exist.
 pub(super) fn set(db: &mut Db, name: &Bytes, at: i64) -> Result<()> {
     if at <= db.expiry_time() as i64 {
-        return db.delete(name).map(drop);
+        return db.delete_as_expired(name);
     }
     db.report(name, || Write::Deadline(Some(at as u64)));
     db.signal_modified(name, EventClass::Generic, "expire");

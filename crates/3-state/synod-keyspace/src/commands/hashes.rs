@@ -5,7 +5,6 @@ use bytes::Bytes;
 use synod_resp::{Reply, number};
 
 use super::args::{Args, Family};
-use super::keys::count;
 use super::members::{self, SMALL_COLLECTION_LEN, key_of, member_of, tree_of};
 use super::merging::decimal_increment;
 use super::strings::{NOT_FINITE, OVERFLOW};
@@ -28,7 +27,7 @@ pub(super) const COMMANDS: Family = &[
     ("hkeys", |db, args| Ok(Reply::array(all(db, args)?.into_iter().map(|pair| pair.0)))),
     ("hvals", |db, args| Ok(Reply::array(all(db, args)?.into_iter().map(|pair| pair.1)))),
     ("hlen", |db, args| members::length(db, args, Kind::Hash)),
-    ("hdel", delete),
+    ("hdel", |db, args| delete(db, args.word()?, args.rest, &mut |_| {}).map(Reply::from)),
     ("hincrby", add),
     ("hincrbyfloat", add_float),
     ("hrandfield", |db, args| {
@@ -147,17 +146,24 @@ fn value_of(item: &Item) -> Reply {
     Field::read(&item.value).value.into()
 }
 
-fn delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let name = args.word()?;
-    let Some(hash) = db.open(name, Kind::Hash)? else { return Ok(Reply::Int(0)) };
-    let deleted = count(args, |member| {
-        let existed = FieldEntry::find(db, name, hash, member)?.delete(db)?;
-        if existed {
+/// Returns how many fields existed. If the key exists, `on_value` gets the old value of each member.
+pub(super) fn delete(
+    db: &mut Db,
+    name: &Bytes,
+    members: &[Bytes],
+    on_value: &mut dyn FnMut(Option<Bytes>),
+) -> Result<u64> {
+    let Some(hash) = db.open(name, Kind::Hash)? else { return Ok(0) };
+    let mut deleted = 0;
+    for member in members {
+        let entry = FieldEntry::find(db, name, hash, member)?;
+        if entry.delete(db)? {
             db.report(name, || Write::DeleteMember(Member::new(Kind::Hash, member)));
+            deleted += 1;
         }
-        Ok(existed)
-    })?;
-    if deleted != Reply::Int(0) {
+        on_value(entry.field.map(|field| field.value));
+    }
+    if deleted > 0 {
         db.signal_modified(name, EventClass::Hash, "hdel");
     }
     db.delete_if_empty(name, hash).map(|()| deleted)

@@ -36,23 +36,34 @@ pub(super) fn length(db: &mut Db, args: &mut Args<'_>, kind: Kind) -> Result<Rep
 }
 
 /// The arguments of a scan command.
+#[derive(Default)]
 pub(super) struct Scan<'a> {
     pub cursor: u64,
     pub count: u64,
     pub pattern: Option<&'a Bytes>,
     pub kind: Option<&'a Bytes>,
+    pub omits_values: bool,
 }
 
 impl<'a> Scan<'a> {
     pub fn read(args: &mut Args<'a>) -> Result<Self> {
         let cursor = std::str::from_utf8(args.word()?).ok().and_then(|text| text.parse().ok());
         let cursor = cursor.ok_or("ERR invalid cursor")?;
-        let mut scan = Scan { cursor, count: 10, pattern: None, kind: None };
-        while let Some(option) = args.one_of(&["count", "match", "type"]) {
+        let mut scan = Scan { cursor, count: 10, ..Scan::default() };
+        while let Some(option) = args.one_of(&["count", "match", "type", "novalues", "noscores"]) {
             match option {
                 "count" => scan.count = args.int()?.max(0) as u64,
                 "match" => scan.pattern = Some(args.word()?),
-                _ => scan.kind = Some(args.word()?),
+                "type" => scan.kind = Some(args.word()?),
+                _ => {
+                    let command = if option == "novalues" { "HSCAN" } else { "ZSCAN" };
+                    let refusal = format!(
+                        "ERR {} option can only be used in {command}",
+                        option.to_uppercase()
+                    );
+                    ensure(args.spec.name.eq_ignore_ascii_case(command), refusal)?;
+                    scan.omits_values = true;
+                }
             }
         }
         ensure(scan.count > 0 && (scan.kind.is_none() || args.spec.name == "scan"), SYNTAX)?;
@@ -87,7 +98,8 @@ pub(super) fn scan(
             page.push(item);
         }
     }
-    Ok(Reply::Array(vec![next.to_string().into(), Reply::Array(show(page, is_small))]))
+    let shown = show(page, is_small).into_iter().step_by(1 + usize::from(scan.omits_values));
+    Ok(Reply::Array(vec![next.to_string().into(), Reply::array(shown)]))
 }
 
 /// Picks `count` distinct items, or `-count` items with repetition.

@@ -9,6 +9,7 @@ mod dispatch;
 mod dump;
 mod expiry;
 mod following;
+mod functions;
 mod geo;
 mod hash_ttl;
 mod hashes;
@@ -27,6 +28,7 @@ mod sorted_sets;
 mod stored_scripts;
 mod streams;
 mod strings;
+mod write_options;
 
 pub(crate) use admission::admit_transaction;
 pub(crate) use databases::delete_everything;

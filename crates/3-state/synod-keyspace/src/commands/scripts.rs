@@ -4,15 +4,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use synod_lua::{Entry, Host, Library, Limits, Scripts, Sha};
+use synod_lua::{Entry, Host, Limits, Scripts, Sha};
 use synod_resp::acl::Need;
 use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, NO_SCRIPT, Spec, WRITE};
-use synod_resp::{Protocol, Reply, glob};
+use synod_resp::{Protocol, Reply};
 
 use super::admission::check_writable;
 use super::args::{Args, Family};
 use super::dispatch::run_spec;
 use super::stored_scripts::{note_use, store, store_evictable};
+use super::streams::bad_subcommand;
 use crate::db::{Db, ScriptCache};
 use crate::error::{CommandError, Halt, Result, ensure};
 use crate::system_trees::{EVAL_SCRIPTS, LIBRARIES, SCRIPTS};
@@ -35,16 +36,15 @@ pub(super) const COMMANDS: Family = &[
     ("script|flush", |db, args| {
         db.delete_tree(EVAL_SCRIPTS).and_then(|()| flush(db, args, SCRIPTS))
     }),
-    ("function|flush", |db, args| flush(db, args, LIBRARIES)),
-    ("function|load", |db, args| with_lua(db, args, load_library)),
-    ("function|list", |db, args| with_lua(db, args, list_libraries)),
-    ("function|delete", delete_library),
+    ("script|show", |db, args| {
+        Ok(SCRIPTS.get(db, &args.word()?.to_ascii_lowercase())?.ok_or(UNKNOWN)?.into())
+    }),
     // Only inside a transaction. Otherwise the client's node interrupts the leaders.
     ("script|kill", |_, _| Err(NOT_BUSY.into())),
     ("function|kill", |_, _| Err(NOT_BUSY.into())),
 ];
 
-fn with_lua(
+pub(super) fn with_lua(
     db: &mut Db,
     args: &mut Args<'_>,
     work: fn(&mut Db, &mut Args<'_>, &mut ScriptCache) -> Result<Reply>,
@@ -102,7 +102,11 @@ fn by_name(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Re
 
 fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache, entry: Entry<'_>) -> Result<Reply> {
     let flags = lua.scripts.flags(entry).ok_or("ERR Function not found")?;
-    let count = usize::try_from(args.int()?).map_err(|_| "ERR Number of keys can't be negative")?;
+    let count = match entry {
+        Entry::Script(_) => args.int()?,
+        Entry::Function(_) => args.int().or(Err("ERR Bad number of keys provided"))?,
+    };
+    let count = usize::try_from(count).map_err(|_| "ERR Number of keys can't be negative")?;
     let too_few = "ERR Number of keys can't be greater than number of args";
     let keys = args.some(count).map_err(|_| too_few)?;
     let (is_read_only, writes) =
@@ -148,15 +152,17 @@ impl ScriptHost<'_> {
         let spec =
             commands::find(words).map_err(|error| match (error, commands::named(&words[0])) {
                 (Reply::Error(words), _) if words.starts_with(b"ERR wrong") => {
-                    "ERR Wrong number of args calling Redis command from script"
+                    "ERR Wrong number of args calling command from script"
                 }
                 (_, Some(container)) if container.is(NO_SCRIPT) => NOT_ALLOWED,
-                _ => "ERR Unknown Redis command called from script",
+                _ => "ERR Unknown command called from script",
             })?;
         self.admit(spec, words).inspect_err(|_| self.db.stats.of(spec).rejected += 1)?;
         let written = self.db.written.len();
         let reply = run_spec(self.db, spec, words, ALL_PARTITIONS)?;
-        self.db.caller.has_room |= spec.is(WRITE) && self.db.written.len() > written;
+        // As in Valkey, any write command lifts `maxmemory`. On a full disk, it must have had an effect.
+        self.db.caller.has_room |=
+            spec.is(WRITE) && (!self.db.is_full || self.db.written.len() > written);
         let calls = self.db.stats.of(spec);
         calls.run += 1;
         calls.failed += u64::from(matches!(reply, Reply::Error(_)));
@@ -189,7 +195,7 @@ impl Host for ScriptHost<'_> {
     }
 
     fn is_permitted(&mut self, words: &[Bytes]) -> Result<bool, Reply> {
-        let invalid = |_| Reply::error("ERR Invalid command passed to redis.acl_check_cmd()");
+        let invalid = |_| Reply::error("ERR Invalid command passed to server.acl_check_cmd()");
         let spec = commands::find(words).map_err(invalid)?;
         Ok(self
             .db
@@ -205,58 +211,13 @@ fn exist(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     args.rest.iter().map(exists).collect::<Result<_>>().map(Reply::Array)
 }
 
-fn flush(db: &mut Db, args: &mut Args<'_>, tree: Tree) -> Result<Reply> {
+pub(super) fn flush(db: &mut Db, args: &mut Args<'_>, tree: Tree) -> Result<Reply> {
+    ensure(args.rest.len() <= 1, bad_subcommand(args))?;
     args.one_of(&["async", "sync"]);
-    args.end()?;
+    let command = args.spec.name.to_uppercase().replace('|', " ");
+    ensure(!args.has_more(), format!("ERR {command} only supports SYNC|ASYNC option"))?;
     (db.header.scripts, db.lua) = (db.header.new_ids(1), None);
     db.delete_tree(tree).map(|()| Reply::OK)
-}
-
-fn load_library(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
-    let (replaces, code) = (args.rest.len() > 1 && args.flag("replace"), args.word()?);
-    if args.has_more() {
-        return Err(format!("ERR Unknown option given: {}", commands::printable(code)).into());
-    }
-    let name = lua.scripts.load_library(code, replaces)?;
-    lua.version = db.header.new_ids(1);
-    db.header.scripts = lua.version;
-    LIBRARIES.put(db, name.as_bytes(), code).map(|_| name.into())
-}
-
-fn delete_library(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    LIBRARIES.remove(db, args.word()?)?.ok_or("ERR Library not found")?;
-    (db.header.scripts, db.lua) = (db.header.new_ids(1), None);
-    Ok(Reply::OK)
-}
-
-fn list_libraries(_: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
-    let (mut pattern, mut with_code) = (&b"*"[..], false);
-    while let Some(option) = args.one_of(&["libraryname", "withcode"]) {
-        match option {
-            "withcode" => with_code = true,
-            _ => pattern = args.word()?,
-        }
-    }
-    args.end()?;
-    let wanted = lua.scripts.libraries().filter(|one| glob::matches(pattern, one.name.as_bytes()));
-    Ok(Reply::array(wanted.map(|library| describe(library, with_code))))
-}
-
-fn describe(library: &Library, with_code: bool) -> Reply {
-    let functions = library.functions.iter().map(|function| {
-        Reply::fields([
-            ("name", function.name.clone().into()),
-            ("description", function.description.clone().into()),
-            ("flags", Reply::Set(function.flags.names().into_iter().map(Reply::status).collect())),
-        ])
-    });
-    let fields = [
-        ("library_name", library.name.clone().into()),
-        ("engine", "LUA".into()),
-        ("functions", Reply::array(functions)),
-    ];
-    let code = with_code.then(|| ("library_code", library.code.clone().into()));
-    Reply::fields(fields.into_iter().chain(code))
 }
 
 const STEPS_PER_BYTE: usize = 4;

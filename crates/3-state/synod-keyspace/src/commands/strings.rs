@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 use synod_resp::{Reply, number};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::args::{Args, Family};
 use super::expiry::{self, Unit};
 use super::merging::decimal_increment;
+use super::write_options::Options;
 use crate::db::{Db, EventClass, Object, Refusal};
-use crate::error::{NOT_FLOAT, NOT_INT, Result, SYNTAX, ensure};
+use crate::error::{NOT_FLOAT, NOT_INT, Result, ensure};
 use crate::kind::Kind;
 use crate::merging::{Amount, Write};
 
@@ -17,10 +19,18 @@ pub(super) const COMMANDS: Family = &[
     ("setnx", |db, args| set_many(db, args, true).map(Reply::from)),
     ("msetnx", |db, args| set_many(db, args, true).map(Reply::from)),
     ("mset", |db, args| set_many(db, args, false).map(|_| Reply::OK)),
+    ("msetex", set_many_with_options),
     ("setex", |db, args| set_for(db, args, Unit::Seconds)),
     ("psetex", |db, args| set_for(db, args, Unit::Millis)),
     ("getset", get_and_set),
     ("getdel", get_and_delete),
+    ("delifeq", |db, args| delete_if(db, args.word()?, Some(("ifeq", args.word()?)))),
+    ("delex", |db, args| {
+        let name = args.word()?;
+        let options = Options::read(db, args, &["ifeq", "ifne", "ifdeq", "ifdne"], 1)?;
+        delete_if(db, name, options.condition.zip(options.operand))
+    }),
+    ("digest", |db, args| Ok(db.string(args.word()?)?.map(|value| digest(&value)).into())),
     ("getex", get_and_expire),
     ("mget", get_many),
     ("strlen", |db, args| Ok(length(db, args.word()?)?.into())),
@@ -37,66 +47,22 @@ pub(super) const COMMANDS: Family = &[
     ("incrbyfloat", add_float),
 ];
 
-/// Of `SET` and `GETEX`.
-#[derive(Default)]
-struct Options {
-    /// `nx` or `xx`.
-    condition: Option<&'static str>,
-    gets: bool,
-    /// The word that says what becomes of the TTL, and the time that it names.
-    ttl: Option<&'static str>,
-    expires_at: Option<u64>,
-    fence: Option<u64>,
-}
-
-impl Options {
-    /// The form of `SET` that promises a single winner, if this is one.
-    fn single_winner(&self) -> Option<(&'static str, Refusal)> {
-        match self {
-            Options { fence: Some(_), .. } => Some(("SET FENCE", Refusal::Fencing)),
-            Options { condition: Some("nx"), .. } => Some(("SET NX", Refusal::SingleWinner)),
-            Options { gets: true, .. } => Some(("SET GET", Refusal::SingleWinner)),
-            _ => None,
-        }
-    }
-
-    /// The time is returned separately, because `GETEX` rejects an invalid one only if the key exists.
-    fn read(
-        db: &Db,
-        args: &mut Args<'_>,
-        allowed: &[&'static str],
-    ) -> Result<(Self, Option<Result<u64>>)> {
-        let (mut options, mut time) = (Options::default(), None);
-        while args.has_more() {
-            let word = args.one_of(allowed).ok_or(SYNTAX)?;
-            let once = |own: &mut Option<_>| ensure(*own.get_or_insert(word) == word, SYNTAX);
-            match word {
-                "get" => options.gets = true,
-                "fence" => options.fence = Some(args.at_least(0, "ERR invalid fencing token")?),
-                "nx" | "xx" => once(&mut options.condition)?,
-                _ => once(&mut options.ttl)?,
-            }
-            if let Some(unit) = Unit::named(word) {
-                time = Some((unit, args.word()?));
-            }
-        }
-        Ok((options, time.map(|(unit, word)| unit.positive(db, args, word))))
-    }
-}
-
 fn set(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, value) = (args.word()?, args.word()?);
-    let allowed = ["nx", "px", "ex", "xx", "get", "exat", "pxat", "keepttl", "fence"];
-    let (options, time) = Options::read(db, args, &allowed)?;
+    let allowed = &[
+        "nx", "px", "ex", "xx", "get", "exat", "pxat", "keepttl", "fence", "ifeq", "ifne", "ifdeq",
+        "ifdne",
+    ];
+    let options = Options::read(db, args, allowed, 1)?;
     if let Some((command, why)) = options.single_winner() {
         db.refuse_merging(name, command, why)?;
     }
-    store(db, name, value, &Options { expires_at: time.transpose()?, ..options })
+    store(db, name, value, &options)
 }
 
 fn set_for(db: &mut Db, args: &mut Args<'_>, unit: Unit) -> Result<Reply> {
     let (name, time, value) = (args.word()?, args.word()?, args.word()?);
-    let expires_at = Some(unit.positive(db, args, time)?);
+    let expires_at = Some(unit.at_least(1, db, args, time)?);
     store(db, name, value, &Options { expires_at, ..Options::default() })
 }
 
@@ -104,19 +70,26 @@ fn get_and_set(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     store(db, args.word()?, args.word()?, &Options { gets: true, ..Options::default() })
 }
 
-fn store(db: &mut Db, name: &Bytes, value: &Bytes, options: &Options) -> Result<Reply> {
+fn store(db: &mut Db, name: &Bytes, value: &Bytes, options: &Options<'_>) -> Result<Reply> {
     let was = options.gets.then(|| db.string(name).map(Reply::from)).transpose()?;
     let old = db.find(name)?;
     let highest = old.map_or(0, |old| old.fence);
     let fence = options.fence.unwrap_or(highest);
     if fence < highest {
         return Err(format!("FENCED the token {fence} is older than {highest}").into());
-    } else if options.condition.is_some_and(|word| (word == "nx") == old.is_some()) {
-        return Ok(was.unwrap_or(Reply::Nil));
     }
-    let kept = old.filter(|_| options.ttl == Some("keepttl")).and_then(|old| old.expires_at);
-    let new =
-        Object { expires_at: options.expires_at.or(kept), fence, ..db.new_object(Kind::String) };
+    let holds = match options.condition.zip(options.operand) {
+        Some(comparison) => compare(db, name, comparison)?,
+        None => options.allow_key(old.is_some()),
+    };
+    if !holds {
+        return Ok(was.unwrap_or(Reply::Nil));
+    } else if options.is_past(db) && !db.is_merging(name) {
+        // For a merging key, it is still an assignment that competes with those of other sites.
+        return db.delete_as_expired(name).map(|()| was.unwrap_or(Reply::OK));
+    }
+    let expires_at = options.deadline(old.and_then(|old| old.expires_at));
+    let new = Object { expires_at, fence, ..db.new_object(Kind::String) };
     db.replace_string(name, old, new, value)?;
     db.report(name, || Write::Set { value: value.clone(), deadline: new.expires_at });
     db.signal_modified(name, EventClass::String, "set");
@@ -139,6 +112,49 @@ fn set_many(db: &mut Db, args: &Args<'_>, only_new: bool) -> Result<bool> {
     Ok(true)
 }
 
+/// The condition must hold for all keys.
+fn set_many_with_options(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let refusal = "ERR invalid numkeys value or out of range";
+    let count = i32::try_from(args.at_least(1, refusal)?).or(Err(refusal))?;
+    let (pairs, _) = args.some(2 * count as usize)?.as_chunks::<2>();
+    let allowed = ["nx", "xx", "ex", "px", "exat", "pxat", "keepttl"];
+    let mut options = Options::read(db, args, &allowed, 1)?;
+    for [name, _] in pairs {
+        if options.condition == Some("nx") {
+            db.refuse_merging(name, "MSETEX NX", Refusal::SingleWinner)?;
+        }
+        if !options.allow_key(db.find(name)?.is_some()) {
+            return Ok(false.into());
+        }
+    }
+    options.condition = None;
+    for [name, value] in pairs {
+        store(db, name, value, &options)?;
+    }
+    Ok(true.into())
+}
+
+/// A missing key equals nothing.
+fn compare(db: &mut Db, name: &Bytes, (how, operand): (&str, &Bytes)) -> Result<bool> {
+    let is_equal = match db.string(name)? {
+        Some(value) if how.starts_with("ifd") => {
+            ensure(operand.len() == 16, "ERR must be exactly 16 hexadecimal characters")?;
+            operand.eq_ignore_ascii_case(digest(&value).as_bytes())
+        }
+        value => value.is_some_and(|value| value == *operand),
+    };
+    Ok(is_equal == how.ends_with("eq"))
+}
+
+fn digest(value: &[u8]) -> String {
+    format!("{:016x}", xxh3_64(value))
+}
+
+fn delete_if(db: &mut Db, name: &Bytes, comparison: Option<(&str, &Bytes)>) -> Result<Reply> {
+    let holds = comparison.map_or(Ok(true), |comparison| compare(db, name, comparison))?;
+    Ok((holds && db.delete(name)?).into())
+}
+
 fn get_and_delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
     let value = db.string(name)?;
@@ -147,9 +163,9 @@ fn get_and_delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 fn get_and_expire(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
-    let (options, time) = Options::read(db, args, &["ex", "px", "exat", "pxat", "persist"])?;
+    let options = Options::read(db, args, &["ex", "px", "exat", "pxat", "persist"], 1)?;
     let Some(value) = db.string(name)? else { return Ok(Reply::Nil) };
-    if let Some(at) = time.transpose()? {
+    if let Some(at) = options.expires_at {
         expiry::set(db, name, at as i64)?;
     } else if options.ttl.is_some() {
         expiry::persist(db, name)?;

@@ -20,6 +20,7 @@ impl Db {
             let Some(first) = deadlines.at(self, 0)? else { break };
             hash.tree().remove(self, &first.key[now.len()..])?;
             deadlines.remove_ranks(self, 0..1)?;
+            self.counters.expired_fields += 1;
             // Large fields count for many.
             if ((self.cost - began) / FIELD_BYTES) as u64 > max_count {
                 break;

@@ -100,6 +100,7 @@ pub(crate) struct Db {
 #[derive(Default)]
 pub(crate) struct Counters {
     pub expired_keys: u64,
+    pub expired_fields: u64,
     pub evicted_keys: u64,
     pub hits: u64,
     pub misses: u64,
@@ -114,6 +115,8 @@ pub(crate) struct Caller {
     pub permissions: Option<Permissions>,
     /// False in scripts and transactions.
     pub may_wait: bool,
+    /// `CLIENT NO-TOUCH`.
+    pub is_no_touch: bool,
     pub is_script: bool,
     /// What `SCRIPT LOAD` stores may be evicted.
     pub loads_for_eval: bool,
@@ -226,13 +229,29 @@ impl Db {
 
     /// Deletes a key, with the event `del`. Whether it was there.
     pub fn delete(&mut self, name: &Bytes) -> Result<bool> {
+        self.delete_with_event(name, EventClass::Generic, "del")
+    }
+
+    /// Deletes a key that was given a deadline in the past.
+    pub fn delete_as_expired(&mut self, name: &Bytes) -> Result<()> {
+        let existed = self.delete_with_event(name, EventClass::Expired, "expired")?;
+        self.counters.expired_keys += u64::from(existed);
+        Ok(())
+    }
+
+    fn delete_with_event(
+        &mut self,
+        name: &Bytes,
+        class: EventClass,
+        event: &'static str,
+    ) -> Result<bool> {
         let found = self.find(name)?;
         if found.is_some() || self.may_be_hidden(name)? {
             self.report(name, || Write::Delete);
         }
         let Some(object) = found else { return Ok(false) };
         self.remove(name, object)?;
-        self.signal_modified(name, EventClass::Generic, "del");
+        self.signal_modified(name, class, event);
         Ok(true)
     }
 

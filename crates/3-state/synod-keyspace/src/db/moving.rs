@@ -84,10 +84,20 @@ impl Db {
     pub fn hiding_expired<T>(&mut self, read: impl FnOnce(&mut Db) -> T) -> T {
         let (point, written, published) =
             (self.savepoint(), self.written.len(), self.published.len());
-        let before = (self.move_rules, self.expirations, self.counters.expired_keys);
+        let before = (
+            self.move_rules,
+            self.expirations,
+            self.counters.expired_keys,
+            self.counters.expired_fields,
+        );
         self.move_rules.suspends_expiry = false;
         let result = read(self);
-        (self.move_rules, self.expirations, self.counters.expired_keys) = before;
+        (
+            self.move_rules,
+            self.expirations,
+            self.counters.expired_keys,
+            self.counters.expired_fields,
+        ) = before;
         self.roll_back(&point);
         self.written.truncate(written);
         self.published.truncate(published);

@@ -85,6 +85,12 @@ impl Leader {
         {
             let bytes: usize = words.iter().flatten().map(Bytes::len).sum();
             ensure(bytes <= MAX_CALL_BYTES, "ERR too many streams to wait for")?;
+            if !batch.is_retry && batch.commands[0][0].eq_ignore_ascii_case(b"xreadgroup") {
+                // The halt has undone the record that the consumer was seen. This run reads nothing either.
+                self.db.caller.may_wait = false;
+                self.db.atomically(|db| run_atomically(db, batch))?;
+                self.publish_effects();
+            }
             return Ok(self.wait(id, batch.clone(), *kind, *timeout, words.clone()));
         }
         self.waiters.remove_up_to(batch_id, &mut self.answers);
@@ -103,8 +109,15 @@ impl Leader {
         let (db, protocol, permissions, may_wait) =
             (*db, *protocol, permissions.clone(), *mode == Mode::Wait);
         let loads_for_eval = *mode == Mode::LoadForEval;
-        self.db.caller =
-            Caller { db, protocol, permissions, may_wait, loads_for_eval, ..Caller::default() };
+        self.db.caller = Caller {
+            db,
+            protocol,
+            permissions,
+            may_wait,
+            loads_for_eval,
+            is_no_touch: batch.is_no_touch,
+            ..Caller::default()
+        };
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use crate::db::{Db, parse_events, print_events};
 use crate::error::Result;
 use crate::settings::{Settings, amount};
 use crate::system_trees::{GARBAGE, LIBRARIES, SCRIPTS, SETTINGS};
+use crate::tree::Tree;
 
 impl Leader {
     pub(super) fn load_settings(&mut self) -> Result<()> {
@@ -32,9 +33,14 @@ impl Leader {
             ("used_memory_peak", db.counters.peak_bytes.max(db.header.bytes)),
             ("used_memory_cache", db.cache.bytes() as u64),
             ("used_memory_lua", db.lua.as_ref().map_or(0, |lua| lua.scripts.memory_bytes() as u64)),
+            (
+                "used_memory_vm_functions",
+                db.lua.as_ref().map_or(0, |lua| lua.scripts.function_memory_bytes() as u64),
+            ),
             ("is_site", db.site.is_named().into()),
             ("used_disk", db.header.bytes),
             ("expired_keys", db.counters.expired_keys),
+            ("expired_fields", db.counters.expired_fields),
             ("evicted_keys", db.counters.evicted_keys),
             ("keyspace_hits", db.counters.hits),
             ("keyspace_misses", db.counters.misses),
@@ -43,6 +49,13 @@ impl Leader {
             ("rdb_changes_since_last_save", self.changes),
             ("number_of_cached_scripts", SCRIPTS.len(db)?),
         ];
+        let mut counts = Vec::from(counts.map(|(name, count)| (name.to_owned(), count)));
+        let databases = db.header.databases.0;
+        for (number, one) in databases.iter().enumerate().filter(|(_, one)| one.keys > 0) {
+            // A key without a TTL has a deadline only for its fields.
+            let hashes = Tree(one.id).len(db)?.saturating_sub(one.expiring);
+            counts.push((format!("db{number}_volatile_hashes"), hashes));
+        }
         let mut settings = db.settings.clone().all();
         settings.extend([
             ("notify-keyspace-events", print_events(db.header.events)),
@@ -54,7 +67,7 @@ impl Leader {
             leader: self.node,
             keys: db.header.databases.0.iter().map(|one| (one.keys, one.expiring)).collect(),
             settings: settings.into_iter().map(|(name, value)| (name.into(), value)).collect(),
-            counts: counts.map(|(name, count)| (name.into(), count)).into(),
+            counts,
             script_stats: db.stats.clone(),
         })
     }

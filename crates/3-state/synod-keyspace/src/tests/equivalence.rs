@@ -1,7 +1,7 @@
 //! When two replies count as the same. Every allowance that is made for a difference is here.
 
 use bytes::Bytes;
-use synod_resp::{Protocol, Reply};
+use synod_resp::{Protocol, Reply, number};
 
 /// Redis's clock runs during a test, for less than so many seconds.
 const DRIFT: u64 = 600;
@@ -9,14 +9,13 @@ const DRIFT: u64 = 600;
 const NAMED: i64 = 5_000_000_000;
 
 /// What `XINFO` tells of a clock, or of Redis's own structures.
-const PRIVATE: [&str; 4] = ["idle", "seen-time", "radix-tree-keys", "radix-tree-nodes"];
+const PRIVATE: [&str; 6] =
+    ["idle", "inactive", "seen-time", "active-time", "radix-tree-keys", "radix-tree-nodes"];
 
 pub fn are_equivalent(command: &[Bytes], is_mutated: bool, ours: &Reply, theirs: &Reply) -> bool {
     let name = std::str::from_utf8(&command[0]).unwrap();
     match (name, ours, theirs) {
         _ if ours == theirs => true,
-        // In these two a number overflows in Redis.
-        ("lpos", Reply::Error(_), _) if command.contains(&i64::MIN.to_string().into()) => true,
         (_, Reply::Error(why), Reply::Error(_)) if why == "ERR timeout is out of range" => true,
         // Of two faults either may be named.
         (_, Reply::Error(a), Reply::Error(b)) => {
@@ -43,6 +42,10 @@ fn plain(name: &str, reply: Reply) -> Reply {
         Reply::Map(pairs) => (pairs.into_iter().flat_map(<[_; 2]>::from).collect(), Reply::Push),
         // Redis keeps this sign in large sorted sets, and not in small ones.
         Reply::Bulk(text) if text == "-0" && name.contains('z') => return "0".into(),
+        // For a few numbers, Valkey prints other last digits than the shortest form has.
+        Reply::Bulk(text) if text.len() > 16 && name.contains('z') => {
+            return number::float(&text).map_or(Reply::Bulk(text), Reply::Double);
+        }
         other => return other,
     };
     match (name, &mut items[..]) {
@@ -56,7 +59,7 @@ fn plain(name: &str, reply: Reply) -> Reply {
         ("xpending" | "xinfo", [Reply::Bulk(_), .., Reply::Int(time), Reply::Int(_)]) => *time = 0,
         ("xinfo", all) => {
             for [field, value] in all.as_chunks_mut().0 {
-                if PRIVATE.map(Reply::from).contains(field) {
+                if PRIVATE.map(Reply::from).contains(field) && *value != Reply::Int(-1) {
                     *value = Reply::Nil;
                 }
             }

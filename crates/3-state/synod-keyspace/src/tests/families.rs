@@ -6,10 +6,11 @@ pub const FILL: &str =
     xadd STREAM NEWID M V";
 
 pub const STRINGS: &str = "
-    set STR V|V|LONG nx|xx? get? keepttl|exat,AT|pxat,PAT?
+    set STR V|V|LONG nx|xx|ifeq,V? get? keepttl|exat,AT|pxat,PAT?
     get|getdel|strlen|incr|decr|pexpiretime STR
     setnx|getset|append STR V|V|LONG; mset|msetnx STR,V..; mget KEY..; incrby|decrby STR I
     getrange|substr STR I|OFFSET I|OFFSET; setrange STR OFFSET V|V|LONG
+    set STR N ifeq,N?; delifeq STR N; msetex 1,STR,V|2,KEY,V,STR,V nx|xx? keepttl|pxat,PAT?
     getex STR persist|exat,AT|pxat,PAT?
     !incrbyfloat NUM|NUM|LIST F|F|I|x|inf|1e2; !mset a TEXT b TEXT
     !lcs a b|b|c|LIST len? idx? minmatchlen,N|minmatchlen,I? withmatchlen?";
@@ -42,12 +43,17 @@ pub const SETS: &str = "
 pub const HASHES: &str = "
     hset|hmset HASH M,V...; hsetnx HASH M V|LONG; hget|hexists|hstrlen HASH M; hmget|hdel HASH M...
     hgetall|hkeys|hvals|hlen HASH; hincrby HASH M I; !hincrbyfloat NUM|NUM|LIST N F|F|I|x|inf
+    hsetex HASH nx|xx? fnx|fxx? keepttl|exat,AT|pxat,PAT|pxat,1? fields 1,M,V|2,M,V,M,V
+    hgetex HASH persist|exat,AT|pxat,PAT|exat,1? fields 2 M M; hgetdel HASH fields 1,M|2,M,M
+    hpexpireat HASH PAT|PAT|1 nx|xx|gt|lt? fields 2 M M; !hscan one 0 novalues
+    hpersist|hpexpiretime HASH fields 2 M M
     !hscan HASH 0 count 100000 match,GLOB?; !hset one x V; !hrandfield one|none I|I,withvalues?";
 
 pub const SORTED_SETS: &str = "
     zadd ZSET SCORE,M...; zadd ZSET nx|xx? gt|lt? ch? SCORE,M...
     zadd ZSET nx|xx|gt|lt? incr SCORE M
-    zincrby ZSET SCORE M; zrem|zmscore ZSET M...; zscore|zrank|zrevrank ZSET M; zcard ZSET
+    zincrby ZSET SCORE M; zrem|zmscore ZSET M...; zscore ZSET M; zcard ZSET
+    zrank|zrevrank ZSET M withscore?; !zscan one 0 noscores
     zcount|zcount|zremrangebyscore ZSET BOUND BOUND; zremrangebyrank ZSET I I
     zrange|zrevrange|zrangestore,ZSET ZSET I I rev? withscores?
     zrange|zrangestore,ZSET ZSET BOUND BOUND byscore rev? limit,N,I? withscores?
@@ -72,6 +78,7 @@ pub const GEO: &str = "
     georadiusbymember|georadiusbymember_ro GEO M FAR km asc|desc withdist|store,out|any?
     !geosearch GEO frommember,M|fromlonlat,LON,LAT byradius,FAR|bybox,FAR,FAR km \
         asc|desc|count,N withdist?
+    !geosearch GEO bypolygon 4 LON LAT LON LAT LON LAT LON LAT asc withdist?
     geosearchstore out GEO frommember,M|fromlonlat,LON,LAT byradius,FAR|bybox,FAR,FAR km count,COUNT? storedist?";
 
 pub const SORTING: &str = "
@@ -84,7 +91,7 @@ pub const SORTING: &str = "
 
 pub const BITS: &str = "
     set STR V|LONG; setbit STR BIT 0|1; getbit STR BIT
-    bitcount STR I,I|I,I,bit|N,OFFSET,byte|BIT,BIT,bit?
+    bitcount STR I|I,I|I,I,bit|N,OFFSET,byte|BIT,BIT,bit?
     bitpos STR 0|1 I|I,I|I,I,bit|BIT,BIT,bit?; bitop and|or|xor|not STR STR..; get|del STR
     bitfield STR overflow,sat|overflow,fail|overflow,wrap? \
         get,FIELD,BIT|set,FIELD,BIT,I|incrby,FIELD,#1,I..
@@ -110,8 +117,11 @@ pub const STREAMS: &str = "
     xinfo groups|stream STREAM; xinfo stream STREAM full count,N?
     xsetid STREAM ID entriesadded,FAR? maxdeletedid,ID?";
 
-/// What Redis 7.0 does not have, or answers in its own way.
+/// What Valkey does not have, or answers in its own way.
 const UNCOMPARED: &str = "
+    xdelex,STREAM|xackdel,STREAM,g delref|acked? ids 2 ID ID; xread streams STREAM +
+    xtrim STREAM maxlen,N|minid,~,ID delref|acked; xnack STREAM g silent|fatal ids 1 ID force?
+    bitop diff|diff1|andor|one STR STR..; delex STR ifne|ifdeq V
     hexpire|hpexpire|hexpireat|hpexpireat HASH FAR|AT|PAT nx|xx|gt|lt? fields 2 M M
     set STR V fence N px,FAR?
     httl|hpttl|hexpiretime|hpexpiretime|hpersist HASH fields 1 M; pexpire KEY FAR

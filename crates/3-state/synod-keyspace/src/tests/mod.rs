@@ -1,4 +1,4 @@
-//! A partition beside a real Redis: both get the same random commands, and must give the same replies,
+//! A partition beside a real Valkey: both get the same random commands, and must give the same replies,
 //! publish the same events, and end with the same keys. `SYNOD_REDIS_SEEDS=300` tries more of them.
 
 mod equivalence;
@@ -10,6 +10,7 @@ mod large;
 mod listings;
 mod moving;
 mod partition;
+mod recent_commands;
 mod redis;
 mod sites;
 mod standalone;

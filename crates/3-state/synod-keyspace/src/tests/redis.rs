@@ -1,7 +1,8 @@
-//! [`Redis`]: a real server of the test's own, with a connection for commands and one for its events.
+//! [`Redis`]: a real Valkey of the test's own, with a connection for commands and one for its events.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -17,11 +18,11 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// `None`, and a word on stderr, without a Redis 7.0: others answer otherwise.
+    /// `None`, and a word on stderr, without a Valkey 9.1: others answer otherwise.
     pub fn start() -> Option<Redis> {
-        let version = Command::new("redis-server").arg("--version").output();
-        if !version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0.")) {
-            let missing = "there is no redis-server 7.0";
+        let version = Command::new(program()).arg("--version").output();
+        if !version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=9.1.")) {
+            let missing = "there is no valkey-server 9.1 (`.ci/install gate`)";
             let is_required = std::env::var("SYNOD_TEST_REQUIRE_CLIENTS").is_ok_and(|v| v == "1");
             assert!(!is_required, "{missing}");
             // Not by the macro, whose words are hidden when a test passes.
@@ -71,13 +72,20 @@ pub fn texts(reply: Reply) -> Vec<Bytes> {
     }
 }
 
+/// The one in the target directory, or else the one on the `PATH`.
+fn program() -> PathBuf {
+    let own = std::env::current_exe().unwrap();
+    let mut installed = own.ancestors().map(|path| path.join("clients/valkey/bin/valkey-server"));
+    installed.find(|path| path.is_file()).unwrap_or_else(|| "valkey-server".into())
+}
+
 struct Server(Child);
 
 impl Server {
     /// `None` if somebody else has taken the port meanwhile.
     fn start() -> Option<(Server, u16)> {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let mut command = Command::new("redis-server");
+        let mut command = Command::new(program());
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
         command.args(["--notify-keyspace-events", EVENT_CLASSES]).env("LC_ALL", "C");
         command.current_dir(std::env::temp_dir()).stdout(Stdio::piped());

@@ -41,6 +41,8 @@ pub fn install(inner: &Module, seed: u64) -> Result<json::SharedSettings> {
         call.meter.charge(VALUE + text.len() * BYTE)?;
         call.string(sha1(text))
     })?;
+    // A step is about a nanosecond, so a script can measure its work without a real clock.
+    inner.global("os")?.add("clock", |call| Ok(call.meter.steps_spent() as f64 / 1e9))?;
     strings::install(inner)?;
     numbers::install_bit(&inner.global("bit")?)?;
     numbers::install_random(&inner.global("math")?, seed)?;

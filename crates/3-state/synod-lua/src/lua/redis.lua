@@ -10,15 +10,16 @@ local function fail(why) error({ err = 'ERR ' .. why }) end
 
 -- Nothing below the server writes a log, so the message is checked and dropped.
 local function log(...)
-  if select('#', ...) < 2 then fail('redis.log() requires two arguments or more.') end
+  if select('#', ...) < 2 then fail('server.log() requires two arguments or more.') end
   local level = tonumber((...)) or fail('First argument must be a number (log level).')
-  if level < 0 or level > 3 then fail('Invalid debug level.') end
+  if level < 0 or level > 3 then fail('Invalid log level.') end
 end
 
 local function common()
   return {
     log = log, LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
-    REDIS_VERSION = '7.0.15', REDIS_VERSION_NUM = 0x07000f,
+    REDIS_VERSION = '7.2.4', REDIS_VERSION_NUM = 0x070204,
+    SERVER_NAME = 'valkey', VALKEY_VERSION = '9.1.0', VALKEY_VERSION_NUM = 0x090100,
   }
 end
 
@@ -42,7 +43,7 @@ end
 redis.call, redis.pcall, redis.acl_check_cmd = asking(false, true), asking(false, false), asking(true, true)
 
 function redis.setresp(...)
-  if select('#', ...) ~= 1 then fail('redis.setresp() requires one argument.') end
+  if select('#', ...) ~= 1 then fail('server.setresp() requires one argument.') end
   local version = tonumber((...))
   if version ~= 2 and version ~= 3 then fail('RESP version must be 2 or 3.') end
   inner.is_resp3 = version == 3
@@ -50,7 +51,7 @@ end
 
 -- All effects are replicated whatever is asked for, or replicas would differ.
 function redis.set_repl(...)
-  if select('#', ...) ~= 1 then fail('redis.set_repl() requires two arguments.') end
+  if select('#', ...) ~= 1 then fail('server.set_repl() requires one argument.') end
   local flags = tonumber((...)) or 0
   if flags < 0 or flags > 3 then
     fail('Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.')
@@ -88,34 +89,34 @@ local FIELDS = { function_name = 'string', description = 'string', callback = 'f
 
 local function named(given)
   if type(given) ~= 'table' then
-    fail('calling redis.register_function with a single argument is only applicable to Lua table '
+    fail('calling server.register_function with a single argument is only applicable to Lua table '
       .. '(representing named arguments).')
   end
   local fields = { flags = {} }
   for key, value in pairs(given) do
     if type(key) ~= 'string' then
-      fail('named argument key given to redis.register_function is not a string')
+      fail('named argument key given to server.register_function is not a string')
     end
     local field = key:lower()
-    local wanted = FIELDS[field] or fail('unknown argument given to redis.register_function')
+    local wanted = FIELDS[field] or fail('unknown argument given to server.register_function')
     if type(value) == wanted then
       fields[field] = value
     elseif field == 'flags' then
-      fail('flags argument to redis.register_function must be a table representing function flags')
+      fail('flags argument to server.register_function must be a table representing function flags')
     else
-      fail(field .. ' argument given to redis.register_function must be a ' .. wanted)
+      fail(field .. ' argument given to server.register_function must be a ' .. wanted)
     end
   end
-  if not fields.function_name then fail('redis.register_function must get a function name argument') end
-  if not fields.callback then fail('redis.register_function must get a callback argument') end
+  if not fields.function_name then fail('server.register_function must get a function name argument') end
+  if not fields.callback then fail('server.register_function must get a callback argument') end
   return fields
 end
 
 local function positional(name, callback)
   if type(name) == 'number' then name = tostring(name) end
-  if type(name) ~= 'string' then fail('first argument to redis.register_function must be a string') end
+  if type(name) ~= 'string' then fail('first argument to server.register_function must be a string') end
   if type(callback) ~= 'function' then
-    fail('second argument to redis.register_function must be a function')
+    fail('second argument to server.register_function must be a function')
   end
   return { function_name = name, callback = callback, flags = {} }
 end
@@ -123,22 +124,14 @@ end
 inner.loading_redis = common()
 
 function inner.loading_redis.register_function(...)
-  local list = inner.registered or fail('redis.register_function can only be called on FUNCTION LOAD command')
+  local list = inner.registered or fail('server.register_function can only be called on FUNCTION LOAD command')
   local read = ({ named, positional })[select('#', ...)]
-  if not read then fail('wrong number of arguments to redis.register_function') end
+  if not read then fail('wrong number of arguments to server.register_function') end
   local fields = read(...)
   local name = fields.function_name:lower()
   if list[name] then fail('Function already exists in the library') end
   list[#list + 1], list[name] = fields, true
 end
 
--- Valkey's name for the same API, and the constants that Valkey adds.
-local function add_valkey_constants(api)
-  api.SERVER_NAME, api.VALKEY_VERSION, api.VALKEY_VERSION_NUM = 'redis', api.REDIS_VERSION, api.REDIS_VERSION_NUM
-end
-
--- A copy, so that a running script that looks for these constants in `redis` still finds none.
-server = {}
-for name, value in pairs(redis) do server[name] = value end
-add_valkey_constants(server)
-add_valkey_constants(inner.loading_redis)
+-- Valkey's name for the same API.
+server = redis

@@ -36,7 +36,7 @@ fn libraries_and_scripts_written_for_valkey_find_the_global_server() {
         server.register_function('f', function(keys) return server.call('echo', keys[1]) end)";
     assert_eq!(server.load("lib", source, false), "lib");
     assert_eq!(server.fcall("f"), "$1 k");
-    assert_eq!(server.eval("return server.call('echo', server.VALKEY_VERSION)"), "$6 7.0.15");
+    assert_eq!(server.eval("return server.call('echo', server.VALKEY_VERSION)"), "$5 9.1.0");
     assert!(server.eval("server.call = nil").contains("Attempt to modify a readonly table"));
 }
 

@@ -114,7 +114,7 @@ fn no_script_leaves_anything_for_the_next() {
             assert!(reply.contains("Attempt to modify a readonly table"), "{table} {change}");
         }
     }
-    for name in ["getfenv", "setfenv", "newproxy", "debug", "os", "io", "require", "print"] {
+    for name in ["getfenv", "setfenv", "newproxy", "debug", "io", "require", "print"] {
         assert!(server.eval(&format!("return {name}")).contains("nonexistent global"), "{name}");
     }
     server.eval("cjson.encode_max_depth(1) KEYS[1] = 'left'");

@@ -26,7 +26,7 @@ impl Host for Store {
             (b"scores", []) => Reply::fields([("a", Reply::Double(1.5))]),
             (b"halt", []) => return None,
             (b"panic", []) => panic!("the host is broken"),
-            _ => Reply::error("ERR Unknown Redis command called from script"),
+            _ => Reply::error("ERR Unknown command called from script"),
         })
     }
 

@@ -1,4 +1,5 @@
-//! What scripts answer. `recorded.txt` has pairs of lines: a script, and what Redis 7.0.15 said to it.
+//! What scripts answer. `recorded.txt` has pairs of lines: a script, and what Redis 7.0.15 said to it,
+//! with the texts and numbers that Valkey 9 has changed.
 
 use crate::{Entry, Scripts};
 use synod_resp::Reply;

@@ -1,7 +1,10 @@
 //! `CLIENT`: this connection, and the others of this node.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use synod_resp::Reply;
+use synod_resp::commands::printable;
+use synod_resp::{Reply, number};
 
 use super::{SYNTAX, Session, int, is};
 use crate::client::Client;
@@ -43,42 +46,63 @@ impl Session<'_> {
             ("reply", [how]) if is(how, "skip") => {
                 self.replies_to_skip = self.replies_to_skip.max(2)
             }
-            ("setinfo", [what, name]) if is(what, "lib-name") => {
-                self.set_mode(self.mode.for_library(name));
+            ("setinfo", [what, value]) => {
+                let text = printable(value).replace(|c: char| !c.is_ascii_graphic(), "_");
+                if is(what, "lib-name") {
+                    self.client.state().library_name = text;
+                    self.set_mode(self.mode.for_library(value));
+                } else if is(what, "lib-ver") {
+                    self.client.state().library_version = text;
+                }
             }
-            // No client is evicted, and nothing shows its library.
+            // No client is evicted.
             ("no-evict", [how]) if is(how, "on") || is(how, "off") => {}
-            ("setinfo", _) => {}
+            // The only capability is to follow `REDIRECT`, which no node needs to send.
+            ("capa", _) => {}
             _ => return Err(SYNTAX.into()),
         }
         Ok(Reply::OK)
     }
 
     fn list(&self, args: &[Bytes]) -> Result<Reply, CommandError> {
-        let mut lines = String::new();
-        for client in self.service.clients() {
-            let mut is_wanted = args.is_empty();
-            for value in args.iter().skip(1) {
-                is_wanted |= matches_filter(&client, &args[0], value)?;
-            }
-            lines.extend(is_wanted.then(|| client.line()));
-        }
-        Ok(Reply::text(lines))
+        Ok(Reply::text(self.select(args, false)?.iter().map(|client| client.line()).collect()))
     }
 
     fn kill(&self, args: &[Bytes]) -> Result<usize, CommandError> {
-        let (filters, []) = args.as_chunks() else { return Err(SYNTAX.into()) };
-        let skips_self = !filters.iter().any(|[name, value]| is(name, "skipme") && is(value, "no"));
-        let mut chosen = Vec::new();
-        for client in self.service.clients() {
-            let mut is_chosen = !(skips_self && client.id == self.client.id);
-            for [name, value] in filters {
-                is_chosen &= is(name, "skipme") || matches_filter(&client, name, value)?;
-            }
-            chosen.extend(is_chosen.then_some(client));
-        }
+        let chosen = self.select(args, true)?;
         chosen.iter().for_each(|client| client.kill());
         Ok(chosen.len())
+    }
+
+    /// The clients that pass all filters.
+    fn select(
+        &self,
+        mut args: &[Bytes],
+        mut skips_self: bool,
+    ) -> Result<Vec<Arc<Client>>, CommandError> {
+        let mut chosen = self.service.clients();
+        while let Some(name) = args.split_off_first() {
+            let name = name.to_ascii_lowercase();
+            let filter = name.strip_prefix(b"not-").unwrap_or(&name);
+            let ids = args
+                .iter()
+                .take_while(|word| filter == b"id" && number::int(word).is_some())
+                .count();
+            let values = args.split_off(..ids.max(1)).ok_or(SYNTAX)?;
+            if name == b"skipme" {
+                skips_self = !is(&values[0], "no");
+                continue;
+            }
+            // A filter is checked even if no client is left.
+            matches_filter(&self.client, filter, &values[0])?;
+            chosen.retain(|client| {
+                let matches =
+                    |value: &Bytes| matches!(matches_filter(client, filter, value), Ok(true));
+                values.iter().any(matches) == (filter.len() == name.len())
+            });
+        }
+        chosen.retain(|client| !skips_self || client.id != self.client.id);
+        Ok(chosen)
     }
 
     fn unblock(&self, id: u64, how: &[Bytes]) -> Result<Reply, CommandError> {
@@ -97,12 +121,29 @@ impl Session<'_> {
 }
 
 fn matches_filter(client: &Client, filter: &[u8], value: &Bytes) -> Result<bool, CommandError> {
-    Ok(match &filter.to_ascii_lowercase()[..] {
+    Ok(match filter {
         b"id" => int(value)? as u64 == client.id,
         b"addr" => *value == client.addrs.remote,
         b"laddr" => *value == client.addrs.local,
         b"user" => *value == client.state().user,
-        b"type" => is(value, if client.state().topics > 0 { "pubsub" } else { "normal" }),
+        b"name" => *value == client.state().name,
+        b"lib-name" => *value == client.state().library_name,
+        b"lib-ver" => *value == client.state().library_version,
+        b"db" => int(value)? == i64::from(client.state().db),
+        b"maxage" => client.since.elapsed().as_secs() >= int(value)? as u64,
+        b"idle" => {
+            let since = client.state().last.map_or(client.since, |last| last.1);
+            since.elapsed().as_secs() >= int(value)? as u64
+        }
+        b"ip" => {
+            let host = client.addrs.remote.rsplit_once(':').unwrap_or_default().0;
+            *value == host.trim_matches(['[', ']'])
+        }
+        b"type" if TYPES.iter().any(|known| is(value, known)) => {
+            is(value, if client.state().topics > 0 { "pubsub" } else { "normal" })
+        }
         _ => return Err(SYNTAX.into()),
     })
 }
+
+const TYPES: [&str; 6] = ["normal", "pubsub", "master", "primary", "replica", "slave"];

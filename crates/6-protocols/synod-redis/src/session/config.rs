@@ -23,15 +23,22 @@ const FIXED: [(&str, &str); 5] = [
     ("timeout", "0"),
 ];
 
-/// Settings for Redis's memory layout, without effect here. `ziplist` is the old name of `listpack`.
-const IGNORED: [(&str, &str); 10] = [
+/// Settings for Redis's memory and background work, without effect here. `ziplist` is the old name of
+/// `listpack`.
+const IGNORED: [(&str, &str); 16] = [
     ("hash-max-listpack-entries", "512"),
     ("hash-max-listpack-value", "64"),
     ("hll-sparse-max-bytes", "3000"),
+    ("hz", "10"),
+    ("lazyfree-lazy-expire", "yes"),
+    ("lazyfree-lazy-server-del", "yes"),
+    ("lazyfree-lazy-user-del", "yes"),
     ("list-compress-depth", "0"),
     ("list-max-listpack-size", "-2"),
     ("sanitize-dump-payload", "yes"),
     ("set-max-intset-entries", "512"),
+    ("set-max-listpack-entries", "128"),
+    ("set-max-listpack-value", "64"),
     ("stream-node-max-bytes", "4096"),
     ("zset-max-listpack-entries", "128"),
     ("zset-max-listpack-value", "64"),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use synod_resp::limits::DATABASES;
 use synod_resp::partition::{Answer, PartitionStats, Request};
-use synod_resp::{REDIS_VERSION, Reply};
+use synod_resp::{REDIS_VERSION, Reply, VALKEY_VERSION};
 use synod_tables::TableError;
 
 use super::info_sections::{self as sections, Partitions};
@@ -71,13 +71,20 @@ impl Session<'_> {
         let [server, files] = [self.host.info(), self.host.persistence()].map(sections::lines);
         let saving = format!("loading:0\naof_enabled:1\n{files}aof_rewrite_in_progress:0\n");
         let mode = self.mode_name();
+        let identity = sections::lines([
+            ("redis_version", REDIS_VERSION),
+            ("server_name", "valkey"),
+            ("valkey_version", VALKEY_VERSION),
+            ("redis_mode", mode),
+            ("server_mode", mode),
+        ]);
         let is_cluster = match self.mode {
             RedisMode::Auto => all.len() > 1,
             RedisMode::Standalone => false,
             RedisMode::Cluster => true,
         };
         [
-            ("Server", format!("redis_version:{REDIS_VERSION}\nredis_mode:{mode}\n{server}")),
+            ("Server", identity + &server),
             ("Clients", sections::clients(&self.service)),
             ("Memory", sections::memory(sums, process)),
             ("Persistence", sums.lines(&["rdb_changes_since_last_save"]) + &saving),
@@ -102,7 +109,12 @@ impl Session<'_> {
 fn database_line(all: &[PartitionStats], db: usize) -> Option<String> {
     let counts = all.iter().filter_map(|reported| reported.keys.get(db));
     let (keys, expiring) = counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-    (keys > 0).then(|| format!("db{db}:keys={keys},expires={expiring},avg_ttl=0\n"))
+    // Older monitoring tools reject a line with a fourth field.
+    let hashes = match Partitions(all).sum(&format!("db{db}_volatile_hashes")) {
+        0 => String::new(),
+        count => format!(",keys_with_volatile_items={count}"),
+    };
+    (keys > 0).then(|| format!("db{db}:keys={keys},expires={expiring},avg_ttl=0{hashes}\n"))
 }
 
 /// Applies `settings` in every partition and returns the statistics of each.

@@ -61,6 +61,7 @@ pub(super) fn memory(all: Partitions<'_>, process: Option<ProcessStats>) -> Stri
             ("mem_not_counted_for_evict", 0),
         ])
         + &all.lines(&[
+            "used_memory_vm_functions",
             "used_disk",
             "number_of_cached_scripts",
             "number_of_libraries",
@@ -85,7 +86,13 @@ pub(super) fn stats(service: &RedisService, all: Partitions<'_>, errors: u64) ->
             ("instantaneous_input_kbps", format!("{:.2}", input / 1024.0)),
             ("instantaneous_output_kbps", format!("{:.2}", output / 1024.0)),
         ])
-        + &all.lines(&["expired_keys", "evicted_keys", "keyspace_hits", "keyspace_misses"])
+        + &all.lines(&[
+            "expired_keys",
+            "expired_fields",
+            "evicted_keys",
+            "keyspace_hits",
+            "keyspace_misses",
+        ])
         + &lines([
             ("total_error_replies", errors as usize),
             ("pubsub_channels", service.subscriptions.names(Topic::Channel).len()),

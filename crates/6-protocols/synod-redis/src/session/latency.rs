@@ -1,4 +1,4 @@
-//! `SLOWLOG` and `LATENCY`, and the recording of slow commands.
+//! `SLOWLOG`, `COMMANDLOG` and `LATENCY`, and the recording of slow commands.
 
 use bytes::Bytes;
 use synod_resp::Reply;
@@ -36,6 +36,13 @@ impl Session<'_> {
                 Ok(Reply::OK)
             }
             _ => Err(SYNTAX.into()),
+        }
+    }
+
+    pub(super) fn commandlog(&self, sub: &str, args: &[Bytes]) -> Result<Reply, CommandError> {
+        match args {
+            [rest @ .., kind] if is(kind, "slow") => self.slowlog(sub, rest),
+            _ => Err("ERR Synod keeps only the command log of type SLOW".into()),
         }
     }
 

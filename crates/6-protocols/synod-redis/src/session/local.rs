@@ -1,6 +1,7 @@
 //! Dispatches the commands that the client's node answers, and implements the simple ones.
 
 use bytes::Bytes;
+use synod_base::FormatVersion;
 use synod_resp::commands::{BLOCKS, Spec, printable};
 use synod_resp::limits::DATABASES;
 use synod_resp::{Protocol, REDIS_VERSION, Reply, number};
@@ -40,7 +41,9 @@ impl Session<'_> {
             "memory" => self.memory_report(sub).await?,
             "module" => Reply::Array(Vec::new()),
             "slowlog" => self.slowlog(sub, args)?,
+            "commandlog" => self.commandlog(sub, args)?,
             "latency" => self.latency(sub, args),
+            "client" if sub == "no-touch" => self.no_touch(&args[0]).await?,
             "client" => self.client_command(sub, args)?,
             "cluster" => self.cluster(sub, args).await?,
             "role" => self.role().await?,
@@ -51,6 +54,11 @@ impl Session<'_> {
             "hello" => self.hello(args).await?,
             "auth" => self.log_in(args).await?,
             "wait" => int(&args[0]).and(int(&args[1])).and(self.synced_replicas().await)?.into(),
+            // Every acknowledged write is already on these disks.
+            "waitaof" => {
+                args.iter().try_for_each(|word| int(word).map(drop))?;
+                Reply::array([1, self.synced_replicas().await?])
+            }
             "save" | "bgsave" | "lastsave" => self.run_on_host(spec, words).await,
             "replconf" => self.replconf(args)?,
             "sync" => return self.send_rdb_file(out).await,
@@ -76,9 +84,6 @@ impl Session<'_> {
                 self.db = db.ok_or("ERR DB index is out of range")?;
                 self.client.state().db = self.db;
             }
-            ("multi", _) if self.transaction.is_some() => {
-                return Err("ERR MULTI calls can not be nested".into());
-            }
             ("multi", _) => self.transaction = Some(Default::default()),
             ("discard", _) => {
                 self.transaction.take().ok_or("ERR DISCARD without MULTI")?;
@@ -95,11 +100,22 @@ impl Session<'_> {
         Ok(Reply::OK)
     }
 
+    async fn no_touch(&mut self, how: &[u8]) -> Result<Reply, CommandError> {
+        if is(how, "on") {
+            self.service.router.require_format(FormatVersion::V5, "CLIENT NO-TOUCH").await?;
+        } else if !is(how, "off") {
+            return Err(SYNTAX.into());
+        }
+        self.is_no_touch = is(how, "on");
+        Ok(Reply::OK)
+    }
+
     fn reset(&mut self) -> Reply {
         self.unsubscribe_all();
         self.set_monitor(false);
         self.stop_tracking();
         self.host.log_out();
+        self.is_no_touch = false;
         (self.transaction, self.watched, self.protocol, self.db, self.replies_to_skip) =
             Default::default();
         let mut state = self.client.state();

@@ -78,6 +78,7 @@ pub(crate) struct Session<'a> {
     is_redirected: bool,
     /// Scripts that this session has loaded into all partitions.
     loaded_scripts: BTreeSet<Bytes>,
+    is_no_touch: bool,
     is_monitor: bool,
     is_closing: bool,
 }
@@ -113,6 +114,7 @@ impl<'a> Session<'a> {
             mode,
             is_redirected: mode == RedisMode::Cluster,
             loaded_scripts: BTreeSet::new(),
+            is_no_touch: false,
             is_monitor: false,
             is_closing: false,
         }
@@ -267,8 +269,7 @@ impl<'a> Session<'a> {
     async fn process_single(&mut self, spec: &'static Spec, words: Words) {
         self.flush_pipeline(Instant::now()).await;
         self.client.state().last = Some((spec.name, Instant::now()));
-        let controls_transaction =
-            matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset");
+        let controls_transaction = matches!(spec.name, "exec" | "discard" | "quit" | "reset");
         let is_local = spec.is(LOCAL) || self.is_local_pubsub(spec);
         let is_queued = self.transaction.is_some() && !controls_transaction;
         if (is_queued || spec.name == "ping") && self.is_busy(&[(spec, &words)]).await {
@@ -345,6 +346,7 @@ impl<'a> Session<'a> {
     fn batch(&self, mode: Mode, commands: Vec<Words>) -> Batch {
         let permissions = self.access.permissions();
         Batch {
+            is_no_touch: self.is_no_touch,
             db: self.db,
             protocol: self.protocol,
             permissions,

@@ -137,7 +137,8 @@ impl Session<'_> {
         if partition_client.partitions() > 1 {
             // In cluster mode, a node loads functions only into its own partitions.
             let needs_functions = |spec: &Spec, words: &Words| {
-                let is_function = spec.name.starts_with("fcall") || spec.name == "function|list";
+                let is_function =
+                    spec.name.starts_with("fcall") || spec.name.starts_with("function|");
                 is_function && spec.keys_in(words).next().is_none()
             };
             let own = match specs.iter().zip(&*all).any(|(s, w)| needs_functions(s, w)) {

@@ -29,11 +29,11 @@ impl Transaction {
         self.bytes += size_of_words(&words) + size_of_val(&words[..]);
         // The objects of the SDK are not in the partition, and would not be atomic with it.
         let is_forbidden = spec.name.starts_with("synod.")
-            || matches!(spec.name, "hello" | "auth" | "save" | "sync");
+            || matches!(spec.name, "hello" | "auth" | "save" | "sync" | "multi" | "watch");
         let refusal = if self.bytes > MAX_COMMAND_BYTES {
             ProtocolError::TooLarge.into()
         } else if spec.is(LOCAL) && is_forbidden {
-            Reply::error("ERR Command not allowed inside a transaction")
+            Reply::error(format!("ERR Command '{}' not allowed inside a transaction", spec.name))
         } else if memory.admit(|| self.bytes).is_err() {
             // EXEC will fail, so the others can have this memory now.
             (self.commands, self.bytes) = (Vec::new(), 0);
@@ -53,9 +53,6 @@ impl Transaction {
 
 impl Session<'_> {
     pub(super) async fn watch(&mut self, names: &[Bytes]) -> Result<Reply, CommandError> {
-        if self.transaction.is_some() {
-            return Err("ERR WATCH inside MULTI is not allowed".into());
-        }
         // A client may ignore an error from `WATCH`. No leader has term 0, so its `EXEC` fails.
         let never = Watched { key: (0, Bytes::new()), mark: TermSeq { term: 0, count: 0 } };
         self.register_watches(names).await.inspect_err(|_| self.watched = vec![never])

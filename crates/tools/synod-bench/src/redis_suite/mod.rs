@@ -87,8 +87,8 @@ const RUNNER_PORTS: u16 = 32;
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  \
     .ci/install redis                                     once: Debian's source of Redis\n  \
-    cargo xtask redis-suite --source target/redis-7.0.15  all core units\n  \
-    cargo xtask redis-suite --source target/redis-7.0.15 --unit type/zset --nodes 3")]
+    cargo xtask redis-suite --source target/valkey-9.1.2  all core units\n  \
+    cargo xtask redis-suite --source target/valkey-9.1.2 --unit type/zset --nodes 3")]
 pub struct Arguments {
     /// The source of Redis 7.0.15.
     #[arg(long, value_name = "DIR")]

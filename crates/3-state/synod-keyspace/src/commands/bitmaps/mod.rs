@@ -34,6 +34,14 @@ fn unit(word: Option<&Bytes>) -> Result<u64> {
     }
 }
 
+/// `[first [last [unit]]]`
+fn indexes(args: &mut Args<'_>) -> Result<(i64, Option<i64>, u64)> {
+    ensure(args.rest.len() <= 3, SYNTAX)?;
+    let first = if args.has_more() { args.int()? } else { 0 };
+    let (unit, last) = (unit(args.rest.get(1))?, args.has_more().then(|| args.int()).transpose()?);
+    Ok((first, last, unit))
+}
+
 /// The bits between two indexes. Indexes before the start are clamped to it.
 fn span(string: Object, first: i64, last: i64, unit: u64) -> Range<u64> {
     let length = string.length * 8 / unit;
@@ -66,18 +74,14 @@ fn matching(
 }
 
 fn count(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let name = args.word()?;
+    let (name, (first, last, unit)) = (args.word()?, indexes(args)?);
     let Some(string) = db.open(name, Kind::String)? else { return Ok(Reply::Int(0)) };
-    let (first, last) = match args.rest.len() {
-        0 => (0, -1),
-        2 | 3 => (args.int()?, args.int()?),
-        _ => return Err(SYNTAX),
-    };
+    let last = last.unwrap_or(i64::MAX);
     if last < first && first < 0 {
         return Ok(Reply::Int(0));
     }
     let mut ones = 0;
-    for piece in pieces(span(string, first, last, unit(args.rest.first())?)) {
+    for piece in pieces(span(string, first, last, unit)) {
         let bytes = matching(db, name, string, &piece, true)?;
         let (words, rest) = bytes.as_chunks();
         let words = words.iter().map(|word| u128::from_ne_bytes(*word).count_ones());
@@ -89,10 +93,8 @@ fn count(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 fn position(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, bit) = (args.word()?, args.int()?);
     ensure(matches!(bit, 0 | 1), "ERR The bit argument must be 1 or 0.")?;
+    let (first, last, unit) = indexes(args)?;
     let Some(string) = db.open(name, Kind::String)? else { return Ok(Reply::Int(-bit)) };
-    ensure(args.rest.len() <= 3, SYNTAX)?;
-    let first = if args.has_more() { args.int()? } else { 0 };
-    let (unit, last) = (unit(args.rest.get(1))?, args.has_more().then(|| args.int()).transpose()?);
     let bits = span(string, first, last.unwrap_or(-1), unit);
     for piece in pieces(bits.clone()) {
         let bytes = matching(db, name, string, &piece, bit == 1)?;
@@ -109,23 +111,43 @@ fn position(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 }
 
 fn combine(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let operation = args.one_of(&["and", "or", "xor", "not"]).ok_or(SYNTAX)?;
-    let (target, first) = (args.word()?, args.word()?);
+    let operations = ["and", "or", "xor", "not", "diff", "diff1", "andor", "one"];
+    let (operation, target) = (args.one_of(&operations).ok_or(SYNTAX)?, args.word()?);
+    // These compare the first source with the union of the others.
+    let compared =
+        matches!(operation, "diff" | "diff1" | "andor").then(|| args.word()).transpose()?;
+    let Ok(first) = args.word() else {
+        let name = operation.to_uppercase();
+        return Err(
+            format!("ERR BITOP {name} must be called with at least two source keys.").into()
+        );
+    };
     let many = "ERR BITOP NOT must be called with a single source key.";
     ensure(operation != "not" || !args.has_more(), many)?;
     let mut result = db.string(first)?.unwrap_or_default();
     let mut length = result.len();
+    let mut seen = if operation == "one" { result.clone() } else { Vec::new() };
     if operation == "not" {
         result.iter_mut().for_each(|byte| *byte = !*byte);
     }
-    for name in args.rest {
+    let others = args.rest.iter().map(|name| (name, compared.map_or(operation, |_| "or")));
+    for (name, step) in others.chain(compared.map(|name| (name, operation))) {
         let other = db.string(name)?.unwrap_or_default();
         length = length.max(other.len());
-        result.resize(if operation == "and" { other.len() } else { length }, 0);
+        let clears_rest = matches!(step, "and" | "andor" | "diff");
+        result.resize(if clears_rest { other.len() } else { length }, 0);
         let pairs = result.iter_mut().zip(other);
-        match operation {
-            "and" => pairs.for_each(|(own, other)| *own &= other),
+        match step {
+            "and" | "andor" => pairs.for_each(|(own, other)| *own &= other),
             "or" => pairs.for_each(|(own, other)| *own |= other),
+            "diff" => pairs.for_each(|(own, other)| *own = other & !*own),
+            "diff1" => pairs.for_each(|(own, other)| *own &= !other),
+            "one" => {
+                seen.resize(length, 0);
+                for ((own, other), seen) in pairs.zip(&mut seen) {
+                    (*own, *seen) = ((*own & !other) | (other & !*seen), *seen | other);
+                }
+            }
             _ => pairs.for_each(|(own, other)| *own ^= other),
         }
     }

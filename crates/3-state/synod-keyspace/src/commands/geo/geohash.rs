@@ -85,37 +85,9 @@ impl Shape {
         }
     }
 
-    /// Spans of scores that have all its points, each once: the centre's cell, then those neighbours into
-    /// which it reaches, in the finest grid whose cells are larger than it.
+    /// Spans of scores that have all its points, each once.
     pub fn cover(self, centre: Point) -> Vec<Range<f64>> {
-        let (across, along) = self.reach(centre);
-        let axis = |at: f64, reach: f64, max: f64| {
-            [cell(at - reach, max) - 1, cell(at, max), cell(at + reach, max) + 1]
-        };
-        let columns = axis(centre.longitude, across, MAX_LONGITUDE);
-        let rows = axis(centre.latitude, along, MAX_LATITUDE);
-        let size = (columns[2] - columns[0]).max(rows[2] - rows[0]);
-        let shift = (size.ilog2() + 1).min(BITS - 1);
-        let near = |cells: [i64; 3]| {
-            [1, 2, 0].map(|which| {
-                let own = cells[1] >> shift;
-                (cells[which] >> shift).clamp(own - 1, own + 1).rem_euclid(1 << (BITS - shift))
-            })
-        };
-        let mut spans = Vec::new();
-        for hash in
-            near(columns).map(|column| near(rows).map(|row| interleave(column, row))).concat()
-        {
-            let span = (hash << (2 * shift)) as f64..((hash + 1) << (2 * shift)) as f64;
-            if !spans.contains(&span) {
-                spans.push(span);
-            }
-        }
-        // Points on the map's very edge, in the east or the north, have a bit more.
-        if columns[0] < 0 || columns[2].max(rows[2]) >= 1 << BITS {
-            spans.push(CELLS * CELLS..4.0 * CELLS * CELLS);
-        }
-        spans
+        cover(centre, self.reach(centre))
     }
 
     /// None of its points is more degrees of longitude, and of latitude, from the centre.
@@ -129,6 +101,36 @@ impl Shape {
         let across = 2.0 * ((across / 2.0).sin() / narrowest.cos()).min(1.0).asin();
         (across.to_degrees(), along.to_degrees())
     }
+}
+
+/// Spans of scores for an area that extends so many degrees from a centre: the centre's cell, then those
+/// neighbours into which it reaches, in the finest grid whose cells are larger than it.
+pub(super) fn cover(centre: Point, (across, along): (f64, f64)) -> Vec<Range<f64>> {
+    let axis = |at: f64, reach: f64, max: f64| {
+        [cell(at - reach, max) - 1, cell(at, max), cell(at + reach, max) + 1]
+    };
+    let columns = axis(centre.longitude, across, MAX_LONGITUDE);
+    let rows = axis(centre.latitude, along, MAX_LATITUDE);
+    let size = (columns[2] - columns[0]).max(rows[2] - rows[0]);
+    let shift = (size.ilog2() + 1).min(BITS - 1);
+    let near = |cells: [i64; 3]| {
+        [1, 2, 0].map(|which| {
+            let own = cells[1] >> shift;
+            (cells[which] >> shift).clamp(own - 1, own + 1).rem_euclid(1 << (BITS - shift))
+        })
+    };
+    let mut spans = Vec::new();
+    for hash in near(columns).map(|column| near(rows).map(|row| interleave(column, row))).concat() {
+        let span = (hash << (2 * shift)) as f64..((hash + 1) << (2 * shift)) as f64;
+        if !spans.contains(&span) {
+            spans.push(span);
+        }
+    }
+    // Points on the map's very edge, in the east or the north, have a bit more.
+    if columns[0] < 0 || columns[2].max(rows[2]) >= 1 << BITS {
+        spans.push(CELLS * CELLS..4.0 * CELLS * CELLS);
+    }
+    spans
 }
 
 /// A column or a row.

@@ -1,6 +1,7 @@
 //! Geospatial commands, on sorted sets whose scores are geohashes.
 
 mod geohash;
+mod polygon;
 mod search;
 
 use synod_resp::{Protocol, Reply};

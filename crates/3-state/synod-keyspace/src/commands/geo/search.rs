@@ -1,10 +1,11 @@
-//! [`Search`] finds the members within a circle or a box, and returns or stores them.
+//! [`Search`] finds the members within a circle, a box or a polygon, and returns or stores them.
 
 use bytes::Bytes;
 use synod_resp::Reply;
 use synod_resp::commands::{WRITE, printable};
 
 use super::geohash::{Point, Shape};
+use super::polygon::Polygon;
 use super::{distance_reply, point_reply, read_point, read_unit};
 use crate::commands::args::Args;
 use crate::commands::sorted_sets::{rank_from, replace, score, scored};
@@ -18,6 +19,8 @@ struct Search<'a> {
     set: Option<Object>,
     centre: Point,
     shape: Option<Shape>,
+    /// Instead of `shape`.
+    polygon: Option<Polygon>,
     /// In metres.
     unit: f64,
     /// `asc` or `desc`.
@@ -72,6 +75,10 @@ pub(super) fn in_shape(db: &mut Db, target: Option<&Bytes>, args: &mut Args<'_>)
         } else if let Some(option) = args.one_of(&["byradius", "bybox"]) {
             ensure(*by.get_or_insert(option) == option, SYNTAX)?;
             search.read_shape(args, option)?;
+        } else if from.or(by).is_none() && args.flag("bypolygon") {
+            (from, by) = (Some("bypolygon"), Some("bypolygon"));
+            let polygon = Polygon::read(args)?;
+            (search.centre, search.unit, search.polygon) = (polygon.centre(), 1.0, Some(polygon));
         } else if target.is_some() && args.flag("storedist") {
             search.stores_distance = true;
         } else {
@@ -81,7 +88,7 @@ pub(super) fn in_shape(db: &mut Db, target: Option<&Bytes>, args: &mut Args<'_>)
     search.check("GEOSEARCHSTORE")?;
     let missing = match (from, by) {
         (None, _) => "FROMMEMBER or FROMLONLAT",
-        (_, None) => "BYRADIUS and BYBOX",
+        (_, None) => "BYRADIUS, BYBOX and BYPOLYGON",
         _ => return search.answer(db, "geosearchstore"),
     };
     let command = printable(&args.words[0]);
@@ -93,8 +100,8 @@ impl Search<'_> {
         if from == "fromlonlat" {
             self.centre = read_point(args)?;
         } else if let (member, Some(set)) = (args.word()?, self.set) {
-            let unknown = "ERR could not decode requested zset member";
-            self.centre = Point::of_score(score(db, set.tree(), member)?.ok_or(unknown)?);
+            let unknown = || format!("ERR member {} does not exist", printable(member));
+            self.centre = Point::of_score(score(db, set.tree(), member)?.ok_or_else(unknown)?);
         }
         Ok(())
     }
@@ -162,14 +169,19 @@ impl Search<'_> {
     }
 
     fn find(&self, db: &mut Db) -> Result<Vec<Found>> {
-        let Some((set, shape)) = self.set.zip(self.shape) else { return Ok(Vec::new()) };
+        let Some(set) = self.set else { return Ok(Vec::new()) };
         let (tree, mut found) = (set.second_tree(), Vec::new());
-        for span in shape.cover(self.centre) {
+        let spans = self.shape.map(|shape| shape.cover(self.centre));
+        for span in spans.or(self.polygon.as_ref().map(Polygon::cover)).unwrap_or_default() {
             let ranks = rank_from(db, tree, span.start)?..rank_from(db, tree, span.end)?;
             let mut walk = tree.walk(ranks, false);
             while let Some((member, score)) = walk.next(db)?.as_ref().map(scored) {
                 let point = Point::of_score(score);
-                if shape.has(self.centre, point) {
+                let is_inside = match &self.polygon {
+                    Some(polygon) => db.charge(polygon.0.len()).map(|()| polygon.has(point))?,
+                    None => self.shape.is_some_and(|shape| shape.has(self.centre, point)),
+                };
+                if is_inside {
                     db.charge(size_of::<Found>())?;
                     let distance = self.centre.metres_to(point) / self.unit;
                     found.push(Found { member, score, distance });

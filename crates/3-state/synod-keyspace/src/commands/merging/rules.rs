@@ -35,6 +35,7 @@ fn has_winner(command: &str) -> bool {
     matches!(command,
         "setnx" | "msetnx" | "hsetnx" | "getset" | "getdel" | "rename" | "renamenx" | "smove"
         | "spop" | "zpopmin" | "zpopmax" | "zmpop" | "bzpopmin" | "bzpopmax" | "bzmpop"
+        | "delifeq" | "delex" | "hgetdel"
     )
 }
 
@@ -44,7 +45,7 @@ fn reports_writes(command: &str) -> bool {
         "set" | "setex" | "psetex" | "mset" | "incr" | "decr" | "incrby" | "decrby" | "incrbyfloat"
         | "del" | "unlink" | "expire" | "pexpire" | "expireat" | "pexpireat" | "persist" | "getex"
         | "hset" | "hmset" | "hdel" | "hincrby" | "hincrbyfloat" | "sadd" | "srem"
-        | "zadd" | "zincrby" | "geoadd" | "zrem"
+        | "zadd" | "zincrby" | "geoadd" | "zrem" | "msetex"
         | "zremrangebyrank" | "zremrangebyscore" | "zremrangebylex"
     )
 }

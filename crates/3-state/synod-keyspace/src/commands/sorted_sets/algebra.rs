@@ -65,7 +65,9 @@ impl SetQuery {
                 "withscores" => with_scores = true,
                 _ if algebra == SetOperation::Difference || !args.has_more() => return Err(SYNTAX),
                 "limit" => limit = args.at_least(0, "ERR LIMIT can't be negative")?,
-                "aggregate" => aggregate = args.one_of(&["sum", "min", "max"]).ok_or(SYNTAX)?,
+                "aggregate" => {
+                    aggregate = args.one_of(&["sum", "min", "max", "count"]).ok_or(SYNTAX)?
+                }
                 _ => {
                     for (word, source) in args.some(sources.len())?.iter().zip(&mut sources) {
                         source.weight =
@@ -95,7 +97,7 @@ impl SetQuery {
         let mut all = Vec::new();
         for source in &self.sources {
             let items = source.tree.all(db)?.into_iter();
-            all.extend(items.map(|item| (or_zero(source.weight * score_in(&item.value)), item)));
+            all.extend(items.map(|item| (or_zero(self.weighted(source, &item.value)), item)));
         }
         all.sort_by(|a, b| a.1.key.cmp(&b.1.key));
         let united = all.chunk_by(|a, b| a.1.key == b.1.key).map(|same| {
@@ -110,12 +112,12 @@ impl SetQuery {
         let first = &self.sources[0];
         let (mut walk, mut kept) = (first.tree.walk(0..first.length, false), Vec::new());
         'members: while let Some(item) = walk.next(db)? {
-            let mut score = or_zero(first.weight * score_in(&item.value));
+            let mut score = or_zero(self.weighted(first, &item.value));
             for other in &self.sources[1..] {
                 db.charge(item.key.len())?;
                 match (self.algebra, other.tree.get(db, &item.key)?) {
                     (SetOperation::Intersection, Some(value)) => {
-                        score = self.join(score, other.weight * score_in(&value));
+                        score = self.join(score, self.weighted(other, &value));
                     }
                     (SetOperation::Difference, None) => {}
                     _ => continue 'members,
@@ -129,9 +131,13 @@ impl SetQuery {
         Ok(kept)
     }
 
+    fn weighted(&self, source: &Source, value: &[u8]) -> f64 {
+        source.weight * if self.aggregate == "count" { 1.0 } else { score_in(value) }
+    }
+
     fn join(&self, score: f64, next: f64) -> f64 {
         match self.aggregate {
-            "sum" => or_zero(score + next),
+            "sum" | "count" => or_zero(score + next),
             "min" if next < score => next,
             "max" if next > score => next,
             _ => score,

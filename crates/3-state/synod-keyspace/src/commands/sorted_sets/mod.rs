@@ -165,10 +165,17 @@ fn remove(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 fn rank(db: &mut Db, args: &mut Args<'_>, direction: Direction) -> Result<Reply> {
     let (name, member) = (args.word()?, args.word()?);
-    let Some(set) = db.open(name, Kind::SortedSet)? else { return Ok(Reply::Nil) };
-    let Some(score) = score(db, set.tree(), member)? else { return Ok(Reply::Nil) };
+    if args.rest.len() > 1 {
+        return Ok(args.spec.wrong_arity());
+    }
+    let with_score = args.flag("withscore");
+    args.end()?;
+    let missing = if with_score { Reply::NilArray } else { Reply::Nil };
+    let Some(set) = db.open(name, Kind::SortedSet)? else { return Ok(missing) };
+    let Some(score) = score(db, set.tree(), member)? else { return Ok(missing) };
     let rank = set.second_tree().rank(db, &score_key(score, member))?;
-    Ok(Reply::from(if direction == Up { rank } else { set.tree().len(db)? - 1 - rank }))
+    let rank = Reply::from(if direction == Up { rank } else { set.tree().len(db)? - 1 - rank });
+    Ok(if with_score { Reply::Array(vec![rank, score.into()]) } else { rank })
 }
 
 fn random(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
@@ -180,7 +187,7 @@ fn random(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 fn flat(page: &[Item]) -> Vec<Reply> {
     let mut page = Vec::from_iter(page.iter().map(|item| (member_of(item), score_in(&item.value))));
     order::sort(&mut page);
-    let pair = |(member, score): Scored| [member.into(), number::format_g(score, 17).into()];
+    let pair = |(member, score): Scored| [member.into(), number::float_text(score).into()];
     page.into_iter().flat_map(pair).collect()
 }
 

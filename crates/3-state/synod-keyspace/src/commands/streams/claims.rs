@@ -48,11 +48,10 @@ impl<'a> Claim<'a> {
         };
         if old.as_ref().is_some_and(|old| old.idle(db) < idle) {
             return Ok(());
-        } else if self.taken.is_empty() {
-            self.group.touch_consumer(db, self.key, self.consumer)?;
         }
         let counted = old.map_or(1, |old| old.count).saturating_add(u64::from(!self.is_just_ids));
-        let (consumer, count) = (self.consumer.clone(), self.count.unwrap_or(counted));
+        let (consumer, count) =
+            (self.consumer.clone(), self.count.unwrap_or(counted.min(i64::MAX as u64)));
         self.taken.push(if self.is_just_ids { id.into() } else { entry.into() });
         self.group.deliver(db, id, &Delivery { consumer, at: self.at, count })
     }
@@ -102,6 +101,7 @@ pub(super) fn by_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
             claim.consider(db, id, old, idle)?;
         }
     }
+    claim.group.touch_consumer(db, claim.key, claim.consumer, !claim.taken.is_empty())?;
     Ok(Reply::Array(claim.taken))
 }
 
@@ -126,5 +126,6 @@ pub(super) fn by_scan(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
         }
         claim.consider(db, id, Some(old), idle)?;
     }
+    claim.group.touch_consumer(db, claim.key, claim.consumer, !claim.taken.is_empty())?;
     Ok(Reply::array([next.into(), Reply::Array(claim.taken), Reply::array(claim.gone)]))
 }

@@ -51,8 +51,10 @@ pub(super) fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
             break;
         }
     }
+    let refusal = "ERR Synod does not support the options IDMP and IDMPAUTO";
+    ensure(args.one_of(&["idmp", "idmpauto"]).is_none(), refusal)?;
     let wanted = args.word().map_or(Ok(IdSpec::Any), |word| IdSpec::parse(word))?;
-    trim.check(false)?;
+    trim.check(db, false)?;
     if args.pairs()?.is_empty() {
         return Ok(args.spec.wrong_arity());
     }
@@ -78,7 +80,7 @@ pub(super) fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 pub(super) fn trim(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, mut trim) = (args.word()?, Trim::default());
     while trim.take(args)? {}
-    args.end().and(trim.check(true))?;
+    args.end().and(trim.check(db, true))?;
     let count = Stream::open(db, name)?.map_or(Ok(0), |stream| trim.apply(db, &stream))?;
     if count > 0 {
         db.signal_modified(name, EventClass::Stream, "xtrim");
@@ -90,11 +92,7 @@ pub(super) fn delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, mut count) = (args.word()?, 0);
     let Some(mut stream) = Stream::open(db, name)? else { return Ok(Reply::Int(0)) };
     for word in args.rest {
-        let id = Id::parse(word)?;
-        if stream.entries.remove(db, &id.key())?.is_some() {
-            stream.counters.deleted_id = stream.counters.deleted_id.max(id);
-            count += 1;
-        }
+        count += i64::from(stream.delete(db, Id::parse(word)?)?);
     }
     if count > 0 {
         stream.save(db)?;
@@ -133,6 +131,7 @@ pub(super) fn set_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     }
     args.end()?;
     let mut stream = Stream::open(db, name)?.ok_or(NO_KEY)?;
+    ensure(id >= stream.counters.deleted_id, smaller("ID", "current max_deleted_entry_id"))?;
     let is_highest = stream.last(db)?.is_none_or(|last| last.id <= id);
     ensure(is_highest, smaller("ID", "the target stream top item"))?;
     let added = added.unwrap_or(stream.counters.added);

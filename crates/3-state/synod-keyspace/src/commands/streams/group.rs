@@ -6,6 +6,7 @@
 //! | `PARTS` number `CONSUMERS` name | when it was seen |
 //! | `PARTS` number `PENDING` id | [`Delivery`] |
 //! | `PARTS` number `OWNED` length, name, id | nothing |
+//! | `PARTS` number `ACTIVE` name | when it last got an entry, unless that is when it was seen |
 
 use std::ops::Range;
 
@@ -25,6 +26,10 @@ const PARTS: u8 = 2;
 const CONSUMERS: u8 = 0;
 const PENDING: u8 = 1;
 const OWNED: u8 = 2;
+const ACTIVE: u8 = 3;
+
+/// A consumer that polls without getting entries causes at most one log write in this time.
+const SEEN_INTERVAL_MS: u64 = 1000;
 
 pub(super) struct Group {
     metadata: Tree,
@@ -104,7 +109,7 @@ impl Group {
     }
 
     pub fn destroy(self, db: &mut Db) -> Result<()> {
-        let ranks = self.parts(db, CONSUMERS, OWNED)?;
+        let ranks = self.parts(db, CONSUMERS, ACTIVE)?;
         self.metadata.remove_ranks(db, ranks)?;
         self.metadata.remove(db, &[&[GROUPS], &self.name[..]].concat()).map(drop)
     }
@@ -120,8 +125,17 @@ impl Group {
         self.parts(db, CONSUMERS, CONSUMERS).map(size)
     }
 
-    pub fn has_consumer(&self, db: &mut Db, name: &[u8]) -> Result<bool> {
-        Ok(self.metadata.get(db, &self.key(CONSUMERS, name))?.is_some())
+    /// `None` if there is no such consumer.
+    pub fn seen_at(&self, db: &mut Db, name: &[u8]) -> Result<Option<u64>> {
+        Ok(self.metadata.get(db, &self.key(CONSUMERS, name))?.map(u64::from_bytes).transpose()?)
+    }
+
+    /// When a consumer last got an entry, if ever.
+    pub fn active_at(&self, db: &mut Db, name: &[u8]) -> Result<Option<u64>> {
+        match self.metadata.get(db, &self.key(ACTIVE, name))? {
+            Some(value) => Ok(Wire::from_bytes(value)?),
+            None => self.seen_at(db, name),
+        }
     }
 
     /// Whether it is new.
@@ -130,8 +144,25 @@ impl Group {
         Ok(self.metadata.put(db, &self.key(CONSUMERS, name), &seen_at.to_bytes())?.is_none())
     }
 
-    /// Updates a consumer's seen time, creating it if needed.
-    pub fn touch_consumer(&self, db: &mut Db, key: &Bytes, consumer: &[u8]) -> Result<()> {
+    /// Updates a consumer's times, creating it if needed. It is active if it has got entries.
+    pub fn touch_consumer(
+        &self,
+        db: &mut Db,
+        key: &Bytes,
+        consumer: &[u8],
+        is_active: bool,
+    ) -> Result<()> {
+        if is_active {
+            self.metadata.remove(db, &self.key(ACTIVE, consumer))?;
+        } else if self
+            .seen_at(db, consumer)?
+            .is_some_and(|at| at.abs_diff(db.now()) < SEEN_INTERVAL_MS)
+        {
+            return Ok(());
+        } else {
+            let active_at = self.active_at(db, consumer)?;
+            self.metadata.put(db, &self.key(ACTIVE, consumer), &active_at.to_bytes())?;
+        }
         if self.put_consumer(db, consumer, db.now())? {
             db.notify(key, EventClass::Stream, "xgroup-createconsumer");
         }
@@ -146,6 +177,7 @@ impl Group {
         for item in items {
             self.metadata.remove(db, &self.key(PENDING, &Id::of_key(&item.key).key()))?;
         }
+        self.metadata.remove(db, &self.key(ACTIVE, name))?;
         Ok(self.metadata.remove(db, &self.key(CONSUMERS, name))?.map(|_| size(owned)))
     }
 
@@ -163,7 +195,7 @@ impl Group {
             if owner == delivery.consumer {
                 return Ok(());
             }
-            self.metadata.remove(db, &self.owned(&owner, &id.key()))?;
+            self.disown(db, &owner, id)?;
         }
         self.metadata.put(db, &self.owned(&delivery.consumer, &id.key()), &[]).map(drop)
     }
@@ -173,8 +205,28 @@ impl Group {
         let Some(old) = self.metadata.remove(db, &self.key(PENDING, &id.key()))? else {
             return Ok(false);
         };
-        self.metadata.remove(db, &self.owned(&Delivery::from_bytes(old)?.consumer, &id.key()))?;
+        self.disown(db, &Delivery::from_bytes(old)?.consumer, id)?;
         Ok(true)
+    }
+
+    /// Makes an entry claimable at once. Such entries belong to a consumer without a name that was never
+    /// seen, which exists only while it has some.
+    pub fn release(&self, db: &mut Db, id: Id, count: u64) -> Result<()> {
+        if self.seen_at(db, b"")?.is_none() {
+            self.put_consumer(db, b"", 0)?;
+        }
+        self.deliver(db, id, &Delivery { consumer: Bytes::new(), at: 0, count })
+    }
+
+    fn disown(&self, db: &mut Db, owner: &[u8], id: Id) -> Result<()> {
+        self.metadata.remove(db, &self.owned(owner, &id.key()))?;
+        if owner.is_empty()
+            && self.seen_at(db, owner)? == Some(0)
+            && self.pending_count(db, Some(owner))? == 0
+        {
+            self.remove_consumer(db, owner)?;
+        }
+        Ok(())
     }
 
     /// Of one consumer or of all, here and below.

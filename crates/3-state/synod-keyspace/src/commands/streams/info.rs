@@ -13,6 +13,7 @@ use crate::error::{NO_KEY, Result, ensure};
 
 /// How long the lists of `FULL` are.
 const DEFAULT_COUNT: u64 = 10;
+const NEVER: Reply = Reply::Int(-1);
 
 pub(super) fn stream(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let stream = Stream::open(db, args.word()?)?.ok_or(NO_KEY)?;
@@ -61,6 +62,7 @@ fn full_group_info(db: &mut Db, group: &Group, extent: &Extent, count: u64) -> R
         Ok(Reply::fields([
             ("name", name.clone().into()),
             ("seen-time", seen_at.into()),
+            ("active-time", group.active_at(db, &name)?.map_or(NEVER, Reply::from)),
             ("pel-count", group.pending_count(db, Some(&name))?.into()),
             ("pending", pending(db, Some(&name))?),
         ]))
@@ -100,6 +102,10 @@ pub(super) fn consumers(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
             ("name", name.clone().into()),
             ("pending", group.pending_count(db, Some(&name))?.into()),
             ("idle", db.now().saturating_sub(seen_at).into()),
+            (
+                "inactive",
+                group.active_at(db, &name)?.map_or(NEVER, |at| db.now().saturating_sub(at).into()),
+            ),
         ]))
     })
 }

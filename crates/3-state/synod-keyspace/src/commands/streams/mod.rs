@@ -1,6 +1,7 @@
 //! Streams and their consumer groups. `stream` and `group` know how they are stored; the rest is commands.
 
 mod claims;
+mod deletion;
 mod dump;
 mod entries;
 mod group;
@@ -14,6 +15,7 @@ mod trim;
 mod xgroup;
 
 pub(super) use dump::{export, export_entries, import};
+pub(super) use syntax::bad_subcommand;
 
 use super::args::Family;
 use super::members;
@@ -22,6 +24,8 @@ use crate::kind::Kind;
 pub(super) const COMMANDS: Family = &[
     ("xadd", entries::add),
     ("xdel", entries::delete),
+    ("xdelex", deletion::delete),
+    ("xackdel", deletion::delete),
     ("xtrim", entries::trim),
     ("xsetid", entries::set_id),
     ("xlen", |db, args| members::length(db, args, Kind::Stream)),
@@ -30,6 +34,7 @@ pub(super) const COMMANDS: Family = &[
     ("xread", read::read),
     ("xreadgroup", read::read),
     ("xack", pending::acknowledge),
+    ("xnack", pending::release),
     ("xpending", pending::list),
     ("xclaim", claims::by_id),
     ("xautoclaim", claims::by_scan),

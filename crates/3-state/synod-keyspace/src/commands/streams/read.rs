@@ -6,7 +6,7 @@ use synod_resp::{Protocol, Reply};
 use super::group::{Delivery, Group};
 use super::id::Id;
 use super::stream::Stream;
-use super::syntax::{ALL, error_from_parts, no_key_or_group, option};
+use super::syntax::{ALL, no_key_or_group, option};
 use crate::commands::args::Args;
 use crate::db::Db;
 use crate::error::{Halt, Result, SYNTAX, WRONG_TYPE, ensure};
@@ -54,7 +54,11 @@ impl<'a> Options<'a> {
                 None => return Err(SYNTAX),
             }
         }
-        ensure(args.pairs().is_ok(), UNBALANCED)?;
+        if args.pairs().is_err() {
+            let (name, id) = (args.spec.name, if is_group { '>' } else { '$' });
+            let rule = format!("for each stream key an ID or '{id}' must be specified.");
+            return Err(format!("ERR Unbalanced '{name}' list of streams: {rule}").into());
+        }
         ensure(options.member.is_some() == is_group, "ERR Missing GROUP option for XREADGROUP")?;
         Ok(options)
     }
@@ -65,11 +69,8 @@ impl<'a> Options<'a> {
 }
 
 fn timeout(db: &Db, args: &mut Args<'_>) -> Result<u64> {
-    if db.caller.is_script {
-        let end = b" command is not allowed with BLOCK option from scripts";
-        return Err(error_from_parts(&[b"ERR ", &args.words[0], end]));
-    }
     let millis = args.int().or(Err("ERR timeout is not an integer or out of range"))?;
+    ensure(millis.checked_add(db.now() as i64).is_some(), "ERR timeout is out of range")?;
     Ok(u64::try_from(millis).or(Err("ERR timeout is negative"))?)
 }
 
@@ -85,7 +86,7 @@ pub(super) fn read(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
         }
         let stream = match db.find(key)? {
             Some(object) if object.kind == Kind::Stream => Some(Stream::of(db, object)?),
-            Some(_) if !options.has_waited => return Err(WRONG_TYPE),
+            Some(_) if !options.has_waited || options.member.is_some() => return Err(WRONG_TYPE),
             _ => None,
         };
         let entries = match options.member {
@@ -111,7 +112,7 @@ pub(super) fn read(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     Err(Halt::Wait { kind: Kind::Stream, timeout, words: Some(words) }.into())
 }
 
-/// Replaces `$` with the current last ID.
+/// Replaces `$`, and `+` on an empty stream, with the current last ID.
 fn read_without_group(
     db: &mut Db,
     stream: Option<Stream>,
@@ -119,7 +120,12 @@ fn read_without_group(
     count: u64,
 ) -> Result<Option<Reply>> {
     ensure(id != ">", NEW_ID_WITHOUT_GROUP)?;
-    if id == "$" {
+    if id == "+"
+        && let Some(stream) = &stream
+        && let Some(last) = stream.last(db)?
+    {
+        return Ok(Some(Reply::array([last])));
+    } else if id == "$" || id == "+" {
         *id = stream.map_or(Id::ZERO, |stream| stream.counters.last_id).text().into();
         return Ok(None);
     }
@@ -145,17 +151,17 @@ impl<'a> Reader<'a> {
         (group, consumer): (&Bytes, &'a Bytes),
         options: &'a Options<'a>,
     ) -> Result<Self> {
-        let missing = |gone: &'static str| match options.has_waited {
-            true => gone.into(),
-            false => no_key_or_group(key, group, b" in XREADGROUP with GROUP option"),
-        };
-        let stream = stream.ok_or_else(|| missing(STREAM_GONE))?;
-        let group = stream.group(db, group)?.ok_or_else(|| missing(GROUP_GONE))?;
+        let missing = || no_key_or_group(key, group, b" in XREADGROUP with GROUP option");
+        let stream = stream.ok_or_else(missing)?;
+        let group = stream.group(db, group)?.ok_or_else(missing)?;
         Ok(Reader { key, stream, group, consumer, options })
     }
 
     fn read(self, db: &mut Db, id: &[u8]) -> Result<Option<Reply>> {
         ensure(id != b"$", LAST_WITH_GROUP)?;
+        if id == b"+" {
+            return Err(LAST_WITH_GROUP.replace('$', "+").into());
+        }
         // Redis treats the highest ID as `>`.
         match if id == b">" { None } else { Id::parse(id)?.next() } {
             Some(first) => self.history(db, first).map(Some),
@@ -165,15 +171,16 @@ impl<'a> Reader<'a> {
 
     fn read_new(mut self, db: &mut Db) -> Result<Option<Reply>> {
         let entries = self.stream.after(db, self.group.last_id, self.options.count())?;
+        let is_active = !entries.is_empty() && !self.options.is_unacknowledged;
+        self.group.touch_consumer(db, self.key, self.consumer, is_active)?;
         if entries.is_empty() {
             return Ok(None);
         }
         let (group, extent) = (&mut self.group, self.stream.extent(db)?);
-        group.touch_consumer(db, self.key, self.consumer)?;
         let delivery = Delivery { consumer: self.consumer.clone(), at: db.now(), count: 1 };
         for entry in &entries {
-            let counted = group.entries_read.map(|read| read + 1);
-            (group.last_id, group.entries_read) = (entry.id, extent.added_until(entry.id, counted));
+            group.entries_read = extent.read_after(group.last_id, entry.id, group.entries_read);
+            group.last_id = entry.id;
             if !self.options.is_unacknowledged {
                 group.deliver(db, entry.id, &delivery)?;
             }
@@ -184,7 +191,7 @@ impl<'a> Reader<'a> {
     /// Redelivers the consumer's pending entries.
     fn history(self, db: &mut Db, first: Id) -> Result<Reply> {
         let Reader { key, stream, group, consumer, options } = self;
-        group.touch_consumer(db, key, consumer)?;
+        group.touch_consumer(db, key, consumer, false)?;
         let mut shown = Vec::new();
         for (id, old) in group.pending(db, Some(consumer), (first, Id::MAX), options.count(), 0)? {
             let Some(entry) = stream.entry(db, id)? else {
@@ -199,10 +206,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-const STREAM_GONE: &str = "UNBLOCKED the stream key no longer exists";
-const GROUP_GONE: &str = "NOGROUP the consumer group this client was blocked on no longer exists";
-const UNBALANCED: &str =
-    "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
 const NEW_ID_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
     <group> <consumer> option.";
 const LAST_WITH_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \

@@ -68,6 +68,15 @@ impl Stream {
         self.entries.put(db, &id.key(), &value).map(drop)
     }
 
+    /// Whether the entry existed. The caller saves the counters.
+    pub fn delete(&mut self, db: &mut Db, id: Id) -> Result<bool> {
+        let existed = self.entries.remove(db, &id.key())?.is_some();
+        if existed {
+            self.counters.deleted_id = self.counters.deleted_id.max(id);
+        }
+        Ok(existed)
+    }
+
     pub fn entry(&self, db: &mut Db, id: Id) -> Result<Option<Entry>> {
         self.entries.get(db, &id.key())?.map(|value| Entry::read(db, id, &value)).transpose()
     }
@@ -129,25 +138,31 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    /// How many entries were ever added up to this id. A count that was kept holds unless there is a hole
-    /// ahead.
-    pub fn added_until(&self, id: Id, counted: Option<u64>) -> Option<u64> {
-        let Counters { last_id, deleted_id, added, .. } = self.counters;
-        let has_holes = self.length > 0 && deleted_id >= self.first_id;
-        if added == 0 {
-            Some(0)
-        } else if counted.is_some() && !(has_holes && deleted_id >= id) {
-            counted
-        } else if id == last_id || (self.length == 0 && id < last_id) {
-            Some(added)
-        } else {
-            let before = added.saturating_sub(self.length);
-            (!has_holes && id <= self.first_id).then(|| before + u64::from(id == self.first_id))
-        }
+    /// A group's count of read entries after it has advanced from one ID to the next.
+    pub fn read_after(&self, from: Id, to: Id, counted: Option<u64>) -> Option<u64> {
+        let counted = counted.filter(|_| from >= self.first_id && !self.has_hole_from(from));
+        counted.map(|read| read + 1).or_else(|| self.added_until(to))
     }
 
     /// Negative if a client has said that more was read than added.
     pub fn lag(&self, id: Id, counted: Option<u64>) -> Option<i64> {
-        Some(self.counters.added.wrapping_sub(self.added_until(id, counted)?) as i64)
+        let counted = counted.filter(|_| self.counters.added > 0 && !self.has_hole_from(id));
+        Some(self.counters.added.wrapping_sub(counted.or_else(|| self.added_until(id))?) as i64)
+    }
+
+    fn has_hole_from(&self, id: Id) -> bool {
+        self.length > 0 && self.counters.deleted_id != Id::ZERO && self.counters.deleted_id >= id
+    }
+
+    /// How many entries were ever added up to this ID, if the counters show it.
+    fn added_until(&self, id: Id) -> Option<u64> {
+        let Counters { last_id, deleted_id, added, .. } = self.counters;
+        if added == 0 || id == last_id || (self.length == 0 && id < last_id) {
+            return Some(added);
+        }
+        let is_known = id <= self.first_id
+            && !self.has_hole_from(self.first_id)
+            && (id == Id::ZERO || id >= deleted_id);
+        is_known.then(|| added.saturating_sub(self.length) + u64::from(id == self.first_id))
     }
 }

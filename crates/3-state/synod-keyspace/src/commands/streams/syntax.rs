@@ -1,7 +1,8 @@
 //! Option parsing and error replies shared by the stream commands.
 
+use super::id::Id;
 use crate::commands::args::Args;
-use crate::error::CommandError;
+use crate::error::{CommandError, Result};
 
 /// A count that is no limit.
 pub(super) const ALL: u64 = u64::MAX;
@@ -11,12 +12,19 @@ pub(super) fn option(args: &mut Args<'_>, names: &[&'static str]) -> Option<&'st
     if args.rest.len() < 2 { None } else { args.one_of(names) }
 }
 
+/// What follows `IDS`: a count, and that many IDs.
+pub(super) fn counted_ids(args: &mut Args<'_>) -> Result<Vec<Id>> {
+    let count = args.at_least(1, "ERR Number of IDs must be a positive integer")?;
+    let too_few = "ERR The `numids` parameter must match the number of arguments";
+    args.some(count as usize).or(Err(too_few))?.iter().map(|word| Id::parse(word)).collect()
+}
+
 /// An error that quotes the client's words.
 pub(super) fn error_from_parts(parts: &[&[u8]]) -> CommandError {
     CommandError::Reply(parts.concat().into())
 }
 
-pub(super) fn bad_subcommand(args: &Args<'_>) -> CommandError {
+pub(in crate::commands) fn bad_subcommand(args: &Args<'_>) -> CommandError {
     let start = b"ERR unknown subcommand or wrong number of arguments for '";
     error_from_parts(&[
         start,

@@ -76,9 +76,9 @@ pub(super) fn destroy(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 pub(super) fn create_consumer(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (key, name, consumer) = (args.word()?, args.word()?, args.word()?);
     let (_, group) = open(db, key, name)?;
-    let is_new = !group.has_consumer(db, consumer)?;
+    let is_new = group.seen_at(db, consumer)?.is_none();
     if is_new {
-        group.touch_consumer(db, key, consumer)?;
+        group.touch_consumer(db, key, consumer, false)?;
     }
     Ok(is_new.into())
 }
