@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_base::{LeaseId, Revision, Wire};
-use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
+use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 
 use super::follow::{
     FollowCommand, FollowRefusal, FollowResult, FollowStatus, Position, Step, UNMOVABLE_PREFIX,
@@ -191,7 +191,7 @@ impl Kv {
     }
 }
 
-pub(super) fn read_position(engine: &dyn Engine) -> Result<Option<Position>, EngineError> {
+pub(super) fn read_position(engine: &dyn EngineRead) -> Result<Option<Position>, EngineError> {
     let position = engine.get(Space::Meta, POSITION_KEY)?.map(Position::from_bytes).transpose();
     position.map_err(|error| EngineError::Damaged(format!("record kv/follow: {error}")))
 }

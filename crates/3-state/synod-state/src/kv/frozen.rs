@@ -37,6 +37,12 @@ impl<'a> FrozenKv<'a> {
         self.scrubbed
     }
 
+    /// As [`Kv::is_partial`](super::Kv::is_partial).
+    #[doc(hidden)]
+    pub fn is_partial(&self) -> Result<bool, EngineError> {
+        Ok(super::following::read_position(self.view)?.is_some_and(|own| own.partial.is_some()))
+    }
+
     /// Hands over every event with its number within its revision, oldest first, until told to stop.
     pub fn events(
         &self,

@@ -54,6 +54,8 @@ pub(super) enum SendingError {
         "this member's state is being replaced with a snapshot from another member; retry later"
     )]
     MovingIn,
+    #[error("the copy of an etcd is incomplete; retry when `synod move follow` has caught up")]
+    PartialCopy,
 }
 
 impl Snapshots {
@@ -95,6 +97,9 @@ pub(super) fn origin_of(view: &dyn EngineRead) -> Result<Origin, SendingError> {
     // While another member's state is being moved in, this one is neither the old nor the new.
     if RecoveryMarkers::load(view)?.installing.is_some() {
         return Err(SendingError::MovingIn);
+    }
+    if FrozenKv::open(view)?.is_partial()? {
+        return Err(SendingError::PartialCopy);
     }
     let applied = Applied::load(view)?;
     Ok(Origin {

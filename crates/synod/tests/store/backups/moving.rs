@@ -43,8 +43,11 @@ impl Move {
 
     /// Returns when the follower has begun to watch.
     fn follow(&self) -> Process {
-        let mut follower =
-            Process::start("follow", &mut synod(&self.words("follow")), self.cluster.folder());
+        let mut follower = Process::start(
+            "follow",
+            &mut synod(&self.words("follow --timeout=60s")),
+            self.cluster.folder(),
+        );
         wait_for("the first copy", TIMEOUT, || {
             assert!(follower.is_running(), "{}", follower.stderr());
             follower.stderr().contains("following").then_some(())
@@ -113,6 +116,22 @@ fn restore_etcd(from: &Etcdctl, folder: &Path) -> Etcd {
 }
 
 #[test]
+fn a_watcher_of_the_copy_sees_a_deletion_that_etcd_has_compacted() {
+    let Some(moving) = Move::start(1) else { return };
+    moving.old.run(&["put", "a", "1"]);
+    moving.follow().kill();
+    assert!(refused(&moving.words("finish --stop-writes --timeout=3s"), 1).contains("not running"));
+    let mut watch = moving.new.start(&["watch", "a", "--rev=2"], moving.cluster.folder());
+    watch.wait_for_output(|output| output.contains("PUT"));
+    moving.old.run(&["del", "a"]);
+    moving.old.run(&["compact", "--physical", "3"]);
+    let _follower = moving.follow();
+    watch.wait_for_output(|output| output.contains("DELETE"));
+    succeed(&moving.words("finish --keep-writable"));
+    assert!(refused(&moving.words(FINISH), 1).contains("etcd accepts writes"));
+}
+
+#[test]
 fn a_lease_that_is_still_renewed_in_etcd_does_not_expire_in_synod() {
     let Some(moving) = Move::start(1) else { return };
     let [_held, mut other] = [("held", "--ttl=5"), ("other", "--ttl=8")].map(|(name, ttl)| {
@@ -142,12 +161,18 @@ fn users_move_as_they_are_at_the_finish_and_the_copy_is_never_open() {
     run(&moving.old, "user add root:old; user grant-role root root; auth enable");
     assert!(refused(&moving.words("follow"), 1).contains("root:PASSWORD@"));
     moving.arguments[0] = format!("etcd://root:old@{}", moving.etcd.endpoint());
-    assert!(refused(&moving.words("follow"), 1).contains("synod auth enable"));
+    assert!(refused(&moving.words("follow --timeout=60s"), 1).contains("synod auth enable"));
     run(&moving.new, "user add bob:pw; user add root:new; user grant-role root root; auth enable");
-    assert!(refused(&moving.words("follow --user=bob:pw"), 1).contains("permission denied"));
+    assert!(
+        refused(&moving.words("follow --timeout=60s --user=bob:pw"), 1)
+            .contains("permission denied")
+    );
     moving.arguments.push("--user=root:new".into());
     let mut follower = moving.follow();
     run(&moving.old, "--user=root:old user add ann:pw; --user=root:old user grant-role ann app");
+    run(&moving.new, "--user=root:new role add app");
+    assert!(refused(&moving.words(FINISH), 1).contains("both sides have the role app"));
+    run(&moving.new, "--user=root:new role delete app");
     succeed(&moving.words(FINISH));
     assert!(follower.wait(TIMEOUT).success());
     run(&moving.new, "--user=ann:pw get a; --user=root:old put b 1");

@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use prost::Message;
+use synod::client::Kv;
 use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::alarm_request::AlarmAction;
-use synod_state::auth::{AuthCommand, ROOT};
 use synod_state::kv::follow::{FollowCommand, FollowStatus};
 
-use super::source::{CONCURRENT_REQUESTS, Etcd, EtcdError, count_keys, has_code};
+use super::source::{CONCURRENT_REQUESTS, Etcd, EtcdError, count_keys};
 use super::target::{Synod, refused};
+use super::users::Users;
 use super::verify::compare;
 use crate::cli::connect::block_on;
 use crate::cli::moving::Finish;
@@ -35,12 +36,17 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
             return Box::pin(finish_without_etcd(&synod)).await;
         }
         if synod.wait_for(etcd.header().await?).await?.position.is_finished {
+            if command.stop_writes && !rejects_writes(&etcd).await? {
+                return Err(Failure::Failed(format!(
+                    "{ALREADY_FINISHED}, but etcd accepts writes"
+                )));
+            }
             return Ok(ALREADY_FINISHED.to_owned());
         }
-        synod.check_protection(&etcd).await?;
-        let users = Users::read(&etcd).await?;
+        let users = Users::read(&etcd, &synod).await?;
         let comparison = Box::pin(compare(&etcd, &synod)).await?;
         comparison.report(false)?;
+        synod.wait_for_follower().await?;
         if command.stop_writes {
             return Box::pin(stop_and_switch(&etcd, &synod, users, command.max_pause)).await;
         }
@@ -69,6 +75,15 @@ async fn finish_without_etcd(synod: &Synod) -> Result<String, Failure> {
         return Err(Failure::Failed("the copy is incomplete; restore a backup of etcd".into()));
     }
     synod.send(&FollowCommand::Finish { revision, leases: BTreeMap::new(), users: vec![] }).await?;
+    for id in synod.remote.lease_list().await?.1 {
+        if synod.remote.lease_time_to_live(id, false).await?.1.granted_seconds
+            == LONGEST_TTL_SECONDS
+        {
+            eprintln!(
+                "lease {id} had ended in etcd, and will not expire; revoke it to delete its keys"
+            );
+        }
+    }
     Ok(format!(
         "finished at revision {revision}, without etcd's users and later writes. Restart its \
          clients, which may have seen later revisions"
@@ -104,12 +119,10 @@ async fn stop_and_switch(
         Ok(Err(failure)) => failure,
         Err(_) => Failure::Failed("the switch needs more than --max-pause; raise it".into()),
     };
-    match set_alarm(etcd, AlarmAction::Deactivate, id).await {
-        Ok(()) => eprintln!("the move is not finished, and this command's alarm is disarmed"),
-        Err(error) => {
-            error.report();
-            eprintln!("etcd may still reject writes; `etcdctl alarm disarm` ends that");
-        }
+    let disarmed = set_alarm(etcd, AlarmAction::Deactivate, id).await;
+    match disarmed.and(rejects_writes(etcd).await).map_err(Failure::report) {
+        Ok(false) => eprintln!("the move is not finished, and etcd accepts writes again"),
+        _ => eprintln!("etcd may still reject writes; finish again, or run `etcdctl alarm disarm`"),
     }
     Err(failure)
 }
@@ -123,7 +136,8 @@ async fn last_entry(etcd: &Etcd, synod: &Synod, users: Users) -> Result<FollowCo
         let ttls = try_join_all(ids.iter().map(|id| etcd.ttl(*id))).await?;
         leases.extend(ids.iter().zip(ttls).filter_map(|(id, ttl)| Some((*id, ttl?))));
     }
-    let users = if users.are_current(etcd).await? { users } else { Users::read(etcd).await? };
+    let users =
+        if users.are_current(etcd).await? { users } else { Users::read(etcd, synod).await? };
     synod.wait_for(header).await?;
     let count = count_keys(&etcd.remote, "", header.revision).await.map_err(EtcdError::Request)?;
     if count != count_keys(&synod.remote, "", header.revision).await? {
@@ -135,46 +149,18 @@ async fn last_entry(etcd: &Etcd, synod: &Synod, users: Users) -> Result<FollowCo
 async fn set_alarm(etcd: &Etcd, action: AlarmAction, member_id: u64) -> Outcome {
     let alarm = pb::AlarmType::Corrupt.into();
     let request = pb::AlarmRequest { action: action.into(), member_id, alarm };
-    etcd.call::<()>("/etcdserverpb.Maintenance/Alarm", request.encode_to_vec()).await?;
+    etcd.call::<()>(ALARM_PATH, request.encode_to_vec()).await?;
     Ok(())
 }
 
-/// etcd's users and roles. Only a snapshot has the hashes of their passwords.
-#[derive(Default)]
-struct Users {
-    revision: Option<u64>,
-    commands: Vec<AuthCommand>,
+async fn rejects_writes(etcd: &Etcd) -> Result<bool, Failure> {
+    let all: pb::AlarmResponse = etcd.call(ALARM_PATH, vec![]).await?;
+    Ok(all.alarms.iter().any(|own| own.alarm() == pb::AlarmType::Corrupt))
 }
 
-impl Users {
-    async fn read(etcd: &Etcd) -> Result<Users, EtcdError> {
-        let users: pb::AuthUserListResponse =
-            etcd.call("/etcdserverpb.Auth/UserList", vec![]).await?;
-        let roles: pb::AuthRoleListResponse =
-            etcd.call("/etcdserverpb.Auth/RoleList", vec![]).await?;
-        if users.users.is_empty() && roles.roles.is_empty() {
-            return Ok(Users::default());
-        }
-        let (revision, mut commands) = etcd.snapshot().await?.users().map_err(Failure::from)?;
-        // A password that etcd never asks for must not replace the one that protects Synod.
-        if !etcd.remote.is_auth_enabled().await? {
-            commands.retain(|command| {
-                !matches!(command, AuthCommand::UserAdd { name, .. }
-                    | AuthCommand::UserGrantRole { name, .. } if name == ROOT)
-            });
-        }
-        Ok(Users { revision: Some(revision), commands })
-    }
-
-    async fn are_current(&self, etcd: &Etcd) -> Result<bool, EtcdError> {
-        match etcd.call::<pb::AuthStatusResponse>("/etcdserverpb.Auth/AuthStatus", vec![]).await {
-            // etcd 3.4 cannot tell.
-            Err(EtcdError::Request(error)) if has_code(&error, "Unimplemented") => Ok(false),
-            status => Ok(self.revision == Some(status?.auth_revision)),
-        }
-    }
-}
-
+const ALARM_PATH: &str = "/etcdserverpb.Maintenance/Alarm";
+/// What Synod gives a lease that etcd no longer has.
+const LONGEST_TTL_SECONDS: i64 = 9_000_000_000;
 const ALREADY_FINISHED: &str = "the move is already finished";
 /// With `--keep-writable`, etcd's revision must stay the same for at least this long.
 const QUIET_TIME: Duration = Duration::from_secs(2);

@@ -109,26 +109,40 @@ impl Follower {
             return Err(failed(WENT_BACK));
         }
         runtime.block_on(self.flush(Some(copied.1)))?;
-        for key in deleted {
-            let kv = KeyValue { key, mod_revision: copied.0, ..KeyValue::default() };
-            runtime.block_on(self.add(copied.1, Event { kind: EventKind::Delete, kv }, None))?;
-        }
+        // A watch may start at the compacted revision, which must therefore get only its own deletions.
+        let deleted_at =
+            if snapshot.compacted == copied.0.next() { snapshot.compacted } else { copied.0 };
 
         let mut meter = ProgressMeter::new("copy", Some(total), output::count);
         let (mut done, mut sent) = (0, Ok(()));
         let scan = snapshot.events(&mut |sub, event| {
             if (event.kv.mod_revision, sub) > copied && !is_reserved(&event.kv) {
                 let ttl = snapshot.leases.get(&event.kv.lease).copied();
-                sent = runtime.block_on(self.add(sub, event, ttl));
+                sent = runtime.block_on(async {
+                    if event.kv.mod_revision > deleted_at {
+                        self.delete(&mut deleted, deleted_at).await?;
+                    }
+                    self.add(sub, event, ttl).await
+                });
                 done += 1;
                 meter.show(done);
             }
             if sent.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         scan.map_err(Failure::from).and(sent)?;
+        runtime.block_on(self.delete(&mut deleted, deleted_at))?;
         self.step.compacted = compacted;
         self.needs_snapshot = false;
         Ok(runtime.block_on(self.flush(None))?)
+    }
+
+    /// Adds the deletions as the last events of this revision.
+    async fn delete(&mut self, keys: &mut BTreeSet<Bytes>, mod_revision: Revision) -> Outcome {
+        while let Some(key) = keys.pop_first() {
+            let kv = KeyValue { key, mod_revision, ..KeyValue::default() };
+            self.add(u32::MAX, Event { kind: EventKind::Delete, kv }, None).await?;
+        }
+        Ok(())
     }
 
     async fn copied_keys(&self) -> Result<BTreeSet<Bytes>, Failure> {
@@ -192,10 +206,7 @@ impl Follower {
                     next = watcher.next().now_or_never();
                 }
             }
-            match self.step.events.is_empty() {
-                true => self.send(&FollowCommand::Status).await?,
-                false => self.flush(None).await?,
-            }
+            self.flush(None).await?;
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ mod follow;
 mod renewals;
 mod source;
 mod target;
+mod users;
 mod verify;
 
 pub(super) use finish::finish;

@@ -1,7 +1,7 @@
 //! After the finish, etcd still renews leases for the clients that have not moved. Synod must not expire
 //! those, or a lock would have two holders.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use synod::client::{ClientError, Kv, Remote};
@@ -17,12 +17,21 @@ pub(super) async fn pass_on(etcd: &Etcd, synod: &Synod) -> Outcome {
     if !leases.is_empty() {
         eprintln!("passing on the renewals of leases until etcd stops");
     }
+    let mut reached = Instant::now();
     while !leases.is_empty() {
         let mut alive = Vec::new();
         for ids in leases.chunks(CONCURRENT_REQUESTS) {
             match try_join_all(ids.iter().map(|id| renew(etcd, remote, *id))).await {
-                Ok(kept) => alive.extend(kept.into_iter().flatten()),
-                Err(EtcdError::Request(ClientError::Unreachable { .. })) => return Ok(()),
+                Ok(kept) => {
+                    reached = Instant::now();
+                    alive.extend(kept.into_iter().flatten());
+                }
+                Err(EtcdError::Request(ClientError::Unreachable { .. })) => {
+                    if reached.elapsed() >= STOPPED_AFTER {
+                        return Ok(());
+                    }
+                    alive.extend_from_slice(ids);
+                }
                 Err(EtcdError::Request(error)) if !is_transient(&error) => {
                     return Err(EtcdError::Request(error).into());
                 }
@@ -50,3 +59,5 @@ async fn renew(etcd: &Etcd, synod: &Remote, id: LeaseId) -> Result<Option<LeaseI
 
 /// Well below the shortest TTL, which is two seconds.
 const INTERVAL: Duration = Duration::from_millis(400);
+/// An etcd that is unreachable for less time may be restarting.
+const STOPPED_AFTER: Duration = Duration::from_secs(20);

@@ -68,9 +68,17 @@ impl Etcd {
         path: &'static str,
         request: Vec<u8>,
     ) -> Result<T, EtcdError> {
-        let response: Bytes = self.remote.call_unary(path, request.into(), true, Ok).await?;
-        Ok(T::decode(response).map_err(|_| ClientError::UnexpectedAnswer { request: path })?)
+        Ok(call(&self.remote, path, request).await?)
     }
+}
+
+pub async fn call<T: Message + Default>(
+    remote: &Remote,
+    path: &'static str,
+    request: Vec<u8>,
+) -> Result<T, ClientError> {
+    let response: Bytes = remote.call_unary(path, request.into(), true, Ok).await?;
+    T::decode(response).map_err(|_| ClientError::UnexpectedAnswer { request: path })
 }
 
 /// At this revision, or with 0 at the current one.

@@ -86,6 +86,18 @@ impl Synod {
         }
     }
 
+    /// A follower sends steps even if etcd is idle. It is needed after the finish too, for leases.
+    pub async fn wait_for_follower(&self) -> Outcome {
+        let (first, began) = (self.send(&FollowCommand::Status).await?.position, Instant::now());
+        while self.send(&FollowCommand::Status).await?.position == first {
+            if began.elapsed() >= self.timeout {
+                return Err(Failure::Failed("`synod move follow` is not running; start it".into()));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     /// The leases after the finish, and the client whose login is valid then.
     pub async fn leases(&self) -> Result<(&Remote, Vec<LeaseId>), Failure> {
         match (self.remote.lease_list().await, &self.after_finish) {
@@ -94,8 +106,8 @@ impl Synod {
         }
     }
 
-    /// Refuses to let anyone read what etcd protects.
-    pub async fn check_protection(&self, etcd: &Etcd) -> Outcome {
+    /// Refuses to let anyone read what etcd protects. Returns whether etcd requires a login.
+    pub async fn check_protection(&self, etcd: &Etcd) -> Result<bool, Failure> {
         let is_protected = etcd.remote.is_auth_enabled().await.map_err(EtcdError::Request)?;
         if is_protected && !self.remote.is_auth_enabled().await? {
             return Err(Failure::Failed(
@@ -104,7 +116,7 @@ impl Synod {
                     .into(),
             ));
         }
-        Ok(())
+        Ok(is_protected)
     }
 }
 
