@@ -48,9 +48,9 @@ fn a_new_full_copy_leaves_no_key_that_the_source_has_deleted() {
     both.run("follow", 1);
     talk(&mut new, "KEYS * -> own");
     both.in_sync("follow --replace").kill();
-    talk(&mut old, "DEL deleted -> 1\nDEBUG CHANGE-REPL-ID -> OK");
+    talk(&mut old, "RENAME deleted added -> OK\nDEBUG CHANGE-REPL-ID -> OK");
     let mut first = both.in_sync("follow");
-    assert_eq!(text(&new.ask("KEYS *")), "kept");
+    talk(&mut new, "MGET own deleted added kept -> Nil Nil 1 1");
 
     let _second = both.in_sync("follow");
     talk(&mut old, "INCR kept -> 2");

@@ -92,6 +92,11 @@ pub(super) fn by_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
         }
     }
     if last_id > claim.group.last_id {
+        // Older Redis versions replicate `XREADGROUP` as only this, which would leave the group's lag wrong.
+        if db.move_rules.suspends_expiry && ids == [last_id] {
+            let (group, extent) = (&mut claim.group, claim.stream.extent(db)?);
+            group.entries_read = extent.read_after(group.last_id, last_id, group.entries_read);
+        }
         claim.group.last_id = last_id;
         claim.group.save(db)?;
     }
