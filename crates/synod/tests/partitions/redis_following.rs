@@ -151,6 +151,17 @@ impl Sides {
         process.stdout()
     }
 
+    /// A restarted node may take its leadership back, and `back` then copies again.
+    fn run_until_done(&self, words: &str) {
+        wait_for(words, 3 * TIMEOUT, || {
+            let mut process = self.spawn(words);
+            let is_done = process.wait(COPY_TIMEOUT).success();
+            let error = process.stderr();
+            assert!(is_done || error.contains("`synod move back`") || error.contains("new leader"));
+            is_done.then_some(())
+        });
+    }
+
     fn in_sync(&self, words: &str) -> Process {
         let mut process = self.spawn(words);
         wait_for("the copy", COPY_TIMEOUT, || {
@@ -171,10 +182,10 @@ impl Sides {
 
     /// Finishes under load, and compares the two sides without `verify`.
     fn finish(&self, load: Load, mut follower: Process) {
-        self.run("verify", 0);
+        self.run_until_done("verify");
         load.session_ms.store(3_600_000, Relaxed);
         load.wait_for_rounds();
-        self.run(FINISH, 0);
+        self.run_until_done(FINISH);
         assert!(follower.wait(TIMEOUT).success());
         load.writer.join().unwrap();
         let mut clients = [self.redis.client(), self.nodes.client(0)];
