@@ -97,16 +97,23 @@ impl Topology {
         } else if field(&info, "cluster_enabled") != "1" {
             return Ok(vec![Master::new(seed.clone(), info)?]);
         }
-        let mut masters = Vec::new();
+        let (mut masters, mut down) = (Vec::new(), Vec::new());
         for line in text(&checked(connection, &["CLUSTER", "NODES"])?).lines() {
             let slots = Vec::from_iter(line.split(' ').skip(8).filter_map(slot_range));
             if let Some(&(first, _)) = slots.first() {
                 let name = format!("slots-{first}-{:x}", hash(&slots));
                 masters.push(Master { name, slots, ..Master::at(cluster_node(seed, line))? });
+            } else if line.ends_with("disconnected") && !line.contains("noaddr") {
+                down.push(cluster_node(seed, line));
             }
         }
         masters.sort_by(|one, other| one.name.cmp(&other.name));
-        if masters.is_empty() { failed(format!("{seed} knows no slots")) } else { Ok(masters) }
+        let Some(first) = masters.first_mut() else {
+            return failed(format!("{seed} knows no slots"));
+        };
+        // They may return as replicas, so `finish` must report that it cannot fence them.
+        first.replicas.extend(down);
+        Ok(masters)
     }
 }
 
