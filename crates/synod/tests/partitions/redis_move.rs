@@ -84,7 +84,9 @@ fn a_move_survives_a_sentinel_failover_and_stops_writes_on_replicas_too() {
     moving.finish(follower);
     talk(&mut heir.client(), "INCR n -> NOREPLICAS");
     assert!(text(&other.client().ask("CONFIG GET min-replicas-to-write")).ends_with(" 1000000"));
-    let copier = moving.start("back --replace");
+    moving.start("back --replace").kill();
+    moving.run("verify", 1, "not running");
+    let copier = moving.start("back");
     talk(&mut moving.nodes.client(0), "SELECT 3 -> OK\nINCR n -> 3");
     moving.finish(copier);
     talk(&mut heir.client(), "SELECT 3 -> OK\nINCR n -> 4");

@@ -86,4 +86,5 @@ pub fn kill(connection: &mut Connection, id: &str) -> Outcome {
     checked(connection, &["CLIENT", "KILL", "ID", id, "SKIPME", "yes"]).map(drop)
 }
 
+pub const NOT_RUNNING: &str = "Redis is behind: `synod move back` is not running";
 const PREFIX: &str = "synod-move-back:";

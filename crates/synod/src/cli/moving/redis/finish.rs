@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::copier::Copier;
+use super::copier::{Copier, NOT_RUNNING};
 use super::fence::{Fence, Mode};
 use super::position::{Position, wait_for};
 use super::synod_port::Synod;
@@ -129,7 +129,7 @@ impl Switch {
     fn back(&mut self, mut fence: Fence, is_frozen: bool) -> Outcome {
         let mut copier = Copier::find(&self.masters)?;
         if copier.is_none() && !is_frozen {
-            return failed("Redis is behind: `synod move back` is not running");
+            return failed(NOT_RUNNING);
         } else if is_frozen {
             // An interrupted run may have frozen only some partitions.
             self.synod.checked(&["SYNOD.MOVE", "FREEZE"])?;

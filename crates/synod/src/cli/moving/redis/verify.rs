@@ -8,8 +8,9 @@ use std::io;
 use synod_rdb::{Piece, Record};
 
 use super::changes::Changes;
-use super::copier::Copier;
+use super::copier::{Copier, NOT_RUNNING};
 use super::digest::{Comparison, Report, Side};
+use super::fence::{Fence, Mode};
 use super::position::{Hold, Position, wait_for};
 use super::replica::Replica;
 use super::synod_port::Synod;
@@ -85,6 +86,11 @@ pub fn without_offset(
     copier: Option<&mut Copier>,
 ) -> Result<Report, Failure> {
     let Some(copier) = copier else {
+        // A user who may not read the settings can still compare.
+        let is_receiving = Fence::open(masters).is_ok_and(|fence| fence.had_mode(Mode::Receiving));
+        if is_receiving && !synod.status()?.is_frozen {
+            return failed(NOT_RUNNING);
+        }
         let (snapshots, own) = (snapshots_of(masters)?, Replica::of_synod(synod.address())?);
         return compare(masters, snapshots, own, cutoff_ms(synod, masters)?)?.finish();
     };
