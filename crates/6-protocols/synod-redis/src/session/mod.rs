@@ -300,6 +300,13 @@ impl<'a> Session<'a> {
             }
             _ => self.run_single(spec, words, &mut reply).await,
         };
+        if let Err(CommandError::Refused(why)) = &done
+            && spec.is(BLOCKS)
+            && why.starts_with(b"NOPERM")
+        {
+            // The user lost the permission while the command waited.
+            return self.refuse(Some(spec), Reply::Error(why.clone())).await;
+        }
         if let Err(error) = done {
             reply.clear();
             self.error_reply(error).encode(self.protocol, &mut reply);
