@@ -118,6 +118,8 @@ impl From<EtcdError> for Failure {
             "; a move needs the root role, as in etcd://root:PASSWORD@HOST"
         } else if text.contains("certificate") || text.contains("TLS") {
             "; see --source-cacert, --source-cert and --source-key"
+        } else if text.contains("has been compacted") {
+            " during the comparison; try again, or let etcd keep more history"
         } else {
             ""
         };
