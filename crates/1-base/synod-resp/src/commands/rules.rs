@@ -119,4 +119,7 @@ const NEWER_COMMANDS: &str = "
     cluster|migrateslots cluster|migration cluster|myshardid cluster|slot-stats cluster|syncslots
     clusterscan commandlog commandlog|get commandlog|help commandlog|len commandlog|reset digest
     hotkeys hotkeys|get hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop script|show sflush
-    trimslots xcfgset xidmprecord";
+    trimslots xcfgset xidmprecord increx
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset
+    arnext arop arring arscan arseek arset
+    vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim";
