@@ -132,3 +132,24 @@ fn memory_stats_agree_with_info_and_there_are_no_modules() {
         "{stats:?}"
     );
 }
+
+#[test]
+fn a_node_answers_the_server_commands_of_valkey_9() {
+    let nodes = Nodes::start(1);
+    let (mut client, mut other) = (nodes.client(0), nodes.client(0));
+    assert_eq!(other.ask("CLIENT SETINFO lib-name old"), Reply::OK);
+    for (line, part) in [
+        ("INFO server", "valkey_version:9.1.0"),
+        ("WAITAOF 1 0 0", "1 0"),
+        ("HSETEX h EX 900 FIELDS 1 f v", "1"),
+        ("INFO keyspace", "keys_with_volatile_items=1"),
+        ("COMMANDLOG RESET slow", "OK"),
+        ("CLIENT LIST db 0 skipme yes", "lib-name=old"),
+    ] {
+        let reply = text(&client.ask(line));
+        assert!(reply.contains(part), "{line}: {reply}");
+    }
+    assert!(matches!(client.ask("CLIENT KILL not-type odd"), Reply::Error(_)));
+    assert_eq!(client.ask("CLIENT KILL not-lib-name old"), Reply::Int(0));
+    assert_eq!(client.ask("CLIENT KILL not-id 900 901 ip 127.0.0.1 maxage 0"), Reply::Int(1));
+}

@@ -1,4 +1,4 @@
-//! Benchmarks beside etcd, Redis and other engines, and the runner of Redis's test suite. Both start real
+//! Benchmarks beside etcd, Redis and other engines, and the runner of Valkey's test suite. Both start real
 //! `synod` processes. `cargo xtask bench` and `cargo xtask redis-suite` build and run this program.
 
 use std::process::ExitCode;
@@ -46,7 +46,7 @@ enum Command {
     /// Run a gRPC server that stores nothing, the upper bound for the key-value store.
     #[command(hide = true)]
     NoStore(kv::no_store::Arguments),
-    /// Run Redis's test suite against `synod`. Needs Tcl and the source of Redis.
+    /// Run Valkey's test suite against `synod`. Needs Tcl and the source of Valkey.
     RedisSuite(redis_suite::Arguments),
 }
 

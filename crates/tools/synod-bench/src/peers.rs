@@ -93,7 +93,8 @@ pub fn python() -> PathBuf {
     target().join("python/bin/python")
 }
 
-fn valkey() -> Option<PathBuf> {
+/// Valkey's server, if it is installed.
+pub fn valkey() -> Option<PathBuf> {
     client("valkey/bin/valkey-server").or_else(|| installed("valkey-server"))
 }
 

@@ -31,7 +31,7 @@ pub fn sim(forwarded: &Forwarded, is_optimized: bool) -> Result<()> {
     exec("debug/synod-sim", &[], forwarded)
 }
 
-/// Redis's suite, in the profile of the tests.
+/// Valkey's suite, in the profile of the tests.
 pub fn redis_suite(forwarded: &Forwarded) -> Result<()> {
     build(&["synod", "synod-bench"])?;
     exec("debug/synod-bench", &["redis-suite"], forwarded)

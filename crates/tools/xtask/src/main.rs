@@ -55,7 +55,7 @@ enum Command {
         #[arg(long, value_name = "NAME")]
         only: Option<String>,
     },
-    /// Run Redis's test suite against `synod`. Needs Tcl and the source of Redis.
+    /// Run Valkey's test suite against `synod`. Needs Tcl and the source of Valkey.
     RedisSuite(launch::Forwarded),
     /// Build the binary, both packages, the wheel, licenses and checksums in target/dist.
     Release(release::Arguments),

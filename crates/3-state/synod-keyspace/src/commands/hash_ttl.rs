@@ -49,6 +49,7 @@ fn only_fields<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes]> {
 /// `FIELDS count field..`
 fn leading_fields<'a>(args: &mut Args<'a>, width: usize) -> Result<&'a [Bytes]> {
     ensure(args.flag("fields"), SYNTAX)?;
+    ensure(args.has_more(), WRONG_COUNT)?;
     let length = (args.int()?.max(0) as usize).saturating_mul(width);
     ensure((1..=args.rest.len()).contains(&length), WRONG_COUNT)?;
     args.some(length)

@@ -53,6 +53,19 @@ fn the_options_that_redis_8_replicates_are_applied() {
     play(&mut start(), steps);
 }
 
+#[test]
+fn faults_that_were_reported_for_valkey_and_redis_do_not_occur() {
+    let mut partition = start();
+    let steps = "hsetex h fxx fields 1 a 1 => 0; hsetex h pxat 1 fields 1 a 1 => 1; exists h => 0
+        hsetex h fnx px 5 fields 2 a 1 a 2 => 1; hincrby h a 1 => 3; hpttl h fields 1 a => 5
+        hsetex h fields 1 a 1 fields 1 b 2 => ERR; hgetdel h x 1 a => ERR; httl h x 1 a => ERR
+        set k v; hpersist k fields 1 a => WRONGTYPE; msetex 1 k v pxat 1 => 1; dbsize => 1
+        hset h b 1";
+    play(&mut partition, steps);
+    partition.wall_clock_ms += 6;
+    play(&mut partition, "hrandfield h 2 => b; hincrby h a 1 => 1; httl h fields 1 a => -1");
+}
+
 const FOUR_ENTRIES: &str = "xadd s 1 f v; xadd s 2 f v; xadd s 3 f v; xadd s 4 f v
     xgroup create s g 0; xreadgroup group g ann count 3 streams s >";
 
@@ -96,7 +109,7 @@ fn msetex_needs_the_right_to_every_key_and_to_no_value() {
 #[test]
 fn reads_without_touching_leave_a_key_idle() {
     let mut partition = start();
-    partition.request(Request::Stats(vec![("maxmemory-policy".into(), "allkeys-lru".into())]));
+    partition.configure("maxmemory-policy", "allkeys-lru");
     partition.batch.is_no_touch = true;
     play(&mut partition, "set k v");
     partition.wall_clock_ms += 5500;

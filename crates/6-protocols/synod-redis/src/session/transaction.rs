@@ -29,7 +29,10 @@ impl Transaction {
         self.bytes += size_of_words(&words) + size_of_val(&words[..]);
         // The objects of the SDK are not in the partition, and would not be atomic with it.
         let is_forbidden = spec.name.starts_with("synod.")
-            || matches!(spec.name, "hello" | "auth" | "save" | "sync" | "multi" | "watch");
+            || matches!(
+                spec.name,
+                "hello" | "auth" | "save" | "sync" | "multi" | "watch" | "client|reply"
+            );
         let refusal = if self.bytes > MAX_COMMAND_BYTES {
             ProtocolError::TooLarge.into()
         } else if spec.is(LOCAL) && is_forbidden {

@@ -8,9 +8,9 @@ use anyhow::{Context, Result};
 /// The unit's name.
 pub const UNIT: &str = "maxmemory";
 
-/// Groups with these words inspect Redis's client buffers, replicas or hash tables, and stay skipped.
-const INTERNALS: [&str; 4] =
-    ["maxmemory-clients", "slaveof", "rehash", "attach_to_replication_stream"];
+/// Groups with these words need Valkey's client buffers, replicas, hash tables or import mode, and stay skipped.
+const INTERNALS: [&str; 5] =
+    ["maxmemory-clients", "slaveof", "rehash", "attach_to_replication_stream", "import-mode"];
 
 /// Settings that Synod lacks. They only make Redis's memory use predictable.
 const TUNING: [&str; 2] = ["latency-tracking", "maxmemory-eviction-tenacity"];

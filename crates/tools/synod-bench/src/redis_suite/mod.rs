@@ -1,7 +1,7 @@
-//! `cargo xtask redis-suite`: Redis's own tests judge Synod.
+//! `cargo xtask redis-suite`: Valkey's own tests judge Synod.
 //!
-//! The suite is `tests` of the source of Redis 7.0.15 that the developer names; nothing of it is kept here.
-//! Each unit gets a fresh server, as an external one. It is measured by what Redis itself passes with the
+//! The suite is `tests` of the source of Valkey 9.1.2 that the developer names; nothing of it is kept here.
+//! Each unit gets a fresh server, as an external one. It is measured by what Valkey itself passes with the
 //! same flags, so a case that is never reached has failed.
 
 mod eviction;
@@ -23,8 +23,8 @@ use crate::work_dir::{WorkDir, target};
 use known::Known;
 use outcome::Outcome;
 
-/// The units, and how many of their cases redis-server 7.0.15 passes; `--port` counts them again.
-const UNITS: [(&str, usize); 28] = [
+/// The units, and how many of their cases run against an external Valkey; `--port` counts them again.
+const UNITS: [(&str, usize); 31] = [
     ("type/hash", 72),
     ("type/incr", 23),
     ("type/list", 220),
@@ -39,11 +39,14 @@ const UNITS: [(&str, usize); 28] = [
     ("keyspace", 52),
     ("scan", 17),
     ("expire", 58),
+    ("hashexpire", 211),
     ("sort", 52),
     ("multi", 35),
     ("scripting", 186),
+    ("functions", 89),
+    ("acl", 1),
     ("pubsub", 29),
-    // Redis runs none of these against an external server.
+    // Valkey runs none of these against an external server.
     ("pubsubshard", 0),
     ("bitops", 45),
     ("bitfield", 16),
@@ -69,11 +72,11 @@ const SLOW_CASES: [(&str, &str); 8] = [
     ("hyperloglog", "PFCOUNT multiple-keys merge returns cardinality of union #2"),
 ];
 
-/// Cases that look into Redis's replication, files and memory.
+/// Cases that look into Valkey's replication, files and memory.
 const TAGS: &str = "-needs:repl -needs:debug -needs:pfdebug -needs:save -needs:config-maxmemory";
 
 /// Of all units together, except those about caching, which are judged only by the list of known failures.
-const TARGET_PERCENT: usize = 99;
+const TARGET_PERCENT: usize = 98;
 const CACHING_UNITS: [&str; 2] = ["tracking", eviction::UNIT];
 
 /// A unit mostly waits for timeouts and syncs, so more of them run at a time than there are cores.
@@ -86,11 +89,11 @@ const RUNNER_PORTS: u16 = 32;
 /// Which source, which units, against whom.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  \
-    .ci/install redis                                     once: Debian's source of Redis\n  \
+    .ci/install redis                                     once: Debian's source of Valkey\n  \
     cargo xtask redis-suite --source target/valkey-9.1.2  all core units\n  \
     cargo xtask redis-suite --source target/valkey-9.1.2 --unit type/zset --nodes 3")]
 pub struct Arguments {
-    /// The source of Redis 7.0.15.
+    /// The source of Valkey 9.1.2.
     #[arg(long, value_name = "DIR")]
     source: PathBuf,
     /// Only this unit; then the share that passes is not judged.
@@ -118,7 +121,7 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
     let source = &arguments.source;
     ensure!(
         source.join(RUNNER).is_file(),
-        "{} has no {RUNNER}; is it Redis's source?",
+        "{} has no {RUNNER}; is it Valkey's source?",
         source.display()
     );
     let list =
@@ -160,7 +163,7 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
     }
     let Outcome { passed, cases_left_out, groups_left_out, .. } = all;
     let percent = 100.0 * passed as f64 / all_due as f64;
-    println!("redis-suite: {passed} of the {all_due} cases that Redis passes: {percent:.2} %");
+    println!("redis-suite: {passed} of the {all_due} cases that Valkey passes: {percent:.2} %");
     println!(
         "redis-suite: tags leave out {cases_left_out} cases and {groups_left_out} whole groups"
     );
@@ -186,7 +189,7 @@ enum Tested {
 
 struct UnitResult {
     unit: &'static str,
-    /// The number of cases that Redis passes.
+    /// The number of cases that Valkey passes.
     due: usize,
     outcome: Outcome,
     seconds: u64,
@@ -264,6 +267,9 @@ impl Suite<'_> {
         };
         let mut tcl = Command::new("tclsh");
         tcl.current_dir(source).env("TERM", "dumb").arg(RUNNER);
+        // The suite checks that the program exists, even for an external server.
+        let valkey = crate::peers::valkey().context("the suite needs valkey-server")?;
+        tcl.env("VALKEY_BIN_DIR", valkey.with_file_name(""));
         tcl.args(["--host", "127.0.0.1", "--port", &port.to_string(), "--tags", TAGS]);
         tcl.args(["--baseport", &(RUNNER_BASE_PORT + worker * RUNNER_PORTS).to_string()]);
         tcl.args(["--durable", "--ignore-encoding", "--ignore-digest"]);

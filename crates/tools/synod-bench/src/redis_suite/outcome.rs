@@ -54,7 +54,7 @@ impl Outcome {
         }
         if self.passed > due {
             unexpected_results
-                .push(format!("more than its {due} cases pass: is this release 7.0.15?"));
+                .push(format!("more than its {due} cases pass: is this release 9.1.2?"));
         }
         unexpected_results
     }
