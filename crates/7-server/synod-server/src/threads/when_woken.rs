@@ -10,11 +10,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::task::AtomicWaker;
+use tokio::task::coop::unconstrained;
 
 pub(crate) async fn poll_when_woken<F: Future>(future: F) -> F::Output {
     let signal = Arc::new(Signal { is_woken: AtomicBool::new(true), task: AtomicWaker::new() });
     let waker = Waker::from(signal.clone());
-    let mut future = pin!(future);
+    // Out of budget, Tokio postpones the wake-up, and drops it if `Takeover` then leaves the runtime.
+    let mut future = pin!(unconstrained(future));
     poll_fn(|context| {
         // This comes first, so that a wake-up after the check reaches the task.
         signal.task.register(context.waker());
@@ -42,7 +44,18 @@ impl Wake for Signal {
 mod tests {
     use std::cell::RefCell;
 
+    use futures_util::FutureExt;
+    use tokio::task::coop::consume_budget;
+
     use super::*;
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn a_task_without_budget_still_sees_a_failure() {
+        let (sender, failure) = tokio::sync::oneshot::channel();
+        sender.send(7).unwrap();
+        assert!((0..1000).any(|_| consume_budget().now_or_never().is_none()));
+        assert_eq!(poll_when_woken(failure).now_or_never(), Some(Ok(7)));
+    }
 
     #[test]
     fn only_a_wake_up_causes_another_poll_and_it_reaches_the_latest_task() {
