@@ -18,6 +18,7 @@ mod conditional_write;
 mod deferred_reads;
 mod disk_space;
 mod format;
+mod idle_delay;
 mod inodes;
 mod log_writer;
 mod partition_tasks;
@@ -61,6 +62,7 @@ use crate::peer::{Directories, JoinAnswer, PeerEvent, Transport};
 use crate::threads::{Takeover, poll_when_woken};
 use deferred_reads::DeferredReads;
 use disk_space::DiskMonitor;
+use idle_delay::IdleDelay;
 use log_writer::LogWriter;
 use partition_tasks::{Finished, PartitionTasks};
 use peer_traffic::PeerTraffic;
@@ -232,14 +234,15 @@ impl NodeLoop {
         let mut stop = self.stop.clone();
         let mut stop = pin!(poll_when_woken(async { drop(stop.wait_for(|stop| *stop).await) }));
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
-        let (mut was_busy, mut idle_at) = (true, None);
+        let (mut was_busy, mut idle_at, mut idle_delay) = (true, None, IdleDelay::default());
         loop {
             self.run_periodic_checks();
             let deadline = self.run_turns().await?.min(self.disk.next_check());
             let now = self.clock.now();
             let must_prepare = !self.log.is_prepared() && !self.disk.is_full();
             if was_busy || (idle_at.is_none() && must_prepare) {
-                idle_at = (must_prepare || self.node.may_have_commit_records()).then(|| now + IDLE);
+                let has_idle_work = must_prepare || self.node.may_have_commit_records();
+                idle_at = has_idle_work.then(|| idle_delay.restart(now));
             }
             if deadline <= now {
                 // More to do at once; but everybody else gets a turn first.
@@ -606,9 +609,6 @@ const MAX_INPUTS_PER_TURN: usize = 4096;
 const TURN_TIME_BUDGET: Duration = Duration::from_millis(10);
 
 const MAX_EARLY_TIMER: Duration = Duration::from_millis(50);
-
-/// Idle work starts after this long without input, so that it does not delay a sequential client.
-const IDLE: Duration = Duration::from_millis(2);
 
 #[cfg(test)]
 mod tests;
