@@ -165,6 +165,9 @@ impl PartitionHost {
 
     /// Sends those that fit in their windows.
     pub(super) fn forward_large_calls(&mut self, now: Instant) -> Result<(), StopReason> {
+        if self.calls.windows.is_empty() {
+            return Ok(());
+        }
         let limit_bytes = (self.memory.limit_bytes(MemoryUse::Peers) / 2).min(MAX_WINDOW_BYTES);
         let max_age = self.config.timing.election_timeout();
         while let Some((token, node, call)) =

@@ -299,7 +299,8 @@ impl PartitionHost {
         }
     }
 
-    /// Processes all input. Frames go to `send`, and WAL records to `log`. `members` ascends.
+    /// Processes all input, unless it [is busy](Self::is_busy) afterwards. Frames go to `send`, and WAL
+    /// records to `log`. `members` ascends.
     pub fn turn(
         &mut self,
         now: Instant,
@@ -309,7 +310,7 @@ impl PartitionHost {
     ) -> Result<(), StopReason> {
         // Also while it is stalled, because the engine cannot be reopened under a view.
         self.expire_views(now);
-        if self.is_stalled() {
+        if self.is_stalled() || (log.records.is_empty() && self.schedule_calls_first(now)) {
             return Ok(());
         }
         self.resume_removals()?;

@@ -57,6 +57,20 @@ impl PartitionHost {
         }
     }
 
+    /// Makes an idle leader with new calls runnable, if no other replica has input. Returns whether the turn
+    /// may end there. The replica stays ready, so the next turn does the rest, usually with the task's entry.
+    pub(super) fn schedule_calls_first(&mut self, now: Instant) -> bool {
+        let Some(&group) = self.ready.first() else { return false };
+        self.ready.len() == 1
+            && self.replicas.get(&group).is_some_and(|replica| replica.is_idle_with_new_calls())
+            && now < self.next_tick
+            && !self.awaits_time
+            && self.removals.is_empty()
+            && self.out.records.is_empty()
+            && !self.pending_records.contains(group)
+            && self.tasks.runnable.insert(group)
+    }
+
     /// Appends the tasks that are ready to run, at most one for each replica.
     pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
         tasks.append(&mut self.tasks.chunks);

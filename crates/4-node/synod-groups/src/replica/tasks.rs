@@ -77,6 +77,12 @@ impl Replica {
         !self.is_task_running() && (self.needs_apply() || self.wants_execution())
     }
 
+    /// Whether its last turn left it idle, and it now needs a task only to execute calls.
+    pub fn is_idle_with_new_calls(&self) -> bool {
+        let allows_direct_reads = self.machine.as_ref().is_some_and(|own| own.partition.is_none());
+        allows_direct_reads && !self.needs_apply() && self.wants_execution() && self.is_leader()
+    }
+
     /// `None` if there is nothing to do, or if an open batch waits for more calls.
     pub fn start_task(
         &mut self,

@@ -46,3 +46,19 @@ fn the_next_term_starts_from_the_deferred_writes() {
     let mut fixture = with_two_deferred_writes().restart(WITH_TOPICS).unwrap();
     assert_eq!(fixture.increment(1000).unwrap(), ":2\r\n");
 }
+
+#[test]
+fn a_task_that_starts_before_the_turn_is_answered_only_after_the_sync() {
+    let mut fixture = with_two_deferred_writes();
+    let call = Call::Leader { group: GROUP, call: execute(&fixture, "set other a") };
+    let token = RequestToken(fixture.number);
+    fixture.host.on_call(fixture.now, token, ME, call).unwrap();
+    for _ in 0..2 {
+        assert!(fixture.turn());
+        assert!(!fixture.results.contains_key(&token));
+        assert_eq!(read(&fixture, "exists other"), None);
+    }
+    while fixture.turn() {}
+    assert!(fixture.results[&token].is_ok());
+    assert_eq!(read(&fixture, "exists other").unwrap(), ":1");
+}
