@@ -2,6 +2,7 @@
 //! costs more than most commands. Each batch keeps its own ticket, receipt and answer.
 //!
 //! The first connection yields once so that other ready connections can join, and then makes the call.
+//! A connection that has been the only sender for a while makes plain calls.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -17,9 +18,17 @@ use tokio::time::Instant;
 use super::{CommandError, PartitionClient, check_answer};
 use crate::locked;
 
-/// The calls that are still collecting batches, at most one per partition.
 #[derive(Default)]
-pub(crate) struct Batcher(Mutex<BTreeMap<GroupId, PendingCall>>);
+pub(crate) struct Batcher(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// The calls that are still collecting batches.
+    calls: BTreeMap<GroupId, PendingCall>,
+    last_lane: u32,
+    /// How many batches in a row came from that lane.
+    batch_count: u64,
+}
 
 struct PendingCall {
     batches: Encoder,
@@ -38,7 +47,8 @@ enum BatchOutcome {
 struct PendingGuard<'a>(&'a Batcher, GroupId);
 
 impl Batcher {
-    /// Adds a batch and returns whether it is the first. `None` if the batch or the call is too large.
+    /// Adds a batch and returns whether it is the first. `None` if the batch or the call is too large,
+    /// or if no other connection is likely to join.
     fn join(
         &self,
         group: GroupId,
@@ -47,8 +57,15 @@ impl Batcher {
         if batch.commands.iter().flatten().map(|word| word.len() + 1).sum::<usize>() > MAX_BYTES {
             return None;
         }
-        let mut all = locked(&self.0);
-        let pending = all.entry(group).or_insert_with(|| PendingCall {
+        let mut state = locked(&self.0);
+        if state.last_lane != batch.ticket.lane {
+            (state.last_lane, state.batch_count) = (batch.ticket.lane, 0);
+        }
+        state.batch_count += 1;
+        if state.batch_count > LONE_BATCHES {
+            return None;
+        }
+        let pending = state.calls.entry(group).or_insert_with(|| PendingCall {
             batches: Encoder::with_capacity(1024),
             reply_senders: Vec::with_capacity(32),
         });
@@ -73,7 +90,7 @@ impl PendingGuard<'_> {
             Poll::Pending
         })
         .await;
-        let pending = locked(&self.0.0).remove(&self.1).expect("only its first takes it");
+        let pending = locked(&self.0.0).calls.remove(&self.1).expect("only its first takes it");
         std::mem::forget(self);
         pending
     }
@@ -81,7 +98,7 @@ impl PendingGuard<'_> {
 
 impl Drop for PendingGuard<'_> {
     fn drop(&mut self) {
-        locked(&self.0.0).remove(&self.1);
+        locked(&self.0.0).calls.remove(&self.1);
     }
 }
 
@@ -179,3 +196,23 @@ impl PartitionClient {
 
 /// A batch joins a call only if both are within this size.
 const MAX_BYTES: usize = 64 * 1024;
+
+const LONE_BATCHES: u64 = 16;
+
+#[cfg(test)]
+mod tests {
+    use synod_resp::partition::Ticket;
+
+    use super::*;
+
+    #[test]
+    fn a_lone_connection_makes_plain_calls_until_another_sends() {
+        let batcher = Batcher::default();
+        let joins = |lane: u32| {
+            let batch = Batch { ticket: Ticket { lane, number: 1 }, ..Batch::default() };
+            batcher.join(GroupId(2), &batch).is_some()
+        };
+        assert!((0..LONE_BATCHES).all(|_| joins(1)));
+        assert_eq!([1, 2, 1].map(joins), [false, true, true]);
+    }
+}
