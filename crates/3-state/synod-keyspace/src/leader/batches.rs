@@ -124,7 +124,8 @@ impl Leader {
     /// Stops at the turn's budget, the reply size limit, or a command that cannot run yet. The caller
     /// resends the rest.
     fn run_each(&mut self, batch_id: BatchId, batch: &Batch) -> Result<Answer> {
-        let (mut count, mut replies) = (0, Vec::with_capacity(16 * batch.commands.len()));
+        let (mut count, mut replies) = (0, std::mem::take(&mut self.reply_buffer));
+        replies.reserve(16 * batch.commands.len());
         for words in &batch.commands {
             match commands::run(&mut self.db, words, 0) {
                 Ok(reply) => reply.encode(batch.protocol, &mut replies),
@@ -146,6 +147,12 @@ impl Leader {
             if replies.len() > BATCH_REPLY_BYTES || self.is_over_budget() {
                 break;
             }
+        }
+        if replies.capacity() <= MAX_COPIED_BYTES {
+            // A vector with spare capacity needs a second allocation to become `Bytes`.
+            let exact = replies.clone();
+            self.reply_buffer = std::mem::replace(&mut replies, exact);
+            self.reply_buffer.clear();
         }
         Ok(self.executed_answer(batch_id, count, replies, Some(&batch.commands[..count as usize])))
     }
@@ -245,5 +252,6 @@ pub(super) fn run_atomically(db: &mut Db, batch: &Batch) -> Result<Vec<u8>> {
 
 /// Of an encoded answer, without its replies.
 const ANSWER_BYTES: usize = 16;
+const MAX_COPIED_BYTES: usize = 512;
 const MAX_RESERVED_BYTES: usize = 32 * 1024;
 const BATCH_REPLY_BYTES: usize = 512 * 1024;

@@ -68,6 +68,8 @@ pub struct Leader {
     transfer_limit_bytes: usize,
     /// A reusable buffer for encoding receipts.
     scratch: Vec<u8>,
+    /// Empty between batches; only its capacity is kept.
+    reply_buffer: Vec<u8>,
     swept_at_ms: u64,
     sweep_due_ms: u64,
     /// When delivered publications are next deleted.
@@ -131,6 +133,7 @@ impl Leader {
             intake_ms: wall_clock_ms,
             transfer_limit_bytes: buffers::DEFAULT_TRANSFER_BYTES,
             scratch: Vec::new(),
+            reply_buffer: Vec::new(),
             swept_at_ms: 0,
             sweep_due_ms: 0,
             prune_due_ms: 0,
