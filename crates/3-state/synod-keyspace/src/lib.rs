@@ -19,6 +19,7 @@
 //! | `store` | the leader's cached view of the cells, with undo |
 //! | `cells` | applying committed patches on every replica |
 //! | `kind`, `error`, `hashing`, `patch`, `cell`, `header`, `settings` | formats and errors |
+//! | `inline_vec` | short vectors without an allocation |
 
 pub mod busy;
 mod cell;
@@ -29,6 +30,7 @@ mod error;
 pub mod export;
 mod hashing;
 mod header;
+mod inline_vec;
 mod kind;
 mod leader;
 mod long_poll;

@@ -10,6 +10,7 @@ use super::merging::decimal_increment;
 use super::strings::{NOT_FINITE, OVERFLOW};
 use crate::db::{Db, EventClass, Object};
 use crate::error::{NOT_FLOAT, Result, ensure};
+use crate::inline_vec::InlineBytes;
 use crate::kind::Kind;
 use crate::merging::{Member, Write};
 use crate::patch::{put_varint, take_varint};
@@ -56,7 +57,7 @@ impl Field {
 pub(super) struct FieldEntry<'a> {
     name: &'a Bytes,
     hash: Object,
-    key: Vec<u8>,
+    key: InlineBytes,
     pub field: Option<Field>,
 }
 
@@ -94,7 +95,7 @@ impl<'a> FieldEntry<'a> {
         if old == new {
             return Ok(());
         }
-        let entry = |at: u64| [&at.to_be_bytes()[..], &self.key].concat();
+        let entry = |at: u64| [&at.to_be_bytes()[..], &self.key[..]].concat();
         old.map(|at| deadlines.remove(db, &entry(at))).transpose()?;
         new.map(|at| deadlines.put(db, &entry(at), &[])).transpose()?;
         db.update_field_deadline(self.name, self.hash)

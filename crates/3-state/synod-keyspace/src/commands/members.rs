@@ -10,6 +10,7 @@ use super::args::Args;
 use crate::db::Db;
 use crate::error::{Result, SYNTAX, ensure};
 use crate::hashing::{SCAN_HASH_BYTES, cursor_of, scan_hash_at, scan_hash_of};
+use crate::inline_vec::InlineBytes;
 use crate::kind::Kind;
 use crate::store::ELEMENT_COST;
 use crate::tree::{Item, Tree};
@@ -17,8 +18,8 @@ use crate::tree::{Item, Tree};
 /// Up to this size a scan returns everything at once, and programs may rely on the order, as with Redis.
 pub(super) const SMALL_COLLECTION_LEN: u64 = 512;
 
-pub(super) fn key_of(member: &[u8]) -> Vec<u8> {
-    [&scan_hash_of(member), member].concat()
+pub(super) fn key_of(member: &[u8]) -> InlineBytes {
+    InlineBytes::from_parts(&[&scan_hash_of(member), member])
 }
 
 pub(super) fn member_of(item: &Item) -> Bytes {

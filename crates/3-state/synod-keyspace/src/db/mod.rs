@@ -37,6 +37,7 @@ use synod_resp::{Protocol, slot};
 use crate::error::{Halt, Result, WRONG_TYPE, corruption, needs_turn};
 use crate::hashing::scan_hash_of;
 use crate::header::{Database, KEY};
+use crate::inline_vec::InlineBytes;
 use crate::kind::Kind;
 use crate::merging::{Site, Write};
 use crate::patch::put_varint;
@@ -401,7 +402,7 @@ impl Db {
         database.keys = database.keys + u64::from(new.is_some()) - u64::from(old.is_some());
         database.expiring = database.expiring + expires(new) - expires(old);
         let (deadlines, [was, is]) = (Tree(database.id), [old, new].map(|one| one?.deadline()));
-        let entry = |at: u64| [&at.to_be_bytes(), name].concat();
+        let entry = |at: u64| InlineBytes::from_parts(&[&at.to_be_bytes(), name]);
         if let Some(at) = was.filter(|_| was != is) {
             deadlines.remove(self, &entry(at))?;
         }

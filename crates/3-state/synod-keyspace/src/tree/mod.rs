@@ -65,8 +65,7 @@ impl Tree {
         let path = self.find(store, Seek::Key(key))?;
         let old = path.value(store)?;
         if old.as_deref() != Some(value) {
-            let entry = overflow::leaf_entry(store, key, value)?;
-            path.replace(store, &entry, i64::from(old.is_none()))?;
+            path.put(store, key, value)?;
         }
         Ok(old)
     }

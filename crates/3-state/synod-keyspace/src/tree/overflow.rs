@@ -10,6 +10,7 @@ use super::page::{REFERENCE_LENGTH, entries, entry};
 use super::page_of;
 use crate::error::{Result, corruption};
 use crate::header::chunk_of;
+use crate::inline_vec::InlineBytes;
 use crate::patch::put_bytes;
 use crate::store::Store;
 
@@ -17,9 +18,17 @@ const CHUNK_BYTES: usize = 256 * 1024;
 
 /// Encodes an entry of a leaf, and stores the chunks if it needs any.
 #[inline]
-pub(super) fn leaf_entry(store: &mut Store, key: &[u8], value: &[u8]) -> Result<Vec<u8>> {
-    if key.len() + value.len() <= MAX_CALL_BYTES {
-        return Ok(entry(key, value));
+pub(super) fn leaf_entry(store: &mut Store, key: &[u8], value: &[u8]) -> Result<InlineBytes> {
+    if key.len() < 0x80 && value.len() < 0x80 {
+        // Each length is a varint of one byte.
+        return Ok(InlineBytes::from_parts(&[
+            &[key.len() as u8],
+            key,
+            &[value.len() as u8],
+            value,
+        ]));
+    } else if key.len() + value.len() <= MAX_CALL_BYTES {
+        return Ok(InlineBytes::Heap(entry(key, value)));
     }
     let (id, mut bytes) = (store.header.new_ids(1), Vec::new());
     for (chunk, number) in value.chunks(CHUNK_BYTES).zip(0..) {
@@ -28,7 +37,7 @@ pub(super) fn leaf_entry(store: &mut Store, key: &[u8], value: &[u8]) -> Result<
     put_bytes(&mut bytes, key);
     bytes.extend(REFERENCE_LENGTH);
     bytes.extend([id, value.len() as u64].into_iter().flat_map(u64::to_le_bytes));
-    Ok(bytes)
+    Ok(InlineBytes::Heap(bytes))
 }
 
 /// A value in chunks, or the end of one.

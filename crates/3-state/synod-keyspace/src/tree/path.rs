@@ -12,6 +12,7 @@ use super::page::{
 use super::{Tree, overflow, page_of};
 use crate::cell::prefetch;
 use crate::error::Result;
+use crate::inline_vec::InlineVec;
 use crate::store::Store;
 
 #[derive(Clone, Copy)]
@@ -21,7 +22,7 @@ pub(super) enum Seek<'a> {
 }
 
 pub(super) struct Path {
-    above: Vec<Step>,
+    above: Steps,
     pub leaf: u64,
     leaf_bytes: usize,
     /// The bytes of the item; empty, where it would be, if there is none.
@@ -35,10 +36,15 @@ pub(super) struct Path {
     is_last: bool,
 }
 
+/// Four inner levels are enough for millions of short items.
+type Steps = InlineVec<Step, 4>;
+
 /// The entry of an inner page that the path follows.
+#[derive(Clone, Copy, Default)]
 struct Step {
     page: u64,
-    span: Range<usize>,
+    start: usize,
+    end: usize,
     items: u64,
 }
 
@@ -53,7 +59,7 @@ impl Tree {
     fn descend(self, store: &mut Store, target: impl SearchTarget) -> Result<Path> {
         let (mut at, mut rank, mut is_last) = (self.0, 0, true);
         let mut page = page_of(store, at)?;
-        let mut above = Vec::with_capacity(usize::from(page[0]));
+        let mut above = Steps::empty();
         let is_before = |rank: u64, word: u64| target.is_surely_after(rank, word);
         while page[0] > 0 {
             let (mut all, first_rank) = skip_entries::<false>(page, rank, is_before);
@@ -68,7 +74,8 @@ impl Tree {
             }
             let child = chosen.child();
             is_last &= chosen.span.end == page.len();
-            above.push(Step { page: at, span: chosen.span, items: child.items });
+            let Range { start, end } = chosen.span;
+            above.push(Step { page: at, start, end, items: child.items });
             at = child.page;
             page = page_of(store, at)?;
             prefetch(page);
@@ -173,6 +180,17 @@ impl Path {
         Ok(Some(if self.has_reference { overflow::read(store, &value)? } else { value }))
     }
 
+    /// Inserts the item or replaces its value. If the length stays, as a score's does, the key is not logged.
+    pub fn put(self, store: &mut Store, key: &[u8], value: &[u8]) -> Result<()> {
+        let is_new = self.span.is_empty();
+        if !is_new && !self.has_reference && self.value_bytes == value.len() {
+            let span = self.span.end - value.len()..self.span.end;
+            return store.splice(&cell_of(self.leaf), span, value);
+        }
+        let entry = overflow::leaf_entry(store, key, value)?;
+        self.replace(store, &entry, i64::from(is_new))
+    }
+
     /// Replaces `span` with encoded entries. `more` is the change in the item count.
     pub fn replace(mut self, store: &mut Store, bytes: &[u8], more: i64) -> Result<()> {
         if self.has_reference {
@@ -211,7 +229,7 @@ impl Path {
             let child = new_page(store, &second)?;
             parent.count(store, parent.items - child.items)?;
             at = parent.page;
-            store.splice(&cell_of(at), parent.span.end..parent.span.end, &child.entry(&key))?;
+            store.splice(&cell_of(at), parent.end..parent.end, &child.entry(&key))?;
         }
     }
 
@@ -221,7 +239,7 @@ impl Path {
             store.delete_cell(&cell_of(at))?;
             let Some(parent) = self.above.pop() else { return Ok(()) };
             at = parent.page;
-            store.splice(&cell_of(at), parent.span, &[])?;
+            store.splice(&cell_of(at), parent.start..parent.end, &[])?;
         }
         // A root with one child becomes that child.
         while self.above.is_empty() && at != self.leaf {
@@ -240,7 +258,7 @@ impl Step {
     /// Writes the low bytes that change, usually one.
     fn count(&mut self, store: &mut Store, items: u64) -> Result<()> {
         let (mut old, mut new) = (std::mem::replace(&mut self.items, items), items);
-        for at in self.span.end - COUNT_BYTES..self.span.end {
+        for at in self.end - COUNT_BYTES..self.end {
             if old == new {
                 break;
             }

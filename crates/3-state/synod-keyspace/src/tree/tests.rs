@@ -88,3 +88,17 @@ fn a_tree_holds_what_a_vector_holds_through_rollbacks_and_restarts_in_the_middle
         assert_eq!(store.header.bytes, 0, "no page is left");
     }
 }
+
+#[test]
+fn a_value_of_the_same_length_is_logged_without_its_key() {
+    let mut store = Store::open(Arc::new(MemoryEngine::new()), 1).unwrap();
+    let (tree, key) = (Tree(9), [7_u8; 100]);
+    // The reference to this value's chunks has 16 bytes too, but must not be overwritten in place.
+    let large = vec![1_u8; synod_resp::limits::MAX_CALL_BYTES];
+    tree.put(&mut store, &key, &large).unwrap();
+    tree.put(&mut store, &key, &[2; 16]).unwrap();
+    store.end_command();
+    assert_eq!(tree.put(&mut store, &key, &[3; 16]).unwrap(), Some(Bytes::from_static(&[2; 16])));
+    assert!(store.changed_bytes() < key.len());
+    assert_eq!(tree.get(&mut store, &key).unwrap(), Some(Bytes::from_static(&[3; 16])));
+}

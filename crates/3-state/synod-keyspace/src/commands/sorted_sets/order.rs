@@ -8,6 +8,7 @@ use synod_resp::number;
 use crate::commands::args::{lax_float, ranks};
 use crate::db::Db;
 use crate::error::{NOT_INT, Result};
+use crate::inline_vec::InlineBytes;
 use crate::tree::{Item, Tree};
 
 /// A member and its score.
@@ -20,8 +21,8 @@ fn ordinal(score: f64) -> u64 {
     if score < 0.0 { !score.to_bits() } else { score.to_bits() | SIGN }
 }
 
-pub(super) fn score_key(score: f64, member: &[u8]) -> Vec<u8> {
-    [&ordinal(score).to_be_bytes(), member].concat()
+pub(super) fn score_key(score: f64, member: &[u8]) -> InlineBytes {
+    InlineBytes::from_parts(&[&ordinal(score).to_be_bytes(), member])
 }
 
 pub(crate) fn scored(item: &Item) -> Scored {

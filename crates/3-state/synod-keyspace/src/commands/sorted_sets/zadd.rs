@@ -112,6 +112,9 @@ pub(super) fn add(db: &mut Db, args: &mut Args<'_>, increments: bool) -> Result<
     ensure(u8::from(only_new) + u8::from(only_higher) + u8::from(only_lower) <= 1, clash)?;
     let too_many = "ERR INCR option supports a single increment-element pair";
     ensure(!increments || pairs.len() == 1, too_many)?;
+    if let [[score, member]] = pairs {
+        return adding.run(db, name, &[(member, number::float(score).ok_or(NOT_FLOAT)?)]);
+    }
     let members = pairs.iter().map(|[score, member]| Some((member, number::float(score)?)));
     adding.run(db, name, &members.collect::<Option<Vec<_>>>().ok_or(NOT_FLOAT)?)
 }
