@@ -161,9 +161,10 @@ impl Session {
 
     fn copy_snapshot(&mut self, synod: &mut Synod) -> Outcome {
         let (began, mut keys) = (Instant::now(), 0);
+        let mut snapshot = Replica::of_synod(synod.address())?;
         let mut meter = ProgressMeter::new("copy", Some(synod.keys()?), count);
         self.shards.iter_mut().for_each(|own| own.push(0, &["FLUSHALL".into(), "ASYNC".into()]));
-        Replica::of_synod(synod.address())?.read_snapshot(&mut |record| {
+        snapshot.read_snapshot(&mut |record| {
             let Record::Piece(piece) = record else { return Ok(()) };
             keys += u64::from(piece.is_last);
             meter.show(keys);

@@ -187,16 +187,19 @@ impl Switch {
     }
 }
 
-/// Repeats `catch_up` until it takes only a part of the pause.
+/// Repeats `catch_up` until it takes half of the pause, or in the end fits into it at all.
 fn until_quick(max_pause: Duration, catch_up: &mut dyn FnMut() -> Outcome) -> Outcome {
-    for _ in 0..MAX_CATCH_UPS {
+    for attempt in 1..=MAX_CATCH_UPS {
         let began = Instant::now();
         catch_up()?;
-        if began.elapsed() < max_pause / 2 {
+        let limit = if attempt < MAX_CATCH_UPS { max_pause / 2 } else { max_pause };
+        if began.elapsed() < limit {
             return Ok(());
         }
     }
-    failed("the copy stays too far behind; reduce the writes, or raise --max-pause")
+    failed(
+        "the copy stays too far behind; reduce writes, first to large keys, or raise --max-pause",
+    )
 }
 
 /// One master's failure does not stop the others.
@@ -210,7 +213,7 @@ fn interrupted(failure: Failure) -> Failure {
     Failure::Failed(format!("{}; {advice}", message(failure)))
 }
 
-const MAX_CATCH_UPS: usize = 20;
+const MAX_CATCH_UPS: usize = 6;
 
 /// For how long a Redis must get no writes to count as unused.
 pub const MIN_QUIET_TIME: Duration = Duration::from_secs(2);
