@@ -206,7 +206,7 @@ impl LogWriter {
         let (writes, bytes) = if must_prepare { (0, 0) } else { self.since_prepare };
         self.since_prepare = (writes.saturating_add(1), bytes + written.bytes);
         if written.records > 0 {
-            self.job_time = (self.job_time * 7 + written.took) / 8;
+            self.job_time = next_average(self.job_time, written.took, self.max_inline_time);
         }
         Ok(written)
     }
@@ -250,6 +250,11 @@ impl Job {
         self.written.disk_bytes = self.wal.disk_bytes();
         Ok(self)
     }
+}
+
+/// One stalled sync says little about the next ones, so it does not move them to the other thread.
+fn next_average(average: Duration, took: Duration, max_inline_time: Duration) -> Duration {
+    (average * 7 + took.min(max_inline_time * 4)) / 8
 }
 
 /// All of them, unless entries of the coordination group would wait for bulk data that came after them.
@@ -309,6 +314,13 @@ mod tests {
     use synod_base::GroupId;
 
     use super::*;
+
+    #[test]
+    fn syncs_leave_the_loop_after_two_stalls_but_not_after_one() {
+        let stall = |average| next_average(average, Duration::from_secs(1), INLINE_TIME);
+        assert!(stall(INLINE_TIME / 3) <= INLINE_TIME);
+        assert!(stall(stall(INLINE_TIME / 3)) > INLINE_TIME);
+    }
 
     #[test]
     fn only_coordination_entries_are_synced_apart_from_later_bulk_data() {
