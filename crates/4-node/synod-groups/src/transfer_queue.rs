@@ -24,7 +24,7 @@ pub(crate) struct TransferQueue {
 impl TransferQueue {
     /// Adds the frames that are due to `send`.
     pub fn release(&mut self, now: Instant, header: FrameHeader, send: &mut Vec<(NodeId, Bytes)>) {
-        let due = self.waiting.partition_point(|(at, ..)| *at <= now);
+        let due @ 1.. = self.waiting.partition_point(|(at, ..)| *at <= now) else { return };
         for (_, to, chunk) in self.waiting.drain(..due) {
             send.push((to, message::encode_transfer(header, &chunk, state_bytes(&chunk))));
         }

@@ -356,7 +356,7 @@ impl PartitionHost {
             }
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             // A partition's timer can produce entries or replies while its group is quiesced.
-            if replica.has_callers() && replica.is_leader() {
+            if replica.has_callers() && !self.awake.contains(&group) && replica.is_leader() {
                 self.awake.insert(group);
             }
             replica.end_direct_reads();

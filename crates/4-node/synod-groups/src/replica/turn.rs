@@ -51,7 +51,7 @@ impl Replica {
         if let Some(leader) = &mut self.leader {
             leader.release(self.applied.index, out);
         }
-        let may_wait = self.may_defer_entries(is_leader);
+        let may_wait = !self.apply_queue.is_empty() && self.may_defer_entries(is_leader);
         self.apply_queue.defer(now, may_wait);
         Ok(())
     }
