@@ -1,4 +1,4 @@
-//! The gRPC method through which `synod move` copies an etcd into the key-value store. It needs the root role.
+//! The gRPC method through which `synod move` copies an etcd into the key-value store. Only root may call it.
 
 use std::io;
 

@@ -8,7 +8,8 @@ use anyhow::{Context, Result};
 /// The unit's name.
 pub const UNIT: &str = "maxmemory";
 
-/// Groups with these words need Valkey's client buffers, replicas, hash tables or import mode, and stay skipped.
+/// Groups with these words need Valkey's client buffers, replicas, hash tables or import mode, and stay
+/// skipped.
 const INTERNALS: [&str; 5] =
     ["maxmemory-clients", "slaveof", "rehash", "attach_to_replication_stream", "import-mode"];
 

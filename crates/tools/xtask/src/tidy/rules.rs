@@ -248,6 +248,8 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     ("src/cli/child.rs", &["thread::sleep"], "no event marks the end of a process group"),
+    ("src/cli/moving/", &["thread::sleep"], "polls other servers, and pauses between retries"),
+    ("synod-bench/src/redis/moving.rs", &["thread::sleep"], "polls other processes"),
     ("synod-bench/src/files/", &["thread::sleep"], "times a kill, and waits for other processes"),
     ("synod-bench/src/one_client/", &["thread::sleep"], "waits for servers, and counts idle work"),
     ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep", "debug_assert"], "it names them"),

@@ -34,7 +34,7 @@ impl Etcd {
         Ok(Etcd { remote: Remote::with_access(&url.endpoints, options, &url.access)?, url })
     }
 
-    /// Has the cluster's ID and its current revision. The member that answered has applied all earlier writes.
+    /// Has the cluster's ID and its current revision. The answering member has applied all earlier writes.
     pub async fn header(&self) -> Result<Header, EtcdError> {
         Ok(self.remote.get("\0").await?.0)
     }
