@@ -5,7 +5,7 @@
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_base::{FormatVersion, Instant, ProposalId, Wire};
 use synod_state::auth::Identity;
-use synod_state::kv::follow::{FollowCommand, FollowRefusal};
+use synod_state::kv::follow::{FollowCommand, FollowRefusal, LISTS_PARTIAL_COPY};
 
 use crate::item::Item;
 use crate::node::Node;
@@ -78,7 +78,7 @@ impl Node {
             Read::Txn(token, _) => kv.is_partial() && is_client(token),
             Read::Range(token, request) | Read::RangeInParts(token, request) => {
                 // A follower that resumes lists the keys that it has copied.
-                let lists_copy = request.keys_only && request.revision == kv.revision();
+                let lists_copy = request.min_create_revision == LISTS_PARTIAL_COPY;
                 kv.is_partial() && is_client(token) && !lists_copy
             }
             _ => false,

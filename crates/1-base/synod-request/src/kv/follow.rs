@@ -15,6 +15,9 @@ pub const FOLLOW_PATH: &str = "/synod.v1.Move/Etcd";
 /// Synod's table catalog. A copy of it would name the nodes of another cluster.
 pub const UNMOVABLE_PREFIX: &str = "synod/tables/";
 
+/// The `min_create_revision` of a range that asks for the keys copied so far. It filters nothing.
+pub const LISTS_PARTIAL_COPY: Revision = Revision(i64::MIN);
+
 /// A request of `synod move`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FollowCommand {

@@ -142,7 +142,7 @@ fn fetch_limit(request: &RangeRequest) -> u64 {
 fn has_filters(request: &RangeRequest) -> bool {
     request.min_mod_revision.0 != 0
         || request.max_mod_revision.0 != 0
-        || request.min_create_revision.0 != 0
+        || ![Revision(0), super::follow::LISTS_PARTIAL_COPY].contains(&request.min_create_revision)
         || request.max_create_revision.0 != 0
 }
 

@@ -146,7 +146,7 @@ impl Follower {
     }
 
     async fn copied_keys(&self) -> Result<BTreeSet<Bytes>, Failure> {
-        let mut keys = Keys::new(&self.synod.remote, self.status.revision, true);
+        let mut keys = Keys::copied(&self.synod.remote, self.status.revision);
         let mut names = BTreeSet::new();
         while let Some(kv) = keys.next().await? {
             names.insert(kv.key);

@@ -7,6 +7,7 @@ use serde::Serialize;
 use synod::client::{ClientError, Consistency, Kv, Remote};
 use synod::kv::{KeyRange, KeyValue, RangeRequest};
 use synod_base::Revision;
+use synod_state::kv::follow::LISTS_PARTIAL_COPY;
 
 use super::source::{Etcd, EtcdError, has_code};
 use super::target::Synod;
@@ -35,8 +36,8 @@ pub(super) async fn compare(etcd: &Etcd, synod: &Synod) -> Result<Comparison, Fa
     let header = etcd.header().await?;
     synod.wait_for(header).await?;
     let mut comparison = Comparison { revision: header.revision.0, ..Comparison::default() };
-    let mut old_keys = Keys::new(&etcd.remote, header.revision, false);
-    let mut new_keys = Keys::new(&synod.remote, header.revision, false);
+    let mut old_keys = Keys::new(&etcd.remote, header.revision);
+    let mut new_keys = Keys::new(&synod.remote, header.revision);
     let mut meter = ProgressMeter::new("verify", None, output::count);
     let (mut old, mut new, mut order) = (None, None, Ordering::Equal);
     loop {
@@ -94,9 +95,21 @@ pub struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    pub fn new(remote: &'a Remote, revision: Revision, keys_only: bool) -> Self {
-        let (range, limit) = (KeyRange::prefix(""), MIN_PAGE_KEYS);
-        let first = RangeRequest { range, revision, keys_only, limit, ..RangeRequest::default() };
+    pub fn new(remote: &'a Remote, revision: Revision) -> Self {
+        Keys::of(remote, RangeRequest { revision, ..RangeRequest::default() })
+    }
+
+    /// The keys that Synod has copied so far, without their values.
+    pub fn copied(remote: &'a Remote, revision: Revision) -> Self {
+        let (keys_only, min_create_revision) = (true, LISTS_PARTIAL_COPY);
+        Keys::of(
+            remote,
+            RangeRequest { revision, keys_only, min_create_revision, ..RangeRequest::default() },
+        )
+    }
+
+    fn of(remote: &'a Remote, request: RangeRequest) -> Self {
+        let first = RangeRequest { range: KeyRange::prefix(""), limit: MIN_PAGE_KEYS, ..request };
         Keys { remote, next_page: Some(first), page: Default::default() }
     }
 

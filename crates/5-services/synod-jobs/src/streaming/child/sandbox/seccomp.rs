@@ -1,5 +1,5 @@
-//! The filter for commands without a mount namespace. It cannot see paths, so it forbids all changes of modes,
-//! owners and extended attributes, and all Unix sockets except for pairs.
+//! The filter for commands without a mount namespace. It cannot see paths, so it forbids all changes of
+//! modes, owners and extended attributes, and all Unix sockets except for pairs.
 
 use std::io;
 
