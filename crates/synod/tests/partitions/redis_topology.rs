@@ -241,7 +241,8 @@ fn in_cluster_mode_each_master_answers_for_its_own_slots() {
     assert_eq!(counts, ["news 0", "news 1", "news 0"]);
 
     // An import through one node still reads and writes all keys.
-    let [from, to] = [0, 1].map(|node| format!("redis://{}", nodes.address(node)));
+    let target = filled("cluster", 5);
+    let [from, to] = [&nodes, &target].map(|own| format!("redis://{}", own.address(1)));
     let printed = succeed(&["import", "redis", &from, "--to", &to, "--scan", "--replace"]);
     assert!(printed.contains(&format!("imported {KEYS} keys and 1 library")), "{printed}");
 }
