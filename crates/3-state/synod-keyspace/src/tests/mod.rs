@@ -119,11 +119,16 @@ impl Both<'_> {
             Err(format!("{}\n  ours  {ours:.160}\n  Redis {theirs:.160}", shown(command)))
         };
         let ours = self.partition.run(command);
-        if matches!(&ours, Reply::Error(why) if why.starts_with(b"MERGING")) {
+        if matches!(&ours, Reply::Error(why) if why.starts_with(b"MERGING") || is_accepted_by_mistake(command))
+        {
             return Ok(ours);
         }
         let theirs = self.redis.run(command);
-        if !equivalence::are_equivalent(command, is_mutated, &ours, &theirs) {
+        // Synod shortens a long name in this error.
+        let lacks_member =
+            |reply: &Reply| matches!(reply, Reply::Error(why) if why.starts_with(b"ERR member "));
+        let both_lack_member = lacks_member(&ours) && lacks_member(&theirs);
+        if !both_lack_member && !equivalence::are_equivalent(command, is_mutated, &ours, &theirs) {
             return differs(format!("{ours:?}"), format!("{theirs:?}"));
         }
         let events = (std::mem::take(&mut self.partition.events), self.redis.events());
@@ -131,6 +136,16 @@ impl Both<'_> {
             return differs(format!("{:?}", events.0), format!("{:?}", events.1));
         }
         Ok(ours)
+    }
+}
+
+/// Valkey 9.1.0 does not check the word `FIELDS` in these commands, and overflows at the smallest index.
+fn is_accepted_by_mistake(command: &[Bytes]) -> bool {
+    let [name, _, third, ..] = command else { return false };
+    match &name[..] {
+        b"hgetdel" | b"hpersist" | b"hpexpiretime" => third != "fields",
+        b"lset" => *third == i64::MIN.to_string(),
+        _ => false,
     }
 }
 
