@@ -151,12 +151,12 @@ impl KeyHistory {
 
 impl KeyIndex {
     pub fn get(&self, key: &[u8]) -> Option<&KeyHistory> {
-        self.live.get(key).or_else(|| self.deleted.get(key))
+        self.entry(key).map(|(_, history)| history)
     }
 
     /// The key as it is, if it is there.
     pub fn live(&self, key: &[u8]) -> Option<&LiveKey> {
-        self.live.get(key).and_then(KeyHistory::live)
+        find(&self.live, key)?.1.live()
     }
 
     /// The keys of a range that have existed at or after a revision, in order, and possibly deleted others.
@@ -179,7 +179,7 @@ impl KeyIndex {
     }
 
     fn entry(&self, key: &[u8]) -> Option<(&IndexKey, &KeyHistory)> {
-        self.live.get_key_value(key).or_else(|| self.deleted.get_key_value(key))
+        find(&self.live, key).or_else(|| find(&self.deleted, key))
     }
 
     fn merged<'a>(
@@ -207,7 +207,7 @@ impl KeyIndex {
             self.last_delete = self.last_delete.max(event_ref.id.revision);
             (&mut self.live, &mut self.deleted)
         };
-        let history = if let Some(history) = to.get_mut(key) {
+        let history = if let Some(history) = find_mut(to, key) {
             history
         } else if let Some((key, history)) = from.remove_entry(key) {
             to.entry(key).or_insert(history)
@@ -287,6 +287,20 @@ impl KeyIndex {
     /// The size of the history: keys, values and a fixed overhead per event.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+}
+
+fn find<'a>(keys: &'a Keys, key: &[u8]) -> Option<(&'a IndexKey, &'a KeyHistory)> {
+    match IndexKey::short(key) {
+        Some(short) => keys.get_key_value(&short),
+        None => keys.get_key_value(key),
+    }
+}
+
+fn find_mut<'a>(keys: &'a mut Keys, key: &[u8]) -> Option<&'a mut KeyHistory> {
+    match IndexKey::short(key) {
+        Some(short) => keys.get_mut(&short),
+        None => keys.get_mut(key),
     }
 }
 

@@ -19,12 +19,14 @@ const SHORT_BYTES: usize = 23;
 
 impl IndexKey {
     pub fn new(key: &[u8]) -> Self {
-        if key.len() > SHORT_BYTES {
-            return IndexKey::Long(Bytes::copy_from_slice(key));
-        }
+        Self::short(key).unwrap_or_else(|| IndexKey::Long(Bytes::copy_from_slice(key)))
+    }
+
+    /// `None` if the key needs an allocation. A search by a short key is faster than one by a slice.
+    pub fn short(key: &[u8]) -> Option<Self> {
         let mut bytes = [0; SHORT_BYTES];
-        bytes[..key.len()].copy_from_slice(key);
-        IndexKey::Short { length: key.len() as u8, bytes }
+        bytes.get_mut(..key.len())?.copy_from_slice(key);
+        Some(IndexKey::Short { length: key.len() as u8, bytes })
     }
 
     /// For use outside of the index.
@@ -54,8 +56,15 @@ impl Borrow<[u8]> for IndexKey {
 }
 
 impl Ord for IndexKey {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self[..].cmp(&other[..])
+        let (IndexKey::Short { bytes: a, .. }, IndexKey::Short { bytes: b, .. }) = (self, other)
+        else {
+            return self[..].cmp(&other[..]);
+        };
+        // Padding with zeros keeps the order, so most comparisons need no call of `memcmp`.
+        let prefix = |bytes: &[u8]| bytes.first_chunk().copied().map(u128::from_be_bytes);
+        prefix(a).cmp(&prefix(b)).then_with(|| self[..].cmp(&other[..]))
     }
 }
 
@@ -79,8 +88,9 @@ mod tests {
 
     #[test]
     fn short_and_long_keys_are_ordered_as_their_bytes() {
-        let lengths = [1, 2, SHORT_BYTES, SHORT_BYTES + 1];
-        let keys = lengths.map(|length| [vec![0u8; length], vec![255; length]]).concat();
+        let lengths = [1, 2, 16, 17, SHORT_BYTES, SHORT_BYTES + 1];
+        let ending_in_one = |length: usize| [vec![0u8; length - 1], vec![1]].concat();
+        let keys = lengths.map(|n| [vec![0u8; n], vec![255; n], ending_in_one(n)]).concat();
         for a in &keys {
             assert_eq!(IndexKey::new(a).to_bytes(), a[..]);
             for b in &keys {
