@@ -106,6 +106,7 @@ impl Kv {
         let is_large = walk.is_large(piece);
         let RangeWalk { request, at, selection, in_parts, .. } = walk;
         if !is_large {
+            self.prefetch(&selection.puts);
             return selection.load(&request, self.cached_loader()).map(RangeAnswer::Here);
         }
         if !in_parts {

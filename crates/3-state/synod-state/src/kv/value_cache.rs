@@ -4,7 +4,8 @@
 //! never changes, and only the index decides which events are read, so nothing here is ever invalidated.
 
 use std::collections::{HashMap, VecDeque};
-use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasherDefault, Hasher};
+use std::hint::black_box;
 
 use synod_base::{MemoryBudget, MemoryUse, lock};
 use synod_storage::engine::EngineError;
@@ -12,12 +13,13 @@ use synod_storage::engine::EngineError;
 use super::KeyValue;
 use super::machine::Kv;
 use super::record::EventId;
+use super::selection::Selected;
 
 /// Evicts in the order of insertion.
 #[derive(Default)]
 pub(super) struct ValueCache {
     /// Never iterated, so its order has no effect.
-    puts: HashMap<EventId, KeyValue, BuildHasherDefault<DefaultHasher>>,
+    puts: HashMap<EventId, KeyValue, BuildHasherDefault<IdHasher>>,
     order: VecDeque<EventId>,
     bytes: u64,
     max_bytes: u64,
@@ -40,6 +42,29 @@ impl Kv {
     #[must_use]
     pub fn cached_bytes(&self) -> u64 {
         lock(&self.cache).bytes
+    }
+
+    /// Brings the puts that are in memory into the CPU's cache. The cache misses of these loops overlap,
+    /// while those of the loader cannot, because each clone is an atomic write.
+    pub(super) fn prefetch(&self, puts: &[Selected]) {
+        if puts.len() < 2 {
+            return;
+        }
+        let cache = lock(&self.cache);
+        let mut found: Vec<&KeyValue> = Vec::with_capacity(puts.len());
+        for put in puts {
+            if let Selected::Stored(id) = put {
+                let recent = self.window.get(*id).map(|event| &event.kv);
+                found.extend(recent.or_else(|| cache.puts.get(id)));
+            }
+        }
+        for kv in found {
+            // `is_unique` reads the record's reference count.
+            black_box((kv.key.is_unique(), kv.key.first().copied(), kv.value.last().copied()));
+            for byte in kv.value.iter().step_by(CACHE_LINE_BYTES).take(PREFETCHED_LINES) {
+                black_box(*byte);
+            }
+        }
     }
 
     /// Returns a function that loads the puts of one range.
@@ -75,9 +100,39 @@ impl ValueCache {
     }
 }
 
+/// One multiplication for each number. The store assigns the IDs, so they need no keyed hash.
+#[derive(Default)]
+struct IdHasher(u64);
+
+impl Hasher for IdHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.write_u64(u64::from(*byte));
+        }
+    }
+
+    fn write_u32(&mut self, number: u32) {
+        self.write_u64(u64::from(number));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        let product = u128::from(self.0 ^ number) * 0x9e37_79b9_7f4a_7c15;
+        self.0 = (product >> 64) as u64 ^ product as u64;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 fn cost(kv: &KeyValue) -> u64 {
     ENTRY_BYTES + (kv.key.len() + kv.value.len()) as u64
 }
+
+const CACHE_LINE_BYTES: usize = 64;
+
+/// The CPU prefetches the rest of a longer value while it is copied.
+const PREFETCHED_LINES: usize = 8;
 
 /// A slot in a half-empty table, one in the queue, and the record's header.
 const ENTRY_BYTES: u64 = 320;
