@@ -14,13 +14,14 @@ use http_body::{Body as HttpBody, Frame};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use prost::Message;
 use synod_client::NodeHandle;
-use synod_proto::etcdserverpb::kv_server::{Kv, KvServer};
+use synod_proto::etcdserverpb::kv_server::KvServer;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use tonic::codegen::{Service, http};
-use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
-use tonic::{Request, Response, Status};
+use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::{Response, Status};
 
+use super::identity::sender;
 use super::message_limit::MessageLimit;
 use super::{EtcdService, MESSAGE_OVERHEAD_BYTES, is_grpc, large_range};
 
@@ -76,23 +77,27 @@ impl FastPath {
         call: FastCall,
         mut request: http::Request<Body>,
     ) -> http::Response<Body> {
-        let mut taken = BufferedFrames::new();
-        if let Some(message) = self.only_message(request.body_mut(), &mut taken).await {
-            macro_rules! if_it_decodes {
-                ($method:ident) => {
-                    if let Ok(message) = Message::decode(message) {
-                        let sender = std::mem::take(request.extensions_mut());
-                        let asked = Request::from_parts(MetadataMap::new(), sender, message);
-                        return respond(self.kv.$method(asked).await);
-                    }
-                };
+        let taken = match self.only_message(request.body_mut()).await {
+            Ok(data) => {
+                macro_rules! if_it_decodes {
+                    ($method:ident) => {
+                        if let Ok(message) = Message::decode(data.slice(PREFIX_BYTES..)) {
+                            let sender = sender(request.extensions());
+                            // The next request reuses their memory while it is in the CPU's cache.
+                            drop((request, data));
+                            return respond(self.kv.$method(sender, message).await);
+                        }
+                    };
+                }
+                match call {
+                    FastCall::Put => if_it_decodes!(put_by),
+                    FastCall::Range => if_it_decodes!(range_by),
+                    FastCall::Txn => if_it_decodes!(txn_by),
+                }
+                vec![Ok(Frame::data(data))]
             }
-            match call {
-                FastCall::Put => if_it_decodes!(put),
-                FastCall::Range => if_it_decodes!(range),
-                FastCall::Txn => if_it_decodes!(txn),
-            }
-        }
+            Err(taken) => taken,
+        };
         // Boxed, because this future is copied for every request.
         Box::pin(self.answer_with_tonic(request, taken)).await
     }
@@ -109,30 +114,32 @@ impl FastPath {
         answer
     }
 
-    /// Returns the message if the body is exactly one message in one frame.
-    async fn only_message(&self, body: &mut Body, taken: &mut BufferedFrames) -> Option<Bytes> {
-        taken.push(body.frame().await?);
-        let data = taken[0].as_ref().ok()?.data_ref()?;
-        let (&[0, length @ ..], message) = data.split_first_chunk::<PREFIX_BYTES>()? else {
-            return None;
+    /// Returns the message with its prefix if the body is exactly one message in one frame.
+    async fn only_message(&self, body: &mut Body) -> Result<Bytes, BufferedFrames> {
+        let data = match body.frame().await {
+            Some(Ok(frame)) => frame.into_data().map_err(|trailers| vec![Ok(trailers)])?,
+            other => return Err(Vec::from_iter(other)),
         };
-        let length = u32::from_be_bytes(length) as usize;
-        if length != message.len() || length > self.slow_path.max_bytes {
-            return None;
+        if !self.is_one_message(&data) {
+            return Err(vec![Ok(Frame::data(data))]);
         }
-        let message = data.slice(PREFIX_BYTES..);
         while !body.is_end_stream() {
             match body.frame().await {
                 None => *body = Body::empty(),
                 // Some clients end a request with an empty frame.
                 Some(Ok(frame)) if frame.data_ref().is_some_and(Bytes::is_empty) => {}
-                Some(more) => {
-                    taken.push(more);
-                    return None;
-                }
+                Some(more) => return Err(vec![Ok(Frame::data(data)), more]),
             }
         }
-        Some(message)
+        Ok(data)
+    }
+
+    fn is_one_message(&self, data: &[u8]) -> bool {
+        let Some((&[0, length @ ..], message)) = data.split_first_chunk::<PREFIX_BYTES>() else {
+            return false;
+        };
+        let length = u32::from_be_bytes(length) as usize;
+        length == message.len() && length <= self.slow_path.max_bytes
     }
 }
 

@@ -12,6 +12,12 @@ use crate::etcd::Rejection;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sender(pub Result<Identity, AuthRefusal>);
 
+impl Sender {
+    pub(super) fn identity(self) -> Result<Identity, Rejection> {
+        Ok(self.0.map_err(RequestError::from)?)
+    }
+}
+
 /// The identity in these extensions; anonymous by default.
 pub fn sender(extensions: &Extensions) -> Sender {
     extensions.get().cloned().unwrap_or(Sender(Ok(Identity::Nobody)))
@@ -34,5 +40,5 @@ pub(super) fn node_for(
 
 /// The caller, unless its authentication has failed.
 pub(super) fn caller(extensions: &Extensions) -> Result<Identity, Rejection> {
-    Ok(sender(extensions).0.map_err(RequestError::from)?)
+    sender(extensions).identity()
 }
