@@ -102,19 +102,39 @@ impl RowFormat {
 
 /// Integers are read as unsigned. `None` for the types that are only skipped.
 fn read_value(body: &mut Reader<'_>, kind: ColumnType, metadata: &[u8]) -> Result<Option<Value>> {
-    let skipped_bytes = match (kind, metadata) {
-        (ColumnType::MYSQL_TYPE_JSON, _) => body.fixed(4)?,
-        (ColumnType::MYSQL_TYPE_TIME2, [digits]) => 3 + u64::from(digits.div_ceil(2)),
+    Ok(match (kind, metadata) {
+        (ColumnType::MYSQL_TYPE_JSON, _) => {
+            let size = body.fixed(4)?;
+            body.take(size as usize)?;
+            None
+        }
+        (ColumnType::MYSQL_TYPE_TIME2, [digits @ 0..=6]) => {
+            Some(time(body.take(3 + usize::from(digits.div_ceil(2)))?))
+        }
         _ => {
             let mut buffer = ParseBuf(body.0);
             let value: BinlogValue<'_> =
                 buffer.parse((kind, metadata, true, false)).map_err(unreadable)?;
             body.take(body.0.len() - buffer.len())?;
-            return Ok(value.try_into().ok());
+            value.try_into().ok()
         }
-    };
-    body.take(skipped_bytes as usize)?;
-    Ok(None)
+    })
+}
+
+/// `mysql_common` overflows on some negative times. The bytes are one number, offset by half of its range:
+/// three for the hours, minutes and seconds, and one for every two digits of the fraction.
+fn time(bytes: &[u8]) -> Value {
+    let fraction_bytes = bytes.len() as u32 - 3;
+    let signed = big_endian(bytes.iter()) as i64 - (1_i64 << (8 * bytes.len() - 1));
+    let (size, unit) = (signed.unsigned_abs(), 1_u64 << (8 * fraction_bytes));
+    let (whole, micros) =
+        ((size / unit) as u32, (size % unit) as u32 * 100_u32.pow(3 - fraction_bytes));
+    let (hours, minutes, seconds) = (whole >> 12, (whole >> 6) % 64, whole % 64);
+    Value::Time(signed < 0, hours / 24, (hours % 24) as u8, minutes as u8, seconds as u8, micros)
+}
+
+fn big_endian<'a>(bytes: impl Iterator<Item = &'a u8>) -> u64 {
+    bytes.fold(0, |number, byte| (number << 8) | u64::from(*byte))
 }
 
 fn literal(column: &KeyColumn, value: Value) -> Option<String> {
@@ -127,6 +147,15 @@ fn literal(column: &KeyColumn, value: Value) -> Option<String> {
     Some(match (&column.kind, value) {
         (KeyType::Signed { .. } | KeyType::Number, Value::Int(bits)) => integer(bits as u64),
         (KeyType::Signed { .. } | KeyType::Number, Value::UInt(bits)) => integer(bits),
+        (KeyType::Float, Value::Float(number)) => format!("{:e}", f64::from(number)),
+        (KeyType::Float, Value::Double(number)) => format!("{number:e}"),
+        (KeyType::Bits, Value::Bytes(bytes)) => big_endian(bytes.iter()).to_string(),
+        (KeyType::Labels { .. }, Value::Int(number)) => number.to_string(),
+        (KeyType::Labels { .. }, Value::Bytes(bytes)) => big_endian(bytes.iter().rev()).to_string(),
+        (KeyType::Date, Value::Time(is_negative, days, hours, minute, second, micros)) => {
+            let (sign, hours) = (if is_negative { "-" } else { "" }, days * 24 + u32::from(hours));
+            format!("'{sign}{hours:02}:{minute:02}:{second:02}.{micros:06}'")
+        }
         (KeyType::Year, Value::Bytes(year)) if year == b"1900" => "0".to_owned(),
         (KeyType::Number | KeyType::Year | KeyType::Text { .. }, Value::Bytes(bytes)) => {
             column.literal(&bytes)

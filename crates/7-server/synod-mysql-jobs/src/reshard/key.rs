@@ -30,9 +30,12 @@ impl PrimaryKey {
         let part = |index: usize, name: &String| {
             let ordinal = schema.columns.iter().position(|column| column.name == *name)?;
             let column = &schema.columns[ordinal];
-            // The servers use no index for a range of ENUM values.
-            let is_usable = !column.is_generated() && (index > 0 || column.data_type != "enum");
-            let kind = KeyType::of(column).filter(|_| is_usable)?;
+            // Each chunk would scan the whole table.
+            let lacks_ranges = |kind: &KeyType| {
+                index == 0 && matches!(kind, KeyType::Labels { max } if *max > MAX_LISTED_VALUE)
+            };
+            let kind =
+                KeyType::of(column).filter(|kind| !column.is_generated() && !lacks_ranges(kind))?;
             Some(KeyColumn { name: quote_name(name), ordinal, kind })
         };
         let parts = key.columns.iter().enumerate().map(|(index, name)| {
@@ -55,10 +58,12 @@ impl PrimaryKey {
         names.map(part).collect::<Option<_>>().map(PrimaryKey)
     }
 
-    /// For [`of_row`](Self::of_row), which needs an ENUM as a number.
+    /// For [`of_row`](Self::of_row), which needs labels as numbers, and all digits of a FLOAT.
     pub fn select_list(&self) -> String {
         let select = |KeyColumn { name, kind, .. }: &KeyColumn| match kind {
             KeyType::Number => format!("{name} + 0"),
+            KeyType::Float => format!("{name} * 1e0"),
+            KeyType::Bits | KeyType::Labels { .. } => format!("CAST({name} AS UNSIGNED)"),
             _ => name.clone(),
         };
         self.0.iter().map(select).collect::<Vec<_>>().join(", ")
@@ -104,11 +109,9 @@ impl PrimaryKey {
 
     /// Spelled out, because the servers use no index for `(a, b) > (1, 2)`.
     fn compare(&self, key: &Key, strict: &str, last: &str) -> String {
-        self.0.iter().zip(key).rfold(String::new(), |rest, (KeyColumn { name, .. }, value)| {
-            match &*rest {
-                "" => format!("{name} {last} {value}"),
-                _ => format!("({name} {strict} {value} OR {name} = {value} AND {rest})"),
-            }
+        self.0.iter().zip(key).rfold(String::new(), |rest, (part, value)| match &*rest {
+            "" => part.compare(last, value),
+            _ => format!("({} OR {} = {value} AND {rest})", part.compare(strict, value), part.name),
         })
     }
 }
@@ -129,8 +132,24 @@ impl KeyColumn {
             KeyType::Text { character_set } => format!("_{character_set} {}", hex_literal(value)),
             KeyType::Binary { .. } => hex_literal(value),
             KeyType::Date | KeyType::Printed { .. } => format!("'{}'", value.escape_ascii()),
+            // Without an exponent it is a DECIMAL, which a `FLOAT(M,D)` is compared with only roughly.
+            KeyType::Float if !value.contains(&b'e') => format!("{}e0", value.escape_ascii()),
             _ => value.escape_ascii().to_string(),
         }
+    }
+
+    /// The servers use an index for a list of labels, but not for a range of them.
+    fn compare(&self, operator: &str, value: &str) -> String {
+        let numbers = match (&self.kind, value.parse::<u64>()) {
+            (KeyType::Labels { max }, Ok(number)) if *max <= MAX_LISTED_VALUE => match operator {
+                "<" => 0..number,
+                "<=" => 0..number + 1,
+                _ => number + 1..max + 1,
+            },
+            _ => return format!("{} {operator} {value}", self.name),
+        };
+        let list = Vec::from_iter(numbers.map(|number| number.to_string())).join(",");
+        if list.is_empty() { "FALSE".to_owned() } else { format!("{} IN ({list})", self.name) }
     }
 }
 
@@ -141,7 +160,14 @@ pub enum KeyType {
         unused_bits: u32,
     },
     Number,
+    Float,
+    Bits,
+    /// An ENUM or a SET, as a number up to `max`.
+    Labels {
+        max: u64,
+    },
     Year,
+    /// Also a TIME.
     Date,
     Text {
         character_set: String,
@@ -162,15 +188,21 @@ impl KeyType {
             true => KeyType::Number,
             false => KeyType::Signed { unused_bits: 64 - bits },
         };
+        let label_count = column.column_type.split("','").count() as u64;
         Some(match &*column.data_type {
             "tinyint" => integer(8),
             "smallint" => integer(16),
             "mediumint" => integer(24),
             "int" => integer(32),
             "bigint" => integer(64),
-            "decimal" | "enum" => KeyType::Number,
+            "decimal" => KeyType::Number,
+            "float" | "double" => KeyType::Float,
+            "bit" => KeyType::Bits,
+            "enum" => KeyType::Labels { max: label_count },
+            // The servers compare it with a number as a DOUBLE, which has 53 bits.
+            "set" if label_count <= 53 => KeyType::Labels { max: (1 << label_count) - 1 },
             "year" => KeyType::Year,
-            "date" | "datetime" | "timestamp" => KeyType::Date,
+            "date" | "time" | "datetime" | "timestamp" => KeyType::Date,
             "char" | "varchar" => {
                 let (character_set, _) = column.collation.as_ref()?.split_once('_')?;
                 KeyType::Text { character_set: character_set.to_owned() }
@@ -180,7 +212,11 @@ impl KeyType {
                 KeyType::Binary { size: column.column_type.split(['(', ')']).nth(1)?.parse().ok()? }
             }
             "uuid" | "inet6" => KeyType::Printed { size: 16 },
+            "inet4" => KeyType::Printed { size: 4 },
             _ => return None,
         })
     }
 }
+
+/// Keeps a list below 1,000 values, from which MariaDB turns it into a subquery.
+const MAX_LISTED_VALUE: u64 = 511;

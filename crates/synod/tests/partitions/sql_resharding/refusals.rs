@@ -9,7 +9,7 @@ fn a_table_that_cannot_move_is_refused_with_the_reason() {
     let mut direct = deployment.shard(0);
     let cases = [
         ("ALTER TABLE $ DROP PRIMARY KEY", "no primary key"),
-        ("ALTER TABLE $ ADD f FLOAT, DROP PRIMARY KEY, ADD PRIMARY KEY (f, id)", "type of `f`"),
+        ("ALTER TABLE $ ADD f TEXT, DROP PRIMARY KEY, ADD PRIMARY KEY (f(9), id)", "a prefix"),
         ("ALTER TABLE $ ADD e ENUM('a', '😀', 'b')", "U+FFFF"),
         ("ALTER TABLE $ ENGINE = MyISAM", "InnoDB"),
         ("ALTER TABLE $ CHANGE id other INT", "no column `id`"),

@@ -35,6 +35,18 @@ const KEYS: &[[&str; 2]] = &[
     ["MEDIUMINT", "n DIV 3 - 100"],
     ["BIGINT UNSIGNED", "~n"],
     ["DECIMAL(30,10)", "(n - 300) / 7"],
+    ["DOUBLE", "ELT(n % 5 + 1, n / 7e0, -0e0, 5e-324, -1.7976931348623157e308, 1 + n * 1e-16)"],
+    ["FLOAT", "(n - 300) / 7e0"],
+    ["FLOAT(9,3)", "100000 + n / 70"],
+    ["DOUBLE(20,10)", "(n - 300) / 7e0"],
+    ["BIT(64)", "IF(n % 2, ~n, n)"],
+    ["BIT(9)", "n % 512"],
+    ["ENUM('2', '1', '')", "n % 4"],
+    ["SET('4', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i')", "n % 512"],
+    ["TIME", "SEC_TO_TIME((n - 300) * 9999)"],
+    ["TIME(2)", "SEC_TO_TIME((n - 300) / 7)"],
+    ["TIME(6)", "SEC_TO_TIME((n - 300) / 7)"],
+    ["INET4", "INET_NTOA(n << 16)"],
     ["YEAR", "n % 99"],
     ["DATE", "'2020-01-01' + INTERVAL n DAY"],
     ["DATETIME(3)", "'2020-01-01' + INTERVAL n * 7000 MICROSECOND"],
@@ -58,7 +70,9 @@ fn values_and_keys_of_all_types_survive_a_move() {
     ));
     insert_values(&mut source, 0);
     let mut keyed = Vec::new();
-    for [kind, value] in KEYS.iter().filter(|[kind, _]| *kind != "UUID" || !is_mysql()) {
+    for [kind, value] in
+        KEYS.iter().filter(|[kind, _]| !["UUID", "INET4"].contains(kind) || !is_mysql())
+    {
         let table = format!("keyed{}", keyed.len());
         source.execute(format!(
             "CREATE TABLE {table} (id INT, e ENUM('z', 'a'), k {kind}, u INT UNIQUE, PRIMARY KEY (k, e, id))"
