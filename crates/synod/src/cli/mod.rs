@@ -98,8 +98,8 @@ use failure::Failure;
 /// How a command ends.
 type Outcome = Result<(), Failure>;
 
-/// A toolkit for distributed systems in one binary: an etcd-compatible key-value store, a
-/// Redis-compatible server, tables, locks, task queues, service discovery and MapReduce.
+/// One replicated server for the clients of etcd, Redis, Kafka, S3 and Consul, with MySQL sharding,
+/// tables, locks, task queues, a gateway and MapReduce.
 #[derive(Parser, Debug)]
 #[command(name = "synod", version = VERSION.as_str(), max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
