@@ -40,6 +40,9 @@ fn the_reference_of_metrics_is_current() {
         LATE.iter().all(|name| metrics.contains_key(*name)).then_some(())
     });
 
+    for row in UNSEEN.lines() {
+        metrics.insert(row.split('`').nth(1).unwrap().to_owned(), format!("{row}\n"));
+    }
     let mut page = INTRODUCTION.to_owned();
     page.extend(metrics.into_values());
     assert_current("metrics.md", &page);
@@ -63,11 +66,19 @@ fn collect(page: &str, metrics: &mut BTreeMap<String, String>) {
         let mut lines = family.lines();
         let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
         let kind = lines.next().unwrap().rsplit(' ').next().unwrap();
-        metrics.insert(
-            name.into(),
-            format!("| `{name}` | {kind} | {} |\n", help.trim_end_matches('.')),
-        );
+        let series = lines.find(|line| line.starts_with(name));
+        let labels = series.map(label_names).unwrap_or_default();
+        if series.is_some() || !metrics.contains_key(name) {
+            let help = help.trim_end_matches('.');
+            metrics.insert(name.into(), format!("| `{name}` | {kind} | {labels} | {help} |\n"));
+        }
     }
+}
+
+fn label_names(series: &str) -> String {
+    let labels = series.split(['{', ',']).filter_map(|label| label.split_once("=\""));
+    let names = labels.filter(|(name, _)| *name != "le").map(|(name, _)| format!("`{name}`"));
+    names.collect::<Vec<_>>().join(", ")
 }
 
 /// Those whose metrics exist only with their port. The test sends a request to the first.
@@ -81,14 +92,13 @@ const LATE: [&str; 4] = [
 ];
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE: &str = "SYNOD_UPDATE_GOLDEN=1 cargo test --test store reference";
+/// The rows of metrics that have no series on these two nodes, such as those of SQL shards.
+const UNSEEN: &str = include_str!("unseen_metrics.txt");
 const INTRODUCTION: &str = "# Metrics
 
 A node serves these at `/metrics`; see [monitoring](../operations/monitoring.md).
-Some appear only once their feature is in use.
-In addition, the gauge `synod_member_lost_data` appears, as 1, for each member
-that runs under its old ID after losing its data directory. The gauges `synod_backup_foreign` and
-`synod_backup_damaged` name such backups in the location of `--backup-to`.
+Some appear only once their feature is in use. A histogram's buckets also have the label `le`.
 
-| Name | Type | Meaning |
-|---|---|---|
+| Name | Type | Labels | Meaning |
+|---|---|---|---|
 ";
