@@ -15,6 +15,7 @@ mod kafka_migration;
 mod kafka_security;
 mod kafka_tools;
 mod kubernetes;
+mod manual;
 mod move_check;
 mod orders;
 mod redis_large;

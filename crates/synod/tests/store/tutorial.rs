@@ -43,6 +43,9 @@ fn the_example_of_mutual_tls_runs_as_printed() {
 fn only_marked_parts_of_the_output_may_vary() {
     assert!(matches(&["token <4>", "...", "key < 9"], &["token  17", "a", "b", "key < 9"]));
     assert!(matches(&["...", "OK"], &["OK"]));
+    assert!(matches(&["id=<4>,at=<5>s"], &["id=17,at=0.3s"]));
+    assert!(!matches(&["id=<4>,ok"], &["id=4,failed"]));
+    assert!(!matches(&["id=<4>"], &["id="]));
     assert!(!matches(&["token <4>"], &["token"]));
     assert!(!matches(&["token <4>"], &["token 4 5"]));
     assert!(!matches(&["key < 9"], &["key = 9"]));

@@ -1,9 +1,12 @@
 //! Runs the `console` blocks of a Markdown page as printed, and compares the output.
 //!
 //! A line that starts with `$ ` is a command, and the lines below it are its stdout and stderr. In
-//! them, `<word>` matches any one word and a line of `...` matches any number of lines. Spacing is
-//! ignored, because column widths depend on the values. A command continues after a backslash, and
-//! from `<<EOF` to `EOF`.
+//! them, `<word>` matches any one word or part of a word, and a line of `...` matches any number of lines.
+//! Spacing is ignored, because column widths depend on the values. A command continues after a backslash,
+//! and from `<<EOF` or `<<'EOF'` to `EOF`.
+//!
+//! `<!-- file: NAME -->` writes the block on the next line to that file. `<!-- retry: TEXT -->` repeats the
+//! page's commands that contain the text until their output matches.
 //!
 //! `Shell::start` gives a shell its own PID namespace, so no process outlives it.
 
@@ -102,12 +105,17 @@ impl Shell {
 
     /// Runs a command that must print nothing.
     pub fn run(&mut self, command: &str) {
-        self.check(&Step { command: command.to_owned(), output: Vec::new() });
+        self.check(&Step { command: command.to_owned(), output: Vec::new() }, &[]);
     }
 
     /// Runs the commands of all `console` blocks.
     pub fn follow(&mut self, markdown: &str) {
         self.follow_if(markdown, has_client_for);
+    }
+
+    /// Like `follow`, but a missing client is a failure.
+    pub fn follow_all(&mut self, markdown: &str) {
+        self.follow_if(markdown, |_| true);
     }
 
     /// Runs those that need no third-party client.
@@ -118,16 +126,19 @@ impl Shell {
     fn follow_if(&mut self, markdown: &str, is_wanted: fn(&str) -> bool) {
         let steps = steps(markdown);
         assert!(!steps.is_empty(), "the page has no console block");
+        let retried: Vec<&str> =
+            markdown.lines().filter_map(|line| directive(line, "retry")).collect();
         for step in steps.iter().filter(|step| is_wanted(&step.command)) {
-            self.check(step);
+            self.check(step, &retried);
         }
     }
 
     /// Runs a command and waits for the documented output.
-    fn check(&mut self, step: &Step) {
+    fn check(&mut self, step: &Step, retried: &[&str]) {
         let Step { command, output: expected } = step;
         let in_background = command.ends_with('&');
-        let is_polled = self.polled.iter().any(|query| command.contains(query));
+        let is_listed = |queries: &[&str]| queries.iter().any(|query| command.contains(query));
+        let is_polled = is_listed(self.polled) || is_listed(retried);
         let deadline = Instant::now() + self.timeout;
         let mut run = self.send(command);
         loop {
@@ -183,25 +194,44 @@ struct Step<'a> {
 }
 
 fn steps(markdown: &str) -> Vec<Step<'_>> {
-    let mut steps: Vec<Step> = Vec::new();
-    for block in markdown.split("```console\n").skip(1) {
-        assert!(block.starts_with("$ "), "a console block starts with a command: {block}");
-        for line in block.lines().take_while(|line| *line != "```") {
-            if let Some(step) = steps.last_mut().filter(|step| is_incomplete(&step.command)) {
-                step.command.extend(["\n", line]);
-                continue;
-            }
-            match line.strip_prefix("$ ").map(str::to_owned) {
-                Some(command) => steps.push(Step { command, output: Vec::new() }),
-                None => steps.last_mut().unwrap().output.push(line),
-            }
+    let (mut steps, mut lines) = (Vec::new(), markdown.lines());
+    while let Some(line) = lines.next() {
+        let block = lines.by_ref();
+        if let Some(name) = directive(line, "file") {
+            let text: Vec<&str> = block.skip(1).take_while(|line| *line != "```").collect();
+            let command = format!("cat >{name} <<'END_OF_FILE'\n{}\nEND_OF_FILE", text.join("\n"));
+            steps.push(Step { command, output: Vec::new() });
+        } else if line.ends_with("```console") {
+            steps.extend(session(block.take_while(|line| *line != "```")));
         }
     }
     steps
 }
 
+/// The steps of one `console` block.
+fn session<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<Step<'a>> {
+    let mut steps: Vec<Step> = Vec::new();
+    for line in lines {
+        if let Some(step) = steps.last_mut().filter(|step| is_incomplete(&step.command)) {
+            step.command.extend(["\n", line]);
+            continue;
+        }
+        match line.strip_prefix("$ ").map(str::to_owned) {
+            Some(command) => steps.push(Step { command, output: Vec::new() }),
+            None => steps.last_mut().expect("a block starts with a command").output.push(line),
+        }
+    }
+    steps
+}
+
+/// The value in `<!-- NAME: VALUE -->`.
+fn directive<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.strip_prefix("<!-- ")?.strip_prefix(name)?.strip_prefix(": ")?.strip_suffix(" -->")
+}
+
 fn is_incomplete(command: &str) -> bool {
-    command.ends_with('\\') || (command.contains("<<EOF") && !command.ends_with("\nEOF"))
+    let has_input = command.contains("<<EOF") || command.contains("<<'EOF'");
+    command.ends_with('\\') || (has_input && !command.ends_with("\nEOF"))
 }
 
 /// False if the command needs a third-party client that is not installed.
@@ -232,11 +262,18 @@ pub fn matches(expected: &[&str], actual: &[&str]) -> bool {
 }
 
 fn line_matches(pattern: &str, line: &str) -> bool {
-    let varies = |word: &str| word.starts_with('<') && word.ends_with('>');
     let mut words = line.split_whitespace();
-    let mut next_is =
-        |expected| words.next().is_some_and(|word| word == expected || varies(expected));
-    pattern.split_whitespace().all(&mut next_is) && words.next().is_none()
+    let next_is = |expected| words.next().is_some_and(|word| word_matches(expected, word));
+    pattern.split_whitespace().all(next_is) && words.next().is_none()
+}
+
+/// Each `<...>` in the pattern stands for at least one character.
+fn word_matches(pattern: &str, word: &str) -> bool {
+    let parts =
+        pattern.split_once('<').and_then(|(start, rest)| Some((start, rest.split_once('>')?.1)));
+    let Some((start, end)) = parts else { return pattern == word };
+    let Some(rest) = word.strip_prefix(start) else { return false };
+    (1..=rest.len()).filter_map(|skip| rest.get(skip..)).any(|rest| word_matches(end, rest))
 }
 
 /// No other command depends on the ones that use these programs.

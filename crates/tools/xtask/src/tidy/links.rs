@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use super::source;
 
 /// The text of each file, by its path from the root. A binary file has none.
-type Files = BTreeMap<String, String>;
+pub type Files = BTreeMap<String, String>;
 
 /// Reads every file that git tracks or does not ignore.
 pub fn read_all(root: &Path) -> Result<Files> {
@@ -41,7 +41,7 @@ pub fn violations(files: &Files) -> Vec<String> {
     found
 }
 
-fn is_markdown(path: &str) -> bool {
+pub fn is_markdown(path: &str) -> bool {
     Path::new(path).extension().is_some_and(|extension| extension == "md")
 }
 

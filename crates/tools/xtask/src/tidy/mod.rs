@@ -1,14 +1,15 @@
 //! Project rules that rustc, rustfmt and clippy cannot check.
 //!
 //! `source` reads the files and identifies test code. `rules` checks lines, `docs` doc comments, `exports`
-//! the library's names, `dependencies` the manifests, `architecture` ARCHITECTURE.md, and `links` the manual.
-//! Long files only cause a warning.
+//! the library's names, `dependencies` the manifests, `architecture` ARCHITECTURE.md, and `links` and `manual`
+//! the manual. Long files only cause a warning.
 
 mod architecture;
 mod dependencies;
 mod docs;
 mod exports;
 mod links;
+mod manual;
 mod rules;
 mod source;
 
@@ -28,7 +29,9 @@ pub fn tidy(root: &Path) -> Result<()> {
     let architecture = std::fs::read_to_string(root.join("ARCHITECTURE.md"))?;
     let crates = manifests.iter().map(|manifest| manifest.folder.as_str());
     violations.extend(architecture::violations(&architecture, crates));
-    violations.extend(links::violations(&links::read_all(root)?));
+    let all_files = links::read_all(root)?;
+    violations.extend(links::violations(&all_files));
+    violations.extend(manual::violations(&all_files));
     for file in &files {
         let lines = file.code_lines();
         if lines > LONG_FILE {
