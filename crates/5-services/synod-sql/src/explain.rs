@@ -61,7 +61,10 @@ pub fn explain(sql: &[u8], mut context: Context<'_>) -> Result<String, SqlError>
                 let copies = Gathering::new(&statement, &context, &gather, &options)?.describe();
                 let keys = match statement.unsharded_tables(catalog).is_empty() {
                     true => "",
-                    false => "The keys of unsharded tables may limit these rows further.\n",
+                    false => {
+                        "The keys of unsharded tables may limit these rows further. If many remain, \
+                         those tables may go to the shards instead.\n"
+                    }
                 };
                 format!(
                     "Gathers rows in temporary tables on the primary shard, and runs there:\n\

@@ -52,7 +52,7 @@ pub use proposal::{Proposal, ProposedAction, ProposedTable};
 pub use quote::{decode_name, hex_literal, quote_name, quote_text};
 pub use route::CreateSelect;
 pub use route::wrong_value_count;
-pub use route::{Fetch, GatherOptions, Gathering, TemporaryTable};
+pub use route::{BroadcastJoin, Fetch, GatherOptions, Gathering, TemporaryTable};
 pub use rowwise::*;
 pub use safeguards::{ColumnChange, RowCheck, Safeguards};
 pub use statement::Statement;

@@ -195,8 +195,21 @@ impl Session<'_> {
         queries: &[Query<'_>],
         merge: Merge,
     ) -> Result<Option<Outcome>, SqlError> {
-        let (catalog, mut heads, mut sent, mut has_answered) =
-            (context.catalog, Vec::new(), 0, false);
+        match self.try_scatter(request, context.catalog, queries, merge).await? {
+            Ok(outcome) => Ok(Some(outcome)),
+            Err(gather) => Box::pin(self.gather(request, context, &gather)).await,
+        }
+    }
+
+    /// Leaves such a refusal to the caller.
+    pub async fn try_scatter(
+        &mut self,
+        request: Request<'_>,
+        catalog: &Catalog,
+        queries: &[Query<'_>],
+        merge: Merge,
+    ) -> Result<Result<Outcome, Gather>, SqlError> {
+        let (mut heads, mut sent, mut has_answered) = (Vec::new(), 0, false);
         let mut result = async {
             // Locks that are taken in the order of shards cannot deadlock with each other.
             let sql = request.statement.sql();
@@ -212,9 +225,10 @@ impl Session<'_> {
                     else {
                         return Err(SqlError::malformed());
                     };
-                    columns
-                        .iter_mut()
-                        .for_each(|column| rename_database(column, catalog, query.shard));
+                    for column in &mut columns {
+                        rename_database(column, catalog, query.shard);
+                        self.copies.iter().for_each(|table| table.restore(column));
+                    }
                     heads.push(columns);
                 }
             }
@@ -253,7 +267,7 @@ impl Session<'_> {
                 if !request.statement.can_be_gathered() {
                     return Err(error);
                 }
-                return Box::pin(self.gather(request, context, &Gather::instead_of(error)?)).await;
+                return Gather::instead_of(error).map(Err);
             }
             Err(error) => return Err(error),
         };
@@ -263,7 +277,7 @@ impl Session<'_> {
         if request.statement.session_use().calculates_found_rows {
             self.save_found_rows(queries).await?;
         }
-        Ok(Some(Outcome { ok, rows }))
+        Ok(Ok(Outcome { ok, rows }))
     }
 
     /// The first rows are held back while a refusal is likely.

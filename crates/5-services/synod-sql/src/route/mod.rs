@@ -25,6 +25,6 @@ mod scope;
 mod unique;
 
 pub use create_select::CreateSelect;
-pub use gather::{Fetch, FetchMode, GatherOptions, Gathering, TemporaryTable};
+pub use gather::{BroadcastJoin, Fetch, FetchMode, GatherOptions, Gathering, TemporaryTable};
 pub use insert::{check_id, wrong_value_count};
 pub use planner::{Distributed, Planner};

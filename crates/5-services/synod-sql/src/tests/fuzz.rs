@@ -90,10 +90,15 @@ fn check(sql: &[u8], flags: u8, catalog: &Catalog) -> Result<String, SqlError> {
 
 fn check_gathering(mut gathering: Gathering<'_>, context: &Context<'_>) -> Result<(), SqlError> {
     while let Some(at) = gathering.cheapest(&gathering.candidates()) {
+        if let Some(other) = gathering.without(at) {
+            let join = other.broadcast_join().expect("it has been planned before");
+            join.queries.iter().for_each(|query| check_query(query, context));
+        }
+        gathering.summarize(at);
         for fetch in gathering.fetches(at, 10) {
             assert!(fetch.parse(context.catalog)?.parameter_count() <= fetch.parameters().len());
         }
-        _ = gathering.add_row(at, &[Some(&b"1"[..]); 3], &mut Vec::new());
+        _ = gathering.add_row(at, &[Some(&b"1"[..]); 16], &mut Vec::new());
         gathering.finish(at, true);
     }
     gathering.checks()?.iter().for_each(|(_, query)| check_query(query, context));

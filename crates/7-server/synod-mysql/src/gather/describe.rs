@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use synod_mysql_shards::Row;
 use synod_mysql_wire::{ColumnType, SqlError, code};
-use synod_sql::{ColumnSchema, Gathering, Schema, UniqueKey, quote_name};
+use synod_sql::{ColumnSchema, Gathering, Schema, ShardId, UniqueKey, quote_name};
 
 use super::run::Run;
 
@@ -21,7 +21,7 @@ impl Run<'_, '_> {
             return Ok(schemas);
         }
         let database = quote_name(self.catalog.database());
-        let connection = self.primary_for_router().await?;
+        let connection = self.shard_for_router(ShardId::PRIMARY).await?;
         for name in names {
             let table = format!("{database}.{}", quote_name(&name));
             let columns: Vec<_> =
@@ -51,7 +51,8 @@ impl Run<'_, '_> {
         for name in gathering.variables() {
             let sql =
                 [&b"SELECT "[..], b", CAST(", b" AS BINARY), COLLATION(", b") LIMIT 1"].join(name);
-            let (columns, rows) = self.primary().await?.query_with_columns(sql).await?;
+            let (columns, rows) =
+                self.shard(ShardId::PRIMARY).await?.query_with_columns(sql).await?;
             let (column, row) =
                 columns.first().zip(rows.first()).ok_or_else(SqlError::malformed)?;
             let is_number = matches!(

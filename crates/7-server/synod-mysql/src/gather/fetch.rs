@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::Arc;
 
 use synod_mysql_wire::{Format, SqlError};
 use synod_sql::{Fetch, Gathering};
@@ -20,14 +21,25 @@ pub(super) struct Rows {
     pub free_bytes: u64,
 }
 
+/// The copies that have been read.
+#[derive(Default)]
+pub(super) struct Copies {
+    /// By their references.
+    pub rows: BTreeMap<usize, Rows>,
+    size_bytes: u64,
+    key_memory: BufferMemory,
+}
+
 impl Run<'_, '_> {
-    /// Returns the rows by their references.
-    pub async fn fetch_all(
+    /// Reads the remaining copies. Stops at a large table that can stay on its shards, and returns the
+    /// gathering for that.
+    pub async fn fetch_all<'c>(
         &mut self,
-        gathering: &mut Gathering<'_>,
-    ) -> Result<BTreeMap<usize, Rows>, SqlError> {
-        let (mut all, mut memory) = (BTreeMap::new(), BufferMemory::default());
-        let mut free_bytes = self.session.router.max_gather_bytes;
+        gathering: &mut Gathering<'c>,
+        copies: &mut Copies,
+    ) -> Result<Option<Gathering<'c>>, SqlError> {
+        let max_bytes = self.session.router.max_gather_bytes;
+        let few_rows = FEW_ROWS_MAX.min(max_bytes / LIMIT_BYTES_PER_FEW_ROW);
         loop {
             let candidates = gathering.candidates();
             for at in &candidates {
@@ -35,33 +47,73 @@ impl Run<'_, '_> {
                     self.estimate(gathering, *at).await?;
                 }
             }
-            let Some(at) = gathering.cheapest(&candidates) else { return Ok(all) };
-            // A copy that only provides keys leaves room for the others.
-            let reserved_bytes = if gathering.is_required(at) { 0 } else { free_bytes / 2 };
-            let mut rows = Rows {
-                file: CursorWriter::new(),
-                count: 0,
-                free_bytes: free_bytes - reserved_bytes,
-            };
-            let fits = match self.fetch_rows(gathering, at, &mut rows).await {
-                Err(SqlError { code: FULL, .. }) => false,
-                result => result?,
-            };
-            if fits {
-                free_bytes = rows.free_bytes + reserved_bytes;
-                all.insert(at, rows);
-            } else if gathering.is_required(at) {
+            let Some(at) = gathering.cheapest(&candidates) else { return Ok(None) };
+            if gathering.has_alternative(at) {
+                let expected_rows = gathering.expected_rows(at);
+                if expected_rows <= few_rows && self.copy(gathering, at, few_rows, copies).await? {
+                    continue;
+                }
+                if let Some(mut other) = gathering.without(at) {
+                    let sent_rows = self.rows_to_send(&mut other).await?;
+                    if sent_rows > few_rows
+                        && (gathering.summarize(at) || sent_rows > expected_rows)
+                        && self.copy(gathering, at, sent_rows, copies).await?
+                    {
+                        continue;
+                    }
+                    return Ok(Some(other));
+                }
+                gathering.summarize(at);
+            }
+            let max_rows = gathering.max_rows(at);
+            if self.copy(gathering, at, max_rows, copies).await? {
+                continue;
+            }
+            if gathering.is_required(at) {
                 return Err(SqlError::refused(format_args!(
-                    "with the rows of `{}` it would copy more than {} bytes into temporary tables; add \
-                     conditions, or raise --sql-max-gather-bytes. It needs these tables because {}",
+                    "with the rows of `{}` it would copy more than {max_bytes} bytes into temporary tables; \
+                     add conditions, or raise --sql-max-gather-bytes. It needs these tables because {}",
                     gathering.table(at),
-                    self.session.router.max_gather_bytes,
                     self.reason
                 )));
             }
-            memory.grow_to(&self.session.shards.account, gathering.size_bytes())?;
-            gathering.finish(at, fits);
+            gathering.finish(at, false);
         }
+    }
+
+    /// About how many rows all shards together would get.
+    async fn rows_to_send(&mut self, gathering: &mut Gathering<'_>) -> Result<u64, SqlError> {
+        for at in gathering.required() {
+            self.estimate(gathering, at).await?;
+        }
+        Ok(gathering.examined_rows().saturating_mul(self.catalog.shards.len() as u64))
+    }
+
+    /// Reads a reference and finishes it. False if it has more rows, or does not fit the size limit.
+    async fn copy(
+        &mut self,
+        gathering: &mut Gathering<'_>,
+        at: usize,
+        max_rows: u64,
+        copies: &mut Copies,
+    ) -> Result<bool, SqlError> {
+        // A copy that only provides keys leaves room for the others.
+        let share = if gathering.is_required(at) { 1 } else { 2 };
+        let free_bytes = (self.session.router.max_gather_bytes - copies.size_bytes) / share;
+        let mut rows = Rows { file: CursorWriter::new(), count: 0, free_bytes };
+        let fits = match self.fetch_rows(gathering, at, max_rows, &mut rows).await {
+            Err(SqlError { code: FULL, .. }) => false,
+            result => result?,
+        };
+        copies.key_memory.grow_to(&self.session.shards.account, gathering.size_bytes())?;
+        if fits {
+            copies.size_bytes += free_bytes - rows.free_bytes;
+            copies.rows.insert(at, rows);
+            gathering.finish(at, true);
+        } else {
+            gathering.discard(at);
+        }
+        Ok(fits)
     }
 
     /// False if they are too many.
@@ -69,12 +121,13 @@ impl Run<'_, '_> {
         &mut self,
         gathering: &mut Gathering<'_>,
         at: usize,
+        max_rows: u64,
         rows: &mut Rows,
     ) -> Result<bool, SqlError> {
         if let Some(count) = gathering.rows_to_lock(at) {
             return self.lock_first_rows(gathering, at, count, rows).await.map(|()| true);
         }
-        let max_rows = gathering.max_rows(at).min(rows.free_bytes / ROW_BYTES);
+        let max_rows = max_rows.min(rows.free_bytes / ROW_BYTES);
         if gathering.min_rows(at) > max_rows {
             return Ok(false);
         }
@@ -118,9 +171,18 @@ impl Run<'_, '_> {
         let format = if parameters.is_empty() { Format::Text } else { Format::Binary };
         let request = Request { statement, parameters: &parameters, format };
         let warnings = take(&mut self.session.diagnostics.warnings);
+        let variables = self.session.settings.variables.clone();
+        if fetch.has_loose_columns {
+            let modes = variables["sql_mode"].trim_matches('\'').split(',');
+            // On MySQL, `ANSI` implies it. The other modes that it stands for are in the list.
+            let modes = modes.filter(|mode| !matches!(*mode, "ONLY_FULL_GROUP_BY" | "ANSI"));
+            let modes = format!("'{}'", Vec::from_iter(modes).join(","));
+            Arc::make_mut(&mut self.session.settings.variables).insert("sql_mode".into(), modes);
+        }
         let captured =
             self.session.capture_into(request, CursorWriter::with_limit(max_bytes)).await;
         self.session.diagnostics.warnings = warnings;
+        self.session.settings.variables = variables;
         captured
     }
 }
@@ -149,5 +211,9 @@ impl Rows {
     }
 }
 
+/// Copying this many rows takes about as long as creating a few tables on each shard.
+const FEW_ROWS_MAX: u64 = 1000;
+/// Under a low size limit, fewer rows count as few.
+const LIMIT_BYTES_PER_FEW_ROW: u64 = 16 << 10;
 /// Other sessions share the thread.
 const ROWS_PER_TURN: u64 = 1024;

@@ -1,15 +1,16 @@
 //! Creates and fills the temporary tables, runs the statement, and drops them.
 
-use std::collections::BTreeMap;
-use std::mem::take;
 use std::sync::atomic::Ordering::Relaxed;
 
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Gathering, Query, ShardId, TemporaryTable};
 
-use super::fetch::Rows;
+use super::fetch::{Copies, Rows};
 use super::run::{Run, optional};
 use crate::client::Outcome;
+
+/// A table as a shard names it.
+type Placed = (ShardId, TemporaryTable);
 
 impl Run<'_, '_> {
     /// `None` if a check has shown that more rows are needed.
@@ -18,93 +19,153 @@ impl Run<'_, '_> {
         gathering: &mut Gathering<'_>,
         query: &Query<'_>,
         mut tables: Vec<TemporaryTable>,
-        mut rows: BTreeMap<usize, Rows>,
+        copies: Copies,
     ) -> Result<Option<Outcome>, SqlError> {
-        let names = Vec::from_iter(tables.iter().flat_map(|table| table.names.clone()));
-        self.primary_for_router().await?;
         let result = async {
-            for table in &mut tables {
-                self.create(table).await?;
-                self.fill(table, rows.remove(&table.reference).expect("each copy has been read"))
-                    .await?;
-            }
-            self.primary().await?;
+            self.load(&[ShardId::PRIMARY], &mut tables, copies).await?;
             if !self.has_enough_rows(gathering).await? {
                 return Ok(None);
             }
             self.check_killed()?;
-            self.session.copies = take(&mut tables);
             self.session.run_single(self.request, self.catalog, query).await.map(Some)
         }
         .await;
+        self.unload(&[ShardId::PRIMARY], &tables, result.as_ref().err()).await;
+        result
+    }
+
+    /// Puts the copies on the shards. [`Self::unload`] must follow, also after an error.
+    pub async fn load(
+        &mut self,
+        shards: &[ShardId],
+        tables: &mut [TemporaryTable],
+        mut copies: Copies,
+    ) -> Result<(), SqlError> {
+        self.shard_for_router(ShardId::PRIMARY).await?;
+        for shard in shards {
+            self.shard_for_router(*shard).await?;
+        }
+        for table in &mut *tables {
+            let shown = self.describe_original(table).await?;
+            let placed = Vec::from_iter(shards.iter().map(|it| (*it, self.placed(table, *it))));
+            let mut is_created = false;
+            if shards == [ShardId::PRIMARY] && !table.original_columns.is_empty() {
+                // It fails if a default refers to a column that is not copied.
+                let created = self.on_each(&placed, &|it| it.create(true, &shown), b"").await;
+                is_created = optional(created)?.is_some();
+            }
+            if !is_created {
+                self.on_each(&placed, &|it| it.create(false, &shown), b"").await?;
+            }
+            let rows = copies.rows.remove(&table.reference).expect("each copy has been read");
+            self.fill(&placed, rows).await?;
+        }
+        for shard in shards {
+            self.shard(*shard).await?;
+        }
+        self.session.copies = tables.to_vec();
+        Ok(())
+    }
+
+    pub async fn unload(
+        &mut self,
+        shards: &[ShardId],
+        tables: &[TemporaryTable],
+        error: Option<&SqlError>,
+    ) {
         self.session.copies = Vec::new();
-        if result.as_ref().is_err_and(|error| error.code == code::DEADLOCK) {
+        if error.is_some_and(|error| error.code == code::DEADLOCK) {
             // The branch accepts no other statement.
             self.session.shards.rollback().await;
         }
         // No `KILL QUERY` may interrupt the `DROP`.
         self.session.handle.end_statement().await;
-        if !names.is_empty() && self.drop_tables(&names).await.is_none() {
-            let held = self.session.shards.held(ShardId::PRIMARY);
-            held.is_invalid = true;
-            held.connection.close();
+        for &shard in shards {
+            let names = Vec::from_iter(tables.iter().flat_map(|it| self.placed(it, shard).names));
+            if !names.is_empty()
+                && self.session.shards.holds(shard)
+                && self.drop_tables(shard, &names).await.is_none()
+            {
+                let held = self.session.shards.held(shard);
+                held.is_invalid = true;
+                held.connection.close();
+            }
         }
-        result
     }
 
-    async fn create(&mut self, table: &mut TemporaryTable) -> Result<(), SqlError> {
+    fn placed(&self, table: &TemporaryTable, shard: ShardId) -> TemporaryTable {
+        table.in_database(&self.catalog.shards[&shard].database)
+    }
+
+    /// Reads the original's columns. Returns its `SHOW CREATE TABLE` if that is needed.
+    async fn describe_original(&mut self, table: &mut TemporaryTable) -> Result<String, SqlError> {
         let connection = self.session.shards.get(ShardId::PRIMARY);
         // Outside of the session's transaction, its own temporary tables are out of reach.
         if let Some((columns, _)) = optional(connection.query_with_columns(table.select()).await)? {
             table.original_columns = columns;
-            let mut shown = String::new();
             if self.catalog.is_mariadb() && table.may_have_json() {
-                shown = connection
-                    .query_row(format!("SHOW CREATE TABLE {}", table.original))
-                    .await?
-                    .text(1);
+                let sql = format!("SHOW CREATE TABLE {}", table.original);
+                return Ok(connection.query_row(sql).await?.text(1));
             }
-            // It fails if a default refers to a column that is not copied.
-            if optional(connection.execute(table.create(true, &shown)).await)?.is_none() {
-                connection.execute(table.create(false, &shown)).await?;
-            }
-            return Ok(());
         }
-        connection.execute(table.create(false, "")).await.map(drop)
+        Ok(String::new())
     }
 
-    async fn fill(&mut self, table: &TemporaryTable, rows: Rows) -> Result<(), SqlError> {
-        let (mut file, mut row, mut sql) =
-            (rows.file.finish(rows.count)?, Vec::new(), table.insert().into_bytes());
-        let (head_bytes, max_bytes) =
-            (sql.len(), self.session.settings.max_allowed_packet.saturating_sub(2));
+    async fn fill(&mut self, placed: &[Placed], rows: Rows) -> Result<(), SqlError> {
+        let (mut file, mut row, mut values) =
+            (rows.file.finish(rows.count)?, Vec::new(), Vec::new());
+        let head_bytes = placed.iter().map(|(_, table)| table.insert().len()).max().unwrap_or(0);
+        let max_bytes = self.session.settings.max_allowed_packet.saturating_sub(2 + head_bytes);
         loop {
             let has_row = file.read_row(&mut row)?;
-            if sql.len() > head_bytes
-                && (!has_row || sql.len() + row.len() > INSERT_BYTES.min(max_bytes))
+            if !values.is_empty()
+                && (!has_row || values.len() + row.len() > INSERT_BYTES.min(max_bytes))
             {
                 self.check_killed()?;
-                sql.pop();
-                self.session.shards.get(ShardId::PRIMARY).execute(&sql).await?;
-                sql.truncate(head_bytes);
+                values.pop();
+                self.on_each(placed, &TemporaryTable::insert, &values).await?;
+                values.clear();
             }
             if !has_row {
                 break;
             }
-            if head_bytes + row.len() > max_bytes {
+            if row.len() > max_bytes {
                 return Err(SqlError::refused(format_args!(
                     "a row of {} is too large to copy into a temporary table; raise max_allowed_packet",
-                    table.original
+                    placed[0].1.original
                 )));
             }
-            sql.extend_from_slice(&row);
-            sql.push(b',');
+            values.extend_from_slice(&row);
+            values.push(b',');
         }
         self.session.router.counters.gathered_rows.fetch_add(rows.count, Relaxed);
-        for sql in table.repeats() {
-            self.session.shards.get(ShardId::PRIMARY).execute(sql).await?;
+        for (shard, table) in placed {
+            for sql in table.repeats() {
+                self.session.shards.get(*shard).execute(sql).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Runs a statement for the table on all its shards at the same time.
+    async fn on_each(
+        &mut self,
+        placed: &[Placed],
+        head: &(dyn Fn(&TemporaryTable) -> String + Sync),
+        tail: &[u8],
+    ) -> Result<(), SqlError> {
+        let (mut result, mut sent) = (Ok(()), Vec::new());
+        for (shard, table) in placed {
+            let sql = [head(table).as_bytes(), tail].concat();
+            match self.session.shards.get(*shard).send_query(sql).await {
+                Ok(()) => sent.push(*shard),
+                Err(error) => result = Err(error),
+            }
+        }
+        for shard in sent {
+            result = result.and(self.session.shards.get(shard).read_ok().await.map(drop));
+        }
+        result
     }
 
     async fn has_enough_rows(&mut self, gathering: &mut Gathering<'_>) -> Result<bool, SqlError> {
@@ -121,15 +182,15 @@ impl Run<'_, '_> {
         Ok(has_enough)
     }
 
-    async fn drop_tables(&mut self, names: &[String]) -> Option<()> {
-        self.session.shards.get(ShardId::PRIMARY).is_usable().then_some(())?;
+    async fn drop_tables(&mut self, shard: ShardId, names: &[String]) -> Option<()> {
+        self.session.shards.get(shard).is_usable().then_some(())?;
         let sql = format!("DROP TEMPORARY TABLE IF EXISTS {}", names.join(", "));
         if !sql.is_ascii()
             || self.session.settings.variables.keys().any(|name| name.ends_with("_read_only"))
         {
-            self.primary_for_router().await.ok()?;
+            self.shard_for_router(shard).await.ok()?;
         }
-        self.session.shards.get(ShardId::PRIMARY).execute(sql).await.ok().map(drop)
+        self.session.shards.get(shard).execute(sql).await.ok().map(drop)
     }
 }
 

@@ -1,8 +1,10 @@
-//! Runs a statement on the primary shard, with temporary tables in place of the sharded ones.
+//! Runs a statement on the primary shard, with temporary tables in place of the sharded ones. If one
+//! of those has many rows, `broadcast` runs it on that table's shards instead.
 //!
 //! All rows are first read into temporary files, in the session's transaction. So the size limit is met
-//! before anything is written, and the tables exist only while one connection is in use.
+//! before anything is written, and the tables exist only while their connections are in use.
 
+mod broadcast;
 mod describe;
 mod fetch;
 mod load;

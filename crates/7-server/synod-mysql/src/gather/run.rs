@@ -8,8 +8,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use synod_base::lock;
 use synod_mysql_shards::{Pooled, Variables};
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Characteristics, Context, Gather, GatherOptions, Gathering, ShardId};
+use synod_sql::{
+    Catalog, Characteristics, Context, Gather, GatherOptions, Gathering, Query, ShardId,
+};
 
+use super::broadcast::Broadcast;
+use super::fetch::Copies;
 use crate::client::Outcome;
 use crate::connections::Connections;
 use crate::session::Session;
@@ -67,37 +71,49 @@ impl<'a> Run<'_, 'a> {
         }
         if !statement.is_parsed() {
             // The server reports a syntax error before anything is copied.
-            self.primary().await?.prepare(statement.sql()).await?;
+            self.shard(ShardId::PRIMARY).await?.prepare(statement.sql()).await?;
         }
         let options = GatherOptions {
             schemas: self.describe_tables(is_outside).await?,
             copies_all: is_outside,
+            has_fixed_time: self.session.settings.variables.contains_key("timestamp"),
         };
         let mut gathering = Gathering::new(statement, context, gather, &options)?;
         self.read_variables(&mut gathering).await?;
         loop {
-            let rows = self.fetch_all(&mut gathering).await?;
+            let mut copies = Copies::default();
+            while let Some(other) = self.fetch_all(&mut gathering, &mut copies).await? {
+                match Box::pin(self.broadcast(other)).await? {
+                    Broadcast::Answered(outcome) => return Ok(Some(outcome)),
+                    Broadcast::Moved => return Ok(None),
+                    Broadcast::Refused => gathering.forbid_broadcast(),
+                }
+            }
             let (query, tables) = gathering.rewrite()?;
-            let (current, version) = self.session.wait_for_tables(statement).await?;
-            let moved_at = |catalog: &Catalog, name| {
-                catalog.tables.get(name).map_or(0, |table| table.moved_at)
-            };
-            if statement
-                .tables(&current)
-                .into_iter()
-                .any(|name| moved_at(&current, name) != moved_at(self.catalog, name))
-                || !self.session.connect(&current, version, &[slice::from_ref(&query)]).await?
-            {
+            if !self.connect(slice::from_ref(&query)).await? {
                 return Ok(None);
             }
             let suspended = is_outside.then(|| self.leave_transaction(None));
-            let result = self.run_on_copies(&mut gathering, &query, tables, rows).await;
+            let result = self.run_on_copies(&mut gathering, &query, tables, copies).await;
             self.resume(suspended).await;
             match result? {
                 None => gathering.restart(),
                 outcome => return Ok(outcome),
             }
         }
+    }
+
+    /// False if a table has moved.
+    pub async fn connect(&mut self, queries: &[Query<'_>]) -> Result<bool, SqlError> {
+        let statement = self.request.statement;
+        let (current, version) = self.session.wait_for_tables(statement).await?;
+        let moved_at =
+            |catalog: &Catalog, name| catalog.tables.get(name).map_or(0, |table| table.moved_at);
+        let mut names = statement.tables(&current).into_iter();
+        if names.any(|name| moved_at(&current, name) != moved_at(self.catalog, name)) {
+            return Ok(false);
+        }
+        self.session.connect(&current, version, &[queries]).await
     }
 
     /// Servers create no temporary table in such a transaction.
@@ -114,21 +130,21 @@ impl<'a> Run<'_, 'a> {
         open.characteristics.read_only.or(of_session) == Some(true)
     }
 
-    /// The session's connection to the primary shard, in its transaction.
-    pub async fn primary(&mut self) -> Result<&mut Pooled, SqlError> {
+    /// The session's connection to a shard, in its transaction.
+    pub async fn shard(&mut self, shard: ShardId) -> Result<&mut Pooled, SqlError> {
         let Session { shards, settings, .. } = &mut *self.session;
-        shards.acquire(self.catalog, ShardId::PRIMARY, &settings.variables).await?;
-        shards.join(ShardId::PRIMARY).await?;
-        Ok(shards.get(ShardId::PRIMARY))
+        shards.acquire(self.catalog, shard, &settings.variables).await?;
+        shards.join(shard).await?;
+        Ok(shards.get(shard))
     }
 
     /// The same with the variables for the router's own statements.
-    pub async fn primary_for_router(&mut self) -> Result<&mut Pooled, SqlError> {
+    pub async fn shard_for_router(&mut self, shard: ShardId) -> Result<&mut Pooled, SqlError> {
         let mut variables = (*self.session.settings.variables).clone();
         variables.extend(VARIABLES.map(|(name, value)| (name.to_owned(), value.to_owned())));
         variables
             .retain(|name, _| !name.ends_with("_read_only") && name != "sql_quote_show_create");
-        let connection = self.primary().await?;
+        let connection = self.shard(shard).await?;
         connection.set_variables(&Arc::new(variables)).await?;
         Ok(connection)
     }

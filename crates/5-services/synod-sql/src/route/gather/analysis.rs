@@ -21,6 +21,8 @@ pub struct GatherOptions {
     pub schemas: BTreeMap<String, Schema>,
     /// The query runs outside of the session's transaction, so it needs copies of unsharded tables too.
     pub copies_all: bool,
+    /// `NOW()` has one value in all steps.
+    pub has_fixed_time: bool,
 }
 
 pub struct Analysis<'c> {
@@ -36,6 +38,9 @@ pub struct Analysis<'c> {
     pub is_sequential: bool,
     /// An aggregate in a subquery may group an outer block.
     pub has_outer_aggregate: bool,
+    pub has_volatile_call: bool,
+    /// The references that bare names of columns have been traced to.
+    pub owners: BTreeMap<Span, usize>,
 }
 
 pub struct CommonTable {
@@ -90,6 +95,8 @@ impl<'c> Analysis<'c> {
             edits: BTreeMap::new(),
             common_tables: Vec::new(),
             has_outer_aggregate: false,
+            has_volatile_call: false,
+            owners: BTreeMap::new(),
         };
         if let Body::Select(select) = &statement.body {
             analysis.block(select, Place { is_result: true, ..Place::default() })?;
@@ -266,6 +273,9 @@ impl<'c> Analysis<'c> {
                 })
                 .filter(|all| all.len() <= COLUMNS_MAX);
         }
+        if !mixes_rows {
+            self.find_summaries(select, names, place);
+        }
         let is_per_row =
             !mixes_rows && !self.is_sequential && select.limit.is_none() && select.offset.is_none();
         let (grouped, is_grouped) = (self.grouped_columns(select, names), select.is_grouped());
@@ -343,6 +353,11 @@ impl<'c> Analysis<'c> {
                 return self.block(select, Place { is_in_exists: true, ..place }).map(drop);
             }
             (Op::Subquery(select), _) => _ = self.block(select, place)?,
+            (Op::Volatile(_), _) => self.has_volatile_call = true,
+            (Op::Column(column), _) if column.table.is_none() => {
+                let owner = self.own_field(expr, names).map(|field| field.origin.reference);
+                self.owners.extend(owner.map(|owner| (column.name, owner)));
+            }
             (Op::Scalar(Operator::Equal), [a, b]) if a.reads_rows() && b.reads_rows() => {
                 for found in [a, b].map(|side| self.resolve(side, names)).into_iter().flatten() {
                     self.index(found.field.origin);

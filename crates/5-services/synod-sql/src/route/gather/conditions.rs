@@ -33,6 +33,7 @@ impl<'c> Analysis<'c> {
         restricted: &Restricted,
         place: Place<'_>,
     ) -> Result<()> {
+        self.has_outer_aggregate |= expr.has_aggregate();
         let inner =
             Place { outer: Some(&names), required_by: Some(restricted), ..Place::default() };
         match (&expr.op, &expr.args[..]) {
@@ -100,6 +101,9 @@ impl<'c> Analysis<'c> {
         {
             if let Some(filter) = self.implied(expr, reference, is_optional, names) {
                 self.references[reference].filters.push(filter);
+                if self.is_whole_filter(expr, reference, is_optional, names) {
+                    self.references[reference].satisfied.push(expr.span);
+                }
                 if is_optional {
                     self.require_row(reference, names);
                 }
@@ -159,6 +163,7 @@ impl<'c> Analysis<'c> {
         }
         let filter = self.original(expr.span);
         self.references[reference].filters.push(filter);
+        self.references[reference].satisfied.push(expr.span);
         self.edits.insert(expr.span, Edit::Match(reference));
         true
     }

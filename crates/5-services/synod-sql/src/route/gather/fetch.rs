@@ -8,7 +8,7 @@ use super::values::{equality, selected};
 use crate::route::Planner;
 use crate::route::placement::Placement;
 use crate::route::planner::{Result, refuse};
-use crate::syntax::Select;
+use crate::syntax::{Relation, Select};
 use crate::{Catalog, Merge, Plan, SqlMode, Statement, quote_name};
 
 /// A query that a [`Gathering`] needs.
@@ -16,6 +16,8 @@ pub struct Fetch {
     text: Text,
     mode: FetchMode,
     sql_mode: SqlMode,
+    /// It takes one row of each group, which the SQL mode `ONLY_FULL_GROUP_BY` forbids.
+    pub has_loose_columns: bool,
 }
 
 impl Fetch {
@@ -56,6 +58,10 @@ impl Statement {
 
 impl<'a> Planner<'a, '_> {
     pub(in crate::route) fn fetch(self, select: &Select) -> Result<Plan<'a>> {
+        // Each shard ranks the rows of a summary on its own.
+        if let Some(Relation::Derived { select, .. }) = &select.from {
+            return self.fetch(select);
+        }
         let (placement, scope) = Placement::of(self, select)?;
         let sufficient = placement.sufficient_shards();
         let mut queries = match sufficient.get(..1) {
@@ -79,7 +85,7 @@ impl Gathering<'_> {
         let mode = if is_checked { FetchMode::Merged } else { FetchMode::Concatenated };
         self.conditions(at)
             .into_iter()
-            .map(|condition| self.fetch(self.rows_query(at, &condition, max_rows), mode))
+            .map(|condition| self.rows_query(at, &condition, max_rows, mode))
             .collect()
     }
 
@@ -88,9 +94,7 @@ impl Gathering<'_> {
         if self.has_estimate(at) {
             return None;
         }
-        let query =
-            self.conditions(at).first().map(|condition| self.rows_query(at, condition, u64::MAX));
-        query.map(|query| self.fetch(query, FetchMode::Explained))
+        Some(self.rows_query(at, self.conditions(at).first()?, u64::MAX, FetchMode::Explained))
     }
 
     /// For `SKIP LOCKED` with a limit: how many rows to lock. Other sessions would skip any further ones.
@@ -161,8 +165,8 @@ impl Gathering<'_> {
                 .into_iter()
                 .map(|list| Text::new(self.analysis.encode(&format!("{name} IN ({list})"))));
             // Two batches may find one row, which only a key of the copy can detect.
-            let can_batch =
-                table.page.is_none() && (column.is_integer() || table.keys().next().is_some());
+            let has_key = table.summary.is_none() && table.keys().next().is_some();
+            let can_batch = table.page.is_none() && (column.is_integer() || has_key);
             match lists.len() {
                 0 => return Vec::new(),
                 1 => common.extend(lists),
@@ -180,33 +184,56 @@ impl Gathering<'_> {
         }
     }
 
-    fn rows_query(&self, at: usize, condition: &Text, max_rows: u64) -> Text {
+    fn rows_query(&self, at: usize, condition: &Text, max_rows: u64, mode: FetchMode) -> Fetch {
         let table = &self.analysis.references[at];
-        let mut query = self.select_from(at, &table.columns);
-        query.push(" WHERE ").append(condition);
+        let (mut query, mut has_loose_columns) = (self.select(at, &table.columns), false);
+        let mut rows = Text::new(" FROM ");
+        rows.push(&table.source).push(" WHERE ").append(condition);
+        let groups = table.summary.as_ref().map(|summary| match &summary.groups[..] {
+            // Unlike an aggregate without groups, it gives no row for an empty table.
+            [] => (b"''".to_vec(), &summary.first_rows),
+            all => (self.analysis.encode(&all.join(", ")), &summary.first_rows),
+        });
+        match groups {
+            None => _ = query.append(&rows),
+            Some((groups, None)) => {
+                has_loose_columns = true;
+                query.append(&rows).push(" GROUP BY ").push(groups).push(" ORDER BY NULL");
+            }
+            Some((groups, Some((order, count)))) => {
+                let names = Vec::from_iter(table.copied_columns().map(|it| quote_name(&it.name)));
+                query.push(" FROM (SELECT ").push(self.analysis.encode(&names.join(", ")));
+                query.push(", ROW_NUMBER() OVER (PARTITION BY ").push(groups);
+                push_terms(order, &mut query);
+                query.push(") AS _synod_rank").append(&rows);
+                query.push(format!(") AS ranked WHERE _synod_rank <= {count}"));
+            }
+        }
         self.push_order(
             at,
             table.page.as_ref().map_or(max_rows, |page| page.row_count.min(max_rows)),
             &mut query,
         );
         query.push(" ").push(&table.locking);
-        query
+        Fetch { has_loose_columns, ..self.fetch(query, mode) }
+    }
+
+    fn select<'p>(&self, at: usize, columns: impl IntoIterator<Item = &'p usize>) -> Text {
+        let table = &self.analysis.references[at];
+        let own = columns.into_iter().map(|at| selected(&table.schema.columns[*at]));
+        let list = Vec::from_iter(own.chain(table.totals().iter().map(|total| total.sql.clone())));
+        Text::new(self.analysis.encode(&format!("SELECT {}", list.join(", "))))
     }
 
     fn select_from<'p>(&self, at: usize, columns: impl IntoIterator<Item = &'p usize>) -> Text {
-        let table = &self.analysis.references[at];
-        let list =
-            Vec::from_iter(columns.into_iter().map(|at| selected(&table.schema.columns[*at])));
-        let mut query =
-            Text::new(self.analysis.encode(&format!("SELECT {} FROM ", list.join(", "))));
-        query.push(&table.source);
+        let mut query = self.select(at, columns);
+        query.push(" FROM ").push(&self.analysis.references[at].source);
         query
     }
 
     fn push_order(&self, at: usize, limit: u64, query: &mut Text) {
-        let terms = self.analysis.references[at].page.iter().flat_map(|page| &page.order);
-        for (position, term) in terms.enumerate() {
-            query.push(if position == 0 { " ORDER BY " } else { ", " }).append(term);
+        if let Some(page) = &self.analysis.references[at].page {
+            push_terms(&page.order, query);
         }
         query.push(format!(" LIMIT {}", limit.min(i64::MAX as u64)));
     }
@@ -220,7 +247,13 @@ impl Gathering<'_> {
             self.analysis.original(planner.statement.features.prefix)
         };
         text.push(" ").append(&query);
-        Fetch { text, mode, sql_mode: planner.statement.mode }
+        Fetch { text, mode, sql_mode: planner.statement.mode, has_loose_columns: false }
+    }
+}
+
+fn push_terms(order: &[Text], query: &mut Text) {
+    for (position, term) in order.iter().enumerate() {
+        query.push(if position == 0 { " ORDER BY " } else { ", " }).append(term);
     }
 }
 

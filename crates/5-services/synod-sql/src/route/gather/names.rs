@@ -117,6 +117,13 @@ impl Analysis<'_> {
         self.resolve(expr, Names { outer: None, ..names }).map(|found| found.field)
     }
 
+    /// False for a bare name that several of the block's tables may have.
+    pub fn is_unambiguous(&self, expr: &Expr, names: Names<'_>) -> bool {
+        let Some(name) = expr.bare_name().map(|name| self.name(name)) else { return true };
+        let owners = names.joined.sources.iter().filter(|source| source.field(&name).is_some());
+        owners.count() == 1 && !names.joined.has_unknown()
+    }
+
     pub fn is_alias(&self, name: Span, items: &[Item]) -> bool {
         items
             .iter()

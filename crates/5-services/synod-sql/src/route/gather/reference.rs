@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::page::Page;
+use super::summary::Summary;
 use super::text::Text;
+use super::totals::Total;
 use crate::syntax::Span;
-use crate::{Schema, UniqueKey};
+use crate::{ColumnSchema, Schema, UniqueKey};
 
 pub struct Reference<'c> {
     pub table: &'c str,
@@ -26,6 +28,11 @@ pub struct Reference<'c> {
     /// Such as `FOR UPDATE NOWAIT`, in upper case.
     pub locking: String,
     pub page: Option<Page>,
+    /// The conditions that hold for every row that passes the filters.
+    pub satisfied: Vec<Span>,
+    /// It becomes `summary` if the rows are many.
+    pub possible_summary: Option<Summary>,
+    pub summary: Option<Summary>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,6 +75,22 @@ impl<'c> Reference<'c> {
             let columns = key.columns.iter().map(|name| self.position(name).filter(identifies));
             Some((key, columns.collect::<Option<_>>()?))
         })
+    }
+
+    pub fn totals(&self) -> &[Total] {
+        self.summary.as_ref().map_or(&[][..], |summary| &summary.totals.columns[..])
+    }
+
+    pub fn copied_columns(&self) -> impl Iterator<Item = &ColumnSchema> {
+        let own = self.columns.iter().map(|at| &self.schema.columns[*at]);
+        own.chain(self.totals().iter().map(|total| &total.schema))
+    }
+
+    /// The cells of a fetched row that have values of this column.
+    pub fn cells_of(&self, column: usize) -> impl Iterator<Item = usize> {
+        let totals = self.totals().iter().zip(self.columns.len()..);
+        let extremes = totals.filter(move |(total, _)| total.value_of == Some(column));
+        extremes.map(|(_, cell)| cell).chain([self.columns.range(..column).count()])
     }
 
     pub fn skips_locked(&self) -> bool {

@@ -99,6 +99,9 @@ impl<'c> Analysis<'c> {
             variables: Vec::new(),
             locking: String::new(),
             page: None,
+            satisfied: Vec::new(),
+            possible_summary: None,
+            summary: None,
         };
         reference.shard_key = key.and_then(|name| reference.position(name));
         Some(reference)

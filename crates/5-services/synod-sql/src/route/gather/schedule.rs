@@ -23,6 +23,7 @@ use crate::{ColumnSchema, Context, Gather, Query, Statement, quote_name};
 /// the query if the [`Self::checks`] pass.
 pub struct Gathering<'c> {
     pub(super) analysis: Analysis<'c>,
+    pub(super) may_broadcast: bool,
     progress: Vec<Progress>,
     keys: Vec<(Link, Keys)>,
 }
@@ -45,10 +46,14 @@ impl<'c> Gathering<'c> {
         gather: &Gather,
         options: &'c GatherOptions,
     ) -> Result<Self> {
-        let analysis = Analysis::new(Planner::new(statement, context), gather, options)?;
-        let mut gathering = Gathering { analysis, progress: Vec::new(), keys: Vec::new() };
+        Analysis::new(Planner::new(statement, context), gather, options).map(Gathering::of)
+    }
+
+    pub(super) fn of(analysis: Analysis<'c>) -> Self {
+        let mut gathering =
+            Gathering { analysis, may_broadcast: true, progress: Vec::new(), keys: Vec::new() };
         gathering.restart();
-        Ok(gathering)
+        gathering
     }
 
     /// Forgets all rows.
@@ -56,10 +61,31 @@ impl<'c> Gathering<'c> {
         self.keys = self.analysis.links.iter().map(|link| (*link, Keys::default())).collect();
         self.progress = Vec::from_iter(self.analysis.references.iter().map(|table| Progress {
             is_copied: (table.need == Need::Original).then_some(false),
-            encodings:
-                table.columns.iter().map(|at| Encoding::of(&table.schema.columns[*at])).collect(),
+            encodings: table.copied_columns().map(Encoding::of).collect(),
             ..Progress::default()
         }));
+    }
+
+    /// Forgets the rows that were added for a reference.
+    pub fn discard(&mut self, at: usize) {
+        self.progress[at].row_count = 0;
+        for (_, keys) in self.keys.iter_mut().filter(|(link, _)| link.from.reference == at) {
+            *keys = Keys::default();
+        }
+    }
+
+    /// False if the reference must be copied as it is, however many rows it has.
+    pub fn has_alternative(&self, at: usize) -> bool {
+        let table = &self.analysis.references[at];
+        !table.skips_locked() && (self.may_stay(at) || table.possible_summary.is_some())
+    }
+
+    /// Makes the shards reduce the reference's rows. False if they cannot.
+    pub fn summarize(&mut self, at: usize) -> bool {
+        let is_summarized = self.analysis.summarize(at).is_some();
+        let columns = self.analysis.references[at].copied_columns();
+        self.progress[at].encodings = columns.map(Encoding::of).collect();
+        is_summarized
     }
 
     /// The user variables that columns are compared with, as the client wrote them.
@@ -125,18 +151,55 @@ impl<'c> Gathering<'c> {
         self.progress[at].estimate.is_some()
     }
 
+    /// Takes what another gathering of the statement knows, unless that depends on rows which stay here.
+    pub(super) fn adopt_estimates(&mut self, other: &Gathering<'_>) {
+        let is_read = |at: usize| other.progress[at].is_copied == Some(true);
+        if (0..self.progress.len()).all(|at| self.is_required(at) || !is_read(at)) {
+            for (own, known) in self.progress.iter_mut().zip(&other.progress) {
+                let count = known.is_copied.filter(|it| *it).map(|_| known.row_count);
+                own.estimate = count.or(known.estimate);
+            }
+        }
+    }
+
     /// The candidate to read next.
     pub fn cheapest(&self, candidates: &[usize]) -> Option<usize> {
-        candidates.iter().copied().min_by_key(|at| {
-            let weight = if self.is_whole(*at) { COPY_COST } else { 1 };
-            self.progress[*at].estimate.unwrap_or(0).saturating_mul(weight)
-        })
+        candidates.iter().copied().min_by_key(|at| self.cost(*at))
+    }
+
+    fn cost(&self, at: usize) -> u64 {
+        let weight = if self.is_whole(at) { COPY_COST } else { 1 };
+        self.progress[at].estimate.unwrap_or(0).saturating_mul(weight)
+    }
+
+    /// A guess at the size of the reference's copy; 0 without an estimate.
+    pub fn expected_rows(&self, at: usize) -> u64 {
+        let page = self.analysis.references[at].page.as_ref();
+        (self.cost(at) / COPY_COST).min(page.map_or(u64::MAX, |page| page.row_count))
+    }
+
+    /// The references that must be copied.
+    pub fn required(&self) -> Vec<usize> {
+        (0..self.progress.len()).filter(|at| self.is_required(*at)).collect()
+    }
+
+    /// The rows that the shards expect to examine for all of them.
+    pub fn examined_rows(&self) -> u64 {
+        let estimates = self.required().into_iter().filter_map(|at| self.progress[at].estimate);
+        estimates.fold(0, u64::saturating_add)
+    }
+
+    pub(super) fn row_count(&self, at: usize) -> u64 {
+        self.progress[at].row_count
     }
 
     /// Whether nothing limits the reference's rows.
     pub fn is_whole(&self, at: usize) -> bool {
         let table = &self.analysis.references[at];
-        table.filters.is_empty() && table.page.is_none() && self.keys_for(at).next().is_none()
+        table.filters.is_empty()
+            && table.summary.is_none()
+            && table.page.is_none()
+            && self.keys_for(at).next().is_none()
     }
 
     /// The number of rows that reading it is expected to return at least. InnoDB's estimates are rough.
@@ -166,13 +229,12 @@ impl<'c> Gathering<'c> {
             if from.reference == at
                 && !keys.is_abandoned
                 && self.progress[to.reference].is_copied.is_none()
-                && let Some(value) =
-                    row[analysis.references[at].columns.range(..from.column).count()]
             {
-                keys.insert(
-                    key_literal(value, analysis.column(*from), analysis.column(*to)),
-                    max_bytes,
-                );
+                let (source, target) = (analysis.column(*from), analysis.column(*to));
+                for value in analysis.references[at].cells_of(from.column).filter_map(|it| row[it])
+                {
+                    keys.insert(key_literal(value, source, target), max_bytes);
+                }
             }
         }
         self.progress[at].row_count += 1;
@@ -293,6 +355,9 @@ impl<'c> Gathering<'c> {
             }
             if let Some(page) = &table.page {
                 text += &format!("; the first {} rows", page.row_count);
+            }
+            if self.without(at).is_some() {
+                text += "; if they are many, the other tables go to its shards instead";
             }
             text += "\n";
         }

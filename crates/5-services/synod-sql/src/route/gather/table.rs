@@ -8,7 +8,7 @@ use super::values::{Encoding, is_large_object};
 use crate::{ColumnSchema, quote_name};
 
 /// A copy of some rows and columns of a table.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct TemporaryTable {
     /// The position of its reference in the [`Gathering`](crate::Gathering).
     pub reference: usize,
@@ -25,6 +25,8 @@ pub struct TemporaryTable {
     /// Each with whether it needs an index.
     columns: Vec<(ColumnSchema, bool)>,
     keys: Vec<Vec<String>>,
+    /// The number of columns that are the original's. The others are the totals of a summary.
+    original_count: usize,
 }
 
 impl TemporaryTable {
@@ -46,6 +48,7 @@ impl TemporaryTable {
                 row_count > SCANNED_ROWS_MAX && table.joined.contains(at),
             )
         };
+        let totals = table.totals().iter().map(|total| (total.schema.clone(), false));
         TemporaryTable {
             reference,
             names: if table.alias.is_some() { repeats.collect() } else { vec![original.clone()] },
@@ -56,16 +59,30 @@ impl TemporaryTable {
                 &table.alias.map_or(table.table.into(), |alias| analysis.name(alias)),
             ),
             is_whole: table.alias.is_none(),
-            columns: table.columns.iter().map(column).collect(),
+            columns: table.columns.iter().map(column).chain(totals).collect(),
+            original_count: table.columns.len(),
             keys: keys
                 .map(|(key, _)| key.columns.iter().map(|name| quote_name(name)).collect())
                 .collect(),
         }
     }
 
+    /// The same table in a shard's database.
+    pub fn in_database(&self, database: &str) -> TemporaryTable {
+        let name = |repeat| {
+            format!("{}.{}", quote_name(database), quote_name(&copy_name(self.reference, repeat)))
+        };
+        let mut table = self.clone();
+        if !self.is_whole {
+            table.names = (0..self.names.len()).map(name).collect();
+        }
+        table
+    }
+
     /// A query without rows that has the original's columns.
     pub fn select(&self) -> String {
-        format!("SELECT {} FROM {} AS {} LIMIT 0", self.column_list(), self.original, self.alias)
+        let columns = name_list(&self.columns[..self.original_count]);
+        format!("SELECT {columns} FROM {} AS {} LIMIT 0", self.original, self.alias)
     }
 
     /// MariaDB's JSON is text with a constraint, which only `SHOW CREATE TABLE` shows.
@@ -85,7 +102,7 @@ impl TemporaryTable {
             let has_visible =
                 || self.columns.iter().any(|(column, _)| !column.extra.contains("invisible"));
             let is_invisible = column.extra.contains("invisible") && has_visible();
-            if !from_original || is_json || is_invisible {
+            if !from_original || is_json || is_invisible || at >= self.original_count {
                 let collation = column
                     .collation
                     .as_ref()
@@ -127,12 +144,12 @@ impl TemporaryTable {
 
     /// What precedes a list of rows. A row that two batches of keys have found is stored once.
     pub fn insert(&self) -> String {
-        format!("INSERT IGNORE INTO {} ({}) VALUES ", self.names[0], self.column_list())
+        format!("INSERT IGNORE INTO {} ({}) VALUES ", self.names[0], name_list(&self.columns))
     }
 
     /// The statements that make the further copies.
     pub fn repeats(&self) -> Vec<String> {
-        let (first, columns) = (&self.names[0], self.column_list());
+        let (first, columns) = (&self.names[0], name_list(&self.columns));
         let pairs = self.names[1..].iter().map(|name| {
             [
                 format!("CREATE TEMPORARY TABLE {name} LIKE {first}"),
@@ -160,10 +177,10 @@ impl TemporaryTable {
             column.flags = column.flags & !DEFINITION_FLAGS | original.flags & DEFINITION_FLAGS;
         }
     }
+}
 
-    fn column_list(&self) -> String {
-        Vec::from_iter(self.columns.iter().map(|(column, _)| quote_name(&column.name))).join(", ")
-    }
+fn name_list(columns: &[(ColumnSchema, bool)]) -> String {
+    Vec::from_iter(columns.iter().map(|(column, _)| quote_name(&column.name))).join(", ")
 }
 
 fn index_part(column: &ColumnSchema) -> Option<String> {

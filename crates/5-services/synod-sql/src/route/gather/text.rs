@@ -26,6 +26,11 @@ pub enum Edit {
     },
     /// A condition that all rows in the reference's copy satisfy.
     Match(usize),
+    /// An aggregate that reads the totals of a summary.
+    Aggregate {
+        reference: usize,
+        position: usize,
+    },
     /// Keeps the name of a column whose text changes.
     Alias(Span),
     /// MySQL cannot open a temporary table twice, so each further use repeats the definition.
@@ -81,6 +86,11 @@ impl<'s, 'c> Rewriter<'s, 'c> {
                 },
                 Edit::Match(reference) if self.uses[reference].is_some() => {
                     _ = self.text.push(" TRUE ")
+                }
+                Edit::Aggregate { reference, position } => {
+                    let summary = analysis.references[reference].summary.as_ref();
+                    let totals = &summary.expect("its edits are added with it").totals;
+                    self.text.push(" (").append(&totals.replacements[position]).push(") ");
                 }
                 Edit::Alias(name) => {
                     let name = name.of(sql);
@@ -237,7 +247,7 @@ impl Analysis<'_> {
 }
 
 pub fn copy_name(reference: usize, repeat: usize) -> String {
-    format!("_synod_copy_{reference}_{repeat}")
+    format!("{COPY_PREFIX}{reference}_{repeat}")
 }
 
 fn quoted(name: &[u8]) -> Vec<u8> {
@@ -245,4 +255,5 @@ fn quoted(name: &[u8]) -> Vec<u8> {
     [b"`", &escaped[..], b"`"].concat()
 }
 
+pub const COPY_PREFIX: &str = "_synod_copy_";
 const ALIAS_BYTES_MAX: usize = 255;

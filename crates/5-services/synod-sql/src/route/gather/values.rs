@@ -64,7 +64,11 @@ impl Encoding {
 
 /// An expression for the column's value as a binary string.
 pub fn selected(column: &ColumnSchema) -> String {
-    let name = quote_name(&column.name);
+    selected_as(quote_name(&column.name), column)
+}
+
+/// The same for a name or call that has the column's type.
+pub fn selected_as(name: String, column: &ColumnSchema) -> String {
     let value = match Encoding::of(column) {
         Encoding::Bytes => return name,
         Encoding::Document => return select_document(&name),
