@@ -44,6 +44,11 @@ impl<K: Kv> Store<K> {
         }
     }
 
+    /// The ID that the table's next row would get.
+    pub async fn next_id(&self, table: &str) -> Result<u64, SqlError> {
+        Ok(self.change_counter(table, Vec::new()).await?.next())
+    }
+
     /// Makes sure that no ID below `next` is given out from now on.
     pub async fn raise_ids(&self, table: &str, next: u64) -> Result<(), SqlError> {
         let counter = self.change_counter(table, Vec::new()).await?;

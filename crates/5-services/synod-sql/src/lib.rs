@@ -25,6 +25,7 @@ mod quote;
 mod route;
 mod rowwise;
 mod safeguards;
+mod schema_comparison;
 mod statement;
 mod substitution;
 mod syntax;

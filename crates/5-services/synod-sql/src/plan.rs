@@ -283,6 +283,8 @@ pub struct Ddl {
     /// before its name. `trial` is then what follows the name, and the shards get the resulting definition.
     pub derived_head: Option<Vec<u8>>,
     pub is_create: bool,
+    /// An `ALTER TABLE` that leaves its algorithm and its lock open, so that it may run on shadow tables.
+    pub may_copy: bool,
     /// Whether a value that does not fit its new type is an error.
     pub is_strict: bool,
     /// The columns that it renames or drops, each with its new name.

@@ -83,6 +83,31 @@ impl Statement {
         self.is_description() && self.features.session.reads_own_variables
     }
 
+    /// Whether it is a `SHOW CREATE TABLE` or `SHOW TABLE STATUS` for the database that clients see.
+    pub fn shows_next_ids(&self, catalog: &Catalog) -> bool {
+        if !self.is_description() || catalog.tables.is_empty() {
+            return false;
+        }
+        let Ok((lexed, _)) = tokenize(&self.sql, catalog, self.mode) else { return false };
+        let is =
+            |at: usize, word: &str| lexed.tokens.get(at).is_some_and(|it| it.is(&self.sql, word));
+        let is_database = |at: usize| {
+            lexed
+                .tokens
+                .get(at)
+                .is_some_and(|it| it.is_name() && catalog.is_database(&it.span.name(&self.sql)))
+        };
+        if is(1, "create") && is(2, "table") {
+            return !is(4, ".") || is_database(3);
+        }
+        is(1, "table") && is(2, "status") && (!(is(3, "from") || is(3, "in")) || is_database(4))
+    }
+
+    /// Whether it is an `INSERT` or `REPLACE` without a list of columns.
+    pub fn inserts_by_position(&self) -> bool {
+        matches!(&self.body, Body::Insert(insert) if insert.columns.is_empty())
+    }
+
     /// Whether it uses the current time, itself or through a default of a distributed table that it writes.
     pub fn reads_clock(&self, catalog: &Catalog) -> bool {
         let has_time = |column: &crate::ColumnSchema| {

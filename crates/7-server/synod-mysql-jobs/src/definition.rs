@@ -1,7 +1,10 @@
 //! Reads a table's definition from a server.
 
+use memchr::memmem;
+use synod_mysql_shards::Connection;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{ColumnSchema, Schema, UniqueKey, quote_name, quote_text};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::foreign_keys::read_keys_of;
 use crate::link::{Link, qualified};
@@ -55,6 +58,24 @@ impl Definition {
     }
 }
 
+/// Identifies a result of `SHOW CREATE TABLE`, whatever its `AUTO_INCREMENT` option is.
+pub fn definition_hash(statement: &[u8]) -> u64 {
+    xxh3_64(&Definition::parse(statement).body)
+}
+
+/// A result of `SHOW CREATE TABLE` whose `AUTO_INCREMENT` option is at least `next_id`. `None` if it needs
+/// no change, or is shown without options.
+pub fn with_next_id(statement: &[u8], next_id: u64) -> Option<Vec<u8>> {
+    const ENGINE: &[u8] = b"=InnoDB";
+    let Definition { body, next_id: shown } = Definition::parse(statement);
+    let options = memmem::find(&body, b"\n) ")?;
+    let end = options + memmem::find(&body[options..], ENGINE)? + ENGINE.len();
+    let digits = next_id.to_string();
+    (next_id > shown).then(|| {
+        [b"CREATE TABLE ", &body[..end], COUNTER, digits.as_bytes(), &body[end..]].concat()
+    })
+}
+
 /// `None` if the shard has no such table.
 pub async fn read_schema(link: &mut Link, table: &str) -> Result<Option<Schema>, SqlError> {
     read_schema_in(link.database.clone(), link, table).await
@@ -65,11 +86,23 @@ pub async fn read_schema_in(
     link: &mut Link,
     table: &str,
 ) -> Result<Option<Schema>, SqlError> {
+    let found = query_schema(&mut link.connection, &database, table).await;
+    found.map_err(|error| link.attribute(error))
+}
+
+/// `None` if there is no such table. The connection must use UTF-8 and UTC, and not limit its results.
+pub async fn query_schema(
+    connection: &mut Connection,
+    database: &str,
+    table: &str,
+) -> Result<Option<Schema>, SqlError> {
+    let is_mariadb = connection.greeting().version.contains("MariaDB");
     // Unlike `information_schema`, this fails on a locked table instead of leaving it out.
-    let keys = match link.query(format!("SHOW INDEX FROM {}", qualified(&database, table))).await {
-        Err(SqlError { code: code::NO_SUCH_TABLE, .. }) => return Ok(None),
-        keys => keys?,
-    };
+    let keys =
+        match connection.query(format!("SHOW INDEX FROM {}", qualified(database, table))).await {
+            Err(SqlError { code: code::NO_SUCH_TABLE, .. }) => return Ok(None),
+            keys => keys?,
+        };
     let mut schema = Schema::default();
     let unique: Vec<_> = keys.iter().filter(|part| part.text(1) == "0").collect();
     for parts in unique.chunk_by(|left, right| left.bytes(2) == right.bytes(2)) {
@@ -84,9 +117,9 @@ pub async fn read_schema_in(
     let columns = format!(
         "SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COLLATION_NAME, IS_NULLABLE, COLUMN_DEFAULT, EXTRA \
          FROM information_schema.COLUMNS WHERE {} ORDER BY ORDINAL_POSITION",
-        is_table(&database, table)
+        is_table(database, table)
     );
-    for row in link.query(columns).await? {
+    for row in connection.query_completely(columns).await? {
         let optional = |index| row.bytes(index).map(|_| row.text(index));
         schema.columns.push(ColumnSchema {
             name: row.text(0),
@@ -95,14 +128,14 @@ pub async fn read_schema_in(
             collation: optional(3),
             is_nullable: row.text(4) == "YES",
             // MariaDB gives an expression, and MySQL a value.
-            default: optional(5).filter(|default| !link.is_mariadb() || default != "NULL"),
+            default: optional(5).filter(|default| !is_mariadb || default != "NULL"),
             extra: row.text(6).to_lowercase(),
         });
     }
     if schema.columns.is_empty() {
         return Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, format!("`{table}` is being changed")));
     }
-    schema.foreign_keys = read_keys_of(link, &database, table).await?;
+    schema.foreign_keys = read_keys_of(connection, database, table).await?;
     Ok(Some(schema))
 }
 

@@ -1,5 +1,6 @@
 //! Reads foreign keys from a server.
 
+use synod_mysql_shards::Connection;
 use synod_mysql_wire::SqlError;
 use synod_sql::{ForeignKey, ReferenceAction, quote_text};
 
@@ -7,24 +8,26 @@ use crate::link::Link;
 
 /// The keys of one table, sorted by name.
 pub async fn read_keys_of(
-    link: &mut Link,
+    connection: &mut Connection,
     database: &str,
     table: &str,
 ) -> Result<Vec<ForeignKey>, SqlError> {
     let filter = format!("= {} AND TABLE_NAME = {}", quote_text(database), quote_text(table));
-    read(link, database, &filter, &filter).await
+    read(connection, database, &filter, &filter).await
 }
 
 /// The keys of the shard's tables, and those of other databases that refer to them.
 pub async fn read_all_keys(link: &mut Link) -> Result<Vec<ForeignKey>, SqlError> {
     let (database, name) = (link.database.clone(), quote_text(&link.database));
     let filter = |parent| format!("= {name} OR {parent}_SCHEMA = {name}");
-    read(link, &database, &filter("UNIQUE_CONSTRAINT"), &filter("REFERENCED_TABLE")).await
+    let (keys, columns) = (filter("UNIQUE_CONSTRAINT"), filter("REFERENCED_TABLE"));
+    let found = read(&mut link.connection, &database, &keys, &columns).await;
+    found.map_err(|error| link.attribute(error))
 }
 
 /// Each filter continues a condition on the child's database.
 async fn read(
-    link: &mut Link,
+    connection: &mut Connection,
     database: &str,
     key_filter: &str,
     column_filter: &str,
@@ -34,7 +37,7 @@ async fn read(
          REFERENCED_TABLE_NAME, DELETE_RULE, UPDATE_RULE \
          FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE CONSTRAINT_SCHEMA {key_filter}"
     );
-    let rows = link.query(select).await?;
+    let rows = connection.query_completely(select).await?;
     if rows.is_empty() {
         return Ok(Vec::new());
     }
@@ -43,8 +46,9 @@ async fn read(
          FROM information_schema.KEY_COLUMN_USAGE WHERE (TABLE_SCHEMA {column_filter}) \
          AND REFERENCED_COLUMN_NAME IS NOT NULL ORDER BY ORDINAL_POSITION"
     );
-    let parts = link.query(select).await?;
-    let ignores_case = link.number("SELECT @@lower_case_table_names").await? != 0;
+    let parts = connection.query_completely(select).await?;
+    let ignores_case =
+        connection.query_row("SELECT @@lower_case_table_names").await?.number(0) != Some(0);
     let folded = |name: String| if ignores_case { name.to_lowercase() } else { name };
     let mut keys = Vec::new();
     for row in &rows {

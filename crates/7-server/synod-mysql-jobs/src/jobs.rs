@@ -37,11 +37,12 @@ pub async fn abort_job(cluster: &Cluster, id: u64) -> Result<(), SqlError> {
 }
 
 /// Stores a new job, unless a running one has one of its tables. Returns its ID.
-pub async fn create(cluster: &Cluster, mut job: Job) -> Result<u64> {
-    cluster.check_map().map_err(JobError::Permanent)?;
+pub async fn create(cluster: &Cluster, job: Job) -> Result<u64> {
     let deadline = Instant::now() + DDL_QUEUE_TIMEOUT;
     loop {
-        let (_, last) = cluster.store.kv().get(LAST_ID_KEY).await?;
+        if let Some(id) = create_if_free(cluster, job.clone()).await? {
+            return Ok(id);
+        }
         let jobs = read_all(cluster, Consistency::Linearizable).await?;
         let running: Vec<&Job> = jobs.iter().filter(|other| other.is_running()).collect();
         let overlaps = |other: &&&Job| other.tables.iter().any(|name| job.tables.contains(name));
@@ -53,19 +54,40 @@ pub async fn create(cluster: &Cluster, mut job: Job) -> Result<u64> {
             }
         } else if Instant::now() >= deadline {
             return Err(JobError::temporary("too many jobs are running: try again later"));
-        } else if running.len() < MAX_RUNNING_JOBS {
-            // The newest record is deleted only when a newer one is stored.
-            job.id = jobs.last().map_or(0, |newest| newest.id) + 1;
-            job.token = cluster.store.router_id().wrapping_add(job.id);
-            let change = Change::new()
-                .if_unchanged(LAST_ID_KEY, last.map_or(Revision(0), |last| last.mod_revision))
-                .put(LAST_ID_KEY, job.id.to_string());
-            if commit(cluster, put(prune(change, &jobs), &job)).await? {
-                return Ok(job.id);
-            }
         }
         sleep(SHORT_DELAY).await;
     }
+}
+
+/// As [`create`], but `None` instead of a wait.
+pub async fn create_if_free(cluster: &Cluster, mut job: Job) -> Result<Option<u64>> {
+    cluster.check_map().map_err(JobError::Permanent)?;
+    let Some((change, jobs)) = claim_tables(cluster, &job).await? else { return Ok(None) };
+    // The newest record is deleted only when a newer one is stored.
+    job.id = jobs.last().map_or(0, |newest| newest.id) + 1;
+    job.token = cluster.store.router_id().wrapping_add(job.id);
+    let change = prune(change.put(LAST_ID_KEY, job.id.to_string()), &jobs);
+    Ok(commit(cluster, put(change, &job)).await?.then_some(job.id))
+}
+
+/// What must accompany the write of a running job that takes further tables. `None` if they are taken.
+pub async fn extension(cluster: &Cluster, job: &Job) -> Result<Option<Change>> {
+    let renew = |(change, jobs): (Change, Vec<Job>)| {
+        change.put(LAST_ID_KEY, jobs.last().map_or(0, |newest| newest.id).to_string())
+    };
+    Ok(claim_tables(cluster, job).await?.map(renew))
+}
+
+/// The condition under which no other job has its tables, and all jobs. `None` if it cannot run now.
+async fn claim_tables(cluster: &Cluster, job: &Job) -> Result<Option<(Change, Vec<Job>)>> {
+    let (_, last) = cluster.store.kv().get(LAST_ID_KEY).await?;
+    let jobs = read_all(cluster, Consistency::Linearizable).await?;
+    let others =
+        Vec::from_iter(jobs.iter().filter(|other| other.is_running() && other.id != job.id));
+    let is_free = others.len() < MAX_RUNNING_JOBS
+        && !others.iter().flat_map(|other| &other.tables).any(|name| job.tables.contains(name));
+    let revision = last.map_or(Revision(0), |last| last.mod_revision);
+    Ok(is_free.then_some((Change::new().if_unchanged(LAST_ID_KEY, revision), jobs)))
 }
 
 /// A node of release 761868b could take over the job, and would leave out the steps that it does not know.

@@ -17,6 +17,8 @@ mod reshard;
 mod runner;
 
 pub use ddl::run_ddl;
+pub use ddl::{SchemaState, follow_schema};
+pub use definition::{definition_hash, query_schema, with_next_id};
 pub use job::job_stage;
 pub use jobs::{abort_job, list_jobs};
 pub use programs::{Definitions, Lookup, change_programs, refresh_programs};

@@ -30,6 +30,8 @@ pub const STEP_TIMEOUT: Duration = Duration::from_secs(600);
 /// The same while statements are paused, and for the best-effort steps of an abort.
 pub const URGENT_STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A server copies this many rows about as fast as a job switches tables.
+pub const MIN_ONLINE_ROWS: u64 = 50_000;
 /// Copying and verifying yield to the binlog and save their progress this often.
 pub const WORK_SLICE: Duration = Duration::from_millis(500);
 /// Rows per source in a table's first chunk, whose rows may be large.

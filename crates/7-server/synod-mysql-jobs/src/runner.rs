@@ -15,11 +15,13 @@ use synod_request::kv::{
 };
 use synod_sql::{Catalog, JobState};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::error::{JobError, Result};
 use crate::job::{Job, Work};
-use crate::limits::{POLL_INTERVAL, RETRY_DELAY, RUNNER_TTL_SECONDS, SHORT_DELAY};
+use crate::limits::{
+    DDL_QUEUE_TIMEOUT, POLL_INTERVAL, RETRY_DELAY, RUNNER_TTL_SECONDS, SHORT_DELAY,
+};
 use crate::programs::follow_programs;
 use crate::{ddl, jobs, reshard};
 
@@ -165,6 +167,23 @@ impl Runner {
             self.copy_map().await;
         }
         Ok(())
+    }
+
+    /// Saves a record that has further tables. Waits for a while if other jobs have them.
+    pub async fn save_extended(&mut self) -> Result<()> {
+        let deadline = Instant::now() + DDL_QUEUE_TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(change) = jobs::extension(&self.cluster, &self.job).await? {
+                let mut request = jobs::put(change, &self.job).into_txn();
+                request.compare.extend(self.conditions());
+                if self.cluster.store.kv().txn(request).await?.1.succeeded {
+                    self.version += 1;
+                    return Ok(());
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Err(JobError::permanent("another job is using a related table: wait for it, and try again"))
     }
 
     /// Saves the record, `writes` and a change of the catalog atomically. Returns the catalog's version.

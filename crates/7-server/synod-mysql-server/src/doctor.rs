@@ -1,4 +1,4 @@
-//! Finds MySQL shards that a node cannot use, and SQL jobs that are stuck or have failed.
+//! Finds MySQL shards that a node cannot use, tables that differ between them, and SQL jobs that are stuck or have failed.
 
 use std::sync::Arc;
 
@@ -12,7 +12,11 @@ use crate::FullStatus;
 use crate::server::SqlServer;
 
 pub(crate) fn register(context: &Context, server: Arc<SqlServer>) {
-    check().register(context, move || async move { server.full_status().await.map(all_findings) });
+    check().register(context, move || async move {
+        let status = server.full_status().await;
+        let tables = synod_base::lock(&server.cluster.table_differences).clone();
+        status.map(|status| all_findings(status, &tables))
+    });
 }
 
 /// It runs on every node, because each has its own connections to the shards.
@@ -31,6 +35,7 @@ pub fn findings(SqlStatus { mut shards, jobs, .. }: SqlStatus) -> Vec<Finding> {
 
 fn all_findings(
     FullStatus { status, replicas, differences, warnings }: FullStatus,
+    table_differences: &[String],
 ) -> Vec<Finding> {
     let of_replicas = replicas.into_iter().filter_map(|ReplicaStatus { shard, address, error }| {
         Some(Finding {
@@ -49,9 +54,12 @@ fn all_findings(
         advice: "Statements that depend on this fail. Nodes compare the servers every 30 s.".into(),
     });
     let of_warnings = warnings.into_iter().map(|warning| Finding {
-        is_problem: false,
+        is_problem: table_differences.contains(&warning),
         what: format!("On the MySQL shards, {warning}."),
-        advice: "Until then, rows may be missing or on the wrong shard.".into(),
+        advice: match table_differences.contains(&warning) {
+            true => "Until then, statements that depend on the difference fail.".into(),
+            false => "Until then, rows may be missing or on the wrong shard.".into(),
+        },
     });
     findings(status).into_iter().chain(of_replicas).chain(of_settings).chain(of_warnings).collect()
 }

@@ -36,6 +36,8 @@ pub struct Cluster {
     pub store: Store<Embedded>,
     /// What this node's last scan of the primary shard has found, for [`Self::warnings`].
     pub scan_warnings: Mutex<Vec<String>>,
+    /// The tables that this scan has found to differ between shards, or from their record.
+    pub table_differences: Mutex<Vec<String>>,
     pub(crate) secrets: Arc<dyn Secrets>,
     pub(crate) job_stage: JobStage,
     pub(crate) admissions: Arc<Admissions>,
@@ -90,6 +92,7 @@ impl Cluster {
         Arc::new(Cluster {
             store,
             scan_warnings: Mutex::default(),
+            table_differences: Mutex::default(),
             secrets,
             job_stage,
             admissions: Arc::default(),
@@ -183,6 +186,7 @@ impl Cluster {
                 ));
             }
         }
+        warnings.extend_from_slice(&lock(&self.table_differences));
         warnings.extend(catalog.obstacles());
         Ok(warnings)
     }

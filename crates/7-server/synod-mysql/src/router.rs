@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use crate::ephemeral_tls::EphemeralTls;
 use crate::login::{Host, KeyPair, accept};
 use crate::programs::PlainNames;
+use crate::schemas::SeenSchemas;
 use crate::session::Session;
 use crate::settings::Defaults;
 
@@ -34,6 +35,7 @@ pub struct Router {
     pub(crate) max_gather_bytes: u64,
     pub(crate) defaults: Defaults,
     pub(crate) definitions: Definitions,
+    pub(crate) schemas: SeenSchemas,
     pub(crate) plain_names: Mutex<PlainNames>,
     /// Generated for the first password that arrives without TLS.
     pub(crate) key_pair: OnceCell<Arc<KeyPair>>,
@@ -101,6 +103,7 @@ impl Router {
             max_gather_bytes,
             defaults: Defaults::default(),
             definitions: Definitions::default(),
+            schemas: SeenSchemas::default(),
             plain_names: Mutex::default(),
             key_pair: OnceCell::new(),
             ephemeral_tls: LazyLock::new(EphemeralTls::generate),

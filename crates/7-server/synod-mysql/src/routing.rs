@@ -11,6 +11,7 @@ use synod_sql::{Catalog, Context, Ddl, Kind, Plan, Query, Statement, TextKeys};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::Outcome;
+use crate::schemas::is_stale;
 use crate::session::Session;
 use crate::statement::Request;
 use crate::transaction::rolled_back;
@@ -18,7 +19,13 @@ use crate::transaction::rolled_back;
 impl Session<'_> {
     pub async fn route(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
         let mut has_fixed_time = false;
-        let result = self.plan_and_run(request, &mut has_fixed_time).await;
+        let mut result = self.plan_and_run(request, &mut has_fixed_time).await;
+        if result.as_ref().is_err_and(is_stale) && self.writes.unit_depth == 0 {
+            result = match Box::pin(self.update_schemas(request.statement)).await {
+                Ok(()) => Box::pin(self.plan_and_run(request, &mut has_fixed_time)).await,
+                Err(error) => Err(error),
+            };
+        }
         if has_fixed_time {
             Arc::make_mut(&mut self.settings.variables).remove("timestamp");
         }
@@ -54,6 +61,11 @@ impl Session<'_> {
             let mut plan = request.statement.plan(&context);
             if text_keys.has_missing() {
                 plan = Box::pin(self.plan_with_weights(request.statement, &context)).await;
+            }
+            if let Some(checks) = self.schema_checks(request.statement, &catalog, &plan)
+                && Box::pin(self.finds_other_schema(&catalog, checks)).await?
+            {
+                continue;
             }
             let plan = plan?;
             if matches!(plan, Plan::Write(_) | Plan::RowByRow)
@@ -248,6 +260,6 @@ fn uses_several_clocks(plan: &Plan<'_>) -> bool {
     }
 }
 
-/// A statement is planned again for its IDs, and after each fence that it meets.
-const MAX_PLANS: usize = 6;
+/// A statement is planned again for its IDs, and after each fence or changed table that it meets.
+const MAX_PLANS: usize = 12;
 const MAX_PAUSE: Duration = Duration::from_secs(30);

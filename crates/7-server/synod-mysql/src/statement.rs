@@ -93,6 +93,11 @@ impl Session<'_> {
             _ if needs.is_program => Box::pin(self.run_program(request)).await,
             _ if needs.loads_file => Box::pin(self.load(request)).await,
             _ if needs.reads_own_variables => Box::pin(self.run_with_own_variables(request)).await,
+            _ if statement.is_description()
+                && statement.shows_next_ids(&self.router.cluster.store.catalog()) =>
+            {
+                Box::pin(self.show_next_ids(request)).await
+            }
             Kind::Read | Kind::Write if !self.has_statement_characteristics() => {
                 self.route(request).await
             }

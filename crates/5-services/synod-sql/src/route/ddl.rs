@@ -29,6 +29,15 @@ impl<'a> Planner<'a, '_> {
             statements: self.owned(queries)?,
             is_truncate: definition.action == Action::Truncate,
             is_create: definition.action == Action::Create,
+            may_copy: definition.action == Action::Alter
+                && !definition.tokens.windows(2).any(|pair| {
+                    let is_any = |at: usize, words: &str| {
+                        words.split(' ').any(|word| pair[at].is(self.sql, word))
+                    };
+                    is_any(0, "lock partition")
+                        || is_any(0, "algorithm")
+                            && is_any(1, "= default instant nocopy inplace copy")
+                }),
             is_strict: self.context.mode.is_strict,
             renames: Vec::from_iter(rename),
             related: parents.map(|(name, _)| name.to_owned()).chain(self.related(name)).collect(),

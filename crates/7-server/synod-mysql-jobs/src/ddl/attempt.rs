@@ -10,7 +10,7 @@ use synod_sql::{Catalog, ColumnSchema, Distribution, JobState, Safeguards, Shard
 use synod_sql_store::reset_ids_op;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{SchemaChange, row_checks, trial};
+use super::{SchemaChange, online, row_checks, trial};
 use crate::definition::{Definition, read_schema};
 use crate::error::{JobError, Result, is_disconnect, within};
 use crate::job::Work;
@@ -34,6 +34,15 @@ pub async fn attempt(runner: &mut Runner, change: SchemaChange) -> Result<()> {
             JobError::Temporary(error) if error.code == code::LOCK_WAIT_TIMEOUT => error.into(),
             error => JobError::Permanent(error.into()),
         })?;
+        let client = attempt.clients.get(ShardId::PRIMARY);
+        let plan = online::plan(attempt.runner, &attempt.change, &mut attempt.links, client);
+        if let Some(record) = Box::pin(plan).await? {
+            drop((attempt.links, attempt.clients));
+            attempt.runner.job.tables = record.tables();
+            attempt.runner.job.work = Work::Reshard(record.clone());
+            attempt.runner.save_extended().await?;
+            return Box::pin(crate::reshard::attempt(attempt.runner, record)).await;
+        }
         attempt.begin().await?;
     }
     if !attempt.change.safeguards.checks.is_empty() {
@@ -203,7 +212,13 @@ impl Attempt<'_> {
                     .any(ColumnSchema::is_auto_increment)
             {
                 let found = self.links.each(&shards, |link| Definition::read(link, name)).await?;
-                let next_id = found.iter().flatten().map(|table| table.next_id).max().unwrap_or(1);
+                let mut next_id =
+                    found.iter().flatten().map(|table| table.next_id).max().unwrap_or(1);
+                // After a resharding, only the store's counter is above the IDs of deleted rows.
+                if let Some((old, _)) = renames.iter().find(|(_, new)| new == name) {
+                    let counter = self.runner.cluster.store.next_id(old).await;
+                    next_id = next_id.max(counter.map_err(JobError::Temporary)?);
+                }
                 let is_new = before.tables.get(name).is_none_or(|table| table.schema.is_none());
                 if is_new || self.change.ddl.is_truncate {
                     writes.push(reset_ids_op(name, next_id));

@@ -29,9 +29,35 @@ pub async fn run_ddl(
     let (description, change) = (describe(&ddl), SchemaChange::new(ddl, planned_at, variables));
     let mut tables = change.tables();
     tables.extend(change.ddl.related.iter().cloned());
-    let work = Work::Ddl(Box::new(change));
-    let id = jobs::create(cluster, Job::new(description, Vec::from_iter(tables), work)).await?;
+    let mut request = Job::new(description, Vec::from_iter(tables), Work::Ddl(Box::new(change)));
+    loop {
+        let job = run_to_end(cluster, request.clone()).await?;
+        let affected_rows = match (job.state, job.work, &mut request.work) {
+            (JobState::Done, Work::Ddl(change), _) => change.affected_rows,
+            (JobState::Done, Work::Reshard(_), _) => 0,
+            // Without strict mode, the servers adjust the values that do not fit into a shadow table.
+            (JobState::Failed, Work::Reshard(copy), Work::Ddl(change))
+                if !change.ddl.is_strict && !copy.phase.is_decided() =>
+            {
+                change.ddl.may_copy = false;
+                continue;
+            }
+            _ => {
+                let aborted = SqlError::new(code::UNKNOWN, format!("job {} was aborted", job.id));
+                return Err(job.error.map_or(aborted, SqlError::from));
+            }
+        };
+        // The change is complete even if a router is late to learn of it.
+        if let Ok(catalog) = cluster.store.refresh().await {
+            let _ = cluster.store.wait_for_routers(catalog.version, ROUTER_TIMEOUT).await;
+        }
+        return Ok(OkPacket { affected_rows, ..OkPacket::default() });
+    }
+}
 
+/// Returns the job as it has ended.
+async fn run_to_end(cluster: &Arc<Cluster>, job: Job) -> Result<Job, SqlError> {
+    let id = jobs::create(cluster, job).await?;
     let mut task = tokio::spawn(runner::run(cluster.clone(), id));
     let continues = |error: SqlError| {
         let note = format!("the statement continues as job {id}: see `synod sql status`");
@@ -44,22 +70,14 @@ pub async fn run_ddl(
             let _ = timeout(POLL_INTERVAL, &mut task).await;
         }
         let (job, _) = jobs::read(cluster, id).await.map_err(|error| continues(error.into()))?;
-        match (job.state, job.error.map(SqlError::from), job.work) {
-            (JobState::Running, Some(error), _)
+        match (job.state, job.error.clone().map(SqlError::from)) {
+            (JobState::Running, Some(error))
                 if job.cancelled.is_none() && error.code == code::SHARD_UNAVAILABLE =>
             {
                 return Err(continues(error));
             }
             (JobState::Running, ..) => {}
-            (JobState::Done, _, Work::Ddl(change)) => {
-                // The change is complete even if a router is late to learn of it.
-                if let Ok(catalog) = cluster.store.refresh().await {
-                    let _ = cluster.store.wait_for_routers(catalog.version, ROUTER_TIMEOUT).await;
-                }
-                return Ok(OkPacket { affected_rows: change.affected_rows, ..OkPacket::default() });
-            }
-            (_, Some(error), _) => return Err(error),
-            _ => return Err(SqlError::new(code::UNKNOWN, format!("job {id} was aborted"))),
+            _ => return Ok(job),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use synod_mysql_wire::SqlError;
 use synod_sql::{Ddl, Distribution, Safeguards, Schema, ShardId, quote_name, quote_text};
 
-use super::{SchemaChange, row_checks};
+use super::{SchemaChange, direct, row_checks};
 use crate::definition::{Definition, read_schema_in};
 use crate::error::{JobError, Result};
 use crate::jobs::require_upgrade;
@@ -52,8 +52,10 @@ pub async fn check(
     else {
         return Ok(());
     };
-    let (safeguards, mut distribution) =
-        (Safeguards::new(ddl, table, &schema)?, table.distribution.clone());
+    let (safeguards, mut distribution) = (
+        direct::safeguards(links.get(shards[next]), ddl, table, &schema).await?,
+        table.distribution.clone(),
+    );
     if let (Distribution::Sharded { column, .. }, Some(name)) =
         (&mut distribution, &safeguards.shard_key)
     {

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::check::check_routers;
 use super::scan::scan;
 use super::{trigger_copies, warnings};
+use crate::ddl::scan_tables;
 use crate::error::{JobError, Result, within};
 use crate::job::Work;
 use crate::jobs;
@@ -58,9 +59,7 @@ pub async fn refresh_programs(cluster: &Cluster) -> Result<Arc<Catalog>, SqlErro
 }
 
 /// Records what is changed directly on the server, and what a dead node has left pending. Never returns.
-pub async fn follow_programs(cluster: &Cluster) {
-    // Tables are compared when the node starts, and then until they match.
-    let mut changed_tables: Option<Vec<String>> = None;
+pub async fn follow_programs(cluster: &Arc<Cluster>) {
     let (status, mut has_scanned) = (LoopStatus::new("sql-programs"), false);
     loop {
         let (started, catalog) = (Instant::now(), cluster.store.catalog());
@@ -73,16 +72,16 @@ pub async fn follow_programs(cluster: &Cluster) {
             if !catalog.excludes_older_routers() && catalog.has_foreign_keys_or_programs() {
                 cluster.exclude_older_routers().await?;
             }
-            if changed_tables.as_ref().is_none_or(|tables| !tables.is_empty()) {
-                changed_tables = warnings::changed_tables(cluster, &mut primary, &catalog).await?;
-            }
-            let mut found = changed_tables.clone().unwrap_or_default();
-            found.extend(warnings::hidden_programs(cluster, &mut primary).await?);
-            *synod_base::lock(&cluster.scan_warnings) = found;
+            let hidden = warnings::hidden_programs(cluster, &mut primary).await?;
+            *synod_base::lock(&cluster.scan_warnings) = Vec::from_iter(hidden);
+            drop(primary);
+            let differences = Box::pin(scan_tables(cluster, &catalog)).await?;
+            *synod_base::lock(&cluster.table_differences) = differences;
             Ok(())
         };
         if catalog.tables.is_empty() {
             synod_base::lock(&cluster.scan_warnings).clear();
+            synod_base::lock(&cluster.table_differences).clear();
             // Until a table is distributed, it is enough that statements notice later changes.
             if !has_scanned && !catalog.shards.is_empty() {
                 let scan = async { Ok(refresh_programs(cluster).await?) };

@@ -1,7 +1,7 @@
 //! Performs the steps of a resharding, in the order that `step` decides.
 
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, JobState, ShardId};
+use synod_sql::{Catalog, Distribution, JobState, ShardId};
 use tokio::time::{Instant, sleep};
 
 use super::audit::Audit;
@@ -123,7 +123,7 @@ impl Attempt<'_> {
                             table.distribution = moved.to.clone();
                             // The move has gathered the rows whose shard key is NULL.
                             table.schema = None;
-                            table.set_schema(moved.schema.clone());
+                            table.set_schema(moved.new_schema().cloned());
                             table.moved_at = version;
                         }
                     }
@@ -169,7 +169,11 @@ impl Attempt<'_> {
         let mut definitions = Vec::new();
         for table in Vec::from_iter(record.existing()) {
             let found = Definition::read(self.writers.get(ShardId::PRIMARY), &table.name).await?;
-            definitions.push(found.ok_or_else(|| JobError::permanent("the table was dropped"))?);
+            let mut found = found.ok_or_else(|| JobError::permanent("the table was dropped"))?;
+            if let Some(alteration) = &table.alteration {
+                found.body.clone_from(&alteration.body);
+            }
+            definitions.push(found);
         }
         self.writers
             .each(&shards, |link| tables::create_shadows(link, record, &definitions))
@@ -275,9 +279,18 @@ impl Attempt<'_> {
             if Definition::read(self.writers.get(ShardId::PRIMARY), name).await?.is_some() {
                 return Err(JobError::permanent(format!("`{name}` was created during the job")));
             }
-            let counters = self.writers.each(&holders, |link| tables::next_id(link, table)).await?;
+            self.writers.each(&holders, |link| tables::check_hidden(link, table)).await?;
+            let mut counters =
+                self.writers.each(&holders, |link| tables::next_id(link, table)).await?;
+            let store = &self.runner.cluster.store;
+            // After an earlier move, only the store's counter is above the IDs of deleted rows.
+            if table.schema.is_some()
+                && table.to == Distribution::Unsharded
+                && table.from != table.to
+            {
+                counters.push(store.next_id(name).await.map_err(JobError::Temporary)?);
+            }
             if let Some(next_id @ 2..) = counters.into_iter().max() {
-                let store = &self.runner.cluster.store;
                 store.raise_ids(name, next_id).await.map_err(JobError::Temporary)?;
                 tables::set_next_id(self.writers.get(ShardId::PRIMARY), table, next_id).await?;
             }

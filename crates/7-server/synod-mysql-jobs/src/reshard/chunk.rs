@@ -71,8 +71,8 @@ pub async fn compare(
     [source_area, target_area]: [Option<Area>; 2],
 ) -> Result<u64> {
     let (sources, targets) = tokio::try_join!(
-        sources.each(&layout.sources, |link| checksum(source_area, link, layout, range)),
-        targets.each(&layout.targets, |link| checksum(target_area, link, layout, range)),
+        sources.each(&layout.sources, |link| checksum(source_area, link, layout, 0, range)),
+        targets.each(&layout.targets, |link| checksum(target_area, link, layout, 1, range)),
     )?;
     let expected = total(&sources);
     let is_copied = matches!(layout.to, Distribution::Copied(_));
@@ -93,13 +93,15 @@ struct Checksum {
     sum: u64,
 }
 
+/// `side` is 0 for a source, and 1 for a target.
 async fn checksum(
     area: Option<Area>,
     link: &mut Link,
     layout: &Layout,
+    side: usize,
     range: &str,
 ) -> Result<Checksum, SqlError> {
-    let (table, row) = (link.table_in(area, &layout.name), &layout.checksum);
+    let (table, row) = (link.table_in(area, &layout.name), &layout.checksums[side]);
     let select =
         format!("SELECT COUNT(*), SUM({row}) FROM {table} FORCE INDEX (PRIMARY) WHERE {range}");
     let result = link.query(select).await?.pop().ok_or_else(SqlError::malformed)?;

@@ -3,9 +3,10 @@
 use synod_mysql_wire::{Cell, SqlError};
 use synod_sql::{
     AsciiWeights, ColumnSchema, Distribution, KeyCollation, Schema, ShardId, SqlMode,
-    document_literal, quote_name, select_document,
+    document_literal, hex_literal, quote_name, select_document,
 };
 
+use super::alteration::{comparable, has_same_type};
 use super::key::PrimaryKey;
 use super::record::Move;
 use super::watch::Watch;
@@ -18,8 +19,12 @@ pub struct Layout {
     pub sources: Vec<ShardId>,
     pub targets: Vec<ShardId>,
     pub to: Distribution,
-    /// An expression for the checksum of a row.
-    pub checksum: String,
+    /// Expressions for the checksum of a row, in a source and in a target.
+    pub checksums: [String; 2],
+    /// The names that `columns` have in a target.
+    pub insert_list: String,
+    /// The targets have another definition.
+    pub is_altered: bool,
     /// For the tables that its changes cascade to.
     pub watches: Vec<Watch>,
     /// Those of the primary key, and then all others that are not generated.
@@ -36,7 +41,9 @@ impl Layout {
         let key = PrimaryKey::of(schema).map_err(JobError::permanent)?;
         let first: Vec<usize> = key.0.iter().map(|part| part.ordinal).collect();
         let others = (0..schema.columns.len()).filter(|ordinal| !first.contains(ordinal));
-        let (mut columns, mut sums) = (Vec::new(), Vec::new());
+        let (mut columns, mut names, is_altered) =
+            (Vec::new(), Vec::new(), table.alteration.is_some());
+        let mut sums: [Vec<String>; 2] = Default::default();
         for column in first.iter().copied().chain(others).map(|ordinal| &schema.columns[ordinal]) {
             let ColumnSchema { name, column_type, .. } = column;
             let encoding = Encoding::of(column).ok_or_else(|| {
@@ -44,11 +51,28 @@ impl Layout {
                     "the type of `{name}`, {column_type}, is not supported"
                 ))
             })?;
-            if !column.extra.contains("virtual generated") {
-                sums.push(encoding.checksum(column));
+            let target = table.alteration.as_ref().map_or(Some(column), |it| it.target(column));
+            let Some(target) = target.filter(|it| !is_altered || !it.is_generated()) else {
+                continue;
+            };
+            let is_converted = !has_same_type(column, target);
+            for (sums, side) in sums.iter_mut().zip([column, target]) {
+                if is_converted {
+                    sums.push(format!("IFNULL(CRC32({}), 'N')", comparable(side, target)));
+                } else if !column.extra.contains("virtual generated") {
+                    sums.push(encoding.checksum(side));
+                }
             }
             if !column.is_generated() {
+                let encoding = match encoding {
+                    Encoding::Number if is_converted && target.collation.is_some() => {
+                        Encoding::Text
+                    }
+                    _ if is_converted && column.collation.is_some() => Encoding::Characters,
+                    _ => encoding,
+                };
                 columns.push((column.clone(), encoding));
+                names.push(quote_name(&target.name));
             }
         }
         let shard_key = match &table.to {
@@ -63,7 +87,9 @@ impl Layout {
             sources: table.sources(),
             targets: table.to.shards(),
             to: table.to.clone(),
-            checksum: format!("CRC32(CONCAT_WS(',', {}))", sums.join(", ")),
+            checksums: sums.map(|sums| format!("CRC32(CONCAT_WS(',', {}))", sums.join(", "))),
+            insert_list: names.join(", "),
+            is_altered,
             columns,
             shard_key,
             watches: Vec::new(),
@@ -97,11 +123,6 @@ impl Layout {
         self.selected().take(self.key.0.len()).collect::<Vec<_>>().join(", ")
     }
 
-    pub fn insert_list(&self) -> String {
-        let names = self.columns.iter().map(|(column, _)| quote_name(&column.name));
-        names.collect::<Vec<_>>().join(", ")
-    }
-
     /// `None` if the row belongs on every target.
     pub fn owner(&self, row: &[Cell<'_>]) -> Result<Option<ShardId>, SqlError> {
         let (Distribution::Sharded { map, .. }, Some(index)) = (&self.to, self.shard_key) else {
@@ -118,7 +139,7 @@ impl Layout {
 
     /// Appends the row's values, in parentheses.
     pub fn write_row(&self, row: &[Cell<'_>], sql: &mut Vec<u8>) -> Result<(), SqlError> {
-        for (index, (cell, (_, encoding))) in row.iter().zip(&self.columns).enumerate() {
+        for (index, (cell, (column, encoding))) in row.iter().zip(&self.columns).enumerate() {
             sql.push(if index == 0 { b'(' } else { b',' });
             match (cell, encoding) {
                 (None, _) => sql.extend_from_slice(b"NULL"),
@@ -126,6 +147,12 @@ impl Layout {
                 (Some(value), Encoding::Float | Encoding::Text) => write_string(value, sql),
                 (Some(value), Encoding::Document) => {
                     sql.extend(document_literal(value, SqlMode::default())?)
+                }
+                (Some(value), Encoding::Characters) => {
+                    let set = column.collation.as_deref().and_then(|name| name.split('_').next());
+                    sql.extend(
+                        format!("_{} {}", set.unwrap_or("binary"), hex_literal(value)).bytes(),
+                    );
                 }
                 (Some(value), Encoding::Bytes) => {
                     sql.extend_from_slice(b"_binary");
@@ -155,6 +182,8 @@ enum Encoding {
     Document,
     /// As stored, without a conversion between character sets.
     Bytes,
+    /// With the name of its character set, so that the target converts it.
+    Characters,
 }
 
 impl Encoding {

@@ -1,5 +1,6 @@
 //! Moves tables to another distribution while they are in use. Start reading at `step`.
 
+mod alteration;
 mod attempt;
 mod audit;
 mod cascade;
@@ -17,6 +18,7 @@ mod transfer;
 mod triggers;
 mod watch;
 
+pub use alteration::{Alteration, plan_alteration};
 pub use attempt::attempt;
 pub use key::{Key, KeyColumn, KeyType};
 pub use layout::Layout;

@@ -99,7 +99,7 @@ impl Mover {
         self.refresh(keys, writers).await?;
         match self.deferred.values().min_by_key(|(since, _)| *since) {
             Some((since, error)) if is_at_end && since.elapsed() > DUPLICATE_TIMEOUT => {
-                return Err(duplicate(error));
+                return Err(self.duplicate(error));
             }
             Some(_) => sleep(SHORT_DELAY).await,
             None => self.note_progress(record),
@@ -165,7 +165,7 @@ impl Mover {
         let is_at_end = self.refresh_pending(writers).await?;
         self.is_hidden = false;
         match self.deferred.values().next() {
-            Some((_, error)) if is_at_end => Err(duplicate(error)),
+            Some((_, error)) if is_at_end => Err(self.duplicate(error)),
             _ => Ok(is_at_end && self.is_verified()),
         }
     }
@@ -285,6 +285,16 @@ impl Mover {
         Ok(transfer.row_count)
     }
 
+    fn duplicate(&self, error: &SqlError) -> JobError {
+        if self.tables.iter().any(|table| table.layout.is_altered) {
+            return JobError::Permanent(error.clone());
+        }
+        JobError::permanent(format!(
+            "rows from different shards have the same key: {}",
+            error.message
+        ))
+    }
+
     /// Deferred keys are not stored, so there must be none.
     fn note_progress(&mut self, record: &mut Reshard) {
         for (shard, follower) in &self.followers {
@@ -305,8 +315,4 @@ async fn delete(layout: &Layout, condition: &str, writers: &mut Links) -> Result
     });
     deleting.await?;
     Ok(())
-}
-
-fn duplicate(error: &SqlError) -> JobError {
-    JobError::permanent(format!("rows from different shards have the same key: {}", error.message))
 }

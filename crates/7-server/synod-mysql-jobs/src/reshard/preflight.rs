@@ -25,9 +25,11 @@ pub async fn obstacles(cluster: &Cluster, record: &mut Reshard) -> Result<Vec<St
     for table in &mut record.moves {
         let entry = catalog.tables.get(&table.name);
         table.from = entry.map_or(Distribution::Unsharded, |entry| entry.distribution.clone());
-        table.schema = read_schema(&mut primary, &table.name).await?;
+        if table.alteration.is_none() {
+            table.schema = read_schema(&mut primary, &table.name).await?;
+        }
     }
-    record.moves.retain(|table| table.from != table.to);
+    record.moves.retain(|table| table.from != table.to || table.alteration.is_some());
     let mut obstacles = relations::complete(record, &catalog, &mut primary).await?;
     if obstacles.is_empty() {
         obstacles.extend(watch::watches(record).err());
@@ -167,7 +169,7 @@ async fn check_binlog(link: &mut Link) -> Result<()> {
     require(status.text(2).is_empty() && !is_ignored, reason)
 }
 
-fn require(condition: bool, reason: impl std::fmt::Display) -> Result<()> {
+pub fn require(condition: bool, reason: impl std::fmt::Display) -> Result<()> {
     if condition { Ok(()) } else { Err(JobError::permanent(reason)) }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use synod_sql::{Catalog, Distribution, ForeignKey, Schema, ShardId, Table};
 
+use super::Alteration;
 use super::key::Cursor;
 use super::step::Phase;
 use super::triggers::Trigger;
@@ -72,7 +73,7 @@ impl Reshard {
     /// Fails if one of the catalog's programs would stop working.
     pub fn check_programs(&self, catalog: &Catalog) -> Result<(), JobError> {
         self.moves.iter().try_for_each(|table| {
-            check_programs(catalog, &table.name, &table.to, table.schema.as_ref())
+            check_programs(catalog, &table.name, &table.to, table.new_schema())
         })
     }
 
@@ -94,6 +95,9 @@ pub struct Move {
     pub copied: Cursor,
     #[serde(default)]
     pub triggers: Vec<Trigger>,
+    /// For an `ALTER TABLE`. `schema` is then the definition that it was planned for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alteration: Option<Alteration>,
 }
 
 impl Move {
@@ -105,7 +109,13 @@ impl Move {
             schema: None,
             copied: Cursor::Start,
             triggers: Vec::new(),
+            alteration: None,
         }
+    }
+
+    /// The definition after the switch.
+    pub fn new_schema(&self) -> Option<&Schema> {
+        self.alteration.as_ref().map(|alteration| &alteration.schema).or(self.schema.as_ref())
     }
 
     /// The shards that together have each row once.

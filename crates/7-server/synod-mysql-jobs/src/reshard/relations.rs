@@ -78,7 +78,7 @@ pub async fn adopt_children(link: &mut Link, record: &Reshard) -> Result<(), Sql
         }
         // The hidden children must not follow.
         for key in moving {
-            if read_keys_of(link, &old, &key.child)
+            if read_keys_of(&mut link.connection, &old, &key.child)
                 .await?
                 .iter()
                 .any(|found| found.name == key.name)

@@ -2,13 +2,13 @@
 //!
 //! Where a table is shows how far an earlier runner came, so `restore` and `install` can be repeated.
 
-use synod_mysql_wire::SqlError;
+use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Distribution, ShardId};
 
 use super::record::Move;
 use super::{Reshard, relations, triggers};
 use crate::binlog::create_barrier;
-use crate::definition::Definition;
+use crate::definition::{Definition, read_schema_in};
 use crate::link::{Area, Link, qualified};
 
 /// `definitions` has one entry for each table that exists.
@@ -64,6 +64,17 @@ pub async fn restore(link: &mut Link, record: &Reshard) -> Result<(), SqlError> 
 pub async fn install(link: &mut Link, record: &Reshard) -> Result<(), SqlError> {
     relations::adopt_children(link, record).await?;
     bring_in(link, Area::New, held(record, link.shard, Move::new_holders)).await
+}
+
+/// Fails if DDL that is not in the binlog has changed the columns since they were verified.
+pub async fn check_hidden(link: &mut Link, table: &Move) -> Result<(), SqlError> {
+    let Some(copied) = &table.schema else { return Ok(()) };
+    let found = read_schema_in(link.area(Area::Old), link, &table.name).await?;
+    if found.is_some_and(|found| !found.has_same_columns(copied)) {
+        let message = format!("`{}` was changed by DDL on {}", table.name, link.name);
+        return Err(SqlError::new(code::NOT_SUPPORTED, message));
+    }
+    Ok(())
 }
 
 /// The hidden table's `AUTO_INCREMENT`, which is also above the IDs of deleted rows.

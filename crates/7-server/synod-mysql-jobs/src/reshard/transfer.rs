@@ -105,6 +105,9 @@ impl<'a> Transfer<'a> {
         while !sent.is_empty() {
             let link = self.writers.get(shard);
             match (link.connection.read_head().await, sent) {
+                (Ok(Head::Ok(ok)), _) if self.layout.is_altered && ok.warnings > 0 => {
+                    check_warnings(link, ok.warnings).await?
+                }
                 (Ok(_), _) => {}
                 (Err(error), _) if error.code != code::DUPLICATE_ENTRY => {
                     return Err(link.attribute(error).into());
@@ -125,14 +128,29 @@ impl<'a> Transfer<'a> {
 
     fn statement(&mut self, shard: ShardId, rows: &[Vec<u8>]) -> Result<Vec<u8>> {
         let table = qualified(&self.writers.get(shard).area(Area::New), &self.layout.name);
-        let mut sql =
-            format!("INSERT {table} ({}) VALUES ", self.layout.insert_list()).into_bytes();
+        let mut sql = format!("INSERT {table} ({}) VALUES ", self.layout.insert_list).into_bytes();
         for row in rows {
             self.layout.write_row(&Format::Text.split(&self.columns, row)?, &mut sql)?;
             sql.push(b',');
         }
         sql.pop();
         Ok(sql)
+    }
+}
+
+/// Fails if a value was changed to fit its new column. An added column may lack a default.
+async fn check_warnings(link: &mut Link, count: u16) -> Result<()> {
+    const NO_DEFAULT: u64 = 1364;
+    let warnings = link.query("SHOW WARNINGS").await?;
+    match warnings.iter().find(|row| row.number(1) != Some(NO_DEFAULT)) {
+        Some(row) => {
+            let code = row.number(1).map_or(code::UNKNOWN, |code| code as u16);
+            Err(JobError::Permanent(SqlError::new(code, row.text(2))))
+        }
+        None if warnings.len() < usize::from(count) => {
+            Err(JobError::permanent(format!("{} needs a higher max_error_count", link.name)))
+        }
+        None => Ok(()),
     }
 }
 

@@ -27,6 +27,7 @@ impl Steps<'_, '_> {
                 table.name
             )));
         }
+        self.session.writes.relocated.insert(table.name.clone());
         let is_checked = self
             .session
             .settings

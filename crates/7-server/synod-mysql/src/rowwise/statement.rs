@@ -1,6 +1,6 @@
 //! The start and the end of a write that runs row by row: its plan, its unit and its result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synod_base::lock;
 use synod_mysql_wire::{SqlError, code};
@@ -10,6 +10,7 @@ use super::scratch::Scratch;
 use super::steps::Steps;
 use super::totals::Totals;
 use crate::client::Outcome;
+use crate::schemas::is_stale;
 use crate::session::Session;
 use crate::statement::Request;
 use crate::transaction::rolled_back;
@@ -20,6 +21,8 @@ pub(crate) struct WriteState {
     pub unit_depth: usize,
     /// The number of IDs that were taken for the last plan.
     pub id_count: u64,
+    /// The tables in which a row has got a new shard key.
+    pub relocated: BTreeSet<String>,
     depth: usize,
     pub(super) scratch_tables: Vec<Scratch>,
     pub(super) scratch_row_count: usize,
@@ -59,6 +62,7 @@ impl Session<'_> {
             if is_deadlock(&result) {
                 self.shards.rollback().await;
             }
+            self.writes.relocated.clear();
             self.drop_scratch_tables().await;
         }
         self.settings = settings;
@@ -101,7 +105,17 @@ impl Session<'_> {
             }
             Ok(steps.totals)
         };
-        let result = result.await;
+        let mut result: Result<Totals, SqlError> = result.await;
+        if !result
+            .as_ref()
+            .is_err_and(|error| matches!(error.code, code::DEADLOCK | code::SHARD_UNAVAILABLE))
+        {
+            result = match Box::pin(self.confirm_schemas(request.statement, catalog)).await {
+                // The write's own error may be a consequence.
+                Err(error) if result.is_ok() || is_stale(&error) => Err(error),
+                _ => result,
+            };
+        }
         self.end_unit(unit, result).await
     }
 

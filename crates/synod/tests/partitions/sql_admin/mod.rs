@@ -3,6 +3,7 @@
 mod access;
 mod commands;
 mod demo;
+mod direct_ddl;
 mod failover;
 mod restore;
 

@@ -88,7 +88,7 @@ fn restore_within_a_commit_and_a_switch(deployment: &mut Deployment, file: &str)
     direct.execute("RENAME TABLE _synod_a_1_old.t TO app1.t");
 }
 
-/// The only newer rule is for a table that does not exist. The newer column is reported.
+/// The only newer rule is for a table that does not exist. The newer column is recorded again.
 fn keep_the_map_of_the_backup(deployment: &mut Deployment, file: &str) {
     deployment.sql(&["shard", "unused", "--by", "id % 2"]);
     deployment.connect().execute("ALTER TABLE t ADD extra INT");
@@ -97,17 +97,8 @@ fn keep_the_map_of_the_backup(deployment: &mut Deployment, file: &str) {
     deployment.sql(&["restore-map", "--keep"]);
     assert_eq!(deployment.connect().text("SELECT id FROM t ORDER BY id"), "1;2;4");
     assert!(!deployment.sql(&["status"]).contains("unused"));
-    wait_for_warning(&deployment.routers, true);
-    deployment.connect().execute("ALTER TABLE t COMMENT ''");
-    wait_for_warning(&deployment.routers, false);
+    assert_eq!(deployment.connect().execute("UPDATE t SET extra = 1").affected_rows, 3);
     deployment.connect().execute("ALTER TABLE t DROP extra");
-}
-
-fn wait_for_warning(routers: &Routers, is_shown: bool) {
-    wait_for("a scan", 2 * TIMEOUT, || {
-        let warnings = routers.poll_status()?["warnings"].to_string();
-        (warnings.contains("`t` has other columns") == is_shown).then_some(())
-    });
 }
 
 /// Such shards have a fence, but neither an identity nor a record.

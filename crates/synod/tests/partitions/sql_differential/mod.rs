@@ -3,3 +3,4 @@
 mod comparison;
 mod generator;
 mod outcome;
+mod schema_changes;

@@ -1,5 +1,6 @@
 //! Tables move between real servers while they are in use.
 
+mod alterations;
 mod faults;
 pub mod jobs;
 mod load;
