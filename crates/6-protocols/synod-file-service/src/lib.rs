@@ -2,6 +2,7 @@
 //! and collects the chunks that no file needs. The simulator runs the same code.
 
 mod collector;
+mod new_paths;
 mod objects;
 mod partitions;
 mod quotas;

@@ -13,6 +13,7 @@ use synod_files::{Commit, Condition, ContentId, FileError, Version};
 use tokio::time::{sleep, timeout};
 
 use crate::FileService;
+use crate::new_paths::change_adds_control_characters;
 use crate::partitions::{Partitions, to_file_error};
 use crate::quotas::Growth;
 use crate::service::check_complete;
@@ -20,6 +21,9 @@ use crate::service::check_complete;
 impl FileService {
     pub(crate) async fn execute_on_objects(&self, call: ObjectCall) -> Result<Bytes, FileError> {
         call.check()?;
+        if matches!(&call, ObjectCall::Change(change) if change_adds_control_characters(change)) {
+            self.allow_control_characters().await?;
+        }
         if can_be_first(&call) {
             self.create_partitions().await?;
         }

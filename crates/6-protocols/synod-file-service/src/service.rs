@@ -18,6 +18,7 @@ use synod_groups::Readers;
 use synod_tables::Router;
 use tokio::sync::Mutex;
 
+use crate::new_paths::call_adds_control_characters;
 use crate::partitions::Partitions;
 use crate::quotas::Growth;
 
@@ -85,6 +86,9 @@ impl FileService {
 
     async fn execute(&self, call: Call) -> Result<Bytes, FileError> {
         call.check()?;
+        if call_adds_control_characters(&call) {
+            self.allow_control_characters().await?;
+        }
         if matches!(call, Call::Begin(_)) {
             self.create_partitions().await?;
         }

@@ -29,6 +29,6 @@ pub use cors::CorsRules;
 pub use decoder::{Decoder, Piece};
 pub use error::{Code, Result, S3Error};
 pub use operation::Operation;
-pub use request::{Request, check_version};
+pub use request::{Request, check_version, normalize_key};
 pub use signature::{ChunkSigner, Signature};
 pub use verifier::{Digests, Verifier};

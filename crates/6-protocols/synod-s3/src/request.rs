@@ -1,4 +1,4 @@
-//! The head of a request, with its address decoded. Paths are never normalized.
+//! The head of a request, with its address decoded. Dots and repeated slashes are never resolved.
 
 use std::collections::BTreeMap;
 
@@ -36,6 +36,7 @@ impl Request {
             Some(bucket) => (bucket.as_str(), path.as_str()),
             None => path.split_once('/').unwrap_or((&path, "")),
         };
+        let key = normalize_key(key);
         if bucket.is_empty() && !key.is_empty() {
             return Err(Code::InvalidBucketName.because("the bucket's name is empty"));
         } else if key.len() > MAX_KEY_BYTES {
@@ -95,9 +96,18 @@ impl Request {
         let path = decode(path)?;
         let path = path.strip_prefix('/').unwrap_or(&path);
         match path.split_once('/') {
-            Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() => Ok(path.to_owned()),
+            Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() => Ok(format!("{bucket}/{}", normalize_key(key))),
             _ => Err(Code::InvalidArgument.because("x-amz-copy-source must be BUCKET/KEY")),
         }
+    }
+}
+
+/// Drops leading slashes, as MinIO does: objects that were copied from it have none, while their applications
+/// still send them. A key of only slashes stays invalid, and never names the bucket.
+pub fn normalize_key(key: &str) -> &str {
+    match key.trim_start_matches('/') {
+        "" => key,
+        rest => rest,
     }
 }
 

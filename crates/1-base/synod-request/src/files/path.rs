@@ -30,7 +30,7 @@ fn check<'a>(text: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(),
     let problem = match names.find(|name| matches!(*name, "" | "." | "..")) {
         Some("") => "it must consist of names with single slashes between them",
         Some(_) => "`.` and `..` are not allowed as names",
-        None if text.contains(char::is_control) => "control characters are not allowed",
+        None if text.contains('\0') => "the character NUL is not allowed",
         None => return Ok(()),
     };
     Err(FileError::Invalid(format!("invalid path {text:?}: {problem}")))

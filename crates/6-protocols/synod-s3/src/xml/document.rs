@@ -54,6 +54,15 @@ impl Document {
     }
 }
 
+/// For a key that a response only repeats: XML 1.0 cannot express most control characters, and a client that
+/// fails to parse the response would never learn the result. Listings have `encoding-type` instead.
+pub fn parsable(key: &str) -> String {
+    let is_forbidden = |character: char| {
+        matches!(character, ..' ' | '\u{fffe}' | '\u{ffff}') && !"\t\n\r".contains(character)
+    };
+    key.replace(is_forbidden, "\u{fffd}")
+}
+
 struct Escaped<'a>(&'a mut String);
 
 impl Write for Escaped<'_> {

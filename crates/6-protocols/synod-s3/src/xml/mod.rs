@@ -3,5 +3,5 @@
 mod document;
 mod element;
 
-pub use document::{DECLARATION, Document};
+pub use document::{DECLARATION, Document, parsable};
 pub use element::{Element, MAX_BYTES, malformed};

@@ -3,7 +3,8 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use synod_files::FileError;
-use synod_s3::xml::{Document, Element};
+use synod_s3::encoding::encode_path;
+use synod_s3::xml::{Document, Element, parsable};
 use synod_s3::{Code, CorsRules, Result, check_bucket_name, dates};
 
 use super::list::owner;
@@ -18,6 +19,8 @@ pub(super) async fn list(Call { request, objects, .. }: &Call) -> Result<Respons
     let limit = request.number("max-buckets")?.unwrap_or(u32::MAX).max(1) as usize;
     let mut buckets = objects.buckets().await.map_err(failed)?;
     buckets.retain(|bucket| bucket.name.starts_with(prefix) && bucket.name.as_str() > after);
+    // One such directory would make the whole list unreadable.
+    buckets.retain(|bucket| parsable(&bucket.name) == bucket.name);
     let mut xml = Document::new("ListAllMyBucketsResult");
     xml.element("Owner", owner).element("Buckets", |xml| {
         for bucket in buckets.iter().take(limit) {
@@ -52,7 +55,7 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
             Err(Code::BucketAlreadyOwnedByYou.because("the bucket already exists"))
         }
         Ok(()) | Err(FileError::Exists(_)) => {
-            Ok([("location", format!("/{name}"))].into_response())
+            Ok([("location", format!("/{}", encode_path(name)))].into_response())
         }
         Err(error) => Err(failed(error)),
     }

@@ -5,8 +5,8 @@ use axum::response::Response;
 use futures_util::future::join_all;
 use synod_files::FileError;
 use synod_files::objects::{Expect, check_key};
-use synod_s3::xml::{Document, Element, malformed};
-use synod_s3::{Result, check_version, dates};
+use synod_s3::xml::{Document, Element, malformed, parsable};
+use synod_s3::{Result, check_version, dates, normalize_key};
 
 use crate::body::RequestBody;
 use crate::call::{Call, expect_etag};
@@ -35,7 +35,7 @@ pub(super) async fn many(call: &mut Call, body: &mut RequestBody) -> Result<Resp
             continue;
         }
         xml.element(if result.is_ok() { "Deleted" } else { "Error" }, |xml| {
-            xml.optional("Key", entry.text_of("Key"))
+            xml.optional("Key", entry.text_of("Key").map(parsable))
                 .optional("VersionId", entry.text_of("VersionId"));
             if let Err(error) = &result {
                 error.describe(xml);
@@ -96,7 +96,7 @@ async fn delete(
 }
 
 fn path_of(call: &Call, entry: &Element) -> String {
-    format!("{}/{}", call.request.bucket, entry.text_of("Key").unwrap_or_default())
+    format!("{}/{}", call.request.bucket, normalize_key(entry.text_of("Key").unwrap_or_default()))
 }
 
 fn size_and_time(entry: &Element) -> [Option<&str>; 2] {

@@ -15,8 +15,7 @@ pub(super) async fn objects(call: &Call) -> Result<Response> {
     let listing = Listing::new(call, "max-keys")?;
     let marker = call.request.parameter("marker").unwrap_or_default();
     let (mut xml, page) = listing.page("ListBucketResult", marker).await?;
-    // Clients do not decode the prefix of this version.
-    xml.text("Prefix", listing.prefix).text("Marker", listing.encode(marker));
+    xml.text("Prefix", listing.encode(listing.prefix)).text("Marker", listing.encode(marker));
     xml.optional("NextMarker", page.next.as_deref().map(|path| listing.key(path)));
     for object in &page.objects {
         xml.element("Contents", |xml| listing.describe(object, xml.element("Owner", owner)));

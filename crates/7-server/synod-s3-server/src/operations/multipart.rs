@@ -7,7 +7,7 @@ use synod_files::objects::{Expect, Part, Properties};
 use synod_net::blocking::run_for_client;
 use synod_s3::encoding::{encode_path, quoted};
 use synod_s3::multipart::{self, CHECKSUM_ALGORITHM, CHECKSUM_TYPE, StoredPart};
-use synod_s3::xml::{Document, Element};
+use synod_s3::xml::{Document, Element, parsable};
 use synod_s3::{Checksum, Code, Digests, Request, Result, dates, metadata};
 
 use super::list::{MAX_ENTRIES, owner};
@@ -119,6 +119,6 @@ fn stored_part(Part { number, size_bytes, attributes, .. }: &Part) -> StoredPart
 
 fn about(root: &'static str, request: &Request) -> Document {
     let mut xml = Document::new(root);
-    xml.text("Bucket", &request.bucket).text("Key", &request.key);
+    xml.text("Bucket", &request.bucket).text("Key", parsable(&request.key));
     xml
 }

@@ -14,13 +14,13 @@ use super::*;
 fn invalid_paths_and_chunks_are_refused() {
     let f = Fixture::start(1, &[]);
     f.write("x", "x");
-    for path in ["../x", "a/../x", "a/./x", "a//x", "a\nb", &"x".repeat(4097)] {
+    for path in ["../x", "a/../x", "a/./x", "a//x", &"x".repeat(4097)] {
         f.refuses(&format!("files put x {path}"), "path");
         f.refuses(&format!("run sort x --output synod://{path} --endpoints ALL"), "path");
         f.web.send("PUT", &format!("{ROOT}/{}", encoded(path)), "").is(400);
     }
     f.web.send("PUT", &format!("{ROOT}/../x"), &"x".repeat(20 * MIB)).is(400);
-    for rest in ["../x", "%ff", "?limit=0", "?limit=1001", "?other=1"] {
+    for rest in ["../x", "%ff", "a%00", "?limit=0", "?limit=1001", "?other=1"] {
         f.web.get(&format!("{ROOT}/{rest}")).is(400);
     }
     let (id, _): (_, Layout) = f.wait(f.files.call(Call::Begin("a".into())));
