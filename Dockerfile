@@ -7,6 +7,19 @@ RUN cargo run --locked -p xtask -- licenses target/licenses
 ARG SYNOD_COMMIT
 RUN cargo build --locked --release -p synod && strip target/release/synod
 
+# docker build --target minio -t synod-minio:0.4.0 .
+# It takes the place of MinIO's image, so it runs as root and has what health checks call.
+FROM debian:bookworm-slim AS minio
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl \
+    && rm -rf /var/lib/apt/lists/* && ln -s /usr/local/bin/synod /usr/bin/minio
+COPY --from=build /source/target/licenses /usr/share/doc/synod/
+COPY --from=build /source/target/release/synod /usr/local/bin/
+COPY packaging/mc-ready /usr/bin/mc
+VOLUME /data
+EXPOSE 9000
+ENTRYPOINT ["minio"]
+CMD ["server", "/data"]
+
 FROM debian:bookworm-slim
 # For S3, webhooks and health checks over HTTPS.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/

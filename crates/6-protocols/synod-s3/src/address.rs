@@ -1,7 +1,7 @@
 //! Decides whether a request's bucket is in its host name or in its path.
 //!
-//! Nothing in a request tells the two apart, and a wrong guess would write to another bucket. So an
-//! unknown host name with a dot is refused.
+//! Nothing in a request tells the two apart. An unknown host name is taken to have no bucket, and the server
+//! checks that against the buckets that exist.
 
 use hyper::Uri;
 
@@ -15,6 +15,13 @@ pub struct Hosts {
     advertised: Vec<String>,
 }
 
+/// What a host name says about the bucket.
+pub(crate) enum Host {
+    WithoutBucket,
+    WithBucket(String),
+    Unknown(String),
+}
+
 impl Hosts {
     /// Both lists may have names, addresses with ports, or URLs.
     pub fn new(domains: &[String], advertised: &[String]) -> Self {
@@ -25,23 +32,22 @@ impl Hosts {
         }
     }
 
-    /// `None` if the bucket is in the path.
-    pub(crate) fn bucket_of(&self, authority: &str) -> Result<Option<String>> {
+    pub(crate) fn classify(&self, authority: &str) -> Result<Host> {
         let invalid = || Code::InvalidRequest.because("the Host header is missing or invalid");
         let host = host_of(authority).ok_or_else(invalid)?;
         let is_known = self.domains.contains(&host) || self.advertised.contains(&host);
         if is_known || !host.contains('.') || host.starts_with('[') || is_ipv4(&host) {
-            return Ok(None);
+            return Ok(Host::WithoutBucket);
         }
         let buckets =
             self.domains.iter().filter_map(|own| host.strip_suffix(own)?.strip_suffix('.'));
-        match buckets.min_by_key(|bucket| bucket.len()) {
-            Some(bucket) if !bucket.is_empty() => Ok(Some(bucket.to_owned())),
-            _ => Err(Code::InvalidRequest.because(format!(
-                "cannot tell whether the host name {host} starts with a bucket: start the node with \
-                 --s3-domains and the name of the endpoint, or connect to an IP address"
-            ))),
-        }
+        let bucket = buckets.min_by_key(|bucket| bucket.len()).map(str::to_owned);
+        Ok(match bucket {
+            Some(bucket) if !bucket.is_empty() => Host::WithBucket(bucket),
+            // Kubernetes names a service SERVICE.NAMESPACE.svc.
+            _ if host.split('.').nth(2) == Some("svc") => Host::WithoutBucket,
+            _ => Host::Unknown(host),
+        })
     }
 }
 

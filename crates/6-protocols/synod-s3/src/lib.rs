@@ -19,6 +19,7 @@ mod request;
 mod signature;
 #[cfg(test)]
 mod tests;
+mod unset;
 mod verifier;
 pub mod xml;
 
@@ -31,4 +32,5 @@ pub use error::{Code, Result, S3Error};
 pub use operation::Operation;
 pub use request::{Request, check_version, normalize_key};
 pub use signature::{ChunkSigner, Signature};
+pub use unset::unset_setting;
 pub use verifier::{Digests, Verifier};

@@ -3,7 +3,7 @@
 //! Whatever is not understood is refused: `PUT key?acl` taken for an upload would destroy the object, and
 //! an ignored request for encryption would mislead its sender.
 
-use crate::{Code, Request, Result, check_version};
+use crate::{Code, Request, Result, check_version, unset};
 
 /// Named as in Amazon's API reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +34,9 @@ pub enum Operation {
     AbortMultipartUpload,
     ListMultipartUploads,
     ListParts,
+    /// Such as GetBucketWebsite.
+    GetUnsetSetting,
+    DeleteUnsetSetting,
 }
 
 enum Target {
@@ -56,6 +59,10 @@ impl Operation {
         };
         let is_copy = request.header("x-amz-copy-source").is_some();
         Ok(match (target, request.method.as_str(), &subresources(request)[..]) {
+            // A client would read the list of buckets as an empty list of objects.
+            (Service, "GET", []) if request.unknown_host.is_some() && lists_objects(request) => {
+                return Err(Code::NoSuchBucket.because("a bucket in the host name needs --s3-domains"));
+            }
             (Service, "GET", []) => ListBuckets,
             (Bucket, "PUT", []) if !is_copy => CreateBucket,
             (Bucket, "HEAD", []) => HeadBucket,
@@ -85,12 +92,18 @@ impl Operation {
             (Object, "POST", ["uploadId"]) => CompleteMultipartUpload,
             (Object, "DELETE", ["uploadId"]) => AbortMultipartUpload,
             (Object, "GET", ["uploadId"]) => ListParts,
+            (Bucket | Object, "GET", [name]) if unset::answer(request, name).is_some() => GetUnsetSetting,
+            (Bucket, "DELETE", [name]) if unset::DELETABLE.contains(name) => DeleteUnsetSetting,
             (_, method, []) => {
                 return Err(Code::MethodNotAllowed.because(format!("{method} is not allowed here")));
             }
             (_, method, names) => return unsupported(&format!("{method} ?{}", names.join("&"))),
         })
     }
+}
+
+fn lists_objects(request: &Request) -> bool {
+    ["list-type", "encoding-type"].iter().any(|name| request.parameter(name).is_some())
 }
 
 /// The parameters that select the operation, sorted. A read may have unknown ones if they have a value.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hyper::header::{HOST, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Uri};
 
+use crate::address::Host;
 use crate::encoding::decode;
 use crate::{Code, Hosts, Result};
 
@@ -16,6 +17,8 @@ pub struct Request {
     pub bucket: String,
     /// Empty for a bucket.
     pub key: String,
+    /// A host name that was taken to have no bucket, but might start with one.
+    pub unknown_host: Option<String>,
     pub(crate) uri: Uri,
     pub(crate) is_virtual_host: bool,
     pub(crate) query: BTreeMap<String, String>,
@@ -24,13 +27,17 @@ pub struct Request {
 }
 
 impl Request {
-    /// Fails if the address is ambiguous or not UTF-8.
+    /// Fails if the address is invalid or not UTF-8.
     pub fn new(method: Method, uri: Uri, mut headers: HeaderMap, hosts: &Hosts) -> Result<Self> {
         if let Some(Ok(host)) = uri.authority().map(|own| HeaderValue::from_str(own.as_str())) {
             headers.insert(HOST, host);
         }
         let host = headers.get(HOST).and_then(|host| host.to_str().ok());
-        let in_host = hosts.bucket_of(host.unwrap_or_default())?;
+        let (in_host, unknown_host) = match hosts.classify(host.unwrap_or_default())? {
+            Host::WithoutBucket => (None, None),
+            Host::WithBucket(bucket) => (Some(bucket), None),
+            Host::Unknown(host) => (None, Some(host)),
+        };
         let path = decode(uri.path().strip_prefix('/').unwrap_or(uri.path()))?;
         let (bucket, key) = match &in_host {
             Some(bucket) => (bucket.as_str(), path.as_str()),
@@ -57,7 +64,7 @@ impl Request {
             }
         }
         let (bucket, key, is_virtual_host) = (bucket.into(), key.into(), in_host.is_some());
-        Ok(Request { method, bucket, key, uri, is_virtual_host, query, headers })
+        Ok(Request { method, bucket, key, unknown_host, uri, is_virtual_host, query, headers })
     }
 
     /// `bucket/key`, which is the path of the file.

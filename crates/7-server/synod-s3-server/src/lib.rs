@@ -5,10 +5,13 @@ mod browsers;
 mod call;
 mod console;
 mod hashing;
+mod health;
 mod keys;
 mod operations;
 mod protocol;
 mod responses;
 mod server;
+mod setup;
+mod unknown_hosts;
 
-pub use protocol::{LISTENER, PROTOCOL, S3_DOMAINS};
+pub use protocol::{LISTENER, PROTOCOL, S3_ACCESS_KEY, S3_BUCKETS, S3_DOMAINS, S3_SECRET_KEY};

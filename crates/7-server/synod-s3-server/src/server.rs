@@ -26,10 +26,14 @@ use crate::body::RequestBody;
 use crate::call::Call;
 use crate::keys::{AccessKeys, ID_BYTES};
 use crate::responses::{self, set_header, unavailable};
-use crate::{LISTENER, S3_DOMAINS, browsers, console, keys, operations};
+use crate::setup::{self, SetupStatus};
+use crate::unknown_hosts::UnknownHosts;
+use crate::{LISTENER, S3_DOMAINS, browsers, console, health, keys, operations};
 
 struct S3Server {
     hosts: Hosts,
+    unknown_hosts: UnknownHosts,
+    setup: SetupStatus,
     node: NodeHandle,
     guard: ApiGuard,
     keys: Arc<AccessKeys>,
@@ -43,6 +47,8 @@ struct S3Server {
 pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let (keys, guard) = (Arc::new(AccessKeys::new(context)), ApiGuard::new(context));
     let service = Service::new(keys::routes(keys.clone(), guard.clone()));
+    let (setup_task, setup) = setup::start(context, keys.clone())?;
+    let service = service.merge(setup_task);
     let sockets = sockets.take_tcp(&LISTENER);
     if sockets.is_empty() {
         return Ok(service);
@@ -52,6 +58,8 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let advertised = [&context.client_urls[..], &LISTENER.listen_urls(&context.settings)].concat();
     let server = S3Server {
         hosts: Hosts::new(&domains, &advertised),
+        unknown_hosts: UnknownHosts::default(),
+        setup,
         node: context.node.clone(),
         guard,
         keys,
@@ -115,7 +123,12 @@ impl S3Server {
             if is_foreign { Code::AccessDenied.because(error.message) } else { error }
         };
         let request = Request::new(method, uri, headers, &self.hosts).map_err(invalid)?;
+        if !is_foreign && health::is_check(&request) {
+            return health::answer(&request, &self.setup, &self.objects).await;
+        }
+        self.setup.wait().await?;
         self.guard.wait_until_ready().await.map_err(unavailable)?;
+        self.unknown_hosts.check(&self.objects, &request).await.map_err(invalid)?;
         if let Some(origin) = request.header("origin") {
             *cors = browsers::cors_headers(&self.objects, &request, origin).await?;
         }

@@ -7,13 +7,13 @@ use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Outcome;
 use super::admin_api::{Api, Resource};
 use super::connect::{Cluster, block_on};
 use super::dates::Date;
 use super::failure::Failure;
 use super::output::{plain, print_table};
 use super::partitions::heading;
+use super::{Outcome, stdin};
 
 /// Create, list and revoke the access keys of S3 clients
 #[derive(Args, Debug)]
@@ -38,6 +38,17 @@ enum Command {
         /// Print JSON instead of environment variables
         #[arg(long)]
         json: bool,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// Add a key that clients already have, with its secret on standard input; needs root
+    #[command(after_help = "Example:\n  synod access-keys import ann app-key <secret.txt")]
+    Import {
+        /// User that the key belongs to
+        #[arg(value_name = "USER")]
+        owner: String,
+        /// ID of the key
+        id: String,
         #[command(flatten)]
         cluster: Cluster,
     },
@@ -83,6 +94,7 @@ impl AccessKeys {
         block_on(async {
             match self.command {
                 Command::Create { owner, json, cluster } => create(&cluster, &owner, json).await,
+                Command::Import { owner, id, cluster } => import(&cluster, &owner, &id).await,
                 Command::List { json, cluster } => list(&cluster, json).await,
                 Command::Delete { id, cluster } => delete(&cluster, &id).await,
             }
@@ -98,6 +110,13 @@ async fn create(cluster: &Cluster, owner: &str, json: bool) -> Outcome {
     }
     writeln!(out, "AWS_ACCESS_KEY_ID={}", plain(&key.access_key_id))?;
     Ok(writeln!(out, "AWS_SECRET_ACCESS_KEY={}", plain(&key.secret_access_key))?)
+}
+
+async fn import(cluster: &Cluster, owner: &str, id: &str) -> Outcome {
+    let secret = stdin::password()?;
+    let key = json!({ "user": owner, "access_key_id": id, "secret_access_key": secret });
+    Api::new(cluster)?.apply::<Value>(&KEYS, json!({ "import": key })).await?;
+    Ok(writeln!(std::io::stdout(), "imported the access key {id}")?)
 }
 
 async fn list(cluster: &Cluster, json: bool) -> Outcome {

@@ -44,6 +44,7 @@ mod lease;
 mod lock;
 mod member;
 mod mesh;
+mod minio;
 mod moving;
 mod open_files;
 mod output;
@@ -125,6 +126,7 @@ enum Command {
     Up(up::Up),
     Server(server::ServerCommand),
     Etcd(etcd::Etcd),
+    Minio(minio::Minio),
     Run(run::Run),
     Streaming(streaming::Streaming),
     Hadoop(streaming::Hadoop),
@@ -201,7 +203,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
     };
     let arguments = connection_flags::after_command(arguments, grammar::command);
     // A node may be about to create that file.
-    let is_node = |name: &OsString| name == "server" || name == "up" || name == "etcd";
+    let is_node = |name: &OsString| matches!(name.to_str(), Some("server" | "up" | "etcd" | "minio"));
     if !arguments.get(1).is_some_and(is_node)
         && let Err(failure) = client_config::apply()
     {
@@ -226,6 +228,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Up(command) => command.run(),
         Command::Server(command) => command.run(),
         Command::Etcd(command) => command.run(),
+        Command::Minio(command) => command.run(),
         Command::Run(command) => command.run(),
         Command::Streaming(command) => command.run(),
         Command::Hadoop(command) => command.run(),
@@ -295,23 +298,29 @@ impl Command {
 
     /// Whether it serves, or runs tasks.
     fn opens_many_files(&self) -> bool {
-        use Command::{Backup, Etcd, Gateway, Mesh, Server, Up};
+        use Command::{Backup, Etcd, Gateway, Mesh, Minio, Server, Up};
         self.only_runs_jobs()
-            || matches!(self, Up(_) | Server(_) | Etcd(_) | Backup(_) | Gateway(_) | Mesh(_))
+            || matches!(self, Up(_) | Server(_) | Etcd(_) | Minio(_))
+            || matches!(self, Backup(_) | Gateway(_) | Mesh(_))
     }
 }
 
 /// Called by the name of a program whose place it takes, the arguments are those of that program:
-/// `etcd` is `synod etcd`; `hadoop`, `mapred` and `hdfs` are `synod hadoop`.
+/// `etcd` is `synod etcd`, and `minio` is `synod minio`; `hadoop`, `mapred` and `hdfs` are `synod hadoop`.
 fn as_synod(mut arguments: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
     let called = arguments.first().and_then(|path| Path::new(path).file_stem());
     let command = called.and_then(|name| match name.to_str() {
         Some("etcd") => Some("etcd"),
+        Some("minio") => Some("minio"),
         Some("hadoop" | "mapred" | "hdfs") => Some("hadoop"),
         _ => None,
     });
     if let Some(command) = command {
         arguments.splice(0..1, ["synod".into(), command.into()]);
+    }
+    // MinIO's image also takes a command that starts with the program's name.
+    if command == Some("minio") && arguments.get(2).is_some_and(|word| word == "minio") {
+        arguments.remove(2);
     }
     if arguments.get(1).is_some_and(|command| command == "etcd") {
         let rest = arguments.split_off(2);

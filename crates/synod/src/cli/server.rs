@@ -181,10 +181,11 @@ fn check_exposure(options: &ServerOptions, extra: &ExtraOptions) -> Outcome {
     let (client, peer) = (clients.find(is_open), peers.find(is_open));
     let Some(open) = client.or(peer) else { return Ok(()) };
     if options.insecure {
+        let has_users = peer.is_none() && extra.settings.value(&settings::S3_ACCESS_KEY).is_some();
+        let missing = if has_users { "encryption" } else { "encryption or authentication" };
         _ = writeln!(
             std::io::stderr(),
-            "synod: WARNING: {open} is reachable from other machines without encryption or \
-             authentication (--insecure)"
+            "synod: WARNING: {open} is reachable from other machines without {missing} (--insecure)"
         );
         return Ok(());
     }

@@ -89,6 +89,7 @@ impl Fields<'_> {
 
 fn is_signed(parameter: &str) -> bool {
     SUBRESOURCES.contains(&parameter)
+        || crate::unset::SIGNED.contains(&parameter)
         || matches!(parameter, "partNumber" | "versionId")
         || parameter.starts_with("response-")
 }

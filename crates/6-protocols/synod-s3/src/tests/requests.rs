@@ -5,8 +5,12 @@ use crate::multipart::StoredPart;
 use crate::xml::{Document, Element};
 
 #[test]
-fn a_bucket_in_the_host_name_is_used_or_refused() {
-    let path = |host| parse(&format!("PUT /a/k\nhost: {host}")).unwrap().ok().map(|own| own.path());
+fn a_bucket_in_the_host_name_is_used_only_below_a_known_domain() {
+    let path = |host| {
+        let request = parse(&format!("PUT /a/k\nhost: {host}")).unwrap().unwrap();
+        request.unknown_host.is_none().then(|| request.path())
+    };
+    assert_eq!(path("minio.apps.svc.cluster.local:9000").as_deref(), Some("a/k"));
     for host in ["127.0.0.1:9000", "[::1]:1", "synod", "S3.own.test.", "own.test", "n.test:9000"] {
         assert_eq!(path(host).as_deref(), Some("a/k"), "{host}");
     }

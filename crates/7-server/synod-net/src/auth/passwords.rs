@@ -7,7 +7,7 @@ use synod_api::etcd::service::Credentials;
 use synod_client::{NodeHandle, audit};
 use synod_request::{Identity, Request, RequestError};
 use synod_state::auth::{
-    AuthCommand, AuthQuestion, AuthRefusal, AuthRevision, PasswordHash, TokenKey,
+    AuthCommand, AuthQuestion, AuthRefusal, AuthRevision, PasswordHash, ROOT, TokenKey,
 };
 
 use super::hasher::{FAILURE_DELAY, Hasher};
@@ -111,6 +111,40 @@ impl Credentials for Passwords {
 }
 
 impl Passwords {
+    /// Creates root unless it exists, and enables authentication. Several nodes may do so at once.
+    #[doc(hidden)]
+    pub async fn enable_with_root(&self, password: String) -> Result<(), Rejection> {
+        let (hash, token_key) = (self.hash(password).await?, self.new_token_key()?);
+        for command in [
+            AuthCommand::UserAdd { name: ROOT.into(), password: Some(hash) },
+            AuthCommand::UserGrantRole { name: ROOT.into(), role: ROOT.into() },
+            AuthCommand::Enable { token_key },
+        ] {
+            match self.node.request(Request::ChangeAuth(command)).await {
+                Ok(_) | Err(RequestError::Forbidden(AuthRefusal::UserExists)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Does nothing unless root has the old password.
+    #[doc(hidden)]
+    pub async fn replace_root_password(&self, old: &str, new: &str) -> Result<(), Rejection> {
+        if old != new && self.matches(ROOT, old).await? {
+            let password = self.hash(new.to_owned()).await?;
+            let change = AuthCommand::UserChangePassword { name: ROOT.into(), password };
+            self.node.request(Request::ChangeAuth(change)).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the node runs with `--secure`, which creates root itself.
+    #[doc(hidden)]
+    pub fn are_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
     /// A secret that all nodes compute alike. It is empty while authentication is disabled.
     pub async fn secret_for(&self, purpose: &str) -> Result<String, RequestError> {
         if self.authenticator.lacks_key() {

@@ -1,4 +1,4 @@
-//! Lists, creates and deletes access keys. Users manage their own, and root manages all.
+//! Lists, creates, imports and deletes access keys. Users manage their own, and root manages all.
 //!
 //! A secret is returned once, by the request that creates it.
 
@@ -18,13 +18,14 @@ use synod_protocol::objects::ObjectError;
 use synod_protocol::{ApiGuard, json_response};
 use synod_state::auth::{AuthQuestion, AuthRefusal};
 
-use super::table::{AccessKey, AccessKeys};
+use super::table::{AccessKey, AccessKeys, KeyPair};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Change {
     /// For this user.
     Create(String),
+    Import { user: String, access_key_id: String, secret_access_key: String },
     Delete(String),
 }
 
@@ -67,6 +68,16 @@ async fn serve(
         Ok(Change::Create(_)) => {
             Err(ObjectError::new(StatusCode::FORBIDDEN, "cannot create a key for another user"))
         }
+        Ok(Change::Import { user, access_key_id, secret_access_key }) if is_root => {
+            let pair = KeyPair::new(access_key_id, secret_access_key)
+                .map_err(|why| ObjectError::new(StatusCode::BAD_REQUEST, why))?;
+            audit::mark_change(&format!("import the key {} for {user}", pair.id));
+            Ok(describe(keys, &keys.import(user, pair).await?))
+        }
+        // Another user could take the ID that an application is about to get.
+        Ok(Change::Import { .. }) => {
+            Err(ObjectError::new(StatusCode::FORBIDDEN, "only root can import a key"))
+        }
         Ok(Change::Delete(id)) => match keys.read(&id).await?.filter(|key| manages(&key.user)) {
             Some(key) => {
                 audit::mark_change(&format!("delete the key {id} of {}", key.user));
@@ -89,4 +100,4 @@ fn describe(keys: &AccessKeys, key: &AccessKey) -> Value {
 }
 
 const MAX_BODY_BYTES: usize = 16 * 1024;
-const EXPECTED: &str = r#"expected {"create": "USER"} or {"delete": "ACCESS_KEY_ID"}"#;
+const EXPECTED: &str = r#"expected {"create": "USER"}, {"import": {...}} or {"delete": "ACCESS_KEY_ID"}"#;

@@ -1,7 +1,8 @@
 //! Access keys: their table, and the API on the client port that manages them.
 
 mod api;
+mod root_key;
 mod table;
 
 pub(crate) use api::routes;
-pub(crate) use table::{AccessKeys, ID_BYTES};
+pub(crate) use table::{AccessKeys, ID_BYTES, KeyPair};

@@ -38,7 +38,30 @@ pub(super) struct AccessKey {
     pub secret: String,
     pub user: String,
     pub created_ms: u64,
+    /// Whether it is the key of `--s3-access-key`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_settings: bool,
     password_id: String,
+}
+
+/// The ID and the secret of a new key.
+#[derive(Clone)]
+pub(crate) struct KeyPair {
+    pub(super) id: String,
+    pub(super) secret: String,
+}
+
+impl KeyPair {
+    /// The shortest ID and secret are MinIO's.
+    pub fn new(id: String, secret: String) -> Result<Self, &'static str> {
+        if !is_valid_id(&id) {
+            Err("an access key's ID must have 3 to 128 ASCII characters, without spaces or commas")
+        } else if !(8..=256).contains(&secret.len()) || secret.contains(char::is_control) {
+            Err("an access key's secret must be one line of 8 to 256 bytes")
+        } else {
+            Ok(KeyPair { id, secret })
+        }
+    }
 }
 
 impl AccessKeys {
@@ -84,6 +107,34 @@ impl AccessKeys {
     }
 
     pub(super) async fn create(&self, user: String) -> Result<AccessKey, ObjectError> {
+        let random = generate::<[u8; 32]>(&SystemRandom::new())
+            .map_err(|_| {
+                ObjectError::new(StatusCode::SERVICE_UNAVAILABLE, "no random numbers are available")
+            })?
+            .expose();
+        let (id, secret) = (format!("SY{}", hex(&random[..9]).to_uppercase()), hex(&random[12..]));
+        self.store(user, KeyPair { id, secret }, false).await
+    }
+
+    /// It can be repeated, and replaces only a key that is no longer valid.
+    pub(super) async fn import(&self, user: String, pair: KeyPair) -> Result<AccessKey, ObjectError> {
+        self.allow_chosen_ids().await?;
+        self.catch_up().await?;
+        match self.read(&pair.id).await?.filter(|key| self.owner(key).is_some()) {
+            Some(key) if key.user == user && key.secret == pair.secret => Ok(key),
+            Some(AccessKey { id, .. }) => Err(ObjectError::conflict(format!(
+                "the access key {id:?} exists with another user or secret; delete it first"
+            ))),
+            None => self.store(user, pair, false).await,
+        }
+    }
+
+    /// An older node would neither accept nor list such a key.
+    pub(super) async fn allow_chosen_ids(&self) -> Result<(), ObjectError> {
+        self.tables.require_format(FormatVersion::V5, "imported access keys").await.map_err(failed)
+    }
+
+    pub(super) async fn store(&self, user: String, KeyPair { id, secret }: KeyPair, is_from_settings: bool) -> Result<AccessKey, ObjectError> {
         if self.list().await?.iter().filter(|key| key.user == user).count() >= MAX_KEYS_OF_USER {
             return Err(ObjectError::conflict(format!(
                 "a user can have {MAX_KEYS_OF_USER} access keys; delete one first"
@@ -94,18 +145,13 @@ impl AccessKeys {
             return Err(ObjectError::new(StatusCode::NOT_FOUND, why));
         };
         self.create_table().await.map_err(failed)?;
-        let random = generate::<[u8; 32]>(&SystemRandom::new())
-            .map_err(|_| {
-                ObjectError::new(StatusCode::SERVICE_UNAVAILABLE, "no random numbers are available")
-            })?
-            .expose();
-        let (id, secret) = (format!("SY{}", hex(&random[..9]).to_uppercase()), hex(&random[12..]));
-        let key =
-            AccessKey { id, secret, user, created_ms: self.node.clock().now_ms(), password_id };
+        let created_ms = self.node.clock().now_ms();
+        let key = AccessKey { id, secret, user, created_ms, is_from_settings, password_id };
         self.tables
             .put_row(S3_KEYS, key.id.as_str(), json!(key).to_string())
             .await
             .map_err(failed)?;
+        lock(&self.cache).remove(&key.id);
         Ok(key)
     }
 
@@ -118,7 +164,7 @@ impl AccessKeys {
 
     /// Includes the keys that are no longer valid.
     pub(super) async fn list(&self) -> Result<Vec<AccessKey>, ObjectError> {
-        let (mut keys, mut next) = (Vec::new(), Some("S".into()));
+        let (mut keys, mut next) = (Vec::new(), Some("!".into()));
         while let Some(from) = next {
             let page = match self.tables.scan(S3_KEYS, Span { from, to: None }, PAGE_ROWS).await {
                 Err(TableError::NoSuchTable(_)) => break,
@@ -132,7 +178,7 @@ impl AccessKeys {
     }
 
     pub(super) async fn read(&self, id: &str) -> Result<Option<AccessKey>, ObjectError> {
-        if id.len() != ID_BYTES {
+        if !is_valid_id(id) {
             return Ok(None);
         }
         match self.tables.get_row(S3_KEYS, id).await {
@@ -142,7 +188,7 @@ impl AccessKeys {
     }
 
     /// Waits until `users` has every change that has completed.
-    async fn catch_up(&self) -> Result<(), ObjectError> {
+    pub(super) async fn catch_up(&self) -> Result<(), ObjectError> {
         Ok(self.node.request(Request::AskAuth(AuthQuestion::Status)).await.map(drop)?)
     }
 
@@ -158,6 +204,10 @@ impl AccessKeys {
             created => created.map(drop),
         }
     }
+}
+
+fn is_valid_id(id: &str) -> bool {
+    (3..=128).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',')
 }
 
 fn decode(row: &[u8]) -> Option<AccessKey> {
@@ -177,6 +227,7 @@ fn failed(error: TableError) -> ObjectError {
     ObjectError::new(status, error.to_string())
 }
 
+/// Of a generated key.
 pub(crate) const ID_BYTES: usize = 20;
 const CACHE_TIME: Duration = Duration::from_secs(1);
 const MAX_CACHED_KEYS: usize = 10_000;

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use synod_files::FileError;
 use synod_s3::encoding::encode_path;
 use synod_s3::xml::{Document, Element, parsable};
-use synod_s3::{Code, CorsRules, Result, check_bucket_name, dates};
+use synod_s3::{Code, CorsRules, Result, check_bucket_name, dates, unset_setting};
 
 use super::list::owner;
 use crate::body::RequestBody;
@@ -78,6 +78,15 @@ pub(super) async fn delete(call: &Call) -> Result<Response> {
 pub(super) async fn default_of(call: &Call, setting: &'static str) -> Result<Response> {
     call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
     Ok(document(Document::new(setting)))
+}
+
+/// Reads or deletes a setting that Synod does not have.
+pub(super) async fn unset(call: &Call) -> Result<Response> {
+    call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
+    match unset_setting(&call.request).filter(|_| call.request.method.is_safe()) {
+        Some(answer) => answer.map(document),
+        None => Ok(empty(StatusCode::NO_CONTENT)),
+    }
 }
 
 pub(super) async fn get_cors(call: &Call) -> Result<Response> {

@@ -23,6 +23,7 @@ pub(crate) async fn run(
         GetBucketCors => buckets::get_cors(&call).await,
         PutBucketCors => buckets::put_cors(&mut call, body).await,
         DeleteBucketCors => buckets::delete_cors(&call).await,
+        GetUnsetSetting | DeleteUnsetSetting => buckets::unset(&call).await,
         ListObjects => list::objects(&call).await,
         ListObjectsV2 => list::objects_v2(&call).await,
         ListObjectVersions => list::versions(&call).await,

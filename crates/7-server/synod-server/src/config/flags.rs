@@ -11,7 +11,7 @@ use clap::{
 use synod_protocol::{Protocol, Setting, SettingKind, Settings};
 
 use super::settings::{
-    AFTER_PROTOCOLS, BEFORE_PROTOCOLS, CERTIFICATES, CHECK_COMMANDS, JOIN_TOKEN,
+    AFTER_PROTOCOLS, BEFORE_PROTOCOLS, CERTIFICATES, CHECK_COMMANDS, JOIN_TOKEN, S3_SECRET_KEY,
 };
 use crate::{Builder, ConfigError, IdentityFiles, PROTOCOLS};
 
@@ -90,7 +90,7 @@ pub fn is_for_certificates(setting: &Setting) -> bool {
 pub fn flag(setting: &Setting) -> Arg {
     let flag = Arg::new(setting.name).long(setting.name).help(setting.help).env(setting.env);
     let mut flag = flag.help_heading(is_for_certificates(setting).then_some("Certificates"));
-    if setting.name == JOIN_TOKEN.untyped().name {
+    if [JOIN_TOKEN.untyped().name, S3_SECRET_KEY.untyped().name].contains(&setting.name) {
         flag = flag.hide_env_values(true);
     }
     if setting.name == CHECK_COMMANDS.untyped().name {

@@ -36,6 +36,12 @@ pub const LISTEN_MYSQL: TypedSetting<Vec<String>> = synod_mysql_server::LISTENER
 pub const LISTEN_S3: TypedSetting<Vec<String>> = synod_s3_server::LISTENER.addresses();
 /// The host names of the S3 port, separated by commas.
 pub const S3_DOMAINS: TypedSetting<String> = synod_s3_server::S3_DOMAINS;
+/// The ID of an access key for root. It enables authentication.
+pub const S3_ACCESS_KEY: TypedSetting<String> = synod_s3_server::S3_ACCESS_KEY;
+/// The secret of that key.
+pub const S3_SECRET_KEY: TypedSetting<String> = synod_s3_server::S3_SECRET_KEY;
+/// The buckets to create at the start, separated by commas.
+pub const S3_BUCKETS: TypedSetting<String> = synod_s3_server::S3_BUCKETS;
 /// Addresses to listen on for Consul clients.
 pub const LISTEN_CONSUL: TypedSetting<Vec<String>> = consul::LISTENER.addresses();
 /// Addresses to listen on for DNS queries.

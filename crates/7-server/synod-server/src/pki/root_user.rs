@@ -5,13 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_api::etcd::service::Credentials;
 use synod_client::ClientError;
 use synod_client::background::LoopStatus;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_node::{Request, RequestError, Response};
 use synod_protocol::{Context, Service, Settings};
-use synod_state::auth::{AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal, ROOT};
+use synod_state::auth::{AuthAnswer, AuthQuestion};
 use thiserror::Error;
 use tokio::sync::watch;
 
@@ -82,19 +81,7 @@ impl Setup {
             self.files.write(FIRST_TOKEN, &format!("{token}\n"))?;
         }
         let password = self.tokens.authority.first_root_password();
-        let hash = self.passwords.hash(password).await.map_err(SetupError::Credentials)?;
-        let token_key = self.passwords.new_token_key().map_err(SetupError::Credentials)?;
-        for command in [
-            AuthCommand::UserAdd { name: ROOT.into(), password: Some(hash) },
-            AuthCommand::UserGrantRole { name: ROOT.into(), role: ROOT.into() },
-            AuthCommand::Enable { token_key },
-        ] {
-            match node.request(Request::ChangeAuth(command)).await {
-                Ok(_) | Err(RequestError::Forbidden(AuthRefusal::UserExists)) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
+        self.passwords.enable_with_root(password).await.map_err(SetupError::Credentials)
     }
 }
 

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// Every top-level command is in exactly one group.
 pub const GROUPS: [(&str, &str); 10] = [
-    ("Server", "up server etcd"),
+    ("Server", "up server etcd minio"),
     ("Key-value", "put get del watch txn compact leases"),
     ("Data", "tables topics feeds files sql sites import move"),
     ("Coordination", "lock elect counters ids tasks work"),

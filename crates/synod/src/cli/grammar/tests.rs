@@ -21,7 +21,7 @@ const NOT_REPORTS: &[&str] = &[
     "mesh allow, mesh deny, mesh init, mesh rotate, mesh identity, undelete, upgrade finish",
     "move follow, move finish, move back, move abandon",
     // They run a server or other programs.
-    "up, server, etcd, worker, work, lock, elect, streaming, hadoop, pipeline, sql demo",
+    "up, server, etcd, minio, worker, work, lock, elect, streaming, hadoop, pipeline, sql demo",
     "services check, leases keep-alive, mesh proxy",
     // Their output has a format of its own.
     "files get, tables export, ids next, xds bootstrap, explain, generate completions, generate man",

@@ -103,7 +103,6 @@ class Bodies(BucketTest):
             ("/../k", {}, "InvalidArgument"),
             ("%FF", {}, "InvalidURI"),
             ("k" * 1024, {}, "KeyTooLongError"),
-            ("", {"Host": "bucket.unknown.test"}, "InvalidRequest"),
             ("", {"content-md5": "A" * 22 + "=="}, "BadDigest"),
             ("", {"content-md5": "A"}, "InvalidDigest"),
             ("", {"x-amz-meta-a": "a" * 9000}, "MetadataTooLarge"),
