@@ -47,8 +47,8 @@ fn a_file_stays_if_a_condition_is_false() {
         "Saturday, 01-Jan-00 10:00:00 GMT",
         "Sat Jan  1 10:00:00 2000",
     ] {
-        for (method, status) in [("GET", 412), ("DELETE", 412), ("PUT", 400)] {
-            web.with("If-Unmodified-Since", date).send(method, FILE, "").is(status);
+        for method in ["GET", "DELETE", "PUT"] {
+            web.with("If-Unmodified-Since", date).send(method, FILE, "").is(412);
         }
     }
     web.with("If-Unmodified-Since", "today").send("DELETE", FILE, "").is(400);

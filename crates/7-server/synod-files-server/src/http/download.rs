@@ -6,13 +6,13 @@ use axum::http::header::{
     IF_RANGE, LAST_MODIFIED, RANGE,
 };
 use axum::response::{IntoResponse, Response};
-use chrono::{DateTime, Datelike, Timelike};
 use percent_encoding::utf8_percent_encode;
 use synod_files::FileInfo;
 use synod_protocol::objects::ObjectError;
-use synod_s3::range;
+use synod_s3::{dates, range};
 
 use super::chunks::download_body;
+use super::conditions::is_cached;
 use super::routes::{ESCAPED, FileRequest, etag, failed};
 
 pub(super) async fn get(request: &FileRequest, is_head: bool) -> Result<Response, ObjectError> {
@@ -33,11 +33,13 @@ async fn respond(
     is_head: bool,
 ) -> Result<Response, ObjectError> {
     let (size_bytes, tag) = (file.size_bytes, etag(file));
-    if request.excludes(file) {
+    if is_cached(&request.headers, file) {
         return Ok((StatusCode::NOT_MODIFIED, [(ETAG, tag)]).into_response());
     }
+    let date = dates::http(file.modified_ms);
+    let is_same = |seen: &str| seen == tag || seen == date;
     let asked =
-        request.header(RANGE).filter(|_| request.header(IF_RANGE).is_none_or(|own| own == tag));
+        request.header(RANGE).filter(|_| request.header(IF_RANGE).is_none_or(is_same));
     let (status, content_range, range) = match asked.and_then(|text| range::parse(text, size_bytes))
     {
         None => (StatusCode::OK, None, 0..size_bytes),
@@ -56,19 +58,12 @@ async fn respond(
         (CONTENT_DISPOSITION, format!("attachment; filename*=UTF-8''{name}")),
         (CONTENT_LENGTH, (range.end - range.start).to_string()),
         (ACCEPT_RANGES, "bytes".to_owned()),
-        (LAST_MODIFIED, http_date(file.modified_ms)),
+        (LAST_MODIFIED, date),
         (ETAG, tag),
     ];
     let download = request.files.read(file, if is_head { 0..0 } else { range });
     let body = download_body(download, request.memory.clone()).await.map_err(failed)?;
     Ok((status, content_range, headers, body).into_response())
-}
-
-fn http_date(unix_ms: u64) -> String {
-    let time = DateTime::from_timestamp_millis(unix_ms as i64).unwrap_or_default();
-    let month = &"JanFebMarAprMayJunJulAugSepOctNovDec"[3 * time.month0() as usize..][..3];
-    let date = format!("{}, {:02} {month} {}", time.weekday(), time.day(), time.year());
-    format!("{date} {:02}:{:02}:{:02} GMT", time.hour(), time.minute(), time.second())
 }
 
 /// For a file that is replaced before its first chunk has been read.

@@ -17,7 +17,7 @@ use synod_net::port::RequestMemory;
 use synod_protocol::objects::ObjectError;
 use tokio::time::timeout;
 
-use super::conditions::{check_unchanged, is_excluded, precondition_failed};
+use super::conditions::{check_unchanged, expectation, is_conditional_write, write_failed};
 use super::{download, listing, upload};
 use crate::rights::Authorized;
 use crate::server::FilesServer;
@@ -30,7 +30,7 @@ pub(super) struct FileRequest {
     pub files: Files,
     pub path: String,
     pub is_http2: bool,
-    headers: HeaderMap,
+    pub headers: HeaderMap,
     /// The connection's account.
     pub memory: MemoryBudget,
 }
@@ -69,17 +69,23 @@ async fn dispatch(server: Arc<FilesServer>, request: Request) -> Result<Response
     let request = FileRequest { files: Files::new(sender), path, is_http2, headers, memory };
     match method {
         Method::PUT => upload::put(&request, body).await,
-        Method::DELETE => {
-            let file = request.stat().await?;
-            if request.excludes(&file) {
-                return Err(precondition_failed("the file matches If-None-Match"));
-            }
-            request.files.remove_versions(&[file]).await.map_err(failed)?;
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
+        Method::DELETE => delete(&request).await.map(|()| StatusCode::NO_CONTENT.into_response()),
         _ if is_directory => listing::page(&request, uri.query().unwrap_or_default()).await,
         _ => download::get(&request, method == Method::HEAD).await,
     }
+}
+
+async fn delete(request: &FileRequest) -> Result<(), ObjectError> {
+    let file = request.stat().await?;
+    if is_conditional_write(&request.headers) {
+        let expect = expectation(&request.headers, Some(&file))?;
+        match request.files.objects().delete_if(&request.path, expect).await {
+            // Format 3 has no objects. Its removal also spares a newer version, but does not report that.
+            Err(FileError::Invalid(_)) => {}
+            deleted => return deleted.map_err(write_failed),
+        }
+    }
+    request.files.remove_versions(&[file]).await.map_err(failed)
 }
 
 impl FileRequest {
@@ -91,11 +97,6 @@ impl FileRequest {
     pub async fn stat(&self) -> Result<FileInfo, ObjectError> {
         let file = self.files.stat(&self.path).await.map_err(failed)?;
         check_unchanged(&self.headers, &file).map(|()| file)
-    }
-
-    /// Whether `If-None-Match` names this version.
-    pub fn excludes(&self, file: &FileInfo) -> bool {
-        is_excluded(&self.headers, file)
     }
 
     /// Waits for the memory with which a transfer starts.

@@ -49,6 +49,39 @@ fn ranges_and_conditions_follow_http() {
 }
 
 #[test]
+fn one_of_several_writes_with_the_same_condition_wins() {
+    let (f, url) = (Fixture::start(1, &[]), &format!("{ROOT}/d/a"));
+    f.web.with("If-Match", "*").send("PUT", url, "").is(412);
+    for size_bytes in [1, 100_000] {
+        let created = f.web.send("PUT", url, "old").is(201);
+        let web = &f.web.with("If-Match", header(&created, "etag"));
+        let writes = [("PUT", "a"), ("PUT", "b"), ("DELETE", ""), ("PUT", "c"), ("DELETE", "")];
+        let mut results = Vec::from(std::thread::scope(|scope| {
+            let running = writes.map(|(method, text)| {
+                scope.spawn(move || (web.send(method, url, &text.repeat(size_bytes)).status, text))
+            });
+            running.map(|write| write.join().unwrap())
+        }));
+        results.retain(|(status, _)| ![404, 412].contains(status));
+        match results[..] {
+            [(201, text)] => assert!(f.web.get(url).is(200).html == text.repeat(size_bytes)),
+            [(204, _)] => assert_eq!(f.web.get(url).status, 404),
+            _ => panic!("{results:?}"),
+        }
+    }
+    f.web.send("PUT", url, "old").is(201);
+    let page = f.web.get(url);
+    let (tag, date) = (header(&page, "etag"), header(&page, "last-modified"));
+    f.web.with("If-Modified-Since", date).get(url).is(304);
+    f.web.with("If-Modified-Since", date).with("If-None-Match", "\"other\"").get(url).is(200);
+    f.web.with("If-Modified-Since", "Sat, 01 Jan 2000 00:00:00 GMT").get(url).is(200);
+    f.web.with("If-Range", date).with("Range", "bytes=1-").get(url).is(206);
+    f.web.with("If-None-Match", tag).send("PUT", url, "new").is(412);
+    let new = f.web.with("If-Unmodified-Since", date).send("PUT", url, "new").is(201);
+    assert_eq!(f.web.with("If-Match", header(&new, "etag")).get(url).is(200).html, "new");
+}
+
+#[test]
 fn the_console_shows_names_as_text_and_contents_only_as_downloads() {
     let f = Fixture::start(1, &[]);
     f.wait(f.files.put("<b>'\"; ?#%é.html", "<script>alert(1)</script>"));
