@@ -1,18 +1,21 @@
 //! `synod run`: a MapReduce job, in this process or on a cluster.
 
+use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use synod::files::path_of_url;
 use synod::jobs::cluster::JobId;
 use synod::jobs::{JobError, JobSpec, JobSummary, Jobs, NoLog, Progress, only_pass};
 use synod::server::{SubmitError, follow_job, local_stores_with, submit_job};
+use synod_jobs::commit::SUCCESS;
 
 use super::access::AccessFlags;
 use super::background::{OutputStyle, print_job_id, submit_detached};
-use super::connect::Cluster;
+use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::progress::View;
 use super::run_flags::RunFlags;
@@ -23,7 +26,7 @@ use super::running_job::{
 use super::signals::INTERRUPTED;
 use super::store_flags::StoreFlags;
 use super::summary::{Done, warn_of_given_up, warn_of_left_out, warn_of_outdated_export};
-use super::{Outcome, job_help};
+use super::{Outcome, files, job_help};
 
 /// Run a MapReduce job over files, topics or the keys of a key-value store
 #[derive(Args, Debug)]
@@ -63,6 +66,10 @@ pub struct Run {
     /// Do not sync the output files to disk
     #[arg(long)]
     no_sync: bool,
+    /// Empty _SUCCESS once the job has succeeded, for programs such as polars that read every file of a
+    /// directory
+    #[arg(long, conflicts_with = "background")]
+    empty_success: bool,
     #[command(flatten)]
     flags: RunFlags,
     /// Print only errors
@@ -110,6 +117,9 @@ impl Run {
                 Ok::<_, Failure>(summary)
             })?
         };
+        if self.empty_success {
+            self.empty_success_file()?;
+        }
         warn_of_given_up(&summary.manifest);
         warn_of_outdated_export(&summary.manifest, &spec.inputs);
         if self.json || self.quiet {
@@ -132,6 +142,19 @@ impl Run {
         }
         out.flush()?;
         Ok(())
+    }
+
+    /// Until the job has ended, a new coordinator needs the manifest in it.
+    fn empty_success_file(&self) -> Outcome {
+        let file = self.output.join(SUCCESS);
+        let Some(path) = file.to_str().and_then(path_of_url) else {
+            let emptied = File::options().write(true).truncate(true).open(&file);
+            let failed = |error| Failure::Failed(format!("cannot empty {}: {error}", file.display()));
+            return emptied.map(drop).map_err(failed);
+        };
+        let mut cluster = self.cluster();
+        cluster.endpoints = self.store.endpoints(&cluster).to_vec();
+        block_on(async { Ok(files::connect(&cluster).await?.put(path, "").await.map(drop)?) })
     }
 
     fn cluster(&self) -> Cluster {
@@ -172,6 +195,10 @@ impl Run {
             if spec.options.insert(key.clone(), value.clone()).is_some() {
                 return Err(Failure::WrongUse(format!("--set {key} is specified more than once")));
             }
+        }
+        let output = self.output.to_string_lossy();
+        if self.empty_success && output.contains("://") && path_of_url(&output).is_none() {
+            return Err(Failure::WrongUse("--empty-success needs a directory or synod://".into()));
         }
         spec.check()?;
         Ok(spec)

@@ -32,11 +32,15 @@ impl StoreFlags {
         Ok(local_stores_with(&self.store, access.read()?))
     }
 
+    /// Of the store that a job uses.
+    pub fn endpoints<'a>(&'a self, cluster: &'a Cluster) -> &'a [String] {
+        if cluster.endpoints.is_empty() { &self.store } else { &cluster.endpoints }
+    }
+
     /// Fixes the offsets of a job's topics. `cluster` has no endpoints if the job runs locally.
     pub fn fix_offsets(&self, spec: &mut JobSpec, cluster: &Cluster) -> Result<(), Failure> {
-        let endpoints = if cluster.endpoints.is_empty() { &self.store } else { &cluster.endpoints };
         if topic_inputs(&spec.inputs).next().is_some() {
-            fix_topic_offsets(spec, endpoints, cluster.access.read()?)?;
+            fix_topic_offsets(spec, self.endpoints(cluster), cluster.access.read()?)?;
         }
         Ok(())
     }
