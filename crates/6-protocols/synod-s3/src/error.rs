@@ -109,7 +109,13 @@ impl Code {
             NotImplemented => StatusCode::NOT_IMPLEMENTED,
             ServiceUnavailable | SlowDown => StatusCode::SERVICE_UNAVAILABLE,
             StorageFull => StatusCode::INSUFFICIENT_STORAGE,
-            NoSuchConfiguration | NoSuchPublicAccessBlockConfiguration | NoSuchWebsiteConfiguration | ObjectLockConfigurationNotFoundError | OwnershipControlsNotFoundError | ReplicationConfigurationNotFoundError | ServerSideEncryptionConfigurationNotFoundError => StatusCode::NOT_FOUND,
+            NoSuchConfiguration
+            | NoSuchPublicAccessBlockConfiguration
+            | NoSuchWebsiteConfiguration
+            | ObjectLockConfigurationNotFoundError
+            | OwnershipControlsNotFoundError
+            | ReplicationConfigurationNotFoundError
+            | ServerSideEncryptionConfigurationNotFoundError => StatusCode::NOT_FOUND,
             _ => StatusCode::BAD_REQUEST,
         }
     }

@@ -61,7 +61,9 @@ impl Operation {
         Ok(match (target, request.method.as_str(), &subresources(request)[..]) {
             // A client would read the list of buckets as an empty list of objects.
             (Service, "GET", []) if request.unknown_host.is_some() && lists_objects(request) => {
-                return Err(Code::NoSuchBucket.because("a bucket in the host name needs --s3-domains"));
+                return Err(
+                    Code::NoSuchBucket.because("a bucket in the host name needs --s3-domains")
+                );
             }
             (Service, "GET", []) => ListBuckets,
             (Bucket, "PUT", []) if !is_copy => CreateBucket,
@@ -92,7 +94,9 @@ impl Operation {
             (Object, "POST", ["uploadId"]) => CompleteMultipartUpload,
             (Object, "DELETE", ["uploadId"]) => AbortMultipartUpload,
             (Object, "GET", ["uploadId"]) => ListParts,
-            (Bucket | Object, "GET", [name]) if unset::answer(request, name).is_some() => GetUnsetSetting,
+            (Bucket | Object, "GET", [name]) if unset::answer(request, name).is_some() => {
+                GetUnsetSetting
+            }
             (Bucket, "DELETE", [name]) if unset::DELETABLE.contains(name) => DeleteUnsetSetting,
             (_, method, []) => {
                 return Err(Code::MethodNotAllowed.because(format!("{method} is not allowed here")));

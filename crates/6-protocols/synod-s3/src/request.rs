@@ -103,7 +103,9 @@ impl Request {
         let path = decode(path)?;
         let path = path.strip_prefix('/').unwrap_or(&path);
         match path.split_once('/') {
-            Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() => Ok(format!("{bucket}/{}", normalize_key(key))),
+            Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() => {
+                Ok(format!("{bucket}/{}", normalize_key(key)))
+            }
             _ => Err(Code::InvalidArgument.because("x-amz-copy-source must be BUCKET/KEY")),
         }
     }

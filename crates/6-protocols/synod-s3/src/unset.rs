@@ -48,5 +48,14 @@ pub(crate) const DELETABLE: &[&str] =
 
 /// Those that a signature of version 2 covers.
 pub(crate) const SIGNED: &[&str] = &[
-    "accelerate", "analytics", "inventory", "logging", "metrics", "notification", "object-lock", "replication", "requestPayment", "website",
+    "accelerate",
+    "analytics",
+    "inventory",
+    "logging",
+    "metrics",
+    "notification",
+    "object-lock",
+    "replication",
+    "requestPayment",
+    "website",
 ];

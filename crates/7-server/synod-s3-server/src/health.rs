@@ -22,7 +22,11 @@ pub(crate) fn is_check(request: &Request) -> bool {
 }
 
 /// A node is ready if it can read the index of files, which takes a majority of its replicas.
-pub(crate) async fn answer(request: &Request, setup: &SetupStatus, objects: &Objects) -> Result<Response> {
+pub(crate) async fn answer(
+    request: &Request,
+    setup: &SetupStatus,
+    objects: &Objects,
+) -> Result<Response> {
     if request.parameter("maintenance") == Some("true") {
         return Err(Code::PreconditionFailed.because("ask `synod can-stop` instead"));
     }

@@ -6,8 +6,16 @@ use synod_s3::check_bucket_name;
 use crate::server::start;
 
 /// The entry in a server's list of protocols.
-pub const PROTOCOL: Protocol =
-    Protocol { listeners: &[LISTENER], settings: &[S3_DOMAINS.untyped(), S3_ACCESS_KEY.untyped(), S3_SECRET_KEY.untyped(), S3_BUCKETS.untyped()], start };
+pub const PROTOCOL: Protocol = Protocol {
+    listeners: &[LISTENER],
+    settings: &[
+        S3_DOMAINS.untyped(),
+        S3_ACCESS_KEY.untyped(),
+        S3_SECRET_KEY.untyped(),
+        S3_BUCKETS.untyped(),
+    ],
+    start,
+};
 
 /// The port for S3 clients.
 pub const LISTENER: Listener = Listener {
@@ -35,21 +43,24 @@ pub const S3_ACCESS_KEY: TypedSetting<String> = TypedSetting::new(
     "s3-access-key",
     SettingType::TEXT.named("ID"),
     "Access key for root, the same on all nodes; enables authentication on all ports",
-).env("SYNOD_S3_ACCESS_KEY");
+)
+.env("SYNOD_S3_ACCESS_KEY");
 
 /// The secret of that key. It is validated at the start, because an error of a flag repeats its value.
 pub const S3_SECRET_KEY: TypedSetting<String> = TypedSetting::new(
     "s3-secret-key",
     SettingType::TEXT.named("SECRET"),
     "Secret of --s3-access-key, and root's password if root does not exist yet",
-).env("SYNOD_S3_SECRET_KEY");
+)
+.env("SYNOD_S3_SECRET_KEY");
 
 /// The buckets that exist after the start, separated by commas.
 pub const S3_BUCKETS: TypedSetting<String> = TypedSetting::new(
     "s3-buckets",
     setting_type!(String, "NAMES", parse_buckets),
     "Buckets to create at the start if they are missing, separated by commas",
-).env("SYNOD_S3_BUCKETS");
+)
+.env("SYNOD_S3_BUCKETS");
 
 pub(crate) fn bucket_names(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|name| !name.is_empty())

@@ -44,7 +44,10 @@ struct Setup {
     objects: Objects,
 }
 
-pub(crate) fn start(context: &Context, keys: Arc<AccessKeys>) -> io::Result<(Service, SetupStatus)> {
+pub(crate) fn start(
+    context: &Context,
+    keys: Arc<AccessKeys>,
+) -> io::Result<(Service, SetupStatus)> {
     let settings = &context.settings;
     let key = match (settings.value(&S3_ACCESS_KEY), settings.value(&S3_SECRET_KEY)) {
         (Some(id), Some(secret)) => Some(KeyPair::new(id, secret).map_err(io::Error::other)?),

@@ -22,7 +22,10 @@ impl UnknownHosts {
         let Some(host) = &request.unknown_host else { return Ok(()) };
         for (dot, _) in host.match_indices('.') {
             let (name, domain) = (&host[..dot], &host[dot + 1..]);
-            if dot <= MAX_BUCKET_BYTES && name != request.bucket && self.exists(objects, name).await? {
+            if dot <= MAX_BUCKET_BYTES
+                && name != request.bucket
+                && self.exists(objects, name).await?
+            {
                 return Err(Code::InvalidRequest.because(format!(
                     "cannot tell whether the host name {host} means the bucket {name}: if so, start \
                      the node with --s3-domains {domain}, and otherwise with --s3-domains {host}"

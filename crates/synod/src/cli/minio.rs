@@ -13,11 +13,13 @@ use super::server::serve;
 
 /// Run one S3 node with MinIO's arguments and variables (the default when the binary is named `minio`)
 #[derive(Args, Debug)]
-#[command(after_help = "It reads MINIO_ROOT_USER, MINIO_ROOT_PASSWORD, MINIO_DOMAIN and MINIO_DEFAULT_BUCKETS. Other variables
+#[command(
+    after_help = "It reads MINIO_ROOT_USER, MINIO_ROOT_PASSWORD, MINIO_DOMAIN and MINIO_DEFAULT_BUCKETS. Other variables
 are ignored with a warning, or rejected if they ask for a feature that Synod does not have.
 
 Example:
-  MINIO_ROOT_USER=app MINIO_ROOT_PASSWORD=change-me synod minio server /data")]
+  MINIO_ROOT_USER=app MINIO_ROOT_PASSWORD=change-me synod minio server /data"
+)]
 pub struct Minio {
     /// MinIO's command
     #[arg(value_parser = ["server"])]
@@ -63,7 +65,8 @@ impl Minio {
         if let Some(domains) = variable("MINIO_DOMAIN") {
             builder = builder.set_text("s3-domains", domains)?;
         }
-        let certs = self.certs_dir.or(variable("HOME").map(|own| Path::new(&own).join(".minio/certs")));
+        let certs =
+            self.certs_dir.or(variable("HOME").map(|own| Path::new(&own).join(".minio/certs")));
         builder = match certs.filter(|certs| certs.join("public.crt").exists()) {
             Some(certs) => builder
                 .set_text("cert", certs.join("public.crt"))?
@@ -74,7 +77,8 @@ impl Minio {
     }
 
     fn check_settings(&self) -> Outcome {
-        let mut ignored = Vec::from_iter(self.console_address.iter().map(|_| "--console-address".to_owned()));
+        let mut ignored =
+            Vec::from_iter(self.console_address.iter().map(|_| "--console-address".to_owned()));
         for (name, value) in std::env::vars_os() {
             let name = name.to_string_lossy();
             let Some(setting) = name.strip_prefix("MINIO_") else { continue };
@@ -100,14 +104,17 @@ impl Minio {
                 "{shown} is not one local directory; start a cluster with `synod server`"
             )));
         }
-        let failed = |error: std::io::Error| Failure::Failed(format!("cannot use {shown}: {error}"));
+        let failed =
+            |error: std::io::Error| Failure::Failed(format!("cannot use {shown}: {error}"));
         fs::create_dir_all(&self.directory).map_err(failed)?;
         let mut buckets = Vec::new();
         for entry in fs::read_dir(&self.directory).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
             let is_bucket = path.is_dir() && !name.starts_with('.') && name != "lost+found";
-            if name == ".minio.sys" || (is_bucket && fs::read_dir(path).map_err(failed)?.next().is_some()) {
+            if name == ".minio.sys"
+                || (is_bucket && fs::read_dir(path).map_err(failed)?.next().is_some())
+            {
                 return Err(Failure::Failed(format!(
                     "{shown} has data in {name:?} that Synod cannot read: start on an empty \
                      directory, and copy the buckets with `mc mirror`"
@@ -121,21 +128,26 @@ impl Minio {
 }
 
 fn root_key() -> Result<(String, String), Failure> {
-    for [id, secret] in [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]] {
+    for [id, secret] in
+        [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]]
+    {
         match (credential(id)?, credential(secret)?) {
             (Some(id), Some(secret)) => return Ok((id, secret)),
             (None, None) => {}
             _ => return Err(Failure::WrongUse(format!("{id} and {secret} need each other"))),
         }
     }
-    eprintln!("synod: WARNING: the default key is minioadmin; set MINIO_ROOT_USER and its password");
+    eprintln!(
+        "synod: WARNING: the default key is minioadmin; set MINIO_ROOT_USER and its password"
+    );
     Ok(("minioadmin".into(), "minioadmin".into()))
 }
 
 /// `NAME_FILE` is a path, or the name of a Docker secret.
 fn credential(name: &str) -> Result<Option<String>, Failure> {
     let Some(file) = variable(&format!("{name}_FILE")) else { return Ok(variable(name)) };
-    let text = fs::read_to_string(&file).or_else(|_| fs::read_to_string(Path::new("/run/secrets").join(&file)));
+    let text = fs::read_to_string(&file)
+        .or_else(|_| fs::read_to_string(Path::new("/run/secrets").join(&file)));
     let text = text.map_err(|error| Failure::Failed(format!("cannot read {file}: {error}")))?;
     Ok(Some(text.trim().to_owned()))
 }
@@ -154,5 +166,6 @@ fn is_unsupported(setting: &str, value: &str) -> bool {
     }
 }
 
-const USED: &str = "ROOT_USER ROOT_PASSWORD ACCESS_KEY SECRET_KEY DOMAIN DEFAULT_BUCKETS VOLUMES ADDRESS";
+const USED: &str =
+    "ROOT_USER ROOT_PASSWORD ACCESS_KEY SECRET_KEY DOMAIN DEFAULT_BUCKETS VOLUMES ADDRESS";
 const UNSUPPORTED: &str = "AUDIT_ CONFIG IDENTITY_ KMS_ NOTIFY_ POLICY_";

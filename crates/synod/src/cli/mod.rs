@@ -203,7 +203,8 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
     };
     let arguments = connection_flags::after_command(arguments, grammar::command);
     // A node may be about to create that file.
-    let is_node = |name: &OsString| matches!(name.to_str(), Some("server" | "up" | "etcd" | "minio"));
+    let is_node =
+        |name: &OsString| matches!(name.to_str(), Some("server" | "up" | "etcd" | "minio"));
     if !arguments.get(1).is_some_and(is_node)
         && let Err(failure) = client_config::apply()
     {

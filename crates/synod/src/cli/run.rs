@@ -149,7 +149,8 @@ impl Run {
         let file = self.output.join(SUCCESS);
         let Some(path) = file.to_str().and_then(path_of_url) else {
             let emptied = File::options().write(true).truncate(true).open(&file);
-            let failed = |error| Failure::Failed(format!("cannot empty {}: {error}", file.display()));
+            let failed =
+                |error| Failure::Failed(format!("cannot empty {}: {error}", file.display()));
             return emptied.map(drop).map_err(failed);
         };
         let mut cluster = self.cluster();

@@ -3,8 +3,8 @@
 use axum::http::header::{IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use chrono::format::{Parsed, StrftimeItems, parse};
-use synod_files::{FileError, FileInfo};
 use synod_files::objects::Expect;
+use synod_files::{FileError, FileInfo};
 use synod_protocol::objects::ObjectError;
 
 use super::routes::{etag, failed, invalid};
@@ -42,7 +42,10 @@ pub(super) fn is_conditional_write(headers: &HeaderMap) -> bool {
 }
 
 /// Evaluates the conditions of a write. Its commit must find what this returns, or they may no longer hold.
-pub(super) fn expectation(headers: &HeaderMap, current: Option<&FileInfo>) -> Result<Expect, ObjectError> {
+pub(super) fn expectation(
+    headers: &HeaderMap,
+    current: Option<&FileInfo>,
+) -> Result<Expect, ObjectError> {
     let Some(file) = current else {
         return match headers.contains_key(IF_MATCH) {
             true => Err(precondition_failed("the file does not exist")),
@@ -52,7 +55,8 @@ pub(super) fn expectation(headers: &HeaderMap, current: Option<&FileInfo>) -> Re
     check_unchanged(headers, file)?;
     if is_excluded(headers, file) {
         Err(precondition_failed("the file already exists, and matches If-None-Match"))
-    } else if tags(headers, IF_MATCH).any(|tag| tag == "*") && !headers.contains_key(IF_NONE_MATCH) {
+    } else if tags(headers, IF_MATCH).any(|tag| tag == "*") && !headers.contains_key(IF_NONE_MATCH)
+    {
         Ok(Expect::Present)
     } else {
         Ok(Expect::Id(file.id))

@@ -38,8 +38,7 @@ async fn respond(
     }
     let date = dates::http(file.modified_ms);
     let is_same = |seen: &str| seen == tag || seen == date;
-    let asked =
-        request.header(RANGE).filter(|_| request.header(IF_RANGE).is_none_or(is_same));
+    let asked = request.header(RANGE).filter(|_| request.header(IF_RANGE).is_none_or(is_same));
     let (status, content_range, range) = match asked.and_then(|text| range::parse(text, size_bytes))
     {
         None => (StatusCode::OK, None, 0..size_bytes),

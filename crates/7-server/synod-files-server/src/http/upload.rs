@@ -75,7 +75,11 @@ impl Target {
                 // For S3's clients. Like that of a plain file, it is unique and cannot be taken for an MD5.
                 let etag = format!("{:x}-{:x}", current.id.0, RandomState::new().hash_one(0));
                 let attributes = Attributes { etag, ..Attributes::default() };
-                return Ok(Target::Replacement(Box::new(files.objects().writer(path)), attributes, expect));
+                return Ok(Target::Replacement(
+                    Box::new(files.objects().writer(path)),
+                    attributes,
+                    expect,
+                ));
             }
             condition = Condition::Vacant(path.clone());
         }
@@ -92,7 +96,9 @@ impl Target {
     async fn finish(self) -> Result<FileInfo, FileError> {
         match self {
             Target::File(upload, condition) => upload.finish_if(condition).await,
-            Target::Replacement(writer, attributes, expect) => Ok(writer.finish(attributes, expect).await?.file),
+            Target::Replacement(writer, attributes, expect) => {
+                Ok(writer.finish(attributes, expect).await?.file)
+            }
         }
     }
 }

@@ -25,7 +25,11 @@ use super::table::{AccessKey, AccessKeys, KeyPair};
 enum Change {
     /// For this user.
     Create(String),
-    Import { user: String, access_key_id: String, secret_access_key: String },
+    Import {
+        user: String,
+        access_key_id: String,
+        secret_access_key: String,
+    },
     Delete(String),
 }
 
@@ -100,4 +104,5 @@ fn describe(keys: &AccessKeys, key: &AccessKey) -> Value {
 }
 
 const MAX_BODY_BYTES: usize = 16 * 1024;
-const EXPECTED: &str = r#"expected {"create": "USER"}, {"import": {...}} or {"delete": "ACCESS_KEY_ID"}"#;
+const EXPECTED: &str =
+    r#"expected {"create": "USER"}, {"import": {...}} or {"delete": "ACCESS_KEY_ID"}"#;

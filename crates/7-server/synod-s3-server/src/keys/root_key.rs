@@ -12,7 +12,11 @@ use super::table::{AccessKeys, KeyPair};
 
 impl AccessKeys {
     /// Also enables authentication, because the other ports serve the same files.
-    pub async fn install_root_key(&self, passwords: &Passwords, pair: &KeyPair) -> Result<(), ObjectError> {
+    pub async fn install_root_key(
+        &self,
+        passwords: &Passwords,
+        pair: &KeyPair,
+    ) -> Result<(), ObjectError> {
         self.catch_up().await?;
         self.allow_chosen_ids().await?;
         let password = password_of(&pair.secret);
@@ -39,7 +43,9 @@ impl AccessKeys {
     async fn has_root_key(&self, pair: &KeyPair) -> Result<bool, ObjectError> {
         let stored = self.read(&pair.id).await?;
         self.catch_up().await?;
-        Ok(stored.is_some_and(|key| key.is_from_settings && key.secret == pair.secret && self.owner(&key).is_some()))
+        Ok(stored.is_some_and(|key| {
+            key.is_from_settings && key.secret == pair.secret && self.owner(&key).is_some()
+        }))
     }
 }
 

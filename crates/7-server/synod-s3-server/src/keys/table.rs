@@ -117,7 +117,11 @@ impl AccessKeys {
     }
 
     /// It can be repeated, and replaces only a key that is no longer valid.
-    pub(super) async fn import(&self, user: String, pair: KeyPair) -> Result<AccessKey, ObjectError> {
+    pub(super) async fn import(
+        &self,
+        user: String,
+        pair: KeyPair,
+    ) -> Result<AccessKey, ObjectError> {
         self.allow_chosen_ids().await?;
         self.catch_up().await?;
         match self.read(&pair.id).await?.filter(|key| self.owner(key).is_some()) {
@@ -134,7 +138,12 @@ impl AccessKeys {
         self.tables.require_format(FormatVersion::V5, "imported access keys").await.map_err(failed)
     }
 
-    pub(super) async fn store(&self, user: String, KeyPair { id, secret }: KeyPair, is_from_settings: bool) -> Result<AccessKey, ObjectError> {
+    pub(super) async fn store(
+        &self,
+        user: String,
+        KeyPair { id, secret }: KeyPair,
+        is_from_settings: bool,
+    ) -> Result<AccessKey, ObjectError> {
         if self.list().await?.iter().filter(|key| key.user == user).count() >= MAX_KEYS_OF_USER {
             return Err(ObjectError::conflict(format!(
                 "a user can have {MAX_KEYS_OF_USER} access keys; delete one first"
