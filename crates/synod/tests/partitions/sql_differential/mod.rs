@@ -2,5 +2,6 @@
 
 mod comparison;
 mod generator;
+mod lists;
 mod outcome;
 mod schema_changes;

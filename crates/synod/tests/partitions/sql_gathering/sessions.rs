@@ -68,8 +68,10 @@ fn a_read_only_transaction_keeps_its_snapshot(deployment: &Deployment) {
 }
 
 fn a_refusal_gives_the_reason_and_keeps_the_transaction(deployment: &Deployment) {
-    let (mut client, sql) =
-        (deployment.connect(), "SELECT MAX(a.filler) FROM wide a JOIN wide b ON b.id = a.next");
+    let (mut client, sql) = (
+        deployment.connect(),
+        "SELECT MAX(CONCAT(a.filler, b.filler, a.id)) FROM wide a JOIN wide b ON b.id = a.next",
+    );
     assert_eq!(client.error(sql).code, code::NOT_SUPPORTED);
     client.execute("BEGIN");
     client.execute("INSERT INTO jobs VALUES (9)");

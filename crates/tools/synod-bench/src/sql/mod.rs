@@ -4,6 +4,7 @@
 pub mod deployment;
 pub mod endpoint;
 mod join;
+mod list;
 mod resharding;
 mod speed;
 mod sysbench;
@@ -47,7 +48,7 @@ pub struct SqlOptions {
     #[arg(long, value_delimiter = ',', default_value = "1000000", value_name = "N,..")]
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000_000))]
     rows: Vec<u32>,
-    /// The table sizes of `join`.
+    /// The table sizes of `join` and `list`.
     #[arg(long, value_delimiter = ',', default_value = "100000,1000000", value_name = "N,..")]
     #[arg(value_parser = value_parser!(u32).range(100..=100_000_000))]
     join_rows: Vec<u32>,
@@ -61,6 +62,8 @@ enum Part {
     Resharding,
     /// Joins across shards that return 20 rows, at several table sizes.
     Join,
+    /// A page that counts and sorts a split table through joins with small ones, beside one server.
+    List,
 }
 
 /// Why this cannot be measured here, if so.
@@ -78,6 +81,7 @@ pub fn run(options: &SqlOptions, synod: &Path, work: &WorkDir) -> Result<Value> 
         let (name, measured) = match part {
             Part::Speed => ("speed", speed::measure(options, synod, work)?),
             Part::Join => ("join", join::measure(options, synod, work)?),
+            Part::List => ("list", list::measure(options, synod, work)?),
             Part::Resharding => ("resharding", resharding::measure(&options.rows, synod, work)?),
         };
         figures.insert(name.to_owned(), measured);
