@@ -39,6 +39,17 @@ impl Distribution {
         shards
     }
 
+    /// The shard key, if the table is split.
+    pub fn key(&self) -> Option<&String> {
+        if let Distribution::Sharded { column, .. } = self { Some(column) } else { None }
+    }
+
+    /// The same map for another shard key.
+    pub(crate) fn with_key(&self, key: &str) -> Distribution {
+        let Distribution::Sharded { map, .. } = self else { return self.clone() };
+        Distribution::Sharded { column: key.to_owned(), map: map.clone() }
+    }
+
     /// Fails unless a table with this definition can be distributed in this way.
     pub fn check(&self, schema: &Schema) -> Result<(), SqlError> {
         let Distribution::Sharded { column: name, map } = self else { return Ok(()) };

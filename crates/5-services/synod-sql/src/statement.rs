@@ -40,7 +40,10 @@ impl Statement {
             ));
         }
         let (tokens, rest) = tokenize(sql, catalog, mode)?;
-        Ok((Parser::new(tokens, catalog, mode).statement()?, rest))
+        let shape = crate::proposal::shape_of(sql, &tokens.tokens);
+        let mut statement = Parser::new(tokens, catalog, mode).statement()?;
+        statement.features.shape = shape;
+        Ok((statement, rest))
     }
 
     /// Its text, without the semicolon.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -14,7 +15,7 @@ use synod_protocol::objects::ObjectError;
 use synod_protocol::sql::ACCESS_KEY;
 use synod_sql::{Context, ShardId, TextKeys};
 
-use crate::change::{Change, check_has_shards};
+use crate::change::{Change, PlanRequest, check_has_shards};
 use crate::server::SqlServer;
 
 /// A GET returns the status, and a POST applies a [`Change`].
@@ -22,6 +23,15 @@ pub const API_PATH: &str = "/synod/v1/sql";
 
 /// A POST of a statement's text returns its [`Explanation`].
 pub const EXPLAIN_PATH: &str = "/synod/v1/sql/explain";
+
+/// A GET returns this node's [`Traffic`](synod_sql::Traffic).
+pub const TRAFFIC_PATH: &str = "/synod/v1/sql/traffic";
+
+/// A POST of a [`PlanRequest`] returns a [`Proposal`](synod_sql::Proposal).
+pub const PLAN_PATH: &str = "/synod/v1/sql/plan";
+
+/// The traffic of 30 nodes whose logs are full.
+const MAX_PLAN_BYTES: usize = 64 << 20;
 
 /// How a statement would run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,6 +41,7 @@ pub struct Explanation {
 
 pub(crate) fn routes(server: Arc<SqlServer>) -> Router {
     let routes = Router::new().route(API_PATH, get(status).post(change));
+    let routes = routes.route(TRAFFIC_PATH, get(traffic)).route(PLAN_PATH, post(plan));
     routes.route(EXPLAIN_PATH, post(explain)).with_state(server)
 }
 
@@ -58,6 +69,31 @@ async fn explain(State(server): State<Arc<SqlServer>>, request: Request) -> Resp
                 server.cluster.connect(ShardId::PRIMARY).await.map_err(unavailable)?;
             primary.weigh(&keys).await.map_err(unavailable)?;
         }
+    };
+    json_response(answer.await)
+}
+
+/// The examples have the values of all users.
+async fn traffic(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
+    let admitted = server.guard.admit_root(request).await;
+    json_response(admitted.map(|_| synod_base::lock(&server.router.traffic).traffic()))
+}
+
+async fn plan(State(server): State<Arc<SqlServer>>, request: Request) -> Response {
+    let answer = async {
+        // The guard reads only small bodies, and copies them to the audit log.
+        let (head, body) = request.into_parts();
+        server.guard.admit_root(Request::from_parts(head, Body::from("{}"))).await?;
+        let body = to_bytes(body, MAX_PLAN_BYTES)
+            .await
+            .map_err(|error| ObjectError::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
+        let request: PlanRequest = serde_json::from_slice(&body)
+            .map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+        let (cluster, max_bytes) = (server.cluster.clone(), server.router.max_gather_bytes);
+        cluster.store.refresh().await.map_err(unavailable)?;
+        let made = server.on_job_thread(async move { request.answer(&cluster, max_bytes).await }).await;
+        made.map_err(|error| ObjectError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
+            .map_err(rejected)
     };
     json_response(answer.await)
 }

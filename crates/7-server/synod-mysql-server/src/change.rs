@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use synod_mysql_jobs::{abort_job, list_jobs, propose, start_reshard};
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Distribution, JobState, Proposal, ShardId};
+use synod_sql::{Catalog, Distribution, JobState, Proposal, ShardId, Traffic};
 
 /// A request of the administration API. It is not `Debug`, because URLs contain passwords.
 #[derive(Serialize, Deserialize)]
@@ -122,9 +122,8 @@ impl Change {
                 changed.job = Some(reshard(tables).await?);
             }
             Change::Plan { table, by, on } => {
-                let rule = by.map(|by| parse_rule(&catalog, &by, &on)).transpose()?;
-                let (table, shards) = (unqualified(&catalog, &table), shard_ids(&catalog, &on)?);
-                changed.plan = Some(propose(cluster, &table, rule, &shards).await?);
+                let request = PlanRequest { table, by, on, traffic: Vec::new() };
+                changed.plan = Some(request.answer(cluster, u64::MAX).await?);
             }
             Change::Copy { table, with, on } => {
                 let mut shards = BTreeSet::from_iter(shard_ids(&catalog, &on)?);
@@ -150,6 +149,25 @@ impl Change {
             Change::Abort { job } => abort_job(cluster, job).await?,
         }
         Ok(changed)
+    }
+}
+
+/// As [`Change::Plan`], with the traffic of each node.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlanRequest {
+    pub table: String,
+    pub by: Option<String>,
+    pub on: Vec<String>,
+    pub traffic: Vec<Traffic>,
+}
+
+impl PlanRequest {
+    pub(crate) async fn answer(self, cluster: &Cluster, max_gather_bytes: u64) -> Result<Proposal, SqlError> {
+        let (PlanRequest { table, by, on, traffic }, catalog) = (self, cluster.store.catalog());
+        let rule = by.map(|by| parse_rule(&catalog, &by, &on)).transpose()?;
+        let (table, shards) = (unqualified(&catalog, &table), shard_ids(&catalog, &on)?);
+        Box::pin(propose(cluster, &table, rule, &shards, &traffic, max_gather_bytes)).await
     }
 }
 

@@ -12,9 +12,9 @@ mod server;
 mod status;
 mod verifiers;
 
-pub use api::{API_PATH, EXPLAIN_PATH, Explanation};
-pub use change::{Change, Changed, KeyColumn};
+pub use api::{API_PATH, EXPLAIN_PATH, Explanation, PLAN_PATH, TRAFFIC_PATH};
+pub use change::{Change, Changed, KeyColumn, PlanRequest};
 pub use protocol::{LISTENER, PROTOCOL, SQL_CONSISTENT_READS, SQL_MAX_GATHER_BYTES};
 pub use secrets::SECRETS_TABLE;
 pub use status::FullStatus;
-pub use synod_sql::Proposal;
+pub use synod_sql::{Forecast, GROWTH, Proposal, Traffic};

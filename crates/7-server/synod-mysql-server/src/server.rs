@@ -167,7 +167,7 @@ impl SqlServer {
 }
 
 fn new_runtime() -> io::Result<Runtime> {
-    Builder::new_current_thread().enable_all().build()
+    Builder::new_current_thread().enable_all().thread_stack_size(STACK_BYTES).build()
 }
 
 /// As for sessions, which run the same code for DDL.

@@ -12,7 +12,7 @@ use synod_mysql_jobs::Definitions;
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
 use synod_net::tls::Acceptor;
-use synod_sql::ShardId;
+use synod_sql::{ShardId, TrafficLog};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OnceCell};
 use tokio::time::timeout;
@@ -27,12 +27,13 @@ use crate::settings::Defaults;
 /// Serves MySQL clients.
 pub struct Router {
     pub counters: Counters,
+    pub traffic: Mutex<TrafficLog>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) memory: MemoryBudget,
     /// Whether every transaction, and every read across shards, takes a snapshot.
     pub(crate) has_consistent_reads: bool,
     /// What one statement may copy into temporary tables.
-    pub(crate) max_gather_bytes: u64,
+    pub max_gather_bytes: u64,
     pub(crate) defaults: Defaults,
     pub(crate) definitions: Definitions,
     pub(crate) schemas: SeenSchemas,
@@ -97,6 +98,7 @@ impl Router {
     ) -> Arc<Self> {
         Arc::new(Router {
             counters: Counters::default(),
+            traffic: Mutex::default(),
             cluster,
             memory,
             has_consistent_reads,

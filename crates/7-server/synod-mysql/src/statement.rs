@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
+use synod_base::lock;
 use synod_mysql_wire::{Format, Parameter, SqlError, code};
 use synod_sql::{
     CharacterSet, Characteristics, Command, Kind, ProgramNeed, ProgramNeeds, Statement,
@@ -64,6 +65,7 @@ impl Session<'_> {
             return Box::pin(self.run_diagnostic(&sql, request)).await;
         }
         self.diagnostics.warnings.clear();
+        self.observe(request);
         let statement = request.statement;
         let is_routed = matches!(kind, Kind::Read | Kind::Write | Kind::Set(_));
         (self.programs.needs, self.programs.is_current) = (ProgramNeeds::new(), false);
@@ -126,6 +128,14 @@ impl Session<'_> {
         }
         self.record_counts(statement, &outcome);
         Ok(outcome)
+    }
+
+    /// Counts the statement for `synod sql plan`. Its example is made outside of the lock.
+    fn observe(&self, Request { statement, parameters, .. }: Request<'_>) {
+        if statement.is_traffic() && !lock(&self.router.traffic).count(statement) {
+            let example = statement.example(&self.router.cluster.store.catalog(), parameters);
+            lock(&self.router.traffic).add(statement, example);
+        }
     }
 
     fn record_counts(&mut self, statement: &Statement, outcome: &Outcome) {

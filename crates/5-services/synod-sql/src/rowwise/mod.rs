@@ -8,7 +8,7 @@ mod staging;
 mod table;
 mod text;
 
-pub(crate) use literal::quoted;
+pub(crate) use literal::{parameter_literal, quoted};
 pub use literal::{Sql, column_literal};
 pub use plan::{Assignments, Origin, RowChange, RowInsert, RowSource, RowWrite, Template};
 pub use staging::StagedInsert;

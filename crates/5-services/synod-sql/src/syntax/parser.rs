@@ -15,6 +15,8 @@ use crate::{Catalog, Characteristics, SessionUse, SqlMode, Statement};
 pub struct Features {
     pub session: SessionUse,
     pub origin: crate::Origin,
+    /// Equal for statements that differ only in values.
+    pub shape: u64,
     /// A volatile function or a system variable.
     pub is_volatile: bool,
     /// `NOW()` or the like.

@@ -1,6 +1,6 @@
 //! Tests without servers. `crates/synod/tests/partitions/sql_differential` compares results with real ones.
 
-mod fixture;
+pub(crate) mod fixture;
 mod fuzz;
 mod merging;
 mod parsing;

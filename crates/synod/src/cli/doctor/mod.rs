@@ -2,7 +2,7 @@
 //! protocols (`checks.rs`), and prints the findings. It writes nothing.
 
 mod checks;
-mod nodes;
+pub(super) mod nodes;
 mod released;
 mod space;
 mod tables;

@@ -36,7 +36,7 @@ pub async fn examine(cluster: &Cluster) -> Result<Diagnostics, Failure> {
 type Place = (String, Option<Member>);
 
 /// Where to ask; and if the members are not known, why.
-async fn find(cluster: &Cluster) -> Result<(Vec<Place>, Option<String>), Failure> {
+pub async fn find(cluster: &Cluster) -> Result<(Vec<Place>, Option<String>), Failure> {
     // It refuses a list without any.
     cluster.connect()?;
     let given = address::endpoints(&cluster.endpoints);

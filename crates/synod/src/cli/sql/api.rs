@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use synod::server::protocol::sql::{ACCESS_KEY, SqlStatus};
-use synod_mysql_server::{API_PATH, Change, Changed, EXPLAIN_PATH, Explanation, FullStatus};
+use synod_mysql_server::{API_PATH, Change, Changed, EXPLAIN_PATH, Explanation, FullStatus, PLAN_PATH, PlanRequest, Proposal, TRAFFIC_PATH, Traffic};
 
 use crate::cli::admin_api::{Api, Resource};
 use crate::cli::failure::Failure;
@@ -20,6 +20,16 @@ impl Api {
 
     pub async fn explain(&self, statement: String) -> Result<Explanation, Failure> {
         self.call(&SQL, Method::POST, EXPLAIN_PATH, statement.into()).await.map_err(Failure::Failed)
+    }
+
+    pub async fn traffic(&self) -> Result<Traffic, String> {
+        self.read(&Resource { path: TRAFFIC_PATH, read_key: "", ..SQL }).await
+    }
+
+    pub async fn plan(mut self, request: &PlanRequest) -> Result<Proposal, Failure> {
+        self.timeout = self.timeout.saturating_add(SQL.change_timeout);
+        let body = serde_json::json!(request).to_string().into();
+        self.call(&SQL, Method::POST, PLAN_PATH, body).await.map_err(Failure::Failed)
     }
 
     pub async fn change(&self, change: Change) -> Result<Changed, Failure> {

@@ -3,16 +3,17 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use synod_mysql_server::{Change, KeyColumn, Proposal};
+use synod_mysql_server::{Change, Forecast, GROWTH, KeyColumn, PlanRequest, Proposal};
 
 use super::Api;
 use super::reshard::{attend, start};
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
+use crate::cli::doctor::nodes;
 use crate::cli::failure::Failure;
 use crate::cli::output::{count, plain, print_table};
 
-/// Propose which tables to split with a table and which to copy, so that foreign keys stay
+/// Propose which tables to split with a table and which to copy, from foreign keys and observed statements
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod sql plan users
@@ -20,12 +21,15 @@ use crate::cli::output::{count, plain, print_table};
 pub struct Plan {
     /// Name of the table to split
     table: String,
-    /// A rule, as for `synod sql shard` [default: the hash of the primary key's first column]
+    /// A rule, as for `synod sql shard` [default: the hash of the column that suits the statements best]
     #[arg(long, value_name = "RULE")]
     by: Option<String>,
     /// The shard for each remainder or range [default: the first shards, in order]
     #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
     on: Vec<String>,
+    /// Follow only foreign keys, and ignore the observed statements
+    #[arg(long)]
+    no_traffic: bool,
     /// Move the tables, unless something stands in the way
     #[arg(long)]
     apply: bool,
@@ -38,10 +42,17 @@ pub struct Plan {
 
 impl Plan {
     pub async fn run(self) -> Outcome {
-        let Plan { table, by, on, apply, json, cluster } = self;
+        let Plan { table, by, on, no_traffic, apply, json, cluster } = self;
         let api = Api::new(&cluster)?;
-        let answer = api.change(Change::Plan { table: table.clone(), by, on: on.clone() }).await?;
-        let plan = answer.plan.ok_or_else(|| Failure::Failed("the node made no plan".into()))?;
+        let mut request = PlanRequest { table: table.clone(), by, on: on.clone(), traffic: Vec::new() };
+        let endpoints = if no_traffic { Vec::new() } else { add_traffic(&cluster, &mut request).await? };
+        let plan = if endpoints.is_empty() {
+            let PlanRequest { table, by, on, .. } = request;
+            let answer = api.change(Change::Plan { table, by, on }).await?;
+            answer.plan.ok_or_else(|| Failure::Failed("the node made no plan".into()))?
+        } else {
+            Api { endpoints, ..Api::new(&cluster)? }.plan(&request).await?
+        };
         let (change, command) = to_change(&plan, table, on);
         if json {
             let mut object = serde_json::json!(plan);
@@ -61,6 +72,24 @@ impl Plan {
             if json { Box::new(io::stderr()) } else { Box::new(io::stdout()) };
         attend(&api, id, &mut out).await
     }
+}
+
+/// Returns the endpoints of the members that have answered, which older releases do not.
+async fn add_traffic(cluster: &Cluster, request: &mut PlanRequest) -> Result<Vec<String>, Failure> {
+    let mut answered = Vec::new();
+    for (endpoint, _) in Box::pin(nodes::find(cluster)).await?.0 {
+        let node = Api { endpoints: vec![endpoint.clone()], ..Api::new(cluster)? };
+        match node.traffic().await {
+            Ok(traffic) => {
+                request.traffic.push(traffic);
+                answered.push(endpoint);
+            }
+            Err(why) => {
+                writeln!(io::stderr(), "warning: the statements of {} are missing: {why}", plain(&endpoint))?;
+            }
+        }
+    }
+    Ok(answered)
 }
 
 /// The request that applies the plan, and the command that makes the same request.
@@ -93,6 +122,9 @@ fn print(plan: &Proposal, command: Option<&str>) -> io::Result<()> {
     }
     print_table(out, &rows)?;
     writeln!(out)?;
+    if let Some(forecast) = &plan.traffic {
+        print_forecast(out, forecast)?;
+    }
     for obstacle in &plan.obstacles {
         writeln!(out, "obstacle: {}", plain(obstacle))?;
     }
@@ -102,6 +134,26 @@ fn print(plan: &Proposal, command: Option<&str>) -> io::Result<()> {
         }
         None => Ok(()),
     }
+}
+
+fn print_forecast(out: &mut dyn Write, forecast: &Forecast) -> io::Result<()> {
+    let totals = [forecast.one_shard, forecast.several_shards, forecast.in_steps, forecast.refused];
+    if totals == [0; 4] {
+        return writeln!(out, "No statement on these tables was observed. Run the application through Synod first.\n");
+    }
+    let [one, several, steps, refused] = totals.map(count);
+    writeln!(out, "Observed statements: {one} on one shard, {several} on several, {steps} in steps, {refused} refused.")?;
+    if forecast.omitted > 0 {
+        writeln!(out, "{} rare or very long statements were not kept.", count(forecast.omitted))?;
+    }
+    if forecast.risks.is_empty() {
+        writeln!(out, "None is expected to reach a limit at {GROWTH} times the data.")?;
+    }
+    for risk in &forecast.risks {
+        let (statement, reason) = (plain(&risk.statement), plain(&risk.reason));
+        writeln!(out, "\nat risk ({} observed): {statement}\n  {reason}.", count(risk.count))?;
+    }
+    writeln!(out)
 }
 
 /// As one word of a shell.

@@ -5,6 +5,7 @@ mod commands;
 mod demo;
 mod direct_ddl;
 mod failover;
+mod plan;
 mod restore;
 
 use synod_testkit::synod;

@@ -12,6 +12,7 @@ mod analysis;
 mod broadcast;
 mod conditions;
 mod fetch;
+mod forecast;
 mod keys;
 mod names;
 mod page;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Catalog, Distribution, ForeignKey};
+use crate::{Catalog, Distribution, Forecast, ForeignKey};
 
 /// The result of `synod sql plan`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -12,6 +12,8 @@ pub struct Proposal {
     pub tables: Vec<ProposedTable>,
     /// Why it cannot be applied, each with the way out.
     pub obstacles: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Forecast>,
 }
 
 /// One table of a [`Proposal`].
@@ -36,30 +38,27 @@ pub enum ProposedAction {
 }
 
 impl Proposal {
-    /// Follows the database's foreign keys from `table`. Its obstacles are only those of these keys.
-    pub fn new(catalog: &Catalog, keys: &[ForeignKey], table: &str, rule: &Distribution) -> Self {
-        // A parent along the shard key can be split or copied. Splitting may break its other children's keys.
-        let [split, copied] = [true, false].map(|splits_parents| {
-            let mut proposal =
-                Proposal { rule: rule.to_string(), tables: Vec::new(), obstacles: Vec::new() };
-            let Distribution::Sharded { column, .. } = rule else { return proposal };
-            let mut next = Some(ProposedTable::new(table, Some(column), "requested".to_owned()));
-            let local =
-                || keys.iter().filter(|key| !key.child.contains('.') && !key.parent.contains('.'));
-            while let Some(table) = next {
-                proposal.tables.push(table);
-                next = (local().find_map(|key| proposal.split_along(catalog, key, splits_parents)))
-                    .or_else(|| local().find_map(|key| proposal.copy_for(catalog, key)));
-            }
-            let target = |name: &str| match proposal.find(name) {
-                Some(table) => table.distribution(catalog, rule),
-                None => catalog.distribution(name).clone(),
-            };
-            let obstacles =
-                local().filter_map(|key| key.obstacle(&target(&key.child), &target(&key.parent)));
-            Proposal { obstacles: obstacles.collect(), ..proposal }
-        });
-        if copied.obstacles.len() < split.obstacles.len() { copied } else { split }
+    /// Adds what the foreign keys of `tables` require. Its obstacles are only those of these keys.
+    pub(super) fn new(
+        catalog: &Catalog,
+        keys: &[ForeignKey],
+        tables: Vec<ProposedTable>,
+        rule: &Distribution,
+        splits_parents: bool,
+    ) -> Self {
+        let mut proposal = Proposal { rule: rule.to_string(), tables, obstacles: Vec::new(), traffic: None };
+        let local = || keys.iter().filter(|key| !key.child.contains('.') && !key.parent.contains('.'));
+        while let Some(table) = (local().find_map(|key| proposal.split_along(catalog, key, splits_parents)))
+            .or_else(|| local().find_map(|key| proposal.copy_for(catalog, key)))
+        {
+            proposal.tables.push(table);
+        }
+        let target = |name: &str| match proposal.find(name) {
+            Some(table) => table.distribution(catalog, rule),
+            None => catalog.distribution(name).clone(),
+        };
+        let obstacles = local().filter_map(|key| key.obstacle(&target(&key.child), &target(&key.parent)));
+        Proposal { obstacles: obstacles.collect(), ..proposal }
     }
 
     fn split_along(
@@ -97,13 +96,13 @@ impl Proposal {
             .then(|| ProposedTable::new(&key.parent, None, format!("{} refers to it", key.child)))
     }
 
-    fn find(&self, name: &str) -> Option<&ProposedTable> {
+    pub(super) fn find(&self, name: &str) -> Option<&ProposedTable> {
         self.tables.iter().find(|table| table.name == name)
     }
 }
 
 impl ProposedTable {
-    fn new(name: &str, column: Option<&String>, reason: String) -> Self {
+    pub(super) fn new(name: &str, column: Option<&String>, reason: String) -> Self {
         let action = if column.is_some() { ProposedAction::Split } else { ProposedAction::Copy };
         ProposedTable { name: name.to_owned(), action, column: column.cloned(), rows: 0, reason }
     }
