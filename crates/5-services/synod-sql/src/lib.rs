@@ -49,7 +49,10 @@ pub use programs::{
     Access, Effects, ObjectName, Program, ProgramKind, ProgramNeed, ProgramNeeds, Programs,
     split_trigger,
 };
-pub use proposal::{Demand, Forecast, GROWTH, Input, Observed, Proposal, ProposedAction, ProposedTable, Risk, TableFacts, Traffic, TrafficLog, Workload};
+pub use proposal::{
+    Demand, Forecast, GROWTH, Input, Observed, Proposal, ProposedAction, ProposedTable, Risk,
+    TableFacts, Traffic, TrafficLog, Workload,
+};
 pub use quote::{decode_name, hex_literal, quote_name, quote_text};
 pub use route::CreateSelect;
 pub use route::wrong_value_count;

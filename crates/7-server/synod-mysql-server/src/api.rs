@@ -91,9 +91,12 @@ async fn plan(State(server): State<Arc<SqlServer>>, request: Request) -> Respons
             .map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
         let (cluster, max_bytes) = (server.cluster.clone(), server.router.max_gather_bytes);
         cluster.store.refresh().await.map_err(unavailable)?;
-        let made = server.on_job_thread(async move { request.answer(&cluster, max_bytes).await }).await;
-        made.map_err(|error| ObjectError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
-            .map_err(rejected)
+        let made =
+            server.on_job_thread(async move { request.answer(&cluster, max_bytes).await }).await;
+        made.map_err(|error| {
+            ObjectError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+        })?
+        .map_err(rejected)
     };
     json_response(answer.await)
 }

@@ -163,7 +163,11 @@ pub struct PlanRequest {
 }
 
 impl PlanRequest {
-    pub(crate) async fn answer(self, cluster: &Cluster, max_gather_bytes: u64) -> Result<Proposal, SqlError> {
+    pub(crate) async fn answer(
+        self,
+        cluster: &Cluster,
+        max_gather_bytes: u64,
+    ) -> Result<Proposal, SqlError> {
         let (PlanRequest { table, by, on, traffic }, catalog) = (self, cluster.store.catalog());
         let rule = by.map(|by| parse_rule(&catalog, &by, &on)).transpose()?;
         let (table, shards) = (unqualified(&catalog, &table), shard_ids(&catalog, &on)?);

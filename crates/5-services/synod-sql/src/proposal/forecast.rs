@@ -56,8 +56,11 @@ pub struct Input {
     pub rows: u64,
     /// The size of one in a copy, which the caller sets.
     pub row_bytes: u64,
+    /// If the shards reduce its rows: the expressions that they group by, and the rows kept of each group.
+    pub summary: Option<(Vec<String>, u64)>,
+    /// After growth. The caller sets it for a summary.
+    pub max_rows: Option<u64>,
     pub(crate) table_rows: u64,
-    pub(crate) page_rows: Option<u64>,
     /// The inputs whose keys limit its rows, each with whether a key finds at most one row.
     pub(crate) limited_by: Vec<(usize, bool)>,
     /// The inputs that are copied if the statement runs on this one's shards. `None` if it cannot.
@@ -68,7 +71,11 @@ pub struct Input {
 
 impl Workload {
     /// The forecast has only the refusals as risks. The demands may add others.
-    pub fn forecast(&mut self, proposal: &Proposal, rule: &Distribution) -> (Forecast, Vec<Demand>) {
+    pub fn forecast(
+        &mut self,
+        proposal: &Proposal,
+        rule: &Distribution,
+    ) -> (Forecast, Vec<Demand>) {
         self.place(proposal, rule);
         let mut forecast = Forecast { omitted: self.omitted, ..Forecast::default() };
         let mut demands = Vec::new();
@@ -83,8 +90,9 @@ impl Workload {
             };
             with_plan(&shape.statement, &self.trial, &mut |statement, context, plan| {
                 let mut add = |reason, inputs| demands.push(Demand { risk: risk(reason), inputs });
-                let checked =
-                    plan.and_then(|plan| self.demands(statement, context, &plan, &mut add).map(|()| plan));
+                let checked = plan.and_then(|plan| {
+                    self.demands(statement, context, &plan, &mut add).map(|()| plan)
+                });
                 let total = match checked {
                     Ok(Plan::Gather(_) | Plan::RowByRow) => &mut forecast.in_steps,
                     Ok(Plan::Scatter(..)) => &mut forecast.several_shards,
@@ -116,7 +124,19 @@ impl Workload {
         add: &mut dyn FnMut(String, Vec<Input>),
     ) -> Result<(), SqlError> {
         match plan {
-            Plan::Gather(gather) => add(gather.reason.clone(), self.inputs(statement, context, gather)?),
+            Plan::Gather(gather) => {
+                add(gather.reason.clone(), self.inputs(statement, context, gather)?)
+            }
+            Plan::Scatter(_, merge)
+                if merge.grouping.as_ref().is_some_and(|it| !it.sort.is_empty()) =>
+            {
+                let reason = "its groups may be too many to sort in memory".to_owned();
+                let gather = Gather { reason, whole_tables: Vec::new() };
+                // One that cannot be gathered still runs while its groups are few.
+                if let Ok(inputs) = self.inputs(statement, context, &gather) {
+                    add(gather.reason, inputs);
+                }
+            }
             Plan::RowByRow => {
                 for sql in self.selects(statement, context)? {
                     let (select, _) = Statement::parse(&sql, context.catalog, context.mode)?;
@@ -141,7 +161,9 @@ impl Workload {
             RowWrite::Change(changes) => changes.into_iter().map(|change| change.select).collect(),
             RowWrite::Insert(insert) => match insert.source {
                 RowSource::Select(select) => vec![select],
-                RowSource::Values(rows) => rows.into_iter().filter_map(|row| row.1).take(1).collect(),
+                RowSource::Values(rows) => {
+                    rows.into_iter().filter_map(|row| row.1).take(1).collect()
+                }
             },
         })
     }
@@ -152,9 +174,11 @@ impl Workload {
         context: &Context<'_>,
         gather: &Gather,
     ) -> Result<Vec<Input>, SqlError> {
-        let mut options = GatherOptions::default();
+        let mut options = GatherOptions { has_fixed_time: true, ..GatherOptions::default() };
         for name in statement.unsharded_tables(context.catalog) {
-            options.schemas.extend(self.tables.get(&name).map(|facts| (name, facts.schema.clone())));
+            options
+                .schemas
+                .extend(self.tables.get(&name).map(|facts| (name, facts.schema.clone())));
         }
         let mut inputs = Gathering::new(statement, context, gather, &options)?.inputs();
         for input in &mut inputs {
@@ -168,7 +192,7 @@ impl Demand {
     /// The bytes that the cheapest way to run it copies after growth, and the table that has most of them.
     pub fn size_after_growth(&self) -> (u64, &str) {
         let mut rows = Vec::from_iter(self.inputs.iter().map(|input| {
-            input.rows.saturating_mul(GROWTH).min(input.page_rows.unwrap_or(u64::MAX))
+            input.rows.saturating_mul(GROWTH).min(input.max_rows.unwrap_or(u64::MAX))
         }));
         for _ in &self.inputs {
             for (at, input) in self.inputs.iter().enumerate() {
@@ -185,7 +209,8 @@ impl Demand {
         let total = |copies: &[usize]| copies.iter().map(size).fold(0, u64::saturating_add);
         let gathered = Vec::from_iter((0..rows.len()).filter(|at| self.inputs[*at].is_gathered));
         let ways = self.inputs.iter().filter_map(|input| input.sent.as_ref());
-        let best = ways.fold(&gathered, |best, way| if total(way) < total(best) { way } else { best });
+        let best =
+            ways.fold(&gathered, |best, way| if total(way) < total(best) { way } else { best });
         let largest = best.iter().copied().max_by_key(size);
         (total(best), largest.map_or("", |at| self.inputs[at].table.as_str()))
     }

@@ -22,7 +22,8 @@ impl Workload {
             let first = ProposedTable::new(table, rule.key(), reason.to_owned());
             // A parent along the shard key can be split or copied. Splitting may break its other children's keys.
             let [split, copied] = [true, false].map(|splits_parents| {
-                Search { workload: &mut *self, foreign_keys, rule, splits_parents }.run(first.clone())
+                Search { workload: &mut *self, foreign_keys, rule, splits_parents }
+                    .run(first.clone())
             });
             if copied.is_clearly_better_than(&split) { copied } else { split }
         };
@@ -88,8 +89,10 @@ impl Search<'_> {
         self.workload.shapes.iter().find_map(|shape| {
             let split = shape.tables.iter().find(is_split)?;
             let open = Vec::from_iter(shape.tables.iter().filter(is_open).cloned());
-            let copy = |name: &String| ProposedTable::new(name, None, format!("joined with {split}"));
-            (!open.is_empty() && tried.insert(open.clone())).then(|| open.iter().map(copy).collect())
+            let copy =
+                |name: &String| ProposedTable::new(name, None, format!("joined with {split}"));
+            (!open.is_empty() && tried.insert(open.clone()))
+                .then(|| open.iter().map(copy).collect())
         })
     }
 
@@ -115,8 +118,13 @@ impl Search<'_> {
 
     fn evaluate(&mut self, tables: Vec<ProposedTable>) -> Candidate {
         let workload = &mut *self.workload;
-        let proposal =
-            Proposal::new(&workload.current, self.foreign_keys, tables, self.rule, self.splits_parents);
+        let proposal = Proposal::new(
+            &workload.current,
+            self.foreign_keys,
+            tables,
+            self.rule,
+            self.splits_parents,
+        );
         workload.place(&proposal, self.rule);
         let (mut flaws, mut cost) = ((proposal.obstacles.len(), 0), 0);
         for table in &proposal.tables {

@@ -46,10 +46,13 @@ impl Proposal {
         rule: &Distribution,
         splits_parents: bool,
     ) -> Self {
-        let mut proposal = Proposal { rule: rule.to_string(), tables, obstacles: Vec::new(), traffic: None };
-        let local = || keys.iter().filter(|key| !key.child.contains('.') && !key.parent.contains('.'));
-        while let Some(table) = (local().find_map(|key| proposal.split_along(catalog, key, splits_parents)))
-            .or_else(|| local().find_map(|key| proposal.copy_for(catalog, key)))
+        let mut proposal =
+            Proposal { rule: rule.to_string(), tables, obstacles: Vec::new(), traffic: None };
+        let local =
+            || keys.iter().filter(|key| !key.child.contains('.') && !key.parent.contains('.'));
+        while let Some(table) = (local()
+            .find_map(|key| proposal.split_along(catalog, key, splits_parents)))
+        .or_else(|| local().find_map(|key| proposal.copy_for(catalog, key)))
         {
             proposal.tables.push(table);
         }
@@ -57,7 +60,8 @@ impl Proposal {
             Some(table) => table.distribution(catalog, rule),
             None => catalog.distribution(name).clone(),
         };
-        let obstacles = local().filter_map(|key| key.obstacle(&target(&key.child), &target(&key.parent)));
+        let obstacles =
+            local().filter_map(|key| key.obstacle(&target(&key.child), &target(&key.parent)));
         Proposal { obstacles: obstacles.collect(), ..proposal }
     }
 

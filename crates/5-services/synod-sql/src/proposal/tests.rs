@@ -7,7 +7,8 @@ const JOIN: &str = "SELECT * FROM orders o JOIN shops s ON s.id = o.shop_id WHER
 
 #[test]
 fn the_key_is_the_column_that_most_statements_name() {
-    let [by_id, by_user] = ["id", "user_id"].map(|key| format!("SELECT * FROM orders WHERE {key} = 1"));
+    let [by_id, by_user] =
+        ["id", "user_id"].map(|key| format!("SELECT * FROM orders WHERE {key} = 1"));
     assert_eq!(propose(&[]), "orders.id");
     assert_eq!(propose(&[(&by_id, 9), (&by_user, 2)]), "orders.id");
     assert_eq!(propose(&[(&by_id, 2), (&by_user, 9)]), "orders.user_id");
@@ -35,14 +36,20 @@ fn statements_that_differ_in_values_are_counted_together() {
     observe(&mut log, "SELECT 1 FROM t WHERE id IN (-3) AND name = 'b'");
     let [Observed { example, count: 2 }] = &log.traffic().statements[..] else { panic!("{log:?}") };
     assert_eq!(example, "SELECT 1 FROM t WHERE id IN (1, 2) AND name = 'it''s'");
-    assert_eq!(parse(example).without_values(&catalog()), "SELECT ? FROM t WHERE id IN (?) AND name = ?");
+    assert_eq!(
+        parse(example).without_values(&catalog()),
+        "SELECT ? FROM t WHERE id IN (?) AND name = ?"
+    );
     assert!(!parse("CREATE USER ann IDENTIFIED BY 'secret'").is_traffic());
 }
 
 #[test]
 fn the_log_is_bounded_and_keeps_what_is_in_use() {
     let mut log = TrafficLog::default();
-    observe(&mut log, &format!("INSERT INTO t VALUES ('{}'){}", "a".repeat(99_999), ", (1)".repeat(20_000)));
+    observe(
+        &mut log,
+        &format!("INSERT INTO t VALUES ('{}'){}", "a".repeat(99_999), ", (1)".repeat(20_000)),
+    );
     for number in 1..5000 {
         observe(&mut log, &format!("SELECT c{number} FROM t"));
         observe(&mut log, "INSERT INTO t VALUES (1)");
@@ -62,10 +69,14 @@ fn observe(log: &mut TrafficLog, sql: &str) {
 
 /// The tables that move with `orders`, each with its key if it is split.
 fn propose(statements: &[(&str, u64)]) -> String {
-    let tables =
-        [("orders", "id user_id shop_id", 900_000), ("users", "id name", 200_000), ("shops", "id name", 9)];
+    let tables = [
+        ("orders", "id user_id shop_id", 900_000),
+        ("users", "id name", 200_000),
+        ("shops", "id name", 9),
+    ];
     let tables = tables.map(|(name, columns, rows)| {
-        let schema = Schema { columns: columns.split(' ').map(column).collect(), ..Schema::default() };
+        let schema =
+            Schema { columns: columns.split(' ').map(column).collect(), ..Schema::default() };
         (name.to_owned(), TableFacts { schema, rows, can_move: true })
     });
     let statements = statements.iter().map(|&(sql, count)| Observed { example: sql.into(), count });

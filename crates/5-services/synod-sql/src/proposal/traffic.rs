@@ -108,7 +108,8 @@ impl Statement {
             let part = match token.kind {
                 TokenKind::Parameter => {
                     let Parameter { declared, value } = *parameters.next()?;
-                    parameter_literal(&Parameter { declared, value: value.map(start) }, plain).ok()?
+                    parameter_literal(&Parameter { declared, value: value.map(start) }, plain)
+                        .ok()?
                 }
                 TokenKind::Text => {
                     quoted("", start(&span.unquote(sql, !self.mode.no_backslash_escapes)), plain)
@@ -141,7 +142,8 @@ impl Statement {
 
     /// Its text with one `?` for each value or list of values.
     pub(super) fn without_values(&self, catalog: &Catalog) -> String {
-        let tokens = tokenize(&self.sql, catalog, self.mode).map_or(Vec::new(), |(all, _)| all.tokens);
+        let tokens =
+            tokenize(&self.sql, catalog, self.mode).map_or(Vec::new(), |(all, _)| all.tokens);
         let (mut text, mut end) = (String::new(), u32::MAX);
         for token in tokens {
             if is_value(token) && text.ends_with("?,") {

@@ -6,7 +6,7 @@ use synod_mysql_wire::SqlError;
 
 use super::{Proposal, Traffic};
 use crate::syntax::tokenize;
-use crate::{Catalog, Context, Distribution, Plan, Schema, SqlMode, Statement, Table};
+use crate::{Catalog, Context, Distribution, Plan, Schema, ShardId, SqlMode, Statement, Table};
 
 /// A database and the statements that it gets.
 pub struct Workload {
@@ -40,12 +40,23 @@ pub(super) struct Shape {
 
 impl Workload {
     /// Adds up the traffic of several nodes.
-    pub fn new(current: Catalog, tables: BTreeMap<String, TableFacts>, traffic: &[Traffic]) -> Self {
+    pub fn new(
+        current: Catalog,
+        tables: BTreeMap<String, TableFacts>,
+        traffic: &[Traffic],
+    ) -> Self {
         let mut trial = current.clone();
+        trial
+            .shards
+            .extend(current.shards.get(&ShardId::PRIMARY).map(|it| (ELSEWHERE, it.clone())));
         for (name, facts) in &tables {
             // The catalog follows views only to distributed tables.
-            let (distribution, schema) = (Distribution::Copied(Vec::new()), Some(facts.schema.clone()));
-            trial.tables.insert(name.clone(), Table { distribution, schema, moved_at: 0, is_paused: false });
+            let (distribution, schema) =
+                (Distribution::Copied(Vec::new()), Some(facts.schema.clone()));
+            trial.tables.insert(
+                name.clone(),
+                Table { distribution, schema, moved_at: 0, is_paused: false },
+            );
         }
         let mut shapes: Vec<Shape> = Vec::new();
         let mut omitted = traffic.iter().map(|node| node.omitted).fold(0, u64::saturating_add);
@@ -83,6 +94,15 @@ impl Workload {
                 Some(proposed) => proposed.distribution(&self.current, rule),
                 None => self.current.distribution(name).clone(),
             };
+            match &mut table.distribution {
+                Distribution::Sharded { map, .. } if map.shards.len() > 1 => {
+                    for shard in map.shards.iter_mut().filter(|it| **it == ShardId::PRIMARY) {
+                        *shard = ELSEWHERE;
+                    }
+                }
+                Distribution::Copied(shards) => shards.push(ELSEWHERE),
+                _ => {}
+            }
         }
     }
 }
@@ -90,7 +110,8 @@ impl Workload {
 impl Shape {
     fn new(statement: Statement, count: u64, catalog: &Catalog) -> Shape {
         let (sql, mut compared) = (statement.sql(), BTreeSet::new());
-        let tokens = tokenize(sql, catalog, statement.mode).map_or(Vec::new(), |(all, _)| all.tokens);
+        let tokens =
+            tokenize(sql, catalog, statement.mode).map_or(Vec::new(), |(all, _)| all.tokens);
         for (at, token) in tokens.iter().enumerate() {
             if ["=", "in", "using"].iter().any(|word| token.is(sql, word)) {
                 // As in `a = t.b`.
@@ -147,6 +168,9 @@ pub(super) fn with_plan(statement: &Statement, catalog: &Catalog, visit: &mut Vi
     }
 }
 
+/// Takes the primary shard's part of split tables. Otherwise an example whose key happens to be on that shard
+/// would join with unsplit tables at no cost.
+const ELSEWHERE: ShardId = ShardId(u32::MAX);
 /// For each shard: the write, and the start, preparation and commit of its branch.
 const TWO_PHASE_COST: usize = 4;
 /// For each shard: estimates, reads and temporary tables.

@@ -8,8 +8,8 @@ mod staging;
 mod table;
 mod text;
 
-pub(crate) use literal::{parameter_literal, quoted};
 pub use literal::{Sql, column_literal};
+pub(crate) use literal::{parameter_literal, quoted};
 pub use plan::{Assignments, Origin, RowChange, RowInsert, RowSource, RowWrite, Template};
 pub use staging::StagedInsert;
 pub(crate) use staging::Staging;

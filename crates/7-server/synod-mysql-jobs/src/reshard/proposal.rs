@@ -43,7 +43,8 @@ pub async fn propose(
         return Err(JobError::permanent(reason).into());
     };
     let primary_key = schema.unique_keys.first().and_then(|key| key.columns.first());
-    let column = catalog.distribution(&table).key().or(primary_key).unwrap_or(&schema.columns[0].name);
+    let column =
+        catalog.distribution(&table).key().or(primary_key).unwrap_or(&schema.columns[0].name);
     let may_choose = rule.is_none();
     let rule = rule.map_or_else(|| Distribution::parse(&format!("hash({column})"), shards), Ok)?;
 
@@ -58,7 +59,8 @@ pub async fn propose(
         let (proposal, rule) = workload.choose(&foreign_keys, &table, &rule, &keys);
         (workload.forecast(&proposal, &rule), proposal, rule)
     });
-    let ((mut forecast, demands), mut proposal, rule) = search.await.map_err(JobError::permanent)?;
+    let ((mut forecast, demands), mut proposal, rule) =
+        search.await.map_err(JobError::permanent)?;
     for demand in demands {
         forecast.risks.extend(servers.risk(demand, max_gather_bytes).await?);
     }
@@ -136,8 +138,11 @@ impl Servers<'_> {
     }
 
     async fn measure(&mut self, demand: &mut Demand) -> Result<(), SqlError> {
-        let (explain, rows_at) =
-            if self.catalog.is_mariadb() { ("EXPLAIN ", 8) } else { ("EXPLAIN FORMAT=TRADITIONAL ", 9) };
+        let (explain, rows_at) = if self.catalog.is_mariadb() {
+            ("EXPLAIN ", 8)
+        } else {
+            ("EXPLAIN FORMAT=TRADITIONAL ", 9)
+        };
         for input in &mut demand.inputs {
             let explain = [explain.as_bytes(), &input.select].concat();
             input.rows = sum(&self.query(&input.table, &explain).await?, rows_at);
@@ -151,6 +156,18 @@ impl Servers<'_> {
             );
             let sample = self.query(&input.table, select.as_bytes()).await?;
             input.row_bytes = sum(&sample, 0) / sum(&sample, 1).max(1);
+            if let Some((groups, rows_each)) = &input.summary {
+                let select = format!(
+                    "SELECT COUNT(DISTINCT k), COUNT(*) FROM \
+                     (SELECT CONCAT_WS(',', {}) k FROM {} USE INDEX () LIMIT {KEY_SAMPLE_ROWS}) a",
+                    if groups.is_empty() { "1".to_owned() } else { groups.join(", ") },
+                    quote_name(&input.table)
+                );
+                let sample = self.query(&input.table, select.as_bytes()).await?;
+                // The rest of the table is taken to have as many groups for its rows as the sample.
+                let group_count = sum(&sample, 0) * input.rows.div_ceil(sum(&sample, 1).max(1));
+                input.max_rows = Some((group_count * GROWTH).saturating_mul(*rows_each));
+            }
         }
         Ok(())
     }

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use hyper::Method;
 use synod::server::protocol::sql::{ACCESS_KEY, SqlStatus};
-use synod_mysql_server::{API_PATH, Change, Changed, EXPLAIN_PATH, Explanation, FullStatus, PLAN_PATH, PlanRequest, Proposal, TRAFFIC_PATH, Traffic};
+use synod_mysql_server::{
+    API_PATH, Change, Changed, EXPLAIN_PATH, Explanation, FullStatus, PLAN_PATH, PlanRequest,
+    Proposal, TRAFFIC_PATH, Traffic,
+};
 
 use crate::cli::admin_api::{Api, Resource};
 use crate::cli::failure::Failure;

@@ -44,8 +44,10 @@ impl Plan {
     pub async fn run(self) -> Outcome {
         let Plan { table, by, on, no_traffic, apply, json, cluster } = self;
         let api = Api::new(&cluster)?;
-        let mut request = PlanRequest { table: table.clone(), by, on: on.clone(), traffic: Vec::new() };
-        let endpoints = if no_traffic { Vec::new() } else { add_traffic(&cluster, &mut request).await? };
+        let mut request =
+            PlanRequest { table: table.clone(), by, on: on.clone(), traffic: Vec::new() };
+        let endpoints =
+            if no_traffic { Vec::new() } else { add_traffic(&cluster, &mut request).await? };
         let plan = if endpoints.is_empty() {
             let PlanRequest { table, by, on, .. } = request;
             let answer = api.change(Change::Plan { table, by, on }).await?;
@@ -85,7 +87,11 @@ async fn add_traffic(cluster: &Cluster, request: &mut PlanRequest) -> Result<Vec
                 answered.push(endpoint);
             }
             Err(why) => {
-                writeln!(io::stderr(), "warning: the statements of {} are missing: {why}", plain(&endpoint))?;
+                writeln!(
+                    io::stderr(),
+                    "warning: the statements of {} are missing: {why}",
+                    plain(&endpoint)
+                )?;
             }
         }
     }
@@ -139,10 +145,16 @@ fn print(plan: &Proposal, command: Option<&str>) -> io::Result<()> {
 fn print_forecast(out: &mut dyn Write, forecast: &Forecast) -> io::Result<()> {
     let totals = [forecast.one_shard, forecast.several_shards, forecast.in_steps, forecast.refused];
     if totals == [0; 4] {
-        return writeln!(out, "No statement on these tables was observed. Run the application through Synod first.\n");
+        return writeln!(
+            out,
+            "No statement on these tables was observed. Run the application through Synod first.\n"
+        );
     }
     let [one, several, steps, refused] = totals.map(count);
-    writeln!(out, "Observed statements: {one} on one shard, {several} on several, {steps} in steps, {refused} refused.")?;
+    writeln!(
+        out,
+        "Observed statements: {one} on one shard, {several} on several, {steps} in steps, {refused} refused."
+    )?;
     if forecast.omitted > 0 {
         writeln!(out, "{} rare or very long statements were not kept.", count(forecast.omitted))?;
     }

@@ -23,11 +23,14 @@ fn the_traffic_of_all_nodes_chooses_the_key_and_the_copies() {
         second.rows("SELECT COUNT(*) FROM metrics WHERE is_nan = 1");
     }
     for table in ["units", "keyless"] {
-        third.rows(format!("SELECT 1 FROM metrics m JOIN {table} t ON t.name = m.name WHERE run = 1"));
+        third.rows(format!(
+            "SELECT 1 FROM metrics m JOIN {table} t ON t.name = m.name WHERE run = 1"
+        ));
     }
     let found = plan(&deployment, &["metrics"]);
     assert_eq!(found["command"], "synod sql shard metrics --by 'hash(run) % 2' --copy units");
-    let counts = ["one_shard", "several_shards", "in_steps"].map(|way| found["traffic"][way].as_u64());
+    let counts =
+        ["one_shard", "several_shards", "in_steps"].map(|way| found["traffic"][way].as_u64());
     assert_eq!(counts.iter().flatten().sum::<u64>(), 42);
     assert_eq!(counts[1], Some(20));
     let without = plan(&deployment, &["metrics", "--no-traffic"]);
