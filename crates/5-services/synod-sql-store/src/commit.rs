@@ -12,7 +12,7 @@ use synod_base::Revision;
 use synod_client::Kv;
 use synod_mysql_wire::{SqlError, code};
 use synod_request::kv::TxnRequest;
-use synod_sql::ShardId;
+use synod_sql::{Changes, ShardId};
 use tokio::time::timeout;
 
 use crate::decision::Decision;
@@ -24,6 +24,8 @@ use crate::{Store, keys};
 #[derive(Debug)]
 pub struct Transaction {
     id: String,
+    /// Without them, its commit concerns the readers of all tables.
+    pub changes: Option<Changes>,
 }
 
 impl Transaction {
@@ -51,7 +53,7 @@ pub trait Branch: Send {
 impl<K: Kv> Store<K> {
     /// Names a new transaction, without a request to the store.
     pub fn begin(&self) -> Transaction {
-        Transaction { id: self.unique_id() }
+        Transaction { id: self.unique_id(), changes: None }
     }
 
     /// Commits all branches or none, even if the future is dropped. `Ok` means that the decision is
@@ -64,6 +66,7 @@ impl<K: Kv> Store<K> {
         transaction: Transaction,
         branches: &mut [B],
     ) -> Result<(), SqlError> {
+        let changes = transaction.changes;
         let mut commit = ActiveCommit::new(&self.shared.commits, transaction);
         // Recovery relies on the incarnation being older than every prepare.
         let incarnation = match self.admit().await {
@@ -75,7 +78,7 @@ impl<K: Kv> Store<K> {
         };
         prepare(branches).await?;
         self.wait_for_holds().await;
-        let decision = self.decision(branches.iter().map(B::shard).collect());
+        let decision = self.decision(branches.iter().map(B::shard).collect(), changes);
         let request = decision.request(&commit.id, self.router_id(), incarnation);
         if let Err(error) = self.decide(&mut commit, request).await {
             if commit.unanswered.is_none() {
@@ -85,6 +88,7 @@ impl<K: Kv> Store<K> {
         }
         let commits = branches.iter_mut().map(|branch| timeout(BRANCH_TIMEOUT, branch.commit()));
         commit.is_complete = join_all(commits).await.iter().all(|one| matches!(one, Ok(Ok(()))));
+        self.wait_for_decision(&commit.id).await;
         Ok(())
     }
 
@@ -95,12 +99,12 @@ impl<K: Kv> Store<K> {
     /// [`PLAIN_COMMIT`](crate::PLAIN_COMMIT). The branches must be in the order of their shards.
     pub async fn commit_without_xa<B: Branch>(
         &self,
-        Transaction { id }: Transaction,
+        Transaction { id, changes }: Transaction,
         branches: &mut [B],
     ) -> Result<(), SqlError> {
         // A snapshot waits for the locks, so they must not wait for its hold.
         self.wait_for_holds().await;
-        let decision = json(&self.decision(branches.iter().map(B::shard).collect()));
+        let decision = json(&self.decision(branches.iter().map(B::shard).collect(), changes));
         let announce = async {
             for branch in &mut *branches {
                 branch.prepare().await?;
@@ -119,12 +123,12 @@ impl<K: Kv> Store<K> {
         })
     }
 
-    fn decision(&self, mut shards: Vec<ShardId>) -> Decision {
+    fn decision(&self, mut shards: Vec<ShardId>, changes: Option<Changes>) -> Decision {
         let catalog = self.catalog();
         // An excluded router misses failovers, and would look for the branches on a former server. It does
         // not delete a decision that names a shard which it does not know.
         shards.extend(catalog.excludes_older_routers().then_some(ShardId(u32::MAX)));
-        Decision { shards, catalog_version: catalog.version }
+        Decision { shards, catalog_version: catalog.version, changes }
     }
 
     /// Waits for the incarnation under which a new commit runs.
@@ -209,7 +213,7 @@ fn unknown(cause: impl Display) -> SqlError {
 /// The commits of this router.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
-    active: BTreeSet<String>,
+    pub(crate) active: BTreeSet<String>,
     /// The decision requests of commits that ended without a response.
     in_doubt: BTreeMap<String, TxnRequest>,
     /// Whether a commit may have left a prepared branch since recovery last looked.
@@ -235,7 +239,7 @@ struct ActiveCommit<'a> {
 }
 
 impl<'a> ActiveCommit<'a> {
-    fn new(commits: &'a Monitor<Commits>, Transaction { id }: Transaction) -> Self {
+    fn new(commits: &'a Monitor<Commits>, Transaction { id, .. }: Transaction) -> Self {
         commits.lock().active.insert(id.clone());
         ActiveCommit { commits, id, unanswered: None, is_complete: false }
     }

@@ -59,11 +59,15 @@ impl<K: Kv> Store<K> {
     /// Holds commits until it is dropped, but for at most half of the time in the long run.
     pub(crate) async fn hold_commits(&self) -> Infallible {
         loop {
-            let hold = Hold::open(&self.shared.holds, self.router_id());
-            sleep(MAX_HOLD).await;
-            drop(hold);
+            self.hold_commits_for(MAX_HOLD).await;
             sleep(MAX_HOLD).await;
         }
+    }
+
+    /// Asks all routers to delay their decisions until it returns or is dropped.
+    pub async fn hold_commits_for(&self, duration: Duration) {
+        let _hold = Hold::open(&self.shared.holds, self.router_id());
+        sleep(duration.min(MAX_HOLD)).await;
     }
 
     /// Waits until the holds that are open now have ended or expired.

@@ -8,6 +8,7 @@ pub(crate) const TABLES: &str = "synod/sql/catalog/tables/";
 pub(crate) const PROGRAMS: &str = "synod/sql/catalog/programs/";
 pub(crate) const ROUTERS: &str = "synod/sql/routers/";
 pub(crate) const DECISIONS: &str = "synod/sql/decisions/";
+pub(crate) const WAITS: &str = "synod/sql/waits/";
 pub(crate) const SHARDS: &str = "synod/sql/shards/";
 pub(crate) const OWNER: &str = "synod/sql/owner";
 pub(crate) const JOB_RECORDS: &str = "synod/sql/jobs/records/";
@@ -31,6 +32,10 @@ pub(crate) fn programs(name: &str) -> String {
 
 pub(crate) fn router(router_id: u64) -> String {
     format!("{ROUTERS}{router_id:016x}")
+}
+
+pub(crate) fn waits(router_id: u64) -> String {
+    format!("{WAITS}{router_id:016x}")
 }
 
 pub(crate) fn decision(transaction_id: &str) -> String {

@@ -25,7 +25,7 @@ use crate::{Store, keys};
 pub(crate) struct Registration {
     pub(crate) incarnation: Option<Revision>,
     pub(crate) is_closed: bool,
-    lease: Option<LeaseId>,
+    pub(crate) lease: Option<LeaseId>,
 }
 
 impl<K: Kv> Store<K> {

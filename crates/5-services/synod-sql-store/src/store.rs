@@ -19,11 +19,11 @@ use crate::commit::Commits;
 use crate::holds::Holds;
 use crate::ids::KnownCounters;
 use crate::keys;
+use crate::marks::FollowedDecisions;
 use crate::monitor::Monitor;
 use crate::recovery::Recovery;
 use crate::registration::Registration;
 use crate::requests::{STORE_TIMEOUT, execute, find, get, store_error};
-use crate::snapshot::FollowedDecisions;
 use crate::usage::{Usage, View};
 
 /// One router's handle on the catalog, the ID counters and the commit decisions. Cheap to clone.

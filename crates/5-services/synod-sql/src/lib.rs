@@ -5,6 +5,7 @@
 
 mod arguments;
 mod catalog;
+mod changes;
 mod character_set;
 mod characteristics;
 mod collation;
@@ -35,6 +36,7 @@ mod text_keys;
 
 pub use arguments::collated_argument;
 pub use catalog::*;
+pub use changes::Changes;
 pub use character_set::CharacterSet;
 pub use characteristics::Characteristics;
 pub use collation::{AsciiWeights, KeyCollation};

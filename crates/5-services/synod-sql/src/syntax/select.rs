@@ -68,6 +68,8 @@ impl Parser<'_> {
                 self.list(Self::qualified_name)?;
             }
             select.skips_locked = self.is("skip");
+            self.features.skips_locked |= select.skips_locked;
+            self.features.locking_count += 1;
             if !self.eat("nowait") && self.eat_any(&["wait", "skip"]) {
                 self.advance();
             }
@@ -130,6 +132,7 @@ impl Parser<'_> {
         self.destination()?;
         if self.eat("from") && !self.eat("dual") {
             select.from = Some(self.relations()?);
+            self.features.from_count += 1;
         }
         select.filter = self.clause("where")?;
         if self.eat_all(&["group", "by"]) {

@@ -1,0 +1,115 @@
+//! Which tables a commit has changed, and how a statement reads them. Together they tell whether a commit
+//! that overlaps a statement can affect its result.
+
+use std::ops::BitOr;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::syntax::Body;
+use crate::{Catalog, ShardId, Statement};
+
+/// Two sets of tables, as [`Statement::table_bits`] gives them. Tables may share a bit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Changes {
+    pub written: u64,
+    /// Those with a deletion on one shard and an insertion on another.
+    pub moved: u64,
+}
+
+impl Changes {
+    /// No table.
+    pub const NONE: Self = Changes { written: 0, moved: 0 };
+    /// What a commit may have done if nothing is known about it.
+    pub const ALL: Self = Changes { written: u64::MAX, moved: u64::MAX };
+
+    /// Any change of these tables.
+    pub fn writes(tables: u64) -> Self {
+        Changes { written: tables, moved: 0 }
+    }
+
+    /// A move of one of their rows.
+    pub fn moves(tables: u64) -> Self {
+        Changes { written: 0, moved: tables }
+    }
+
+    /// Whether they have a change in common.
+    pub fn intersects(self, other: Self) -> bool {
+        self.without(other) != self
+    }
+
+    /// The changes that `other` does not have.
+    #[must_use]
+    pub fn without(self, other: Self) -> Self {
+        Changes { written: self.written & !other.written, moved: self.moved & !other.moved }
+    }
+}
+
+impl BitOr for Changes {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Changes { written: self.written | other.written, moved: self.moved | other.moved }
+    }
+}
+
+impl Statement {
+    /// A bit for each of the catalog's tables that it may touch, and for those whose changes cascade to them.
+    pub fn table_bits(&self, catalog: &Catalog) -> u64 {
+        let (mut names, mut at) = (self.tables(catalog), 0);
+        while let Some(name) = names.get(at) {
+            let schema = catalog.tables.get(*name).and_then(|table| table.schema.as_ref());
+            for key in schema.into_iter().flat_map(|schema| &schema.foreign_keys) {
+                if key.changes_child() && !names.contains(&key.parent.as_str()) {
+                    names.push(&key.parent);
+                }
+            }
+            at += 1;
+        }
+        let bit = |name: &str| 1u64 << (xxh3_64(name.to_ascii_lowercase().as_bytes()) % 64);
+        names.into_iter().map(bit).fold(0, BitOr::bitor)
+    }
+
+    /// The primary shard and all that have one of its tables.
+    pub fn possible_shards(&self, catalog: &Catalog) -> Vec<ShardId> {
+        let mut used = vec![ShardId::PRIMARY];
+        for name in self.tables(catalog) {
+            used.extend(catalog.tables[name].distribution.shards());
+        }
+        catalog.shards.keys().copied().filter(|shard| used.contains(shard)).collect()
+    }
+
+    /// Whether one of its queries has a locking clause.
+    pub fn has_locking_read(&self) -> bool {
+        let has = |words: &[u8]| self.sql.windows(words.len()).any(|it| it.eq_ignore_ascii_case(words));
+        self.features.locking_count > 0
+            || !self.is_parsed() && (has(b"for update") || has(b"for share") || has(b"share mode"))
+    }
+
+    /// Whether one of its queries or programs may read a table without a locking clause.
+    pub fn has_plain_read(&self, catalog: &Catalog) -> bool {
+        self.features.from_count > self.features.locking_count
+            || !self.is_parsed() && *self.kind() == crate::Kind::Read
+            || !self.calls.is_empty() && self.names_program(catalog)
+    }
+
+    /// Whether it has `SKIP LOCKED`.
+    pub fn skips_locked(&self) -> bool {
+        self.features.skips_locked
+    }
+
+    /// Whether it names several tables, or one several times.
+    pub fn has_several_tables(&self) -> bool {
+        self.tables.len() > 1
+    }
+
+    /// Whether it is an `INSERT` or a `REPLACE`.
+    pub fn inserts_rows(&self) -> bool {
+        matches!(self.body, Body::Insert(_))
+    }
+
+    /// Whether it is a `DELETE`.
+    pub fn deletes_rows(&self) -> bool {
+        matches!(&self.body, Body::Change(change) if change.assigned.is_empty())
+    }
+}
