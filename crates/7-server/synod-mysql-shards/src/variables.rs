@@ -81,7 +81,7 @@ fn set_statement(current: &Variables, wanted: &Variables, is_secondary: bool) ->
         _ => format!("{name} = DEFAULT"),
     });
     let changed = changed.map(|(name, value)| match (name.as_str(), value.as_str()) {
-        // No server sees a deadlock across shards, so only a timeout ends one. It has waits on at least two
+        // It ends a deadlock across shards that the routers do not find. That has waits on at least two
         // shards, so the primary can keep its own timeout.
         ("innodb_lock_wait_timeout", "DEFAULT") if is_secondary => {
             format!(

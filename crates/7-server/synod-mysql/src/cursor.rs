@@ -1,6 +1,7 @@
 //! Read-only cursors. As on a server, the result is stored when the statement runs, and fetched in parts.
 //! So a cursor holds no connection to a shard.
 
+use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 
 use synod_mysql_wire::{OkPacket, SqlError, code, status};
@@ -67,6 +68,12 @@ impl CursorWriter {
         Ok(Cursor { rows: BufReader::new(file), remaining_rows: row_count })
     }
 
+    /// Sends the result that it has held back, except for its last packet.
+    pub async fn pass_on(self, client: &mut Client, row_count: u64) -> Result<(), SqlError> {
+        self.head.iter().for_each(|payload| client.write_head_packet(payload));
+        self.finish(row_count)?.fetch(client, row_count).await.map(drop)
+    }
+
     /// Servers send the columns before an interruption. Without them, Connector/J does not report a timeout.
     pub fn abandon(self, client: &mut Client, error: &SqlError) {
         if error.code == QUERY_INTERRUPTED {
@@ -92,6 +99,18 @@ impl Cursor {
         self.rows.read_exact(payload).map_err(failed)?;
         self.remaining_rows -= 1;
         Ok(true)
+    }
+
+    /// A hash of all rows, whatever their order. None may have been read.
+    pub fn digest(&mut self) -> Result<u64, SqlError> {
+        let (row_count, mut row, mut sum) = (self.remaining_rows, Vec::new(), 0u64);
+        while self.read_row(&mut row)? {
+            let mut hasher = DefaultHasher::new();
+            hasher.write(&row);
+            sum = sum.wrapping_add(hasher.finish());
+        }
+        self.remaining_rows = row_count;
+        self.rows.rewind().map(|()| sum).map_err(failed)
     }
 
     pub async fn fetch(&mut self, client: &mut Client, max_rows: u64) -> Result<Outcome, SqlError> {

@@ -13,11 +13,13 @@ use synod_mysql_shards::Cluster;
 use synod_mysql_wire::{SqlError, code};
 use synod_net::tls::Acceptor;
 use synod_sql::{ShardId, TrafficLog};
+use synod_sql_store::Participant;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OnceCell};
 use tokio::time::timeout;
 
 use crate::ephemeral_tls::EphemeralTls;
+use crate::isolation::PrepareCounts;
 use crate::login::{Host, KeyPair, accept};
 use crate::programs::PlainNames;
 use crate::schemas::SeenSchemas;
@@ -30,10 +32,13 @@ pub struct Router {
     pub traffic: Mutex<TrafficLog>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) memory: MemoryBudget,
-    /// Whether every transaction, and every read across shards, takes a snapshot.
+    /// Whether every transaction takes a snapshot.
     pub(crate) has_consistent_reads: bool,
     /// What one statement may copy into temporary tables.
     pub max_gather_bytes: u64,
+    /// The bits of the tables that have been gathered in a `REPEATABLE READ` transaction.
+    pub(crate) gathered_tables: AtomicU64,
+    pub(crate) prepare_counts: Mutex<PrepareCounts>,
     pub(crate) defaults: Defaults,
     pub(crate) definitions: Definitions,
     pub(crate) schemas: SeenSchemas,
@@ -79,6 +84,10 @@ pub(crate) struct Activity {
     /// The shards' IDs for the connections that run the current statement.
     pub running: Vec<(ShardId, u32)>,
     pub kill_count: u64,
+    /// The search for deadlocks fills in its times.
+    pub participant: Participant,
+    /// Its statement has been interrupted to end a deadlock.
+    pub is_victim: bool,
     /// The primary shard's ID that the session has last reported as its own.
     pub shard_id: Option<u32>,
 }
@@ -103,6 +112,8 @@ impl Router {
             memory,
             has_consistent_reads,
             max_gather_bytes,
+            gathered_tables: AtomicU64::new(0),
+            prepare_counts: Mutex::default(),
             defaults: Defaults::default(),
             definitions: Definitions::default(),
             schemas: SeenSchemas::default(),
@@ -157,6 +168,32 @@ impl Router {
             target.closed.notify_one();
         }
         Ok(())
+    }
+}
+
+impl Activity {
+    /// A query is about to run on the shard's connection with this ID.
+    pub fn on_query(&mut self, shard: ShardId, id: u32, may_lock: bool) {
+        let Participant { connections, locked, waiting_ms, .. } = &mut self.participant;
+        self.running.push((shard, id));
+        if !connections.contains(&(shard, id)) {
+            connections.push((shard, id));
+        }
+        if may_lock && !locked.contains(&shard) {
+            locked.push(shard);
+        }
+        *waiting_ms = None;
+    }
+
+    /// The client's statement has ended, and only some connections may still have locks.
+    pub fn on_response(&mut self, has_locks: impl Fn(&(ShardId, u32)) -> bool) {
+        let Participant { connections, locked, started_ms, .. } = &mut self.participant;
+        connections.retain(has_locks);
+        if connections.is_empty() {
+            locked.clear();
+            *started_ms = None;
+        }
+        self.is_victim = false;
     }
 }
 

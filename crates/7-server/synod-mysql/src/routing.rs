@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use synod_base::lock;
 use synod_mysql_jobs::run_ddl;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Context, Ddl, Kind, Plan, Query, Statement, TextKeys};
@@ -12,6 +13,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::client::Outcome;
 use crate::schemas::is_stale;
+use crate::cursor::QUERY_INTERRUPTED;
+use crate::isolation::Read;
 use crate::session::Session;
 use crate::statement::Request;
 use crate::transaction::rolled_back;
@@ -30,6 +33,10 @@ impl Session<'_> {
             Arc::make_mut(&mut self.settings.variables).remove("timestamp");
         }
         result
+    }
+
+    fn was_deadlock_victim(&self) -> bool {
+        std::mem::take(&mut lock(&self.handle.activity).is_victim)
     }
 
     async fn plan_and_run(
@@ -73,11 +80,6 @@ impl Session<'_> {
             {
                 continue;
             }
-            if let Some(shards) = self.shards_to_snapshot(&plan)
-                && !request.statement.is_fetch()
-            {
-                return Box::pin(self.route_in_snapshot(request, &catalog, &shards)).await;
-            }
             if uses_several_clocks(&plan)
                 && matches!(request.statement.kind(), Kind::Read | Kind::Write)
                 && !request.statement.session_use().is_program
@@ -116,14 +118,15 @@ impl Session<'_> {
                     if self.connect(&catalog, version, &[&queries]).await? =>
                 {
                     self.begin_if_needed(request, queries.len());
-                    match Box::pin(self.scatter(request, &context, &queries, merge)).await? {
+                    let read = Read::Scatter(&queries, &merge, version);
+ match self.read_isolated(request, &context, read).await? {
                         Some(outcome) => return Ok(outcome),
                         None => continue,
                     }
                 }
                 Plan::Gather(gather) => {
                     self.begin_if_needed(request, catalog.shards.len());
-                    match Box::pin(self.gather(request, &context, &gather)).await? {
+                    match self.read_isolated(request, &context, Read::Gather(&gather)).await? {
                         Some(outcome) => return Ok(outcome),
                         None => continue,
                     }
@@ -152,6 +155,9 @@ impl Session<'_> {
             };
             if self.connect(&catalog, version, &[slice::from_ref(&query)]).await? {
                 self.begin_if_needed(request, 1);
+                if self.opens_first_view(request.statement, &catalog) {
+                    Box::pin(self.before_first_view(&catalog)).await?;
+                }
                 return self.run_single(request, &catalog, &query).await;
             }
         }
@@ -262,4 +268,5 @@ fn uses_several_clocks(plan: &Plan<'_>) -> bool {
 
 /// A statement is planned again for its IDs, and after each fence or changed table that it meets.
 const MAX_PLANS: usize = 12;
+const MAX_DEADLOCKS: usize = 10;
 const MAX_PAUSE: Duration = Duration::from_secs(30);

@@ -13,6 +13,7 @@ use crate::Router;
 use crate::client::{Client, Outcome};
 use crate::connection_id::ConnectionId;
 use crate::connections::Connections;
+use crate::isolation::ReadState;
 use crate::named_statements::NamedStatement;
 use crate::prepared::PreparedStatement;
 use crate::programs::ProgramState;
@@ -33,6 +34,7 @@ pub(crate) struct Session<'a> {
     /// The current statement is an `EXECUTE` whose arguments have collations of their own.
     pub has_collated_arguments: bool,
     pub diagnostics: Diagnostics,
+    pub reads: ReadState,
     pub writes: WriteState,
     /// The session ends after the current response.
     pub is_closing: bool,
@@ -84,6 +86,7 @@ impl<'a> Session<'a> {
             last_statement_id: 0,
             named_statements: BTreeMap::new(),
             diagnostics: Diagnostics::default(),
+            reads: ReadState::default(),
             writes: WriteState::default(),
             is_closing: false,
             has_collated_arguments: false,
@@ -132,6 +135,12 @@ impl<'a> Session<'a> {
             Err(error) => Box::pin(self.respond_with_error(error)).await,
         }
         self.shards.release();
+        lock(&self.handle.activity).on_response(|connection| {
+            self.shards.held.iter().any(|held| {
+                (held.branch.is_some() || self.shards.has_table_locks)
+                    && *connection == (held.shard, held.connection.greeting().connection_id)
+            })
+        });
     }
 
     async fn respond_with_error(&mut self, mut error: SqlError) {

@@ -1,4 +1,4 @@
-//! Gives a transaction or a single read one snapshot across shards.
+//! Gives a transaction one snapshot of all shards.
 //!
 //! InnoDB opens a branch's read view at its first read, and cannot replace it. An attempt that
 //! `synod-sql-store` rejects restarts the branches, so a snapshot must precede a transaction's work.
@@ -6,10 +6,9 @@
 use futures_util::future::join_all;
 use synod_mysql_shards::Row;
 use synod_mysql_wire::{Format, SqlError, command};
-use synod_sql::{Catalog, Characteristics, Kind, Plan, ShardId};
+use synod_sql::{Catalog, Characteristics, Kind, ShardId};
 use synod_sql_store::{Branch as _, PLAIN_COMMIT, ReadViews};
 
-use crate::client::Outcome;
 use crate::connections::{Connections, Held};
 use crate::session::Session;
 use crate::statement::Request;
@@ -60,40 +59,6 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// The shards of a read that needs a snapshot of its own.
-    pub fn shards_to_snapshot(&self, plan: &Plan<'_>) -> Option<Vec<ShardId>> {
-        let is_alone = self.shards.transaction.is_none() && self.settings.autocommit;
-        if !self.router.has_consistent_reads || !is_alone || self.shards.has_table_locks {
-            return None;
-        }
-        match plan {
-            Plan::Gather(_) => {
-                Some(self.router.cluster.store.catalog().shards.keys().copied().collect())
-            }
-            Plan::Scatter(queries, _) => Some(queries.iter().map(|query| query.shard).collect()),
-            _ => None,
-        }
-    }
-
-    /// Runs such a read as a transaction.
-    pub async fn route_in_snapshot(
-        &mut self,
-        request: Request<'_>,
-        catalog: &Catalog,
-        shards: &[ShardId],
-    ) -> Result<Outcome, SqlError> {
-        self.shards.begin().may_take_snapshot = false;
-        let result = match self.take_snapshot(catalog, shards).await {
-            Ok(()) => Box::pin(self.route(request)).await,
-            Err(error) => Err(error),
-        };
-        match result {
-            Ok(_) => self.shards.commit().await?,
-            Err(_) => self.shards.rollback().await,
-        }
-        result
-    }
-
     async fn take_snapshot(
         &mut self,
         catalog: &Catalog,
@@ -111,32 +76,34 @@ impl Session<'_> {
             [_] => views.open().await?,
             _ => self.router.cluster.store.take_snapshot(&mut views).await?,
         }
+        self.shards.begin().views.is_snapshot = true;
         // A rollback to a savepoint from before InnoDB's first read would close the read view.
         self.shards.renew_savepoints().await
     }
 
-    /// The level of the open transaction.
-    fn isolation(&self) -> Option<&'static str> {
+    /// The level of the open transaction, or else of the session.
+    pub fn isolation(&self) -> Option<&'static str> {
         let of_session = |name: &str| {
             Characteristics::from_variable(name, self.settings.variables.get(name)?)?.isolation
         };
-        let stated = self.shards.transaction.as_ref()?.characteristics.isolation;
+        let stated = self.shards.transaction.as_ref().and_then(|open| open.characteristics.isolation);
         stated
             .or_else(|| of_session("tx_isolation"))
             .or_else(|| of_session("transaction_isolation"))
     }
 }
 
-/// The branches of a transaction that has neither read nor written a table.
-struct Branches<'s, 'a> {
-    connections: &'s mut Connections<'a>,
-    shards: &'s [ShardId],
+/// A session's connections. Only a transaction that has used no table may discard its views.
+pub(crate) struct Branches<'s, 'a> {
+    pub connections: &'s mut Connections<'a>,
+    /// Those whose branches start again after that.
+    pub shards: &'s [ShardId],
 }
 
 impl ReadViews for Branches<'_, '_> {
     async fn prepared(&mut self) -> Result<Vec<String>, SqlError> {
         let mut listings = Vec::new();
-        for held in self.connections.held.iter_mut().filter(|held| held.branch.is_some()) {
+        for held in &mut self.connections.held {
             listings.push(unfinished_commits(held));
         }
         let listings: Vec<_> = join_all(listings).await.into_iter().collect::<Result<_, _>>()?;
@@ -144,8 +111,7 @@ impl ReadViews for Branches<'_, '_> {
     }
 
     async fn open(&mut self) -> Result<(), SqlError> {
-        let sql = "SELECT * FROM _synod.fence LIMIT 1";
-        self.connections.execute_on(|held| held.branch.is_some(), sql).await
+        self.connections.execute_on(|held| held.branch.is_some(), OPEN_VIEW).await
     }
 
     async fn discard(&mut self) -> Result<(), SqlError> {
@@ -176,4 +142,5 @@ fn transaction_id(row: &Row) -> Option<String> {
     row.text(3).get(..row.number(1)? as usize).map(str::to_owned)
 }
 
-const REPEATABLE_READ: &str = "REPEATABLE-READ";
+pub(crate) const OPEN_VIEW: &str = "SELECT * FROM _synod.fence LIMIT 1";
+pub(crate) const REPEATABLE_READ: &str = "REPEATABLE-READ";

@@ -13,10 +13,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::join_all;
 use synod_mysql_wire::{SqlError, code, command};
-use synod_sql::{Characteristics, ShardId, quote_name};
+use synod_sql::{Changes, Characteristics, ShardId, quote_name};
 use synod_sql_store::Branch as _;
 
 use crate::connections::{Connections, Held};
+use crate::isolation::Views;
 use crate::locked_commit::commit_under_locks;
 
 pub(crate) struct Transaction {
@@ -33,14 +34,25 @@ pub(crate) struct Transaction {
     pub is_started: bool,
     /// With consistent reads: none of the client's statements has used a table in it.
     pub may_take_snapshot: bool,
+    pub views: Views,
 }
 
+#[derive(Default)]
 pub(crate) struct Branch {
     /// `None` for a plain transaction.
     xid: Option<String>,
     pub has_written: bool,
+    pub tables: WrittenTables,
     /// `XA END` has been sent.
     is_ended: bool,
+}
+
+/// The bits of the distributed tables that a branch has changed, and of the sharded ones by their changes.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct WrittenTables {
+    pub written: u64,
+    pub inserted: u64,
+    pub deleted: u64,
 }
 
 impl Connections<'_> {
@@ -54,6 +66,7 @@ impl Connections<'_> {
             may_have_locks: false,
             is_started: false,
             may_take_snapshot: true,
+ views: Views::default(),
         })
     }
 
@@ -76,7 +89,7 @@ impl Connections<'_> {
         let open = self.begin();
         (open.is_started, open.may_take_snapshot) = (true, false);
         self.held(ShardId::PRIMARY).branch =
-            Some(Branch { xid: None, has_written: true, is_ended: false });
+            Some(Branch { has_written: true, ..Branch::default() });
     }
 
     /// Starts the open transaction's branch on an acquired shard, unless there is one.
@@ -99,7 +112,7 @@ impl Connections<'_> {
             connection.execute(format!("SAVEPOINT {}", quote_name(name))).await?;
         }
         held.is_invalid = false;
-        held.branch = Some(Branch { xid, has_written: false, is_ended: false });
+        held.branch = Some(Branch { xid, ..Branch::default() });
         Ok(())
     }
 
@@ -137,6 +150,9 @@ impl Connections<'_> {
         let savepoints = &mut self.transaction.as_mut().ok_or_else(missing)?.savepoints;
         let position = savepoints.iter().rposition(|set| set.eq_ignore_ascii_case(name));
         savepoints.truncate(position.ok_or_else(missing)? + usize::from(roll_back));
+        if roll_back {
+ self.begin().views.on_rollback_to_savepoint();
+}
         let verb = if roll_back { "ROLLBACK TO" } else { "RELEASE" };
         self.execute_on_branches(&format!("{verb} SAVEPOINT {}", quote_name(name))).await
     }
@@ -165,7 +181,7 @@ impl Connections<'_> {
             self.rollback().await;
             return Err(rolled_back("the connection to a shard was lost"));
         }
-        let Some(transaction) = self.transaction.take() else { return Ok(()) };
+        let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
         let has_written =
             |held: &Held| held.branch.as_ref().is_some_and(|branch| branch.has_written);
         self.held.sort_by_key(|held| !has_written(held));
@@ -180,6 +196,7 @@ impl Connections<'_> {
                  began before the first table was distributed",
             ));
         }
+        transaction.global.changes = Some(changes_of(writers));
         let mut result = if writers.len() > 1 && !self.has_table_locks {
             let result =
                 Box::pin(self.router.cluster.store.commit(transaction.global, writers)).await;
@@ -214,6 +231,17 @@ impl Connections<'_> {
             held.connection.close();
         }
     }
+}
+
+fn changes_of(writers: &[Held]) -> Changes {
+    let (mut changes, mut inserted, mut deleted) = (Changes::NONE, 0, 0);
+    for Branch { tables, .. } in writers.iter().filter_map(|held| held.branch.as_ref()) {
+        changes.written |= tables.written;
+        changes.moved |= (tables.inserted & deleted) | (tables.deleted & inserted);
+        inserted |= tables.inserted;
+        deleted |= tables.deleted;
+    }
+    changes
 }
 
 async fn commit_separately(held: &mut [Held]) -> Result<(), SqlError> {

@@ -8,6 +8,7 @@ use synod_sql::{Catalog, Context, Origin, Query, ShardId, Write};
 
 use crate::client::Outcome;
 use crate::insert_id::has_inserted_all;
+use crate::isolation::{Attempts, OVERLAPPED, WriteCheck};
 use crate::memory::BufferMemory;
 use crate::session::Session;
 use crate::statement::Request;
@@ -23,6 +24,12 @@ struct Part {
     first_id: Option<u64>,
 }
 
+impl Part {
+    fn counts(&self) -> (u64, usize, &[u8]) {
+        (self.ok.affected_rows, self.rows.len(), &self.ok.info)
+    }
+}
+
 impl Session<'_> {
     pub async fn write(
         &mut self,
@@ -36,6 +43,7 @@ impl Session<'_> {
             ([query], []) if write.guards.is_empty() && write.first_inserted.is_none() => {
                 self.send(request, query).await?;
                 let outcome = self.relay(catalog, query.shard).await?;
+                self.record_tables(request, catalog, write, query.shard);
                 self.end_part(query.shard, outcome.rows.is_some()).await?;
                 self.save_last_insert_id(request, write).await?;
                 outcome
@@ -106,10 +114,15 @@ impl Session<'_> {
             )
             .await?;
         }
+        let mut attempts = Attempts::default();
         let mut parts = loop {
             let (unit, mut blocked) = (self.begin_unit().await?, None);
             let result = self.write_parts(request, catalog, write, &mut blocked).await;
+            if !result.as_ref().is_err_and(|error| error.code == OVERLAPPED) {
+                attempts.end_hold();
+            }
             match (self.end_unit(unit, result).await, blocked) {
+                (Err(error), _) if error.code == OVERLAPPED => attempts.repeat(self.router)?,
                 (Err(error), Some(read))
                     if error.code == code::LOCK_WAIT_TIMEOUT && waits < MAX_WAITS =>
                 {
@@ -140,6 +153,7 @@ impl Session<'_> {
         write: &Write<'_>,
         blocked: &mut Option<Query<'static>>,
     ) -> Result<Vec<Part>, SqlError> {
+        let check = self.start_write_check(request.statement, catalog, write).await?;
         for query in &write.guards {
             if !self.read_rows(request, query).await?.is_empty() {
                 return Err(SqlError::refused("it moves a row"));
@@ -149,9 +163,21 @@ impl Session<'_> {
         for query in &write.queries {
             let part = self.run_part(request, query).await?;
             let count = part.ok.affected_rows + part.rows.len() as u64;
-            written.extend((count > 0).then_some(query.shard));
+            if count > 0 {
+                written.insert(query.shard);
+                self.record_tables(request, catalog, write, query.shard);
+            }
             row_count += count;
+            // The other copies then have at least the rows that it has matched in the first.
+            if let Some(WriteCheck { check, compares_copies: true }) = &check && parts.is_empty() {
+                Box::pin(self.wait_for_decided(check)).await?;
+            }
             parts.push(part);
+        }
+        if let Some(WriteCheck { check, compares_copies }) = &check
+            && (!compares_copies || parts.iter().any(|part| part.counts() != parts[0].counts()))
+        {
+            Box::pin(self.finish_check(check)).await?;
         }
         self.save_last_insert_id(request, write).await?;
         if write.required_rows.is_some_and(|required| required != row_count) {
@@ -176,6 +202,17 @@ impl Session<'_> {
             }
         }
         Ok(parts)
+    }
+
+    fn record_tables(&mut self, request: Request<'_>, catalog: &Catalog, write: &Write<'_>, shard: ShardId) {
+        let Some(branch) = &mut self.shards.held(shard).branch else { return };
+        let (statement, bits) = (request.statement, request.statement.table_bits(catalog));
+        branch.tables.written |= bits;
+        if !write.is_copied && statement.inserts_rows() {
+            branch.tables.inserted |= bits;
+        } else if !write.is_copied && statement.deletes_rows() {
+            branch.tables.deleted |= bits;
+        }
     }
 
     /// For `LAST_INSERT_ID(expression)`.

@@ -5,16 +5,12 @@ use synod_sql::{Assignments, Origin, ReferenceAction, RowChange, RowTable, Sql, 
 
 use super::steps::{Steps, Values, number};
 use super::totals::counts;
+use crate::capture::Captured;
+use crate::transaction::rolled_back;
 
 impl Steps<'_, '_> {
     pub async fn change(&mut self, changes: &[RowChange]) -> Result<(), SqlError> {
-        let mut results = Vec::new();
-        for change in changes {
-            let query = self.typed_query(&change.select).await?;
-            let is_lenient =
-                change.ignores || change.assignments.is_none() && self.catalog.is_mariadb();
-            results.push(self.select_for_write(&query, is_lenient).await?);
-        }
+        let results = self.select_changed_rows(changes).await?;
         for (at, (change, mut result)) in changes.iter().zip(results).enumerate() {
             let is_stale = changes[..at].iter().any(|earlier| may_outdate(earlier, change));
             let mut previous = Sql::new();
@@ -43,6 +39,23 @@ impl Steps<'_, '_> {
             }
         }
         Ok(())
+    }
+
+    /// Each table's query has the same join. Without gap locks, a later one may find a new row of it.
+    async fn select_changed_rows(&mut self, changes: &[RowChange]) -> Result<Vec<Captured>, SqlError> {
+        for _ in 0..MAX_SELECTIONS {
+            let mut results = Vec::<Captured>::new();
+            for change in changes {
+                let query = self.typed_query(&change.select).await?;
+                let is_lenient =
+                    change.ignores || change.assignments.is_none() && self.catalog.is_mariadb();
+                results.push(self.select_for_write(&query, is_lenient).await?);
+            }
+            if self.session.locks_gaps() || results.iter().all(|it| it.row_count == results[0].row_count) {
+                return Ok(results);
+            }
+        }
+        Err(rolled_back("other transactions keep changing which rows the statement joins"))
     }
 
     /// The rows as they are now. Like a server, it loses those whose primary key has changed.
@@ -220,3 +233,5 @@ pub fn needs_primary_key(table: &RowTable) -> SqlError {
         table.name
     ))
 }
+
+const MAX_SELECTIONS: usize = 5;

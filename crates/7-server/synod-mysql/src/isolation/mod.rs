@@ -1,0 +1,15 @@
+//! Gives a statement that runs in several steps, or on several shards, the isolation of one statement.
+//!
+//! Where it can, a read gets read views that agree (`views.rs`). Otherwise the statement runs, and is
+//! repeated if a commit has come between its shards (`overlap.rs`) or between its steps (`rereads.rs`).
+
+mod overlap;
+mod reads;
+mod rereads;
+mod views;
+mod writes;
+
+pub(crate) use overlap::{Attempts, Check, OVERLAPPED, PrepareCounts};
+pub(crate) use reads::{Read, ReadState};
+pub(crate) use views::Views;
+pub(crate) use writes::WriteCheck;

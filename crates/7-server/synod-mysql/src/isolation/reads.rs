@@ -1,0 +1,279 @@
+//! Chooses how a merged or gathered query gets the isolation of one statement.
+
+use std::mem::replace;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures_util::future::BoxFuture;
+use synod_mysql_wire::{SqlError, code};
+use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, Query, ShardId};
+use tokio::time::timeout;
+
+use super::overlap::not_isolated;
+use super::rereads::Rereads;
+use super::{Attempts, Check, OVERLAPPED};
+use crate::client::Outcome;
+use crate::cursor::CursorWriter;
+use crate::session::Session;
+use crate::snapshot::REPEATABLE_READ;
+use crate::statement::Request;
+use crate::unique::SECOND_CONNECTION_TIMEOUT;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Read<'r> {
+    /// With the catalog version that must pass the shards' fences.
+    Scatter(&'r [Query<'r>], &'r Merge, u64),
+    Gather(&'r Gather),
+}
+
+#[derive(Default)]
+pub(crate) struct ReadState {
+    /// While a query runs: the shards on which its steps are isolated.
+    pub shards: Option<Vec<ShardId>>,
+    /// For the next merge to finish, once every shard has begun to read.
+    pub check: Option<Box<Check>>,
+    /// The open transaction ends with the current query.
+    pub(super) has_own_transaction: bool,
+    pub(super) rereads: Rereads,
+}
+
+/// What a query comes to, unless it fails.
+enum Answer {
+    /// `None` if it must be planned again.
+    Done(Option<Outcome>),
+    MustGather(Gather),
+}
+
+struct Run<'s, 'a> {
+    session: &'s mut Session<'a>,
+    request: Request<'s>,
+    context: &'s Context<'s>,
+    catalog: &'s Catalog,
+    read: Read<'s>,
+    tables: u64,
+}
+
+impl Session<'_> {
+    /// `None` if the statement must be planned again.
+    pub fn read_isolated<'s>(
+        &'s mut self,
+        request: Request<'s>,
+        context: &'s Context<'s>,
+        read: Read<'s>,
+    ) -> BoxFuture<'s, Result<Option<Outcome>, SqlError>> {
+        Box::pin(async move {
+            let (catalog, tables) = (context.catalog, request.statement.table_bits(context.catalog));
+            let mut run = Run { session: self, request, context, catalog, read, tables };
+            match run.choose().await? {
+                Answer::Done(outcome) => Ok(outcome),
+                Answer::MustGather(gather) => {
+                    self.read_isolated(request, context, Read::Gather(&gather)).await
+                }
+            }
+        })
+    }
+}
+
+impl Run<'_, '_> {
+    async fn choose(&mut self) -> Result<Answer, SqlError> {
+        let (statement, session) = (self.request.statement, &mut *self.session);
+        let (is_alone, locks) = (session.shards.transaction.is_none(), statement.has_locking_read());
+        if session.reads.shards.is_some()
+            || session.shards.has_table_locks
+            || *statement.kind() == Kind::ImplicitCommit
+            || !locks && !session.router.has_consistent_reads && session.isolation() == Some("READ-UNCOMMITTED")
+        {
+            return self.execute().await;
+        }
+        let needs_views = !locks && (is_alone || !session.locks_gaps());
+        if needs_views && matches!(self.read, Read::Scatter(..)) && self.is_repeatable() {
+            // Each shard has one view for its one query, and usually no commit comes between them.
+            let check = self.session.start_check(Changes::writes(self.tables)).await?;
+            self.session.reads.check = Some(Box::new(check));
+            let result = self.execute().await;
+            self.session.reads.check = None;
+            if !result.as_ref().is_err_and(|error| error.code == OVERLAPPED) {
+                return result;
+            }
+        }
+        if is_alone {
+            return Box::pin(self.in_own_transaction()).await;
+        }
+        if needs_views
+            && !self.needs_own_connections()
+            && let Some(answer) = Box::pin(self.beside_transaction()).await?
+        {
+            return Ok(answer);
+        }
+        Box::pin(self.in_transaction()).await
+    }
+
+    /// Its views or its locks then last until all steps are done.
+    async fn in_own_transaction(&mut self) -> Result<Answer, SqlError> {
+        let (statement, is_repeatable) = (self.request.statement, self.is_repeatable());
+        let session = &mut *self.session;
+        session.shards.begin().may_take_snapshot = false;
+        if !statement.has_locking_read() {
+            if session.isolation() != Some(REPEATABLE_READ) {
+                session.shards.begin().characteristics.isolation = Some(REPEATABLE_READ);
+            }
+            // A read-only transaction could create no temporary table.
+            if session.settings.variables.keys().any(|name| name.ends_with("_read_only")) && is_repeatable {
+                session.shards.begin().characteristics.read_only = Some(false);
+            }
+        }
+        session.reads.has_own_transaction = true;
+        let result = Box::pin(self.in_transaction()).await;
+        self.session.reads.has_own_transaction = false;
+        self.session.handle.end_statement().await;
+        match result {
+            Ok(_) => self.session.shards.commit().await?,
+            Err(_) => self.session.shards.rollback().await,
+        }
+        result
+    }
+
+    /// A `READ COMMITTED` transaction keeps no view from one step to the next, so other connections read.
+    /// `None` if those would have to wait, possibly for the transaction itself.
+    async fn beside_transaction(&mut self) -> Result<Option<Answer>, SqlError> {
+        let (shards, session) = (self.shards(), &mut *self.session);
+        let mut other = session.shards.sibling();
+        other.usage = session.shards.usage.take();
+        session.handle.end_statement().await;
+        session.shards.release();
+        let (own, variables) = (replace(&mut session.shards, other), session.settings.variables.clone());
+        Arc::make_mut(&mut session.settings.variables).insert("lock_wait_timeout".into(), "2".into());
+        let acquire = Box::pin(session.acquire_available(self.catalog, &shards));
+        let acquired = timeout(SECOND_CONNECTION_TIMEOUT, acquire).await;
+        let result = match acquired {
+            Ok(Ok(_)) => Box::pin(self.in_own_transaction()).await.map(Some),
+            Ok(Err(error)) => Err(error),
+            Err(_) => Ok(None),
+        };
+        let mut other = replace(&mut self.session.shards, own);
+        (self.session.shards.usage, self.session.settings.variables) = (other.usage.take(), variables);
+        other.release();
+        match result {
+            Err(error) if error.code == code::LOCK_WAIT_TIMEOUT => Ok(None),
+            result => result,
+        }
+    }
+
+    async fn in_transaction(&mut self) -> Result<Answer, SqlError> {
+        let (shards, session) = (self.shards(), &mut *self.session);
+        let shards = session.acquire_available(self.catalog, &shards).await?;
+        if !session.locks_gaps() {
+            return Box::pin(self.until_undisturbed(&shards)).await;
+        }
+        // Locking reads lock the gaps too, so no row can move past them.
+        if self.request.statement.has_plain_read(self.catalog) && session.isolation() == Some(REPEATABLE_READ) {
+            let (writes, moves) = (Changes::writes(self.tables), Changes::moves(self.tables));
+            let is_gathered = matches!(self.read, Read::Gather(_));
+            if is_gathered && !session.reads.has_own_transaction {
+                session.router.gathered_tables.fetch_or(self.tables, Relaxed);
+            }
+            let disputed = Box::pin(session.open_views(self.catalog, shards.clone(), writes)).await?;
+            if disputed.intersects(if is_gathered { writes } else { moves }) {
+                return Err(not_isolated());
+            }
+        }
+        self.execute_on(&shards).await
+    }
+
+    /// Without views and gap locks, the result is held back until it is known to be valid.
+    async fn until_undisturbed(&mut self, shards: &[ShardId]) -> Result<Answer, SqlError> {
+        let (statement, mut attempts) = (self.request.statement, Attempts::default());
+        let has_plain_read = statement.has_plain_read(self.catalog);
+        let relevant = match (has_plain_read, statement.skips_locked()) {
+            (true, _) => Changes::writes(self.tables),
+            (false, false) => Changes::moves(self.tables),
+            // A row that is being moved is locked.
+            (false, true) => return self.execute_on(shards).await,
+        };
+        let warning_count = self.session.diagnostics.warnings.len();
+        loop {
+            let check = self.session.start_check(relevant).await?;
+            if has_plain_read {
+                self.session.reads.rereads.start(statement, self.catalog);
+            }
+            let outer = self.session.client.cursor.replace(CursorWriter::new());
+            self.session.reads.shards = Some(shards.to_vec());
+            let result = async {
+                let answer = self.execute().await?;
+                if matches!(answer, Answer::Done(Some(_))) {
+                    self.session.reread(self.request, self.catalog).await?;
+                    self.session.finish_check(&check).await?;
+                }
+                Ok::<_, SqlError>(answer)
+            }
+            .await;
+            self.session.reads.shards = None;
+            self.session.reads.rereads.stop();
+            let held = replace(&mut self.session.client.cursor, outer);
+            match (result, held) {
+                (Err(error), _) if error.code == OVERLAPPED => {}
+                (Ok(Answer::Done(Some(outcome))), Some(held)) => {
+                    attempts.end_hold();
+                    held.pass_on(&mut self.session.client, outcome.rows.unwrap_or(0)).await?;
+                    return Ok(Answer::Done(Some(outcome)));
+                }
+                (result, _) => return result,
+            }
+            if !self.is_repeatable() {
+                return Err(not_isolated());
+            }
+            self.session.diagnostics.warnings.truncate(warning_count);
+            attempts.repeat(self.session.router)?;
+        }
+    }
+
+    async fn execute_on(&mut self, shards: &[ShardId]) -> Result<Answer, SqlError> {
+        self.session.reads.shards = Some(shards.to_vec());
+        let result = self.execute().await;
+        self.session.reads.shards = None;
+        result
+    }
+
+    async fn execute(&mut self) -> Result<Answer, SqlError> {
+        let (request, session) = (self.request, &mut *self.session);
+        match self.read {
+            Read::Gather(gather) => {
+                Box::pin(session.gather(request, self.context, gather)).await.map(Answer::Done)
+            }
+            Read::Scatter(queries, merge, version) => {
+                if !session.connect(self.catalog, version, &[queries]).await? {
+                    return Ok(Answer::Done(None));
+                }
+                let merged = Box::pin(session.try_scatter(request, self.catalog, queries, merge.clone()));
+                Ok(merged.await?.map_or_else(Answer::MustGather, |it| Answer::Done(Some(it))))
+            }
+        }
+    }
+
+    fn shards(&self) -> Vec<ShardId> {
+        match self.read {
+            Read::Scatter(queries, ..) => queries.iter().map(|query| query.shard).collect(),
+            Read::Gather(_) => self.request.statement.possible_shards(self.catalog),
+        }
+    }
+
+    /// Whether running it has no effect but its locks.
+    fn is_repeatable(&self) -> bool {
+        *self.request.statement.kind() == Kind::Read
+            && !self.session.session_use(self.request, ShardId::PRIMARY).pins_connection
+            && !self.request.statement.has_writing_program(self.catalog)
+    }
+
+    /// Whether it may read what the transaction has written, or other state of the session.
+    fn needs_own_connections(&self) -> bool {
+        let reads_others = self.request.statement.may_run_stored_program(self.catalog);
+        !self.is_repeatable()
+            || !self.session.programs.needs.is_empty()
+            || self.session.shards.held.iter().any(|held| {
+                let branch = held.branch.as_ref();
+                let has_state = held.is_pinned || branch.is_some_and(|it| it.has_written);
+                branch.is_some_and(|it| it.tables.written & self.tables != 0)
+                    || reads_others && held.shard == ShardId::PRIMARY && has_state
+            })
+    }
+}

@@ -1,0 +1,88 @@
+//! Checks a gathered query that must see the writes of its own `READ COMMITTED` transaction.
+//!
+//! InnoDB gives each of its steps a new view. So the rows are read again after the last step: if they are
+//! the same, they were current when that step ran. Rows that are found to change may also change back, so
+//! for a while the session then reads them with shared locks.
+
+use std::time::{Duration, Instant};
+
+use synod_mysql_wire::{Format, SqlError};
+use synod_sql::{Catalog, Fetch, Statement};
+
+use super::overlap::overlapped;
+use crate::capture::Captured;
+use crate::cursor::{CursorWriter, FULL};
+use crate::session::Session;
+use crate::statement::Request;
+
+#[derive(Default)]
+pub(super) struct Rereads {
+    /// The steps so far, each with the digest of its rows. `None` unless they must be checked.
+    steps: Option<Vec<(Fetch, u64)>>,
+    takes_locks: bool,
+    last_change: Option<Instant>,
+}
+
+impl Rereads {
+    pub fn start(&mut self, statement: &Statement, catalog: &Catalog) {
+        // Such a program may change the rows itself.
+        let writes = statement.has_writing_program(catalog);
+        let is_contended = self.last_change.is_some_and(|at| at.elapsed() < LOCKING_PERIOD);
+        self.steps = (!writes).then(Vec::new);
+        self.takes_locks = (writes || is_contended) && !statement.skips_locked();
+    }
+
+    pub fn stop(&mut self) {
+        (self.steps, self.takes_locks) = (None, false);
+    }
+}
+
+impl Session<'_> {
+    /// Runs a step of the gathered statement in `request`.
+    pub async fn run_fetch(
+        &mut self,
+        request: Request<'_>,
+        catalog: &Catalog,
+        fetch: &Fetch,
+        max_bytes: u64,
+    ) -> Result<Captured, SqlError> {
+        let mut statement = fetch.parse(catalog)?;
+        let is_checked = statement.is_plain_fetch() && self.shards.transaction.is_some();
+        if is_checked && self.reads.rereads.takes_locks {
+            statement = fetch.with_shared_locks().parse(catalog)?;
+        }
+        let parameters = Vec::from_iter(fetch.parameters().iter().map(|at| request.parameters[*at]));
+        let format = if parameters.is_empty() { Format::Text } else { Format::Binary };
+        let request = Request { statement: &statement, parameters: &parameters, format };
+        // The step may be gathered in turn, with other parameters.
+        let mut steps = self.reads.rereads.steps.take();
+        let warnings = std::mem::take(&mut self.diagnostics.warnings);
+        let captured = self.capture_into(request, CursorWriter::with_limit(max_bytes)).await;
+        self.diagnostics.warnings = warnings;
+        let captured = captured.and_then(|mut captured| {
+            if let Some(steps) = steps.as_mut().filter(|_| is_checked) {
+                steps.push((fetch.clone(), captured.rows.digest()?));
+            }
+            Ok(captured)
+        });
+        self.reads.rereads.steps = steps;
+        captured
+    }
+
+    pub(super) async fn reread(&mut self, request: Request<'_>, catalog: &Catalog) -> Result<(), SqlError> {
+        for (fetch, digest) in self.reads.rereads.steps.take().unwrap_or_default() {
+            let max_bytes = self.router.max_gather_bytes;
+            let is_same = match self.run_fetch(request, catalog, &fetch, max_bytes).await {
+                Err(error) if error.code == FULL => false,
+                captured => captured?.rows.digest()? == digest,
+            };
+            if !is_same {
+                self.reads.rereads.last_change = Some(Instant::now());
+                return Err(overlapped());
+            }
+        }
+        Ok(())
+    }
+}
+
+const LOCKING_PERIOD: Duration = Duration::from_secs(10);
