@@ -157,7 +157,8 @@ impl Records for Decisions {
             self.counts.insert((owner, changes), count - 1);
         }
         if kind == EventKind::Put {
-            let stated = serde_json::from_slice::<Decision>(&kv.value).ok().and_then(|it| it.changes);
+            let stated =
+                serde_json::from_slice::<Decision>(&kv.value).ok().and_then(|it| it.changes);
             let changes = stated.filter(|it| *it != Changes::NONE).unwrap_or(Changes::ALL);
             self.latest.retain_mut(|(_, earlier)| {
                 *earlier = earlier.without(changes);

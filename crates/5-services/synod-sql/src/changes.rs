@@ -81,7 +81,8 @@ impl Statement {
 
     /// Whether one of its queries has a locking clause.
     pub fn has_locking_read(&self) -> bool {
-        let has = |words: &[u8]| self.sql.windows(words.len()).any(|it| it.eq_ignore_ascii_case(words));
+        let has =
+            |words: &[u8]| self.sql.windows(words.len()).any(|it| it.eq_ignore_ascii_case(words));
         self.features.locking_count > 0
             || !self.is_parsed() && (has(b"for update") || has(b"for share") || has(b"share mode"))
     }

@@ -40,14 +40,16 @@ impl Router {
             let now_ms = self.cluster.now_ms();
             let ((handles, own), others) = (self.participants(now_ms), reports.others());
             let waiting = Vec::from_iter(own.iter().filter(|it| it.waits_across_shards()).cloned());
-            let is_possible = waiting.len() + others.iter().filter(|it| it.waits_across_shards()).count() > 1;
+            let is_possible =
+                waiting.len() + others.iter().filter(|it| it.waits_across_shards()).count() > 1;
             let mut result = Ok(());
-            // InnoDB renews its list of locks only after 100 ms without a reader, so all routers read together.
+            // InnoDB renews its list of locks only after 100 ms without a reader, so routers read together.
             if std::mem::replace(&mut last_period, now_ms / POLL_MS) != now_ms / POLL_MS {
                 let earlier = std::mem::take(&mut suspects);
                 if is_possible && !waiting.is_empty() {
                     let all = [own.clone(), others].concat();
-                    result = Box::pin(self.end_cycles(&handles, &all, &earlier, &mut suspects)).await;
+                    result =
+                        Box::pin(self.end_cycles(&handles, &all, &earlier, &mut suspects)).await;
                 }
             }
             let publish = Box::pin(reports.publish(if is_possible { &own } else { &waiting }));
@@ -104,7 +106,9 @@ impl Router {
             let _killing = handle.killing.lock().await;
             {
                 let mut activity = lock(&handle.activity);
-                if activity.running.is_empty() || activity.participant.waiting_ms != all[at].waiting_ms {
+                if activity.running.is_empty()
+                    || activity.participant.waiting_ms != all[at].waiting_ms
+                {
                     continue;
                 }
                 activity.is_victim = true;
@@ -118,9 +122,17 @@ impl Router {
         result
     }
 
-    async fn waits_on(&self, shard: ShardId, all: &[Participant]) -> Result<Vec<Observed>, SqlError> {
+    async fn waits_on(
+        &self,
+        shard: ShardId,
+        all: &[Participant],
+    ) -> Result<Vec<Observed>, SqlError> {
         let is_mariadb = self.cluster.store.catalog().is_mariadb();
-        let named = match self.cluster.query(shard, if is_mariadb { MARIADB_WAITS } else { MYSQL_WAITS }).await {
+        let named = match self
+            .cluster
+            .query(shard, if is_mariadb { MARIADB_WAITS } else { MYSQL_WAITS })
+            .await
+        {
             Err(error) if ACCESS_DENIED.contains(&error.code) => None,
             rows => Some(rows?),
         };
@@ -144,7 +156,11 @@ impl Router {
         for ((id, _), holders) in holders_by_wait {
             let holders: Option<Vec<usize>> = holders.into_iter().collect();
             if let (Some((waiter, connection)), Some(holders)) = (waiter(id), holders) {
-                observed.push(Observed { wait: LockWait { waiter, holders }, connection, is_exact: true });
+                observed.push(Observed {
+                    wait: LockWait { waiter, holders },
+                    connection,
+                    is_exact: true,
+                });
             }
         }
         let mut row_waits = Vec::new();
@@ -156,10 +172,11 @@ impl Router {
                 true => other.connections.iter().any(|it| it.0 == shard),
                 false => other.locked.contains(&shard),
             };
-            let holders = Vec::from_iter(
-                (0..all.len()).filter(|at| *at != waiter && all[*at].started_ms <= latest_ms && may_hold(&all[*at])),
-            );
-            let found = Observed { wait: LockWait { waiter, holders }, connection, is_exact: false };
+            let holders = Vec::from_iter((0..all.len()).filter(|at| {
+                *at != waiter && all[*at].started_ms <= latest_ms && may_hold(&all[*at])
+            }));
+            let found =
+                Observed { wait: LockWait { waiter, holders }, connection, is_exact: false };
             if is_table_lock {
                 observed.push(found);
             } else if all[waiter].locked.contains(&shard) {

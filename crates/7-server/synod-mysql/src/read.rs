@@ -1,18 +1,22 @@
 //! Sends queries to shards, and streams their results to the client: unchanged from one shard, or merged.
 
+use std::collections::BTreeMap;
+
 use synod_base::lock;
 use synod_mysql_shards::Head;
 use synod_mysql_wire::{Column, Format, OkPacket, SqlError, code, status};
 use synod_sql::{
-    Catalog, Context, Gather, Kind, Merge, Merger, ProgramNeed, Query, SessionUse, ShardId, Step,
+    Catalog, Gather, Kind, Merge, Merger, ProgramNeed, Query, SessionUse, ShardId, Step,
 };
 
 use crate::client::Outcome;
 use crate::cursor::{CursorWriter, FULL};
+use crate::isolation::OVERLAPPED;
 use crate::memory::BufferMemory;
 use crate::program_counts::restore_counts;
 use crate::session::Session;
 use crate::statement::Request;
+use crate::transaction::rolled_back;
 
 impl Session<'_> {
     /// Starts a query on an acquired connection, inside the session's transaction.
@@ -24,6 +28,9 @@ impl Session<'_> {
                 .bind_collated_arguments(&query.sql, &self.router.cluster.store.catalog())?,
             Format::Binary => request.statement.check_collated_arguments().map(|()| None)?,
         };
+        if self.reads.shards.as_ref().is_some_and(|shards| !shards.contains(&query.shard)) {
+            return Err(rolled_back("a shard was unavailable when the statement began"));
+        }
         if self.shards.transaction.is_some() {
             self.shards.join(query.shard).await?;
         }
@@ -46,9 +53,10 @@ impl Session<'_> {
         let connection = self.shards.get(query.shard);
         connection.check_settings_for(&query.sql)?;
         connection.count_statement();
-        lock(&self.handle.activity)
-            .running
-            .push((query.shard, connection.greeting().connection_id));
+        let (id, may_lock) =
+            (connection.greeting().connection_id, request.statement.may_lock_rows());
+        let may_lock = may_lock || self.writes.unit_depth > 0;
+        lock(&self.handle.activity).on_query(query.shard, id, may_lock);
         match (request.format, &query.parameters) {
             (Format::Text, _) => {
                 connection.send_query(bound.as_deref().unwrap_or(&query.sql)).await
@@ -187,21 +195,7 @@ impl Session<'_> {
         }
     }
 
-    /// A merge that is refused before the client has a row is answered by [`Self::gather`].
-    pub async fn scatter(
-        &mut self,
-        request: Request<'_>,
-        context: &Context<'_>,
-        queries: &[Query<'_>],
-        merge: Merge,
-    ) -> Result<Option<Outcome>, SqlError> {
-        match self.try_scatter(request, context.catalog, queries, merge).await? {
-            Ok(outcome) => Ok(Some(outcome)),
-            Err(gather) => Box::pin(self.gather(request, context, &gather)).await,
-        }
-    }
-
-    /// Leaves such a refusal to the caller.
+    /// A merge that is refused before the client has a row must be gathered instead.
     pub async fn try_scatter(
         &mut self,
         request: Request<'_>,
@@ -212,8 +206,7 @@ impl Session<'_> {
         let (mut heads, mut sent, mut has_answered) = (Vec::new(), 0, false);
         let mut result = async {
             // Locks that are taken in the order of shards cannot deadlock with each other.
-            let sql = request.statement.sql();
-            let is_locking = sql.windows(10).any(|words| words.eq_ignore_ascii_case(b"for update"));
+            let is_locking = request.statement.has_locking_read();
             for batch in queries.chunks(if is_locking { 1 } else { usize::MAX }) {
                 for query in batch {
                     self.send(request, query).await?;
@@ -244,7 +237,8 @@ impl Session<'_> {
         for (index, query) in queries[..sent].iter().enumerate() {
             let held = self.shards.held(query.shard);
             // After an error it is faster to close a connection, if the session can do without it.
-            if result.is_ok() || held.branch.is_some() || held.is_pinned || has_table_locks {
+            let goes_on = result.as_ref().err().is_none_or(|error| error.code == OVERLAPPED);
+            if goes_on || held.branch.is_some() || held.is_pinned || has_table_locks {
                 let skipped = held.connection.skip_response(index < heads.len()).await;
                 // The first error must not hide a deadlock, which has rolled its branch back.
                 if skipped
@@ -287,15 +281,27 @@ impl Session<'_> {
         queries: &[Query<'_>],
         has_answered: &mut bool,
     ) -> Result<u64, SqlError> {
+        // A shard has opened its read view by the time that it sends a row.
+        let ahead = &mut BTreeMap::new();
+        if let Some(check) = self.reads.check.take() {
+            for (index, query) in queries.iter().enumerate() {
+                ahead.insert(
+                    index,
+                    self.shards.get(query.shard).read_row().await?.map(<[u8]>::to_vec),
+                );
+            }
+            self.finish_check(&check).await?;
+        }
         let (mut first, mut rows, mut memory) = (CursorWriter::new(), 0, BufferMemory::default());
-        let (mut next, mut size_bytes) = (self.next_merged(merger, queries, &mut memory).await, 0);
+        let (mut next, mut size_bytes) =
+            (self.next_merged(merger, queries, ahead, &mut memory).await, 0);
         while let Ok(Some(row)) = &next
             && size_bytes
                 < if merger.has_untried_key() { UNTRIED_BYTES_MAX } else { HELD_BYTES_MAX }
         {
             first.write_row(row)?;
             (rows, size_bytes) = (rows + 1, size_bytes + size_of::<usize>() + row.len());
-            next = self.next_merged(merger, queries, &mut memory).await;
+            next = self.next_merged(merger, queries, ahead, &mut memory).await;
         }
         if next.as_ref().is_err_and(|error| error.code == code::NOT_SUPPORTED) {
             return next.map(|_| 0);
@@ -306,7 +312,7 @@ impl Session<'_> {
         while let Some(row) = next? {
             self.client.write_row(&row).await?;
             rows += 1;
-            next = self.next_merged(merger, queries, &mut memory).await;
+            next = self.next_merged(merger, queries, ahead, &mut memory).await;
         }
         Ok(rows)
     }
@@ -315,14 +321,17 @@ impl Session<'_> {
         &mut self,
         merger: &mut Merger,
         queries: &[Query<'_>],
+        ahead: &mut BTreeMap<usize, Option<Vec<u8>>>,
         memory: &mut BufferMemory,
     ) -> Result<Option<Vec<u8>>, SqlError> {
         loop {
             memory.grow_to(&self.shards.account, merger.buffer_bytes())?;
             match merger.step()? {
-                Step::Need(index) => {
-                    merger.feed(index, self.shards.get(queries[index].shard).read_row().await?)?
-                }
+                Step::Need(index) => match ahead.remove(&index) {
+                    Some(row) => merger.feed(index, row.as_deref())?,
+                    None => merger
+                        .feed(index, self.shards.get(queries[index].shard).read_row().await?)?,
+                },
                 Step::Row(row) => return Ok(Some(row)),
                 Step::Done => return Ok(None),
             }

@@ -12,9 +12,9 @@ use synod_sql::{Catalog, Context, Ddl, Kind, Plan, Query, Statement, TextKeys};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::Outcome;
-use crate::schemas::is_stale;
 use crate::cursor::QUERY_INTERRUPTED;
 use crate::isolation::Read;
+use crate::schemas::is_stale;
 use crate::session::Session;
 use crate::statement::Request;
 use crate::transaction::rolled_back;
@@ -23,6 +23,9 @@ impl Session<'_> {
     pub async fn route(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
         let mut has_fixed_time = false;
         let mut result = self.plan_and_run(request, &mut has_fixed_time).await;
+        if result.as_ref().is_err_and(|error| self.is_deadlock_victim(error)) {
+            result = Box::pin(self.repeat_after_deadlock(request, &mut has_fixed_time)).await;
+        }
         if result.as_ref().is_err_and(is_stale) && self.writes.unit_depth == 0 {
             result = match Box::pin(self.update_schemas(request.statement)).await {
                 Ok(()) => Box::pin(self.plan_and_run(request, &mut has_fixed_time)).await,
@@ -35,8 +38,31 @@ impl Session<'_> {
         result
     }
 
-    fn was_deadlock_victim(&self) -> bool {
-        std::mem::take(&mut lock(&self.handle.activity).is_victim)
+    fn is_deadlock_victim(&self, error: &SqlError) -> bool {
+        error.code == QUERY_INTERRUPTED
+            && std::mem::take(&mut lock(&self.handle.activity).is_victim)
+    }
+
+    /// A write that was a transaction of its own has been undone, and the client has seen nothing of it.
+    async fn repeat_after_deadlock(
+        &mut self,
+        request: Request<'_>,
+        has_fixed_time: &mut bool,
+    ) -> Result<Outcome, SqlError> {
+        for _ in 0..MAX_DEADLOCKS {
+            self.handle.end_statement().await;
+            if self.shards.transaction.is_some()
+                || *request.statement.kind() != Kind::Write
+                || self.shards.held.iter().any(|held| held.is_pinned)
+            {
+                break;
+            }
+            match self.plan_and_run(request, has_fixed_time).await {
+                Err(error) if self.is_deadlock_victim(&error) => {}
+                result => return result,
+            }
+        }
+        Err(rolled_back("Deadlock found across shards when trying to get lock"))
     }
 
     async fn plan_and_run(
@@ -119,7 +145,7 @@ impl Session<'_> {
                 {
                     self.begin_if_needed(request, queries.len());
                     let read = Read::Scatter(&queries, &merge, version);
- match self.read_isolated(request, &context, read).await? {
+                    match self.read_isolated(request, &context, read).await? {
                         Some(outcome) => return Ok(outcome),
                         None => continue,
                     }

@@ -86,7 +86,8 @@ impl Session<'_> {
         let of_session = |name: &str| {
             Characteristics::from_variable(name, self.settings.variables.get(name)?)?.isolation
         };
-        let stated = self.shards.transaction.as_ref().and_then(|open| open.characteristics.isolation);
+        let stated =
+            self.shards.transaction.as_ref().and_then(|open| open.characteristics.isolation);
         stated
             .or_else(|| of_session("tx_isolation"))
             .or_else(|| of_session("transaction_isolation"))

@@ -66,7 +66,7 @@ impl Connections<'_> {
             may_have_locks: false,
             is_started: false,
             may_take_snapshot: true,
- views: Views::default(),
+            views: Views::default(),
         })
     }
 
@@ -151,8 +151,8 @@ impl Connections<'_> {
         let position = savepoints.iter().rposition(|set| set.eq_ignore_ascii_case(name));
         savepoints.truncate(position.ok_or_else(missing)? + usize::from(roll_back));
         if roll_back {
- self.begin().views.on_rollback_to_savepoint();
-}
+            self.begin().views.on_rollback_to_savepoint();
+        }
         let verb = if roll_back { "ROLLBACK TO" } else { "RELEASE" };
         self.execute_on_branches(&format!("{verb} SAVEPOINT {}", quote_name(name))).await
     }

@@ -169,7 +169,9 @@ impl Session<'_> {
             }
             row_count += count;
             // The other copies then have at least the rows that it has matched in the first.
-            if let Some(WriteCheck { check, compares_copies: true }) = &check && parts.is_empty() {
+            if let Some(WriteCheck { check, compares_copies: true }) = &check
+                && parts.is_empty()
+            {
                 Box::pin(self.wait_for_decided(check)).await?;
             }
             parts.push(part);
@@ -204,7 +206,13 @@ impl Session<'_> {
         Ok(parts)
     }
 
-    fn record_tables(&mut self, request: Request<'_>, catalog: &Catalog, write: &Write<'_>, shard: ShardId) {
+    fn record_tables(
+        &mut self,
+        request: Request<'_>,
+        catalog: &Catalog,
+        write: &Write<'_>,
+        shard: ShardId,
+    ) {
         let Some(branch) = &mut self.shards.held(shard).branch else { return };
         let (statement, bits) = (request.statement, request.statement.table_bits(catalog));
         branch.tables.written |= bits;

@@ -1,17 +1,14 @@
 //! Reads the rows of the copies into temporary files, up to the size limit.
 
 use std::collections::BTreeMap;
-use std::mem::take;
-use std::sync::Arc;
 
-use synod_mysql_wire::{Format, SqlError};
+use synod_mysql_wire::SqlError;
 use synod_sql::{Fetch, Gathering};
 
 use super::run::Run;
 use crate::capture::Captured;
 use crate::cursor::{CursorWriter, FULL, ROW_BYTES};
 use crate::memory::BufferMemory;
-use crate::statement::Request;
 
 /// The rows of one copy, each as SQL.
 pub(super) struct Rows {
@@ -165,25 +162,7 @@ impl Run<'_, '_> {
 
     pub async fn fetch(&mut self, fetch: &Fetch, max_bytes: u64) -> Result<Captured, SqlError> {
         self.check_killed()?;
-        let statement = &fetch.parse(self.catalog)?;
-        let parameters =
-            Vec::from_iter(fetch.parameters().iter().map(|at| self.request.parameters[*at]));
-        let format = if parameters.is_empty() { Format::Text } else { Format::Binary };
-        let request = Request { statement, parameters: &parameters, format };
-        let warnings = take(&mut self.session.diagnostics.warnings);
-        let variables = self.session.settings.variables.clone();
-        if fetch.has_loose_columns {
-            let modes = variables["sql_mode"].trim_matches('\'').split(',');
-            // On MySQL, `ANSI` implies it. The other modes that it stands for are in the list.
-            let modes = modes.filter(|mode| !matches!(*mode, "ONLY_FULL_GROUP_BY" | "ANSI"));
-            let modes = format!("'{}'", Vec::from_iter(modes).join(","));
-            Arc::make_mut(&mut self.session.settings.variables).insert("sql_mode".into(), modes);
-        }
-        let captured =
-            self.session.capture_into(request, CursorWriter::with_limit(max_bytes)).await;
-        self.session.diagnostics.warnings = warnings;
-        self.session.settings.variables = variables;
-        captured
+        self.session.run_fetch(self.request, self.catalog, fetch, max_bytes).await
     }
 }
 

@@ -8,7 +8,7 @@ use synod_mysql_wire::SqlError;
 use synod_sql::{Changes, ShardId};
 use synod_sql_store::{Mark, Recovery};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Router;
 use crate::session::Session;
@@ -22,7 +22,7 @@ pub(crate) struct Check {
 }
 
 /// How many branches each shard's server had prepared, and since when it is known to have had none open.
-pub(crate) type PrepareCounts = BTreeMap<ShardId, (Option<u64>, Instant)>;
+pub(crate) type PrepareCounts = BTreeMap<ShardId, (u64, Instant)>;
 
 impl Session<'_> {
     /// Precedes the statement, whose shards are acquired.
@@ -56,37 +56,52 @@ impl Session<'_> {
 
     /// While the store has no leader, the shards themselves can show that nothing was committed across them.
     pub(super) async fn changes_since(&mut self, mark: &Mark) -> Result<Changes, SqlError> {
-        let (router, shards) = (self.router, Vec::from_iter(self.shards.held.iter().map(|it| it.shard)));
+        let (router, shards) =
+            (self.router, Vec::from_iter(self.shards.held.iter().map(|it| it.shard)));
         let ask_shards = async {
             sleep(STORE_PATIENCE).await;
-            Box::pin(router.has_prepared_nothing(&shards, mark.taken_at)).await
-        };
-        tokio::select! {
-            biased;
-            changes = Box::pin(router.cluster.store.changes_since(mark)) => {
-                changes.map_err(|error| rolled_back(error.message))
+            match Box::pin(router.unprepared_since(&shards)).await {
+                Ok(Some(since)) if since < mark.taken_at => return Changes::NONE,
+                // The next attempt can use these counts.
+                Ok(Some(_)) => sleep(ELECTION_PATIENCE).await,
+                // The store's answer or error decides.
+                _ => std::future::pending().await,
             }
-            Ok(true) = ask_shards => Ok(Changes::NONE),
-        }
+            Changes::ALL
+        };
+        let mut ask_shards = Box::pin(ask_shards);
+        let failure = tokio::select! {
+            biased;
+            changes = Box::pin(router.cluster.store.changes_since(mark)) => match changes {
+                Err(error) => error,
+                changes => return changes,
+            },
+            changes = &mut ask_shards => return Ok(changes),
+        };
+        timeout(2 * ELECTION_PATIENCE, ask_shards).await.map_err(|_| rolled_back(failure.message))
     }
 }
 
 impl Router {
-    /// True only if a call before `since` has found the same counts.
-    async fn has_prepared_nothing(&self, shards: &[ShardId], since: Instant) -> Result<bool, SqlError> {
-        let mut is_unchanged = true;
+    /// Since when the shards are known to have had no prepared branch. `None` if one has any now.
+    async fn unprepared_since(&self, shards: &[ShardId]) -> Result<Option<Instant>, SqlError> {
+        let mut since = None;
         for shard in shards {
-            let rows = self.cluster.query(*shard, "SHOW GLOBAL STATUS LIKE 'Com_xa_prepare'").await?;
-            let is_idle = self.cluster.prepared(*shard).await?.is_empty();
-            let count = rows.first().and_then(|row| row.number(1)).filter(|_| is_idle);
-            let mut counts = lock(&self.prepare_counts);
-            let known = counts.entry(*shard).or_insert((None, since));
-            if count.is_none() || known.0 != count {
-                *known = (count, Instant::now());
+            let rows =
+                self.cluster.query(*shard, "SHOW GLOBAL STATUS LIKE 'Com_xa_prepare'").await?;
+            let count =
+                rows.first().and_then(|row| row.number(1)).ok_or_else(SqlError::malformed)?;
+            if !self.cluster.prepared(*shard).await?.is_empty() {
+                return Ok(None);
             }
-            is_unchanged &= known.1 < since;
+            let (mut counts, current) = (lock(&self.prepare_counts), (count, Instant::now()));
+            let known = counts.entry(*shard).or_insert(current);
+            if known.0 != count {
+                *known = current;
+            }
+            since = since.max(Some(known.1));
         }
-        Ok(is_unchanged)
+        Ok(since)
     }
 }
 
@@ -139,3 +154,4 @@ const MAX_ATTEMPTS: u32 = 30;
 const MAX_DURATION: Duration = Duration::from_secs(5);
 const FIRST_HOLD: Duration = Duration::from_millis(25);
 const STORE_PATIENCE: Duration = Duration::from_millis(200);
+const ELECTION_PATIENCE: Duration = Duration::from_secs(3);

@@ -62,7 +62,8 @@ impl Session<'_> {
         read: Read<'s>,
     ) -> BoxFuture<'s, Result<Option<Outcome>, SqlError>> {
         Box::pin(async move {
-            let (catalog, tables) = (context.catalog, request.statement.table_bits(context.catalog));
+            let (catalog, tables) =
+                (context.catalog, request.statement.table_bits(context.catalog));
             let mut run = Run { session: self, request, context, catalog, read, tables };
             match run.choose().await? {
                 Answer::Done(outcome) => Ok(outcome),
@@ -77,11 +78,14 @@ impl Session<'_> {
 impl Run<'_, '_> {
     async fn choose(&mut self) -> Result<Answer, SqlError> {
         let (statement, session) = (self.request.statement, &mut *self.session);
-        let (is_alone, locks) = (session.shards.transaction.is_none(), statement.has_locking_read());
+        let (is_alone, locks) =
+            (session.shards.transaction.is_none(), statement.has_locking_read());
         if session.reads.shards.is_some()
             || session.shards.has_table_locks
             || *statement.kind() == Kind::ImplicitCommit
-            || !locks && !session.router.has_consistent_reads && session.isolation() == Some("READ-UNCOMMITTED")
+            || !locks
+                && !session.router.has_consistent_reads
+                && session.isolation() == Some("READ-UNCOMMITTED")
         {
             return self.execute().await;
         }
@@ -118,7 +122,9 @@ impl Run<'_, '_> {
                 session.shards.begin().characteristics.isolation = Some(REPEATABLE_READ);
             }
             // A read-only transaction could create no temporary table.
-            if session.settings.variables.keys().any(|name| name.ends_with("_read_only")) && is_repeatable {
+            if session.settings.variables.keys().any(|name| name.ends_with("_read_only"))
+                && is_repeatable
+            {
                 session.shards.begin().characteristics.read_only = Some(false);
             }
         }
@@ -141,8 +147,10 @@ impl Run<'_, '_> {
         other.usage = session.shards.usage.take();
         session.handle.end_statement().await;
         session.shards.release();
-        let (own, variables) = (replace(&mut session.shards, other), session.settings.variables.clone());
-        Arc::make_mut(&mut session.settings.variables).insert("lock_wait_timeout".into(), "2".into());
+        let (own, variables) =
+            (replace(&mut session.shards, other), session.settings.variables.clone());
+        Arc::make_mut(&mut session.settings.variables)
+            .insert("lock_wait_timeout".into(), "2".into());
         let acquire = Box::pin(session.acquire_available(self.catalog, &shards));
         let acquired = timeout(SECOND_CONNECTION_TIMEOUT, acquire).await;
         let result = match acquired {
@@ -151,7 +159,8 @@ impl Run<'_, '_> {
             Err(_) => Ok(None),
         };
         let mut other = replace(&mut self.session.shards, own);
-        (self.session.shards.usage, self.session.settings.variables) = (other.usage.take(), variables);
+        (self.session.shards.usage, self.session.settings.variables) =
+            (other.usage.take(), variables);
         other.release();
         match result {
             Err(error) if error.code == code::LOCK_WAIT_TIMEOUT => Ok(None),
@@ -166,13 +175,16 @@ impl Run<'_, '_> {
             return Box::pin(self.until_undisturbed(&shards)).await;
         }
         // Locking reads lock the gaps too, so no row can move past them.
-        if self.request.statement.has_plain_read(self.catalog) && session.isolation() == Some(REPEATABLE_READ) {
+        if self.request.statement.has_plain_read(self.catalog)
+            && session.isolation() == Some(REPEATABLE_READ)
+        {
             let (writes, moves) = (Changes::writes(self.tables), Changes::moves(self.tables));
             let is_gathered = matches!(self.read, Read::Gather(_));
             if is_gathered && !session.reads.has_own_transaction {
                 session.router.gathered_tables.fetch_or(self.tables, Relaxed);
             }
-            let disputed = Box::pin(session.open_views(self.catalog, shards.clone(), writes)).await?;
+            let disputed =
+                Box::pin(session.open_views(self.catalog, shards.clone(), writes)).await?;
             if disputed.intersects(if is_gathered { writes } else { moves }) {
                 return Err(not_isolated());
             }
@@ -244,7 +256,8 @@ impl Run<'_, '_> {
                 if !session.connect(self.catalog, version, &[queries]).await? {
                     return Ok(Answer::Done(None));
                 }
-                let merged = Box::pin(session.try_scatter(request, self.catalog, queries, merge.clone()));
+                let merged =
+                    Box::pin(session.try_scatter(request, self.catalog, queries, merge.clone()));
                 Ok(merged.await?.map_or_else(Answer::MustGather, |it| Answer::Done(Some(it))))
             }
         }

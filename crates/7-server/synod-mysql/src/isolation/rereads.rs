@@ -4,6 +4,7 @@
 //! the same, they were current when that step ran. Rows that are found to change may also change back, so
 //! for a while the session then reads them with shared locks.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use synod_mysql_wire::{Format, SqlError};
@@ -51,14 +52,23 @@ impl Session<'_> {
         if is_checked && self.reads.rereads.takes_locks {
             statement = fetch.with_shared_locks().parse(catalog)?;
         }
-        let parameters = Vec::from_iter(fetch.parameters().iter().map(|at| request.parameters[*at]));
+        let parameters =
+            Vec::from_iter(fetch.parameters().iter().map(|at| request.parameters[*at]));
         let format = if parameters.is_empty() { Format::Text } else { Format::Binary };
         let request = Request { statement: &statement, parameters: &parameters, format };
         // The step may be gathered in turn, with other parameters.
         let mut steps = self.reads.rereads.steps.take();
         let warnings = std::mem::take(&mut self.diagnostics.warnings);
+        let variables = self.settings.variables.clone();
+        if fetch.has_loose_columns {
+            let modes = variables["sql_mode"].trim_matches('\'').split(',');
+            // On MySQL, `ANSI` implies it. The other modes that it stands for are in the list.
+            let modes = modes.filter(|mode| !matches!(*mode, "ONLY_FULL_GROUP_BY" | "ANSI"));
+            let modes = format!("'{}'", Vec::from_iter(modes).join(","));
+            Arc::make_mut(&mut self.settings.variables).insert("sql_mode".into(), modes);
+        }
         let captured = self.capture_into(request, CursorWriter::with_limit(max_bytes)).await;
-        self.diagnostics.warnings = warnings;
+        (self.diagnostics.warnings, self.settings.variables) = (warnings, variables);
         let captured = captured.and_then(|mut captured| {
             if let Some(steps) = steps.as_mut().filter(|_| is_checked) {
                 steps.push((fetch.clone(), captured.rows.digest()?));
@@ -69,7 +79,11 @@ impl Session<'_> {
         captured
     }
 
-    pub(super) async fn reread(&mut self, request: Request<'_>, catalog: &Catalog) -> Result<(), SqlError> {
+    pub(super) async fn reread(
+        &mut self,
+        request: Request<'_>,
+        catalog: &Catalog,
+    ) -> Result<(), SqlError> {
         for (fetch, digest) in self.reads.rereads.steps.take().unwrap_or_default() {
             let max_bytes = self.router.max_gather_bytes;
             let is_same = match self.run_fetch(request, catalog, &fetch, max_bytes).await {

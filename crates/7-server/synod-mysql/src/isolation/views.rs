@@ -71,7 +71,9 @@ impl Session<'_> {
     fn changes_to_avoid(&self) -> Changes {
         match self.reads.has_own_transaction {
             true => Changes::NONE,
-            false => Changes { written: self.router.gathered_tables.load(Relaxed), moved: u64::MAX },
+            false => {
+                Changes { written: self.router.gathered_tables.load(Relaxed), moved: u64::MAX }
+            }
         }
     }
 
@@ -85,7 +87,8 @@ impl Session<'_> {
     ) -> Result<Changes, SqlError> {
         let (router, views) = (self.router, &mut self.shards.begin().views);
         let first = views.mark.clone();
-        if views.is_snapshot || first.is_some() && shards.iter().all(|it| views.shards.contains(it)) {
+        if views.is_snapshot || first.is_some() && shards.iter().all(|it| views.shards.contains(it))
+        {
             return Ok(views.dispute(Changes::NONE));
         }
         let mut mark = router.cluster.store.mark().await?;
@@ -125,7 +128,9 @@ impl Session<'_> {
         let savepoints = self.shards.begin().savepoints.clone();
         for name in &savepoints {
             let sql = format!("SAVEPOINT {}", quote_name(name));
-            self.shards.execute_on(|it| it.branch.is_some() && !used.contains(&it.shard), &sql).await?;
+            self.shards
+                .execute_on(|it| it.branch.is_some() && !used.contains(&it.shard), &sql)
+                .await?;
         }
         let views = &mut self.shards.begin().views;
         views.follows_savepoint |= !savepoints.is_empty() && !used.is_empty();

@@ -42,7 +42,10 @@ impl Steps<'_, '_> {
     }
 
     /// Each table's query has the same join. Without gap locks, a later one may find a new row of it.
-    async fn select_changed_rows(&mut self, changes: &[RowChange]) -> Result<Vec<Captured>, SqlError> {
+    async fn select_changed_rows(
+        &mut self,
+        changes: &[RowChange],
+    ) -> Result<Vec<Captured>, SqlError> {
         for _ in 0..MAX_SELECTIONS {
             let mut results = Vec::<Captured>::new();
             for change in changes {
@@ -51,7 +54,9 @@ impl Steps<'_, '_> {
                     change.ignores || change.assignments.is_none() && self.catalog.is_mariadb();
                 results.push(self.select_for_write(&query, is_lenient).await?);
             }
-            if self.session.locks_gaps() || results.iter().all(|it| it.row_count == results[0].row_count) {
+            if self.session.locks_gaps()
+                || results.iter().all(|it| it.row_count == results[0].row_count)
+            {
                 return Ok(results);
             }
         }

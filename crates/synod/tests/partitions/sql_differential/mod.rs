@@ -1,6 +1,7 @@
 //! Generated statements give the same result through the router as on one unsharded database.
 
 mod comparison;
+mod concurrent;
 mod generator;
 mod lists;
 mod outcome;

@@ -12,6 +12,7 @@ use crate::syntax::{Relation, Select};
 use crate::{Catalog, Merge, Plan, SqlMode, Statement, quote_name};
 
 /// A query that a [`Gathering`] needs.
+#[derive(Clone)]
 pub struct Fetch {
     text: Text,
     mode: FetchMode,
@@ -27,6 +28,14 @@ impl Fetch {
         statement.features.fetch = Some(self.mode);
         statement.features.calls_unknown_function = false;
         Ok(statement)
+    }
+
+    /// The same with a locking clause, which it must not have yet.
+    #[must_use]
+    pub fn with_shared_locks(&self) -> Self {
+        let mut locking = self.clone();
+        locking.text.push(" LOCK IN SHARE MODE");
+        locking
     }
 
     /// For each `?`, its position among the client's parameters.
@@ -48,6 +57,13 @@ impl Statement {
     /// Whether it is part of another statement's [`Gathering`].
     pub fn is_fetch(&self) -> bool {
         self.features.fetch.is_some()
+    }
+
+    /// Whether it is such a part that takes no locks, and whose result depends only on the stored rows.
+    pub fn is_plain_fetch(&self) -> bool {
+        self.features.fetch.is_some_and(|mode| mode != FetchMode::Explained)
+            && !self.features.is_volatile
+            && !self.has_locking_read()
     }
 
     /// False for the queries that gathering any statement comes down to, which would otherwise recurse.

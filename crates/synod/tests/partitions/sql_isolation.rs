@@ -1,0 +1,119 @@
+//! Two routers in fixed schedules: deadlocks across shards, moving rows, and a store without a leader.
+
+use std::thread::{self, JoinHandle};
+
+use synod_mysql_wire::{SqlError, code};
+use synod_testkit::{TIMEOUT, wait_for};
+
+use crate::sql_support::{Client, Deployment, USER};
+
+#[test]
+fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
+    let Some(mut deployment) = Deployment::start(2, 2, 2) else { return };
+    deployment.sql(&["shard", "tickets", "--by", "team % 2"]);
+    let mut client = deployment.connect();
+    client.execute("CREATE TABLE tickets (id INT PRIMARY KEY, team INT, minutes INT)");
+    client.execute(
+        "INSERT INTO tickets VALUES (0, 0, 0), (1, 1, 0), (2, 2, 0), (3, 3, 0), (9, 1, 0)",
+    );
+    wait_for("the table", TIMEOUT, || deployment.routers.connect(1).try_rows(COUNT).ok());
+    a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(&deployment);
+    statements_that_wait_for_a_moving_row_find_it(&deployment);
+    deadlocks_end_and_other_waits_go_on(&deployment);
+
+    // Only new connections lose a global privilege.
+    for shard in [0, 1] {
+        deployment.shard(shard).execute(format!("REVOKE PROCESS ON *.* FROM {USER}"));
+    }
+    for node in &mut deployment.routers.cluster.nodes {
+        node.kill();
+        node.start();
+    }
+    for node in [0, 1] {
+        let sql = "UPDATE tickets SET minutes = minutes + 1";
+        wait_for("a commit", TIMEOUT, || deployment.routers.connect(node).try_execute(sql).ok());
+    }
+    deadlocks_end_and_other_waits_go_on(&deployment);
+
+    let mut client = deployment.connect();
+    deployment.routers.cluster.nodes[1].kill();
+    assert_eq!(client.number(COUNT), 5, "a read needs no leader");
+}
+
+fn a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(deployment: &Deployment) {
+    let (mut reader, mut mover) = (deployment.connect(), deployment.routers.connect(1));
+    let results = [0, 1].map(|team| {
+        reader.execute("BEGIN");
+        reader.execute(format!("{COUNT} WHERE team = 0"));
+        mover.execute(format!("UPDATE tickets SET team = {team} WHERE id = 9"));
+        reader.try_rows(COUNT).map(|rows| rows[0][0].clone()).map_err(|error| error.code)
+    });
+    assert_eq!(results, [Err(code::DEADLOCK), Ok("5".to_owned())]);
+}
+
+fn statements_that_wait_for_a_moving_row_find_it(deployment: &Deployment) {
+    let mut mover = begin(deployment, 0);
+    mover.execute("SELECT id FROM tickets WHERE id = 9 FOR UPDATE");
+    let writer = finish(begin(deployment, 1), "UPDATE tickets SET minutes = 30 WHERE id = 9");
+    let reader = finish(begin(deployment, 1), "SELECT id FROM tickets WHERE id = 9 FOR UPDATE");
+    wait_for_blocked(deployment, 2);
+    mover.execute("UPDATE tickets SET team = 0 WHERE id = 9");
+    mover.execute("COMMIT");
+    writer.join().unwrap().unwrap();
+    assert_eq!(reader.join().unwrap(), Ok(1));
+    assert_eq!(mover.number("SELECT minutes FROM tickets WHERE id = 9"), 30);
+}
+
+fn deadlocks_end_and_other_waits_go_on(deployment: &Deployment) {
+    let add = |id: u32| {
+        format!("UPDATE tickets SET minutes = minutes + 1 WHERE id = {id} AND team = {id}")
+    };
+    let locking = |node, id| {
+        let mut client = begin(deployment, node);
+        client.execute(add(id));
+        client
+    };
+    let total = || deployment.connect().number("SELECT SUM(minutes) FROM tickets");
+    for other_node in [0, 1] {
+        let (before, first, second) = (total(), locking(0, 0), locking(other_node, 1));
+        let results = [finish(first, &add(1)), finish(second, &add(0))];
+        let errors = results.into_iter().filter_map(|it| it.join().unwrap().err());
+        assert_eq!(Vec::from_iter(errors.map(|error| error.code)), [code::DEADLOCK]);
+        assert_eq!(total(), before + 2);
+    }
+    // Each waits on a shard on which the other has a lock, but for a third transaction.
+    let (first, second, mut third) = (locking(0, 0), locking(0, 1), locking(1, 3));
+    let results = [finish(first, &add(3)), finish(second, &add(0))];
+    wait_for_blocked(deployment, 2);
+    deployment.shard(0).execute("DO SLEEP(1)");
+    third.execute("COMMIT");
+    assert_eq!(results.map(|it| it.join().unwrap()), [Ok(0), Ok(0)]);
+}
+
+fn begin(deployment: &Deployment, node: usize) -> Client {
+    let mut client = deployment.routers.connect(node);
+    client.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
+    client.execute("BEGIN");
+    client
+}
+
+/// Runs a statement and commits, even after an error. Gives the number of rows.
+fn finish(mut client: Client, sql: &str) -> JoinHandle<Result<usize, SqlError>> {
+    let sql = sql.to_owned();
+    thread::spawn(move || {
+        let result = client.try_rows(sql);
+        client.execute("COMMIT");
+        result.map(|rows| rows.len())
+    })
+}
+
+fn wait_for_blocked(deployment: &Deployment, count: u32) {
+    let blocked = |shard| {
+        let rows =
+            deployment.shard(shard).rows("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'");
+        rows[0][1].parse::<u32>().unwrap()
+    };
+    wait_for("the lock waits", TIMEOUT, || (blocked(0) + blocked(1) >= count).then_some(()));
+}
+
+const COUNT: &str = "SELECT COUNT(*) FROM tickets";
