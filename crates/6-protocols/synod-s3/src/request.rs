@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use hyper::header::{HOST, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Uri};
 
 use crate::address::Host;
 use crate::encoding::decode;
+use crate::verifier::PAYLOAD_HASH;
 use crate::{Code, Hosts, Result};
 
 /// Everything but the body.
@@ -62,6 +63,13 @@ impl Request {
                 })?;
                 headers.insert(name, value);
             }
+        }
+        // Older versions of curl omit the hash. As in MinIO, the body must then be empty.
+        if headers.get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"))
+            && headers.get(CONTENT_LENGTH).is_none_or(|length| length == "0")
+            && !headers.contains_key(PAYLOAD_HASH)
+        {
+            headers.insert(PAYLOAD_HASH, HeaderValue::from_static(HASH_OF_NO_BODY));
         }
         let (bucket, key, is_virtual_host) = (bucket.into(), key.into(), in_host.is_some());
         Ok(Request { method, bucket, key, unknown_host, uri, is_virtual_host, query, headers })
@@ -142,6 +150,7 @@ fn parse_query(query: &str) -> Result<BTreeMap<String, String>> {
     Ok(parameters)
 }
 
+const HASH_OF_NO_BODY: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 const MAX_KEY_BYTES: usize = 1024;
 const MAX_PARAMETERS: usize = 200;
 /// Amazon's SDK for JavaScript puts this into every presigned upload, before the body is known.
