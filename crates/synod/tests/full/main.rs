@@ -19,6 +19,7 @@ mod manual;
 mod move_check;
 mod orders;
 mod redis_large;
+mod minio;
 mod s3;
 mod secure_cluster;
 mod sql_applications;

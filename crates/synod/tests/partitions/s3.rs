@@ -20,6 +20,11 @@ fn keys_have_the_rights_of_their_users_and_bad_input_changes_nothing() {
 }
 
 #[test]
+fn awkward_keys_host_names_and_unset_settings_work() {
+    check(|| S3Cluster::start(1, false).authenticated(), &["names"]);
+}
+
+#[test]
 fn the_overview_counts_the_buckets_once_there_are_any() {
     let s3 = S3Cluster::start(1, false);
     let overview = || http::get(&s3.cluster.clients()[0], "/").unwrap().1;

@@ -21,6 +21,7 @@ if directory.name == "csv":
 elif directory.name == "parquet":
     query, scan = "FROM read_parquet(?)", polars.scan_parquet(urls)
     others["pyarrow"] = polars.DataFrame(pyarrow.parquet.read_table(directory))
+    others["polars, in the directory,"] = polars.scan_parquet(directory, hidden_file_prefix="_").collect()
 else:
     query, scan = "FROM read_json(?)", polars.scan_ndjson(urls)
 database = duckdb.connect(config={"autoinstall_known_extensions": False})

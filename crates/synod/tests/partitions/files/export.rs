@@ -36,6 +36,14 @@ fn duckdb_and_polars_read_an_exported_table_exactly() {
         assert_eq!(f.paths(format).matches("part-").count(), 2);
         let Some(read) = read_with_engines(&f, format) else { return };
         assert_eq!(read["rows"], json!(expected), "{format}");
+        f.run(&format!(
+            "run export table://t {options} --empty-success --output synod://plain-{format} \
+             --endpoints ALL"
+        ));
+        f.run(&format!("files get plain-{format}"));
+        let mut read = python("python/read_directory.py").unwrap();
+        read.arg(f.local(&format!("plain-{format}"))).arg(format);
+        assert_eq!(serde_json::from_str::<Value>(&stdout_of(&mut read)).unwrap(), json!(expected));
     }
 }
 

@@ -26,6 +26,8 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
 
     upgrade(&mut cluster, &writers, [0, 1, 2]);
     deletions::check_before_finish(&cluster);
+    let error = cluster.address(0).refusal("files put /dev/null a\u{1}b");
+    assert!(error.contains("run `synod upgrade finish`"), "{error}");
     let mut redis = Client::connect(cluster.address(0).redis_port);
     talk(&mut redis, "SYNOD.MOVE FREEZE -> ERR cannot use `synod move` before");
     check_that_task_options_are_refused(&cluster);

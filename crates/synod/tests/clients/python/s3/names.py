@@ -1,0 +1,79 @@
+"""Awkward keys, host names and settings that are not set, on a cluster whose root has the password `pw`."""
+
+import os
+import subprocess
+from pathlib import Path
+
+from bodies import SIGNER, UNSIGNED, Signed
+from botocore.auth import S3SigV4QueryAuth
+from botocore.awsrequest import AWSRequest
+from support import ENDPOINT, BucketTest, s3, send, synod
+
+
+class Names(BucketTest):
+    def keys(self) -> list[str]:
+        return [own["Key"] for own in s3.list_objects(Bucket=self.bucket).get("Contents", [])]
+
+    def test_awkward_keys_stay_in_their_bucket_and_in_a_download_directory(self) -> None:
+        keys = ["/etc/a", "//b", "Icon\r", "\x1b[2J\n", "..\\..\\c", "..\t/d", "%2e%2e/e", "\x89"]
+        for key in keys:
+            s3.put_object(**self.at(key), Body=key.encode())
+            self.assertEqual(self.read(key), key.encode())
+            s3.abort_multipart_upload(**self.at(key), UploadId=s3.create_multipart_upload(**self.at(key))["UploadId"])
+        for key in "/", "../a", "/../a", "a/../../b", "a\0":
+            with self.fails("InvalidArgument"):
+                s3.put_object(**self.at(key))
+        stored = sorted(key.lstrip("/") for key in keys)
+        self.assertEqual(self.keys(), stored)
+        self.assertNotIn("\x1b", synod(f"files list -r {self.bucket} --user root:pw"))
+        synod(f"files get {self.bucket} download --user root:pw")
+        local = [str(path.relative_to("download")) for path in Path("download").rglob("*") if path.is_file()]
+        self.assertEqual(sorted(local), stored)
+        s3.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": key} for key in keys]})
+        s3.delete_object(**self.at("/"))
+        self.assertEqual(self.keys(), [])
+
+    def test_every_listing_encodes_what_it_repeats(self) -> None:
+        for call in s3.list_objects, s3.list_objects_v2, s3.list_object_versions, s3.list_multipart_uploads:
+            page = call(Bucket=self.bucket, Prefix="a+%/", Delimiter="%", EncodingType="url")
+            self.assertEqual([page["Prefix"], page["Delimiter"]], ["a%2B%25/", "%25"])
+
+    def test_an_unknown_host_name_works_unless_it_starts_with_another_bucket(self) -> None:
+        s3.create_bucket(Bucket="store")
+        for host, code in ("s3.apps", "200"), ("store.apps.svc.cluster.local", "200"), ("store.s3", "InvalidRequest"):
+            self.assertEqual(Signed("PUT", f"/{self.bucket}/k", UNSIGNED, {"Host": host}).send(), code, host)
+        self.assertEqual(Signed("GET", "/?list-type=2", UNSIGNED, {"Host": "absent.s3"}).send(b""), "NoSuchBucket")
+
+    def test_health_checks_need_no_key_and_hide_no_object(self) -> None:
+        s3.create_bucket(Bucket="minio")
+        s3.put_object(Bucket="minio", Key="health/live", Body=b"private")
+        for check in "live", "ready", "cluster", "cluster/read":
+            reply = send("GET", f"/minio/health/{check}")
+            self.assertEqual([reply.status, reply.body], [200, b""])
+        self.assertEqual(s3.get_object(Bucket="minio", Key="health/live")["Body"].read(), b"private")
+
+    def test_unset_settings_can_be_read_and_deleted_but_not_set(self) -> None:
+        for call, code in [
+            (s3.get_bucket_encryption, "ServerSideEncryptionConfigurationNotFoundError"),
+            (s3.get_bucket_replication, "ReplicationConfigurationNotFoundError"),
+            (s3.get_bucket_website, "NoSuchWebsiteConfiguration"),
+            (s3.get_object_lock_configuration, "ObjectLockConfigurationNotFoundError"),
+            (s3.get_public_access_block, "NoSuchPublicAccessBlockConfiguration"),
+        ]:
+            with self.fails(code):
+                call(Bucket=self.bucket)
+            with self.fails("NoSuchBucket"):
+                call(Bucket="absent")
+        for call in s3.delete_bucket_website, s3.get_bucket_logging, s3.get_bucket_notification_configuration:
+            self.assertEqual(list(call(Bucket=self.bucket)), ["ResponseMetadata"])
+        self.assertEqual(send("GET", f"/{self.bucket}?logging").code, "AccessDenied")
+        with self.fails("NotImplemented"):
+            s3.put_public_access_block(Bucket=self.bucket, PublicAccessBlockConfiguration={"BlockPublicAcls": True})
+
+    def test_requests_as_javascript_and_curl_sign_them(self) -> None:
+        request = AWSRequest("PUT", f"{ENDPOINT}/{self.bucket}/k?Content-Type=a%2Fb")
+        S3SigV4QueryAuth(SIGNER.credentials, "s3", "any").add_auth(request)
+        self.assertEqual(send("PUT", request.url, b"data", {"Content-Type": "a/b"}).code, "200")
+        user = "{AWS_ACCESS_KEY_ID}:{AWS_SECRET_ACCESS_KEY}".format_map(os.environ)
+        curl = ["curl", "-sS", "--aws-sigv4", "aws:amz:any:s3", "--user", user, f"{ENDPOINT}/{self.bucket}/k"]
+        self.assertEqual(subprocess.check_output(curl), b"data")
