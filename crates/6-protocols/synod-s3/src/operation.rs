@@ -116,7 +116,10 @@ fn subresources(request: &Request) -> Vec<&str> {
         let is_option = LIST_OPTIONS.contains(&name)
             || name.starts_with("response-")
             || !(value.is_empty() || SUBRESOURCES.contains(&name));
-        let is_common = name.starts_with("x-") || name.starts_with("X-") || COMMON.contains(&name) || HEADERS.iter().any(|header| header.eq_ignore_ascii_case(name));
+        let is_common = name.starts_with("x-")
+            || name.starts_with("X-")
+            || COMMON.contains(&name)
+            || HEADERS.iter().any(|header| header.eq_ignore_ascii_case(name));
         !(is_common || (is_option && request.method.is_safe()))
     };
     let selecting = request.query.iter().filter(|(name, value)| selects(name, value));
@@ -152,8 +155,7 @@ fn unsupported<T>(what: &str) -> Result<T> {
 /// The supported subresources. Version 2 signs only named parameters, and must cover these.
 pub(crate) const SUBRESOURCES: &[&str] =
     &["cors", "delete", "location", "tagging", "uploadId", "uploads", "versioning", "versions"];
-const COMMON: &[&str] =
-    &["AWSAccessKeyId", "Expires", "Signature", "versionId"];
+const COMMON: &[&str] = &["AWSAccessKeyId", "Expires", "Signature", "versionId"];
 /// Presigned URLs repeat these headers as parameters.
 const HEADERS: &[&str] = &["cache-control", "content-md5", "content-type"];
 const LIST_OPTIONS: &[&str] = &[

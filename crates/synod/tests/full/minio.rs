@@ -48,7 +48,8 @@ fn the_command_and_the_start_script_of_a_compose_file_work() {
     for name in ["minio", "synod"] {
         std::os::unix::fs::symlink(binary(), programs.join(name)).unwrap();
     }
-    let path: [PathBuf; 4] = [programs, libraries("minio").join("bin"), "/usr/bin".into(), "/bin".into()];
+    let path: [PathBuf; 4] =
+        [programs, libraries("minio").join("bin"), "/usr/bin".into(), "/bin".into()];
     let mut script = Command::new("bash");
     script.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/minio-start.sh"));
     script.args([0, 1, 2].map(|index| ports.address(index))).current_dir(home.path());
