@@ -21,6 +21,7 @@ mod move_check;
 mod orders;
 mod redis_large;
 mod s3;
+mod s3_registry;
 mod secure_cluster;
 mod sql_applications;
 #[allow(dead_code, unused_imports, reason = "the tests in `partitions` use the rest")]

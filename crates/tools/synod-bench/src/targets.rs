@@ -91,6 +91,12 @@ pub const SMALL_OBJECTS: Target = Target::AtLeast(2.0);
 /// The same for the bytes of one large object.
 pub const LARGE_OBJECTS: Target = Target::AtLeast(1.0);
 
+/// The time of an S3 request, over that with a tenth of the objects.
+pub const OBJECT_GROWTH: Target = Target::AtMost(1.5);
+
+/// The share of the disk space that is freed when all objects expire.
+pub const EXPIRED_SPACE_FREED: Target = Target::AtLeast(0.9);
+
 /// The time of a job on the cluster's files, over that on a shared directory.
 pub const JOB_ON_FILES: Target = Target::AtMost(2.0);
 

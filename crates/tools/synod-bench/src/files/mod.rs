@@ -1,5 +1,6 @@
 //! Files beside SeaweedFS. This file has the options, and each part has a file of its own.
 
+mod growth;
 pub mod http;
 mod job;
 mod large;
@@ -24,7 +25,7 @@ pub struct FileOptions {
         long,
         value_delimiter = ',',
         value_name = "PART,..",
-        default_value = "large,small,s3,job"
+        default_value = "large,small,s3,growth,job"
     )]
     parts: Vec<Part>,
     /// The sizes of the large files.
@@ -33,6 +34,9 @@ pub struct FileOptions {
     /// The number of small files.
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
     small_files: u32,
+    /// The number of objects in the part `growth`, which is compared with a tenth of it.
+    #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u32).range(20_000..))]
+    objects: u32,
     /// The size of the job's input.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u64).range(50..))]
     job_megabytes: u64,
@@ -52,6 +56,8 @@ enum Part {
     Small,
     /// Small and large objects through the S3 ports.
     S3,
+    /// S3 requests with ten times the objects, and their expiry.
+    Growth,
     /// A word count on three nodes, with and without the loss of one.
     Job,
 }
@@ -68,6 +74,7 @@ pub fn run(options: &FileOptions, synod: &Path, work: &WorkDir) -> Result<Value>
     for part in &options.parts {
         let (name, measured) = match (part, missing_prerequisite(options)) {
             (Part::Job, _) => ("job", job::measure(synod, work, options)),
+            (Part::Growth, _) => ("growth", growth::measure(synod, work, options.objects)),
             (_, Some(why)) => anyhow::bail!("{why}"),
             (Part::Large, None) => ("large", large::measure(programs, options)),
             (Part::S3, None) => ("s3", s3::measure(programs, options)),
