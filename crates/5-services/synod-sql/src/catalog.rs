@@ -79,6 +79,9 @@ pub struct Table {
     pub moved_at: u64,
     /// Statements wait while it is set, except in transactions that have already used the table.
     pub is_paused: bool,
+    /// It was dropped or renamed. Its distribution then applies only to a table that it suits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_dropped: bool,
 }
 
 /// Where a table's rows are.

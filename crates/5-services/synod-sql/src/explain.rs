@@ -1,6 +1,6 @@
 //! Describes a statement's plan for `synod sql explain`.
 
-use synod_mysql_wire::SqlError;
+use synod_mysql_wire::{SqlError, code};
 
 use crate::{Context, GatherOptions, Gathering, Kind, Plan, Query, ShardId, Statement};
 
@@ -16,6 +16,14 @@ pub fn explain(sql: &[u8], mut context: Context<'_>) -> Result<String, SqlError>
         Kind::Read | Kind::Write | Kind::Set(_) | Kind::LockTables | Kind::ImplicitCommit
     ) {
         return Ok("Handled by the router's session.\n".into());
+    }
+    if statement.drops_database() {
+        return Ok("Drops every table and program of the database, on all shards.\n".into());
+    }
+    if statement.plan(&context).is_err_and(|error| error.code == code::NOT_SUPPORTED)
+        && statement.migration(&context)?.is_some()
+    {
+        return Ok("Tries to move tables first, because it cannot run where they are.\n".into());
     }
     let line = |id: ShardId, sql: &[u8]| {
         let name = catalog.shards.get(&id).map_or("primary", |shard| &shard.name);

@@ -153,6 +153,7 @@ impl Table {
     /// Stores a definition that was read from a server.
     pub fn set_schema(&mut self, schema: Option<Schema>) {
         let had_null_keys = self.schema.as_ref().is_some_and(|old| old.has_null_keys_anywhere);
+        self.was_dropped = schema.is_none() && (self.was_dropped || self.schema.is_some());
         self.schema = schema.map(|schema| Schema {
             has_null_keys_anywhere: had_null_keys || schema.clears_shard_key(&self.distribution),
             ..schema

@@ -19,6 +19,7 @@ mod key;
 mod limits;
 mod lookup;
 mod merge;
+mod moves;
 mod plan;
 mod programs;
 mod proposal;
@@ -46,6 +47,7 @@ pub use foreign_key::{ForeignKey, ReferenceAction};
 pub use id_series::IdSeries;
 pub use job_report::{JobReport, JobState};
 pub use merge::{Merge, Merger, Step};
+pub use moves::Moves;
 pub use plan::*;
 pub use programs::{
     Access, Effects, ObjectName, Program, ProgramKind, ProgramNeed, ProgramNeeds, Programs,
@@ -56,9 +58,9 @@ pub use proposal::{
     TableFacts, Traffic, TrafficLog, Workload,
 };
 pub use quote::{decode_name, hex_literal, quote_name, quote_text};
-pub use route::CreateSelect;
 pub use route::wrong_value_count;
 pub use route::{BroadcastJoin, Fetch, GatherOptions, Gathering, TemporaryTable};
+pub use route::{CreateSelect, Migration};
 pub use rowwise::*;
 pub use safeguards::{ColumnChange, RowCheck, Safeguards};
 pub use statement::Statement;

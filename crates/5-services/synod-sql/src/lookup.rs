@@ -49,7 +49,8 @@ impl Catalog {
 }
 
 impl Table {
-    pub(crate) fn is_distributed(&self) -> bool {
+    /// Whether it is sharded or copied.
+    pub fn is_distributed(&self) -> bool {
         !matches!(self.distribution, Distribution::Unsharded)
     }
 }

@@ -16,7 +16,7 @@ mod programs;
 mod reshard;
 mod runner;
 
-pub use ddl::run_ddl;
+pub use ddl::{Placement, find_placement, move_tables, run_ddl};
 pub use ddl::{SchemaState, follow_schema};
 pub use definition::{definition_hash, query_schema, with_next_id};
 pub use job::job_stage;

@@ -19,6 +19,8 @@ pub const MAX_ENDED_JOBS: usize = 32;
 
 /// How long a schema change waits for another one on the same table.
 pub const DDL_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A larger table stays split until an operator decides otherwise, because it may not fit on one server.
+pub const MAX_REJOINED_ROWS: u64 = 1_000_000;
 /// Long enough for the registration of a dead router to expire.
 pub const ROUTER_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a switch waits for open transactions while it holds new ones.

@@ -263,7 +263,7 @@ impl Session<'_> {
             Kind::ImplicitCommit => {
                 self.shards.next_characteristics = Characteristics::default();
                 self.shards.commit().await?;
-                return self.route_definition(request).await;
+                return Box::pin(self.run_migration(request)).await;
             }
             Kind::Read | Kind::Write if self.has_statement_characteristics() => {
                 return self.route_with_characteristics(request).await;

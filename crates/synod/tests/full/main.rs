@@ -27,5 +27,6 @@ mod sql_applications;
 #[allow(dead_code, unused_imports, reason = "the tests in `partitions` use the rest")]
 #[path = "../partitions/sql_support/mod.rs"]
 mod sql_support;
+mod sql_upgrades;
 mod upgrade;
 mod workloads;

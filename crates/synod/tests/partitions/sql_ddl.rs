@@ -25,9 +25,6 @@ fn a_declared_table_is_created_altered_truncated_renamed_and_dropped_on_all_shar
     assert_eq!(client.error(CREATE).code, 1050);
     assert_eq!(client.execute("INSERT INTO t (n) VALUES (1), (2), (3)").insert_id, 50);
 
-    for sql in ["ALTER TABLE t DROP id", "ALTER TABLE t MODIFY id VARCHAR(9)"] {
-        assert_eq!(client.error(sql).code, code::NOT_SUPPORTED, "{sql}");
-    }
     client.execute("SET sql_mode = 'ANSI_QUOTES'");
     client.execute(r#"ALTER TABLE app.t ADD "a" INT FIRST, AUTO_INCREMENT = 90"#);
     assert_eq!(on_shards(&deployment, COLUMNS), ["a,id,n"; 3]);

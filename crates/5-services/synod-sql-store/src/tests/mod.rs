@@ -62,7 +62,13 @@ impl Cluster {
 }
 
 fn table(is_paused: bool) -> Table {
-    Table { distribution: Distribution::Unsharded, schema: None, moved_at: 0, is_paused }
+    Table {
+        distribution: Distribution::Unsharded,
+        schema: None,
+        moved_at: 0,
+        was_dropped: false,
+        is_paused,
+    }
 }
 
 async fn advance(seconds: u64) {

@@ -21,7 +21,8 @@ impl Catalog {
         alone.tables.retain(|name, _| name == table);
         let before = alone.obstacles();
         let (distribution, schema) = (distribution.clone(), schema.cloned());
-        let entry = Table { distribution, schema, moved_at: 0, is_paused: false };
+        let entry =
+            Table { distribution, schema, moved_at: 0, was_dropped: false, is_paused: false };
         alone.tables.insert(table.into(), entry);
         alone.obstacles().into_iter().filter(|reason| !before.contains(reason)).collect()
     }

@@ -55,7 +55,7 @@ impl Workload {
                 (Distribution::Copied(Vec::new()), Some(facts.schema.clone()));
             trial.tables.insert(
                 name.clone(),
-                Table { distribution, schema, moved_at: 0, is_paused: false },
+                Table { distribution, schema, moved_at: 0, was_dropped: false, is_paused: false },
             );
         }
         let mut shapes: Vec<Shape> = Vec::new();

@@ -1,5 +1,7 @@
 //! Sends DDL and maintenance statements to the shards that have their tables.
 
+use synod_mysql_wire::SqlError;
+
 use super::Planner;
 use super::planner::{Result, refuse};
 use super::rewrite::Fragment;
@@ -8,7 +10,7 @@ use crate::{Ddl, Kind, Plan, Query, ShardId};
 
 impl<'a> Planner<'a, '_> {
     pub(super) fn definition(self, definition: &Definition) -> Result<Plan<'a>> {
-        let rename = self.rename(definition.table, definition.new_name)?;
+        let rename = self.rename(definition.table, definition.new_name, &[])?;
         let found = self.catalog.find(self.sql, definition.table);
         if found.is_none_or(|(_, table)| !table.is_distributed()) {
             self.check_unsplit_child(definition)?;
@@ -28,7 +30,6 @@ impl<'a> Planner<'a, '_> {
             tables: vec![name.into()],
             statements: self.owned(queries)?,
             is_truncate: definition.action == Action::Truncate,
-            is_create: definition.action == Action::Create,
             may_copy: definition.action == Action::Alter
                 && !definition.tokens.windows(2).any(|pair| {
                     let is_any = |at: usize, words: &str| {
@@ -38,12 +39,21 @@ impl<'a> Planner<'a, '_> {
                         || is_any(0, "algorithm")
                             && is_any(1, "= default instant nocopy inplace copy")
                 }),
-            is_strict: self.context.mode.is_strict,
             renames: Vec::from_iter(rename),
             related: parents.map(|(name, _)| name.to_owned()).chain(self.related(name)).collect(),
             ..Ddl::default()
         };
-        if table.is_distributed() && !ddl.is_truncate {
+        if table.is_distributed() {
+            self.add_trial(definition, &mut ddl)?;
+        }
+        Ok(Plan::Ddl(ddl))
+    }
+
+    /// Fills in what it takes to try the statement on an empty copy, and to judge the result.
+    pub(super) fn add_trial(self, definition: &Definition, ddl: &mut Ddl) -> Result<()> {
+        ddl.is_create = definition.action == Action::Create;
+        ddl.is_strict = self.context.mode.is_strict;
+        if definition.action != Action::Truncate {
             let (TableName { database, name }, mut start) = (definition.table, 0);
             if self.statement.features.table_source.is_some() {
                 let head = Fragment::of(Span::new(0, database.unwrap_or(name).start));
@@ -53,7 +63,7 @@ impl<'a> Planner<'a, '_> {
             ddl.trial = Some(self.unqualified(definition, start));
             ddl.columns = self.renamed_columns(definition)?;
         }
-        Ok(Plan::Ddl(ddl))
+        Ok(())
     }
 
     /// The distributed parents and children of a table.
@@ -88,7 +98,8 @@ impl<'a> Planner<'a, '_> {
             if renames.iter().any(|(_, new)| self.is_named(entry.table.name, new)) {
                 return refuse("it renames a distributed table twice; use two statements");
             }
-            renames.extend(self.rename(entry.table, entry.new_name)?);
+            let rename = self.rename(entry.table, entry.new_name, &renames)?;
+            renames.extend(rename);
             tables
                 .extend(self.catalog.find(self.sql, entry.table).map(|(name, _)| name.to_owned()));
         }
@@ -111,16 +122,36 @@ impl<'a> Planner<'a, '_> {
         Ok(Plan::Ddl(Ddl { tables, statements, renames, related, ..Ddl::default() }))
     }
 
-    fn rename(self, old: TableName, new: Option<TableName>) -> Result<Option<(String, String)>> {
+    /// `earlier` are the renames before it in the same statement.
+    fn rename(
+        self,
+        old: TableName,
+        new: Option<TableName>,
+        earlier: &[(String, String)],
+    ) -> Result<Option<(String, String)>> {
         let Some(new) = new else { return Ok(None) };
-        match (self.catalog.find(self.sql, old), self.catalog.find(self.sql, new)) {
-            (_, Some((name, table))) if table.is_distributed() => refuse(format_args!(
-                "the name `{name}` has its own distribution; run `synod sql unshard {name}` first"
-            )),
-            (Some((name, _)), _) if !self.catalog.is_local(self.sql, new) => refuse(format_args!(
+        let own = self.catalog.find(self.sql, old);
+        if let Some((name, table)) = self.catalog.find(self.sql, new)
+            && table.is_distributed()
+            && own.is_none_or(|(own, _)| own != name)
+            && !earlier.iter().any(|(vacated, _)| vacated == name)
+        {
+            if table.schema.is_some() {
+                let message = format!("Table '{name}' already exists");
+                return Err(SqlError { code: TABLE_EXISTS, state: *b"42S01", message });
+            }
+            // The session has moved the table, or removed the rule, if it could.
+            if own.is_none_or(|(_, own)| !own.is_distributed()) {
+                return refuse(format_args!(
+                    "the name `{name}` has its own distribution; run `synod sql unshard {name}` first"
+                ));
+            }
+        }
+        match (own, self.catalog_name(new)) {
+            (Some((name, _)), None) => refuse(format_args!(
                 "a distributed table cannot leave its database; run `synod sql unshard {name}` first"
             )),
-            (old, _) => Ok(old.map(|(name, _)| (name.to_owned(), self.string(new.name)))),
+            (own, new) => Ok(own.map(|(name, _)| name.to_owned()).zip(new)),
         }
     }
 
@@ -131,3 +162,5 @@ impl<'a> Planner<'a, '_> {
         Ok(queries.into_iter().map(|query| (query.shard, query.sql.into_owned())).collect())
     }
 }
+
+const TABLE_EXISTS: u16 = 1050;

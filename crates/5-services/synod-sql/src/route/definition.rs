@@ -13,17 +13,8 @@ impl Planner<'_, '_> {
     ) -> Result<Vec<(String, Option<String>)>> {
         let is_any =
             |token: &Token, words: &str| words.split(' ').any(|word| token.is(self.sql, word));
-        let tokens = match &definition.tokens[..] {
-            _ if definition.action != Action::Alter => return Ok(Vec::new()),
-            [first, _, rest @ ..] if is_any(first, "wait") => rest,
-            [first, rest @ ..] if is_any(first, "nowait") => rest,
-            all => all,
-        };
-        let (mut depth, mut columns) = (0, Vec::new());
-        for clause in tokens.split(|token| {
-            depth += i32::from(is_any(token, "(")) - i32::from(is_any(token, ")"));
-            depth == 0 && is_any(token, ",")
-        }) {
+        let mut columns = Vec::new();
+        for clause in self.alter_clauses(definition) {
             let [verb, rest @ ..] = clause else { continue };
             let skipped = rest.iter().take_while(|token| is_any(token, "column if exists")).count();
             let name = |token: &Token| self.string(token.span);
@@ -41,6 +32,21 @@ impl Planner<'_, '_> {
             }
         }
         Ok(columns)
+    }
+
+    /// Empty unless it is an `ALTER TABLE`.
+    pub(super) fn alter_clauses(self, definition: &Definition) -> Vec<&[Token]> {
+        let tokens = match &definition.tokens[..] {
+            _ if definition.action != Action::Alter => return Vec::new(),
+            [first, _, rest @ ..] if first.is(self.sql, "wait") => rest,
+            [first, rest @ ..] if first.is(self.sql, "nowait") => rest,
+            all => all,
+        };
+        let mut depth = 0;
+        Vec::from_iter(tokens.split(|token| {
+            depth += i32::from(token.is(self.sql, "(")) - i32::from(token.is(self.sql, ")"));
+            depth == 0 && token.is(self.sql, ",")
+        }))
     }
 
     /// The foreign keys of a table that is only on the primary shard need all rows of their parents there.

@@ -1,7 +1,7 @@
 //! Finds the tables of DDL and maintenance statements. Column definitions stay tokens.
 
 use super::{
-    Action, Body, Definition, ListEntry, Parser, TableList, TableName, TableSource, TokenKind,
+    Action, Body, Definition, ListEntry, Parser, Span, TableList, TableName, TableSource, TokenKind,
 };
 
 impl Parser<'_> {
@@ -44,6 +44,18 @@ impl Parser<'_> {
                             | b"read"
                     );
                 self.marks.push((self.peek().span, super::Mark::Qualifier));
+                if self.catalog.is_database(name.as_bytes()) {
+                    self.advance();
+                    let is_bare = self.peek().kind == TokenKind::End;
+                    let options = match is_bare {
+                        true => Span::new(0, 0),
+                        false => Span::new(self.start(), self.sql.len() as u32),
+                    };
+                    let creates = first == b"create";
+                    self.features.drops_database =
+                        first == b"drop" && is_bare || creates && replaces;
+                    self.features.database_options = creates.then_some(options);
+                }
                 self.skip_rest();
                 Some(match first {
                     b"alter" if is_current => Body::Database,

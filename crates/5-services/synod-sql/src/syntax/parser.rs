@@ -47,6 +47,10 @@ pub struct Features {
     pub has_unknown_prefix: bool,
     /// The temporary table that it creates.
     pub temporary: Option<TableName>,
+    /// It drops or replaces the database that clients see.
+    pub drops_database: bool,
+    /// It creates that database, with these options.
+    pub database_options: Option<Span>,
     pub table_source: Option<super::TableSource>,
 }
 

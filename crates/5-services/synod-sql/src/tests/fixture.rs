@@ -44,9 +44,10 @@ pub fn catalog() -> Catalog {
             columns: columns.split(' ').map(column).collect(),
             unique_keys: keys.split(' ').map(key).collect(),
         });
-        catalog
-            .tables
-            .insert(name.into(), Table { distribution, schema, moved_at: 0, is_paused: false });
+        catalog.tables.insert(
+            name.into(),
+            Table { distribution, schema, moved_at: 0, was_dropped: false, is_paused: false },
+        );
     }
     catalog
 }

@@ -240,6 +240,10 @@ impl Attempt<'_> {
             }
             for (old, new) in &renames {
                 if let Some(table) = catalog.tables.remove(old) {
+                    // Like a dropped table's, the rule applies to the next table of this name.
+                    if table.is_distributed() && schemas.get(old).is_some_and(Option::is_none) {
+                        catalog.tables.insert(old.clone(), table.clone());
+                    }
                     catalog
                         .tables
                         .insert(new.clone(), Table { moved_at: catalog.version, ..table });

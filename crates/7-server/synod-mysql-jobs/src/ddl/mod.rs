@@ -2,7 +2,9 @@
 
 mod attempt;
 mod direct;
+mod moves;
 mod online;
+mod placement;
 mod record;
 mod request;
 mod row_checks;
@@ -10,5 +12,7 @@ mod trial;
 
 pub use attempt::attempt;
 pub use direct::{SchemaState, follow_schema, scan_tables};
+pub use moves::move_tables;
+pub use placement::{Placement, find_placement};
 pub use record::SchemaChange;
 pub use request::run_ddl;

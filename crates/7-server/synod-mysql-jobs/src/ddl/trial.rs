@@ -1,15 +1,18 @@
 //! Tries a statement on an empty copy, to see whether the table can keep its distribution.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use synod_mysql_wire::SqlError;
+use synod_mysql_shards::{Cluster, Variables};
+use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Ddl, Distribution, Safeguards, Schema, ShardId, quote_name, quote_text};
 
 use super::{SchemaChange, direct, row_checks};
-use crate::definition::{Definition, read_schema_in};
+use crate::definition::{Definition, read_schema, read_schema_in};
 use crate::error::{JobError, Result};
 use crate::jobs::require_upgrade;
-use crate::link::{Area, Link, Links, qualified};
+use crate::limits::DDL_QUEUE_TIMEOUT;
+use crate::link::{Area, Link, Links, OWN_STATEMENT, Role, qualified};
 use crate::programs::check_programs;
 use crate::runner::Runner;
 
@@ -88,6 +91,34 @@ pub async fn check(
     Ok(())
 }
 
+/// The table before and after the statement, from a trial outside of a job. All such trials on a server take
+/// turns in one database, so each removes what a dead node has left.
+pub async fn preview(
+    cluster: &Cluster,
+    ddl: &Ddl,
+    variables: &Arc<Variables>,
+) -> Result<[Option<Schema>; 2]> {
+    let (Some(sql), [name]) = (&ddl.trial, &ddl.tables[..]) else { return Ok([None, None]) };
+    let mut client = Link::open(cluster, ShardId::PRIMARY, Role::Client).await?;
+    client.connection.set_variables(variables).await?;
+    client.execute("SET foreign_key_checks = 0").await?;
+    let mut link = Link::open(cluster, ShardId::PRIMARY, Role::Writer).await?;
+    // A frozen node loses the lock with its connection.
+    let seconds = DDL_QUEUE_TIMEOUT.as_secs();
+    link.execute(format!("SET wait_timeout = {}", seconds / 3)).await?;
+    if link.number(format!("SELECT GET_LOCK('synod-preview', {seconds})")).await? != 1 {
+        let message = "other schema changes are being tried; try again";
+        return Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, message).into());
+    }
+    let old = read_schema(&mut link, name).await?;
+    let new_name = ddl.renames.first().map_or(name, |(_, new)| new);
+    let trial = Trial { ddl, sql, copy: Definition::read(&mut link, name).await?, new_name };
+    let collation = link.connection.query_row("SELECT @@collation_database").await?.text(0);
+    let result = trial.run(&mut link, &mut client, &collation).await;
+    link.drop_area(Area::New).await?;
+    Ok([old, result?.map(|(schema, _)| schema)])
+}
+
 struct Trial<'a> {
     ddl: &'a Ddl,
     sql: &'a [u8],
@@ -113,6 +144,8 @@ impl Trial<'_> {
             Some(head) => [head, qualified(&area, self.new_name).as_bytes(), self.sql].concat(),
             None => client.execute(format!("USE {area}")).await.map(|()| self.sql.to_vec())?,
         };
+        // A job that is moving the table must not take this for a change of it.
+        let sql = [OWN_STATEMENT.as_bytes(), &sql[..]].concat();
         if let Err(error) = client.connection.execute(sql).await {
             let message = error.message.replace(&area, &link.database);
             return Err(SqlError { message, ..error }.into());

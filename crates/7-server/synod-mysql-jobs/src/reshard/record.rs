@@ -144,7 +144,8 @@ impl Move {
 /// The table's entry, which is added if necessary: routers track and pause only tables that have one.
 pub fn enter<'a>(catalog: &'a mut Catalog, name: &str) -> &'a mut Table {
     let distribution = Distribution::Unsharded;
-    let table = Table { distribution, schema: None, moved_at: 0, is_paused: false };
+    let table =
+        Table { distribution, schema: None, moved_at: 0, was_dropped: false, is_paused: false };
     catalog.tables.entry(name.to_owned()).or_insert(table)
 }
 

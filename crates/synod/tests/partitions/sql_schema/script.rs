@@ -17,9 +17,20 @@ impl Pair {
 
     /// Each line is a statement, or `$` and the arguments of `synod sql`. Indented lines continue it. It must
     /// succeed, unless `=>` gives the code of both servers' error, or a part of Synod's refusal.
+    /// `? TABLE: RULE, ...` checks how tables are distributed.
     pub fn run(&mut self, deployment: &Deployment, script: &str) {
         let script = script.replace("\n  ", " ");
         for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            if let Some(rules) = line.strip_prefix("? ") {
+                let status = deployment.routers.status();
+                for (name, rule) in rules.split(", ").map(|it| it.split_once(": ").unwrap()) {
+                    let table =
+                        status["tables"].as_array().unwrap().iter().find(|it| it["name"] == name);
+                    let found = table.map_or("unsharded", |it| it["rule"].as_str().unwrap());
+                    assert_eq!(found, rule, "{line}: {name}");
+                }
+                continue;
+            }
             let (sql, error) = line.split_once(" => ").map_or((line, None), |(a, b)| (a, Some(b)));
             let arguments =
                 sql.strip_prefix('$').map(|rest| Vec::from_iter(rest.split_whitespace()));

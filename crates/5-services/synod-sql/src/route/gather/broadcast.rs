@@ -172,6 +172,7 @@ impl Analysis<'_> {
                 distribution: Distribution::Copied(real.shards.keys().copied().collect()),
                 schema: Some(schema),
                 moved_at: 0,
+                was_dropped: false,
                 is_paused: false,
             };
             catalog.tables.extend((0..*count).map(|repeat| (copy_name(at, repeat), copy.clone())));

@@ -41,7 +41,8 @@ async fn pause(store: &Store<Link>, tables: &'static [&'static str]) {
     let link = store.kv();
     let set_paused = |catalog: &mut Catalog, is_paused| {
         let distribution = Distribution::Unsharded;
-        let entry = Table { distribution, schema: None, moved_at: 0, is_paused };
+        let entry =
+            Table { distribution, schema: None, moved_at: 0, was_dropped: false, is_paused };
         catalog.tables.extend(tables.iter().map(|&table| (table.to_owned(), entry.clone())));
     };
     let version = update(store, |catalog| set_paused(catalog, true)).await;

@@ -78,6 +78,7 @@ async fn restore_map(store: &Store<Link>) -> Result<(), SqlError> {
         distribution: Distribution::Copied(shard_ids().collect()),
         schema: Some(Schema { columns: vec![column], ..Schema::default() }),
         moved_at: 0,
+        was_dropped: false,
         is_paused: false,
     };
     copy.catalog.tables.retain(|_, table| table.schema.is_none());

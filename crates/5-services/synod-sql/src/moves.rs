@@ -1,0 +1,59 @@
+//! Chooses the tables that must move so that the servers can enforce every foreign key.
+//!
+//! A child is split like its parent if its key contains the parent's shard key. Otherwise the parent is
+//! copied to all shards, which suits every child. So there is always a result.
+
+use std::collections::BTreeMap;
+
+use crate::{Catalog, Distribution, ForeignKey, Schema, ShardFunction, ShardMap};
+
+/// Tables with their new distributions.
+pub type Moves = BTreeMap<String, Distribution>;
+
+impl Catalog {
+    /// Adds to `wanted` what `keys` require. The tables in `whole` cannot be split.
+    pub fn moves_for(&self, keys: &[ForeignKey], mut wanted: Moves, whole: &[String]) -> Moves {
+        let everywhere = Distribution::Copied(self.shards.keys().copied().collect());
+        let mut moves = wanted.clone();
+        loop {
+            let target = |name: &str| moves.get(name).unwrap_or(self.distribution(name)).clone();
+            let is_broken = |key: &&ForeignKey| {
+                !key.child.contains('.')
+                    && !key.parent.contains('.')
+                    && target(&key.parent) != everywhere
+                    && key.obstacle(&target(&key.child), &target(&key.parent)).is_some()
+            };
+            let Some(key) = keys.iter().find(is_broken) else { break };
+            if let Distribution::Sharded { column, map } = target(&key.parent)
+                && let Some(column) = key.column_for(&column).cloned()
+                && !self.distribution(&key.child).is_split()
+                && !moves.contains_key(&key.child)
+                && !whole.contains(&key.child)
+            {
+                moves.insert(key.child.clone(), Distribution::Sharded { column, map });
+            } else if self.distribution(&key.parent).is_split() {
+                // The tables that have followed it may now stay where they are.
+                wanted.insert(key.parent.clone(), everywhere.clone());
+                moves.clone_from(&wanted);
+            } else {
+                moves.insert(key.parent.clone(), everywhere.clone());
+            }
+        }
+        moves.retain(|name, to| *self.distribution(name) != *to);
+        moves
+    }
+}
+
+impl Distribution {
+    /// Whether it has a shard key.
+    pub fn is_split(&self) -> bool {
+        matches!(self, Distribution::Sharded { .. })
+    }
+
+    /// The hash of `column` over the same shards, if that suits the table.
+    pub fn by_hash_of(&self, column: &str, schema: &Schema) -> Option<Distribution> {
+        let map = ShardMap { function: ShardFunction::Hash, shards: self.shards() };
+        let rule = Distribution::Sharded { column: column.to_owned(), map };
+        rule.check(schema).is_ok().then_some(rule)
+    }
+}

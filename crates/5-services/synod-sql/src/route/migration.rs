@@ -1,0 +1,152 @@
+//! Finds the DDL that needs more than its plan: tables may have to move first, or it runs in steps.
+
+use super::Planner;
+use super::planner::Result;
+use super::rewrite::Fragment;
+use crate::syntax::{Body, Definition, Span, TableList, TableName, TableSource, Token};
+use crate::{Catalog, Context, Ddl, Plan, ProgramKind, ShardId, Statement};
+
+/// What DDL does to names and definitions.
+#[derive(Clone, Debug, Default)]
+pub struct Migration {
+    /// Each table's name before and after the whole statement.
+    pub renames: Vec<(String, String)>,
+    /// A new view, whose name has the rule of a dropped table.
+    pub view: Option<String>,
+    /// The `CREATE` or `ALTER` of one table, with its trial.
+    pub ddl: Option<Ddl>,
+    /// An `ALTER TABLE` as several statements, between which tables can move. Empty if it has one.
+    pub stages: Vec<Vec<u8>>,
+    /// If not empty, these run in place of the statement.
+    pub steps: Vec<Vec<u8>>,
+}
+
+impl Statement {
+    /// `None` if it cannot require a table to move.
+    pub fn migration(&self, context: &Context<'_>) -> Result<Option<Migration>> {
+        let features = &self.features;
+        if context.catalog.tables.is_empty()
+            || self.parameter_count > 0
+            || features.temporary.is_some()
+        {
+            return Ok(None);
+        }
+        let planner = Planner::new(self, context);
+        if matches!(features.table_source, Some(TableSource::Query { .. })) {
+            return match planner.derived_table()? {
+                Some(Plan::CreateSelect(steps)) => steps.create.migration(context),
+                _ => Ok(None),
+            };
+        }
+        let found = match &self.body {
+            Body::Definition(definition) => planner.new_definition(definition)?,
+            Body::TableList(list) => planner.new_names(list),
+            _ => Migration { view: planner.new_view(), ..Migration::default() },
+        };
+        let is_relevant = !found.renames.is_empty() || found.view.is_some() || found.ddl.is_some();
+        Ok(is_relevant.then_some(found))
+    }
+
+    /// Whether it drops or replaces the database that clients see.
+    pub fn drops_database(&self) -> bool {
+        self.features.drops_database
+    }
+
+    /// If it creates the database that clients see: what follows the name.
+    pub fn database_options(&self, catalog: &Catalog) -> Option<Vec<u8>> {
+        let (options, context) =
+            (Fragment::of(self.features.database_options?), Context::new(catalog));
+        Some(Planner::new(self, &context).render(&options, ShardId::PRIMARY).sql.into_owned())
+    }
+}
+
+impl Planner<'_, '_> {
+    fn new_definition(self, definition: &Definition) -> Result<Migration> {
+        let mut found = Migration::default();
+        let Some(name) = self.catalog_name(definition.table) else { return Ok(found) };
+        let entry = |table: TableName| self.catalog.find(self.sql, table).map(|(_, it)| it);
+        let own = entry(definition.table);
+        if let Some(new) = definition.new_name.filter(|new| own.or(entry(*new)).is_some()) {
+            found.renames.extend(self.catalog_name(new).map(|new| (name.clone(), new)));
+        }
+        if own.is_some_and(|table| table.is_distributed())
+            || self.check_unsplit_child(definition).is_err()
+        {
+            let mut ddl = Ddl { tables: vec![name.clone()], ..Ddl::default() };
+            ddl.renames.extend(definition.new_name.map(|new| (name, self.string(new.name))));
+            self.add_trial(definition, &mut ddl)?;
+            found.ddl = ddl.trial.is_some().then_some(ddl);
+        }
+        found.stages = self.stages(definition);
+        Ok(found)
+    }
+
+    /// A table can be split only by a column that it has, and only as its present keys allow.
+    fn stages(self, definition: &Definition) -> Vec<Vec<u8>> {
+        let mut stages: [Vec<Fragment>; 4] = Default::default();
+        for clause in self.alter_clauses(definition) {
+            let (Some(first), Some(last)) = (clause.first(), clause.last()) else { continue };
+            let is_key = clause.iter().any(|token: &Token| token.is(self.sql, "foreign"))
+                && !clause.get(1).is_some_and(|token| token.is(self.sql, "("));
+            let stage = match is_key {
+                true if first.is(self.sql, "drop") => 0,
+                true => 2,
+                false if definition.new_name.is_some_and(|new| new.name == last.span) => 3,
+                false => 1,
+            };
+            stages[stage].push(Fragment::of(Span::new(first.span.start, last.span.end)));
+        }
+        let stages = Vec::from_iter(stages.into_iter().filter(|clauses| !clauses.is_empty()));
+        if stages.len() < 2 {
+            return Vec::new();
+        }
+        stages.into_iter().map(|list| self.with_list(definition.table.name.end, list)).collect()
+    }
+
+    fn new_names(self, list: &TableList) -> Migration {
+        let mut found = Migration::default();
+        if self.statement.tables(self.catalog).is_empty() {
+            return found;
+        }
+        for (index, entry) in list.entries.iter().enumerate() {
+            let new = entry.new_name.and_then(|new| self.catalog_name(new));
+            let Some((old, new)) = self.catalog_name(entry.table).zip(new) else { continue };
+            let Some((_, name)) = found.renames.iter_mut().find(|(_, name)| *name == old) else {
+                found.renames.push((old, new));
+                continue;
+            };
+            *name = new;
+            // After a crash, a job could not tell whether a shard has swapped two equal tables.
+            found.steps = Vec::from([&list.entries[..index], &list.entries[index..]].map(|part| {
+                let entries = part.iter().map(|entry| Fragment::of(entry.span));
+                self.with_list(list.span.start, entries.collect())
+            }));
+        }
+        found
+    }
+
+    fn new_view(self) -> Option<String> {
+        let view = self.statement.changed_programs(self.catalog)?.pop()?;
+        let (name, table) = self.catalog.entry(view.name.name.as_bytes())?;
+        let is_local = self.catalog.is_database(view.name.database.as_bytes());
+        (view.kind == ProgramKind::View && is_local && table.was_dropped && table.is_distributed())
+            .then(|| name.to_owned())
+    }
+
+    /// The statement up to `end`, and then the list.
+    fn with_list(self, end: u32, list: Vec<Fragment>) -> Vec<u8> {
+        let mut sql = Fragment::of(Span::new(0, end));
+        sql.text(" ").append(&Fragment::join(list, ", "));
+        self.render(&sql, ShardId::PRIMARY).sql.into_owned()
+    }
+
+    /// The key that the table has or would get in the catalog. `None` in another database.
+    pub(super) fn catalog_name(self, table: TableName) -> Option<String> {
+        let name = match self.catalog.find(self.sql, table) {
+            Some((name, _)) => name.to_owned(),
+            None if self.catalog.ignores_table_case => self.string(table.name).to_lowercase(),
+            None => self.string(table.name),
+        };
+        self.catalog.is_local(self.sql, table).then_some(name)
+    }
+}

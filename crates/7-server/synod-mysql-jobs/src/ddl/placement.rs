@@ -1,0 +1,293 @@
+//! Finds the moves without which DDL would be refused. Changes nothing.
+//!
+//! No job holds the tables meanwhile, so the result may be outdated. That is safe, because the moves and the
+//! statement are checked again when they run.
+
+use std::sync::Arc;
+
+use synod_mysql_shards::{Cluster, Variables};
+use synod_mysql_wire::{SqlError, code};
+use synod_sql::{
+    Catalog, Ddl, Distribution, ForeignKey, Migration, Moves, RowCheck, Safeguards, Schema,
+    ShardId, Table, quote_name,
+};
+
+use super::trial;
+use crate::definition::read_schema;
+use crate::error::{JobError, Result};
+use crate::foreign_keys::read_all_keys;
+use crate::limits::MAX_REJOINED_ROWS;
+use crate::link::{Link, Role};
+use crate::programs::check_programs;
+
+/// The moves around one statement.
+#[derive(Debug, Default)]
+pub struct Placement {
+    pub before: Moves,
+    /// Follow a statement that has succeeded, and may fail.
+    pub after: Moves,
+    /// Replaces `before` and `after` if the tables cannot move.
+    pub fallback: Option<Moves>,
+}
+
+/// Fails if a large table would no longer be split.
+pub async fn find_placement(
+    cluster: &Cluster,
+    migration: &Migration,
+    variables: &Arc<Variables>,
+) -> Result<Placement, SqlError> {
+    let catalog = cluster.store.catalog();
+    let primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
+    let mut search = Search { cluster, catalog: &catalog, primary };
+    let mut found = Box::pin(search.for_renames(&migration.renames)).await?;
+    if let Some(ddl) = migration.ddl.as_ref().filter(|_| found.before.is_empty()) {
+        let is_staged = !migration.stages.is_empty();
+        found = Box::pin(search.for_definition(ddl, is_staged, variables)).await?;
+    }
+    found.before.extend(migration.view.clone().map(|name| (name, Distribution::Unsharded)));
+    Ok(found)
+}
+
+struct Search<'a> {
+    cluster: &'a Cluster,
+    catalog: &'a Catalog,
+    primary: Link,
+}
+
+impl Search<'_> {
+    /// A table gets the rule of its new name, unless its own rule is more recent.
+    async fn for_renames(&mut self, renames: &[(String, String)]) -> Result<Placement> {
+        if renames.is_empty() {
+            return Ok(Placement::default());
+        }
+        let (catalog, mut wanted, mut after) = (self.catalog, Moves::new(), Moves::new());
+        let (mut keys, mut vacant) = (read_all_keys(&mut self.primary).await?, Vec::new());
+        for (old, new) in renames {
+            let Some(named) = catalog.tables.get(new).filter(|it| it.is_distributed()) else {
+                continue;
+            };
+            let own = catalog.tables.get(old).filter(|it| it.is_distributed());
+            let Some(schema) = read_schema(&mut self.primary, old).await? else {
+                if own.is_none() && named.schema.is_none() {
+                    let message = format!("Table '{}.{old}' doesn't exist", catalog.database());
+                    return Err(SqlError::new(code::NO_SUCH_TABLE, message).into());
+                }
+                continue;
+            };
+            if named.schema.is_none() {
+                // The children of a dropped table attach to the next one of its name.
+                for key in keys.iter_mut().filter(|key| key.parent == *new) {
+                    key.parent.clone_from(old);
+                }
+                vacant.extend(own.is_none().then_some((old, new)));
+            } else if !renames.iter().any(|(name, _)| name == new) {
+                return Ok(Placement::default());
+            }
+            if own.is_none_or(|own| own.moved_at < named.moved_at)
+                && named.distribution.check(&schema).is_ok()
+            {
+                wanted.insert(old.clone(), named.distribution.clone());
+                if own.is_none() && !renames.iter().any(|(_, name)| name == old) {
+                    after.insert(old.clone(), Distribution::Unsharded);
+                }
+            }
+        }
+        let with_cleared_rules = |mut moves: Moves| {
+            for (old, new) in &vacant {
+                if !moves.contains_key(*old) {
+                    moves.insert((*new).clone(), Distribution::Unsharded);
+                }
+            }
+            moves
+        };
+        let least = with_cleared_rules(self.complete(&keys, Moves::new(), None).await?);
+        let before = with_cleared_rules(self.complete(&keys, wanted.clone(), None).await?);
+        let is_worse = |(name, to): (&String, &Distribution)| {
+            !to.is_split() && wanted.get(name).unwrap_or(catalog.distribution(name)).is_split()
+        };
+        let exists = |name: &String| !vacant.iter().any(|(_, new)| *new == name);
+        if before.iter().any(|pair| exists(pair.0) && is_worse(pair)) {
+            self.check_sizes(&least).await?;
+            return Ok(Placement { before: least, ..Placement::default() });
+        }
+        let fallback = self.check_sizes(&least).await.is_ok().then_some(least);
+        Ok(Placement { before, after, fallback })
+    }
+
+    async fn for_definition(
+        &mut self,
+        ddl: &Ddl,
+        is_staged: bool,
+        variables: &Arc<Variables>,
+    ) -> Result<Placement> {
+        let (catalog, name, mut found) = (self.catalog, &ddl.tables[0], Placement::default());
+        let entry = catalog.tables.get(name).filter(|table| table.is_distributed());
+        let (old, new) = match Box::pin(trial::preview(self.cluster, ddl, variables)).await {
+            Ok([old, Some(new)]) => (old, new),
+            Err(error) if entry.is_none() => return Err(error),
+            Err(JobError::Permanent(error))
+                if error.code == code::NOT_SUPPORTED && entry.is_some_and(|it| it.was_dropped) =>
+            {
+                found.before.insert(name.clone(), Distribution::Unsharded);
+                return Ok(found);
+            }
+            // The job reports the error, or finishes a change that the primary shard already has.
+            _ => return Ok(found),
+        };
+        let (mut wanted, mut later) = (Moves::new(), None);
+        if let Some(entry) = entry {
+            let table = Table { schema: old.clone(), ..entry.clone() };
+            if !self.can_stay(ddl, &table, &new).await? {
+                if old.is_none() && !table.was_dropped {
+                    // A rule that has never had a table may have a typing error.
+                    return Ok(found);
+                }
+                later = adjusted(ddl, &table.distribution, &new).filter(|_| !ddl.is_create);
+                let other = by_primary_key(ddl, &table, &new).filter(|_| later.is_none());
+                wanted.insert(name.clone(), other.unwrap_or(Distribution::Unsharded));
+            }
+        }
+        let has_same_keys = old.as_ref().is_some_and(|old| old.foreign_keys == new.foreign_keys);
+        if wanted.is_empty() && has_same_keys {
+            return Ok(found);
+        }
+        let mut keys = read_all_keys(&mut self.primary).await?;
+        keys.retain(|key| key.child != *name);
+        keys.extend(new.foreign_keys.iter().map(|key| with_old_names(ddl, key.clone())));
+        // The rule of a dropped table yields to the keys of the new one.
+        let follows = |key: &ForeignKey| {
+            let parent = catalog.distribution(&key.parent);
+            !parent.is_split() || key.obstacle(catalog.distribution(name), parent).is_none()
+        };
+        let is_outdated = entry.is_some_and(|table| table.was_dropped)
+            && !(wanted.is_empty() && new.foreign_keys.iter().all(follows));
+        let schema = old.as_ref().filter(|_| !is_staged).unwrap_or(&new);
+        if is_outdated {
+            let mut without = catalog.clone();
+            without.tables.remove(name);
+            let primary = Link::open(self.cluster, ShardId::PRIMARY, Role::Reader).await?;
+            let mut search = Search { cluster: self.cluster, catalog: &without, primary };
+            found.before = search.complete(&keys, Moves::new(), Some((name, schema))).await?;
+            found.before.entry(name.clone()).or_insert(Distribution::Unsharded);
+        } else {
+            found.before = self.complete(&keys, wanted, Some((name, schema))).await?;
+        }
+        self.check_sizes(&found.before).await?;
+        if let Some(rule) = later {
+            for moved in found.before.keys() {
+                found.after.insert(moved.clone(), catalog.distribution(moved).clone());
+            }
+            found.after.insert(name.clone(), rule);
+        }
+        Ok(found)
+    }
+
+    /// Whether the table can get the definition where it is, apart from foreign keys.
+    async fn can_stay(&mut self, ddl: &Ddl, table: &Table, new: &Schema) -> Result<bool> {
+        let (Ok(safeguards), name) = (Safeguards::new(ddl, table, new), &ddl.tables[0]) else {
+            return Ok(false);
+        };
+        for check in &safeguards.checks {
+            if let RowCheck::Absent { condition, column, .. } = check
+                && self.count(name, &condition.replace('$', &quote_name(&column[0])), 1).await? > 0
+            {
+                return Ok(false);
+            }
+        }
+        Ok(!ddl.is_create
+            || check_programs(self.catalog, name, &table.distribution, Some(new)).is_ok())
+    }
+
+    /// Adds the moves that the keys require. `known` is a table whose definition the server lacks.
+    async fn complete(
+        &mut self,
+        keys: &[ForeignKey],
+        wanted: Moves,
+        known: Option<(&String, &Schema)>,
+    ) -> Result<Moves> {
+        let mut whole = Vec::new();
+        loop {
+            let (moves, count) =
+                (self.catalog.moves_for(keys, wanted.clone(), &whole), whole.len());
+            for (name, to) in &moves {
+                let schema = match known {
+                    _ if wanted.contains_key(name) || !to.is_split() => None,
+                    Some((table, schema)) if table == name => Some(schema.clone()),
+                    _ => read_schema(&mut self.primary, name).await?,
+                };
+                if schema.is_some_and(|schema| to.check(&schema).is_err()) {
+                    whole.push(name.clone());
+                }
+            }
+            if whole.len() == count {
+                return Ok(moves);
+            }
+        }
+    }
+
+    async fn check_sizes(&mut self, moves: &Moves) -> Result<()> {
+        for (name, to) in moves {
+            let Some(table) = self.catalog.tables.get(name) else { continue };
+            if table.schema.is_some()
+                && table.distribution.is_split()
+                && !to.is_split()
+                && self.count(name, "TRUE", MAX_REJOINED_ROWS + 1).await? > MAX_REJOINED_ROWS
+            {
+                let verb = if *to == Distribution::Unsharded { "unshard" } else { "copy" };
+                let reason = format!(
+                    "it needs all of `{name}` on one server, which is more than {MAX_REJOINED_ROWS} rows; \
+                     if there is space, run `synod sql {verb} {name}` and repeat the statement"
+                );
+                return Err(SqlError::refused(reason).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts up to `limit` rows on each shard.
+    async fn count(&mut self, table: &str, condition: &str, limit: u64) -> Result<u64> {
+        let rows = format!("SELECT 1 FROM {} WHERE {condition} LIMIT {limit}", quote_name(table));
+        let mut count = 0;
+        for shard in self.catalog.distribution(table).shards() {
+            let mut link = Link::open(self.cluster, shard, Role::Reader).await?;
+            count += link.number(format!("SELECT COUNT(*) FROM ({rows}) AS matching")).await?;
+        }
+        Ok(count)
+    }
+}
+
+/// The rule for the changed table, by the same shard key.
+fn adjusted(ddl: &Ddl, rule: &Distribution, new: &Schema) -> Option<Distribution> {
+    let Distribution::Sharded { column, map } = rule else { return Some(rule.clone()) };
+    let renamed = ddl.columns.iter().find(|(name, _)| name.eq_ignore_ascii_case(column));
+    let column = renamed.and_then(|(_, name)| name.as_ref()).unwrap_or(column);
+    let same = Distribution::Sharded { column: column.clone(), map: map.clone() };
+    same.check(new).is_ok().then_some(same).or_else(|| rule.by_hash_of(column, new))
+}
+
+/// A rule by a column of the primary key that the statement leaves as it is.
+fn by_primary_key(ddl: &Ddl, table: &Table, new: &Schema) -> Option<Distribution> {
+    let old = table.schema.as_ref().filter(|_| !ddl.is_create)?;
+    let key = new.unique_keys.iter().find(|key| key.name == "PRIMARY")?;
+    let mut kept = key.columns.iter().filter(|name| old.column(name) == new.column(name));
+    kept.find_map(|name| {
+        table.distribution.by_hash_of(name, new).filter(|it| it.check(old).is_ok())
+    })
+}
+
+/// The rules and the other tables' keys have the names from before the statement.
+fn with_old_names(ddl: &Ddl, mut key: ForeignKey) -> ForeignKey {
+    let restore = |column: &mut String| {
+        let renamed = ddl.columns.iter().find(|(_, new)| new.as_ref() == Some(&*column));
+        if let Some((old, _)) = renamed {
+            column.clone_from(old);
+        }
+    };
+    key.columns.iter_mut().for_each(restore);
+    if key.parent == key.child {
+        key.parent.clone_from(&ddl.tables[0]);
+        key.parent_columns.iter_mut().for_each(restore);
+    }
+    key.child.clone_from(&ddl.tables[0]);
+    key
+}
