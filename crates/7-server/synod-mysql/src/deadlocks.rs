@@ -103,18 +103,18 @@ impl Router {
         }
         for at in chosen {
             let Some(handle) = handles.get(at) else { continue };
+            let own = observed.iter().filter(|it| it.wait.waiter == at);
+            let connections = BTreeSet::from_iter(own.map(|it| it.connection));
             let _killing = handle.killing.lock().await;
             {
                 let mut activity = lock(&handle.activity);
-                if activity.running.is_empty()
+                if !connections.iter().all(|it| activity.running.contains(it))
                     || activity.participant.waiting_ms != all[at].waiting_ms
                 {
                     continue;
                 }
                 activity.is_victim = true;
             }
-            let own = observed.iter().filter(|it| it.wait.waiter == at);
-            let connections = BTreeSet::from_iter(own.map(|it| it.connection));
             for (shard, id) in connections {
                 self.cluster.kill_query(shard, id).await?;
             }

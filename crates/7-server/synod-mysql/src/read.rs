@@ -285,10 +285,14 @@ impl Session<'_> {
         let ahead = &mut BTreeMap::new();
         if let Some(check) = self.reads.check.take() {
             for (index, query) in queries.iter().enumerate() {
-                ahead.insert(
-                    index,
-                    self.shards.get(query.shard).read_row().await?.map(<[u8]>::to_vec),
-                );
+                let row = self.shards.get(query.shard).read_row().await;
+                let row = row.map(|row| row.map(<[u8]>::to_vec));
+                if row.is_err() {
+                    // As on a server, such an error follows the columns.
+                    *has_answered = true;
+                    self.client.write_head(merger.columns(), self.status());
+                }
+                ahead.insert(index, row?);
             }
             self.finish_check(&check).await?;
         }

@@ -185,15 +185,13 @@ impl Activity {
         *waiting_ms = None;
     }
 
-    /// The client's statement has ended, and only some connections may still have locks.
-    pub fn on_response(&mut self, has_locks: impl Fn(&(ShardId, u32)) -> bool) {
+    pub fn keep_connections(&mut self, has_locks: impl Fn(&(ShardId, u32)) -> bool) {
         let Participant { connections, locked, started_ms, .. } = &mut self.participant;
         connections.retain(has_locks);
         if connections.is_empty() {
             locked.clear();
             *started_ms = None;
         }
-        self.is_victim = false;
     }
 }
 

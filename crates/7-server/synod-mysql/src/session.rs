@@ -135,7 +135,13 @@ impl<'a> Session<'a> {
             Err(error) => Box::pin(self.respond_with_error(error)).await,
         }
         self.shards.release();
-        lock(&self.handle.activity).on_response(|connection| {
+        self.forget_idle_connections();
+        lock(&self.handle.activity).is_victim = false;
+    }
+
+    /// Tells the search for deadlocks which connections can still have locks. No query may be running.
+    pub fn forget_idle_connections(&self) {
+        lock(&self.handle.activity).keep_connections(|connection| {
             self.shards.held.iter().any(|held| {
                 (held.branch.is_some() || self.shards.has_table_locks)
                     && *connection == (held.shard, held.connection.greeting().connection_id)

@@ -172,6 +172,7 @@ impl<'a> Run<'_, 'a> {
         shards.usage = take(&mut other.usage);
         other.release();
         (settings.variables, settings.autocommit) = (variables, autocommit);
+        self.session.forget_idle_connections();
     }
 
     /// A `KILL QUERY` between two steps finds no running statement on the shards.

@@ -162,6 +162,7 @@ impl Run<'_, '_> {
         (self.session.shards.usage, self.session.settings.variables) =
             (other.usage.take(), variables);
         other.release();
+        self.session.forget_idle_connections();
         match result {
             Err(error) if error.code == code::LOCK_WAIT_TIMEOUT => Ok(None),
             result => result,
