@@ -24,6 +24,8 @@ pub(crate) enum Section {
     Holds = 11,
     Unlinked = 12,
     Receipts = 13,
+    Expiries = 14,
+    Public = 15,
 }
 
 impl Section {

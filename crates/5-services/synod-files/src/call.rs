@@ -16,6 +16,9 @@ pub const CALL_PATH: &str = "/synod.v1.Files/Call";
 /// Roles apply to keys, so a file is checked as the key with this prefix and its path.
 pub const PERMISSION_PREFIX: &str = "synod/fs/";
 
+/// Write permission on the key with this prefix and a path allows only creating that file.
+pub const NEW_FILES_PREFIX: &str = "synod/new-files/";
+
 /// Carries a call to a node.
 pub trait Transport: Send + Sync {
     /// Returns an encoded `Result<T, FileError>`. It must not resend a call that changes files.

@@ -12,7 +12,7 @@ mod remote;
 mod upload;
 mod window;
 
-pub use call::{CALL_PATH, Call, PERMISSION_PREFIX, Transport};
+pub use call::{CALL_PATH, Call, NEW_FILES_PREFIX, PERMISSION_PREFIX, Transport};
 pub use client::Files;
 pub use download::{BlockingReader, Download};
 pub use synod_request::files::*;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 use synod_client::background::LoopStatus;
 use synod_file_store::{Backlog, ChunkCommand, IdRange, IndexActivity, IndexCommand, IndexQuery};
 use synod_files::{ContentId, FileError};
@@ -21,7 +21,9 @@ type Ages = BTreeMap<(ContentId, u64), u32>;
 impl FileService {
     /// Runs until it is dropped.
     pub async fn collect_garbage(&self) {
-        join3(self.expire_uploads(), self.expire_multiparts(), self.delete_garbage()).await;
+        let objects = Box::pin(self.expire_objects());
+        join4(objects, self.expire_uploads(), self.expire_multiparts(), self.delete_garbage())
+            .await;
     }
 
     async fn expire_uploads(&self) {

@@ -2,11 +2,14 @@
 //! and collects the chunks that no file needs. The simulator runs the same code.
 
 mod collector;
+mod expiry;
 mod new_paths;
 mod objects;
 mod partitions;
 mod quotas;
 mod reading;
 mod service;
+mod settings;
 
 pub use service::{FileService, ServiceOptions};
+pub use synod_file_store::BucketReport;

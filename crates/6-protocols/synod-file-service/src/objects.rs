@@ -39,6 +39,7 @@ impl FileService {
             .require_format(FormatVersion::V4, "S3 and moves of files")
             .await
             .map_err(to_file_error)?;
+        self.check_settings(&change).await?;
         if let ObjectChange::Put { path, contents, .. }
         | ObjectChange::PutPart { upload: Version { path, .. }, contents, .. } = &change
         {
@@ -115,7 +116,7 @@ fn answer_without_files(call: &ObjectCall) -> Result<Bytes, FileError> {
             Change::CreateBucket(name)
             | Change::DeleteBucket(name)
             | Change::SetBucketProperty { name, .. } => name,
-            Change::Begin(path) | Change::Hold(path) => path,
+            Change::Begin(path) | Change::Hold(path) | Change::SetProperty { path, .. } => path,
             Change::Put { path, .. } | Change::CreateMultipart { path, .. } => path,
             Change::PutPart { upload, .. } | Change::Complete { upload, .. } => &upload.path,
             Change::AbortMultipart(own) | Change::RenewHold(own) | Change::Release(own) => {

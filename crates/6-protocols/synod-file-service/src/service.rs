@@ -33,6 +33,8 @@ pub struct ServiceOptions {
     pub upload_timeout_seconds: u32,
     /// A multipart upload expires when it has had no part for this long.
     pub multipart_timeout_seconds: u32,
+    /// The length of a day in expiry rules.
+    pub expiry_day_ms: u64,
     /// Random, so that the changes of different processes get different tokens.
     pub first_token: u64,
     /// Runs a read from the disk where it delays nothing else.

@@ -8,6 +8,22 @@ use crate::{Code, Result};
 pub struct CorsRules(Vec<Element>);
 
 impl CorsRules {
+    /// Allows every origin, method and header, but no cookies or client certificates.
+    pub fn permissive() -> Self {
+        let mut rule = Element::default();
+        let methods = ["GET", "HEAD", "PUT", "POST", "DELETE"].map(|method| (METHOD, method));
+        let others =
+            [(ORIGIN, "*"), (HEADER, "*"), ("ExposeHeader", "ETag"), ("ExposeHeader", "*")];
+        for (name, text) in methods.into_iter().chain(others) {
+            rule.children.push(Element {
+                name: name.into(),
+                text: text.into(),
+                children: Vec::new(),
+            });
+        }
+        CorsRules(vec![rule])
+    }
+
     /// Reads and validates the document.
     pub fn parse(xml: &[u8]) -> Result<Self> {
         if xml.len() > MAX_BYTES {

@@ -32,6 +32,12 @@ pub fn parse(text: &str) -> Option<u64> {
     seconds.try_into().ok()
 }
 
+/// Milliseconds since 1970, from the format of XML and JSON.
+pub(crate) fn parse_iso(text: &str) -> Option<u64> {
+    let at = DateTime::parse_from_rfc3339(text).ok().filter(|_| text.contains('T'))?;
+    at.timestamp_millis().try_into().ok()
+}
+
 fn to_date(unix_ms: u64) -> NaiveDateTime {
     (DateTime::UNIX_EPOCH + Duration::from_secs((unix_ms / 1000).min(LAST_SECOND))).naive_utc()
 }

@@ -40,6 +40,7 @@ pub enum Code {
     BadDigest,
     BucketAlreadyOwnedByYou,
     BucketNotEmpty,
+    EntityTooLarge,
     EntityTooSmall,
     IncompleteBody,
     InternalError,
@@ -49,10 +50,14 @@ pub enum Code {
     InvalidDigest,
     InvalidPart,
     InvalidPartOrder,
+    InvalidPolicyDocument,
     InvalidRange,
     InvalidRequest,
+    InvalidTag,
     InvalidURI,
     KeyTooLongError,
+    MalformedPOSTRequest,
+    MalformedPolicy,
     MalformedTrailerError,
     MalformedXML,
     MaxMessageLengthExceeded,
@@ -60,10 +65,13 @@ pub enum Code {
     MethodNotAllowed,
     MissingContentLength,
     NoSuchBucket,
+    NoSuchBucketPolicy,
     NoSuchCORSConfiguration,
     NoSuchConfiguration,
     NoSuchKey,
+    NoSuchLifecycleConfiguration,
     NoSuchPublicAccessBlockConfiguration,
+    NoSuchTagSet,
     NoSuchUpload,
     NoSuchWebsiteConfiguration,
     NotImplemented,
@@ -97,9 +105,13 @@ impl Code {
             | QuotaExceeded
             | RequestTimeTooSkewed
             | SignatureDoesNotMatch => StatusCode::FORBIDDEN,
-            NoSuchBucket | NoSuchCORSConfiguration | NoSuchKey | NoSuchUpload => {
-                StatusCode::NOT_FOUND
-            }
+            NoSuchBucket
+            | NoSuchCORSConfiguration
+            | NoSuchKey
+            | NoSuchBucketPolicy
+            | NoSuchLifecycleConfiguration
+            | NoSuchTagSet
+            | NoSuchUpload => StatusCode::NOT_FOUND,
             MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             BucketAlreadyOwnedByYou | BucketNotEmpty => StatusCode::CONFLICT,
             MissingContentLength => StatusCode::LENGTH_REQUIRED,

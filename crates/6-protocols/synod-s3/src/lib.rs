@@ -3,6 +3,7 @@
 //! A [`Request`] names an [`Operation`] and may have a [`Signature`]. A [`Decoder`] takes the framing off
 //! its body, and a [`Verifier`] checks the data against everything that the client has declared.
 
+pub mod acl;
 mod address;
 mod checksum;
 mod conditions;
@@ -11,12 +12,16 @@ pub mod dates;
 mod decoder;
 pub mod encoding;
 mod error;
+mod form;
+mod lifecycle;
 pub mod metadata;
 pub mod multipart;
 mod operation;
+mod policy;
 pub mod range;
 mod request;
 mod signature;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod unset;
@@ -29,8 +34,12 @@ pub use conditions::{Precondition, evaluate_conditions};
 pub use cors::CorsRules;
 pub use decoder::{Decoder, Piece};
 pub use error::{Code, Result, S3Error};
+pub use form::{Form, FormReader};
+pub use lifecycle::{DAY_MS, Lifecycle};
 pub use operation::Operation;
+pub use policy::{Action, Policy};
 pub use request::{Request, check_version, normalize_key};
 pub use signature::{ChunkSigner, Signature};
+pub use tags::Tags;
 pub use unset::unset_setting;
 pub use verifier::{Digests, Verifier};

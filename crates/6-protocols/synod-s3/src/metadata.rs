@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use synod_request::objects::property::{ACL, TAGS};
 
-use crate::{Code, Request, Result};
+use crate::{Code, Request, Result, Tags, acl};
 
 /// By the header's name in lower case.
 pub type Properties = BTreeMap<String, String>;
@@ -29,6 +30,9 @@ pub fn of_request(request: &Request) -> Result<Properties> {
         return Err(Code::MetadataTooLarge
             .because(format!("the metadata exceeds the limit of {MAX_BYTES} bytes")));
     }
+    let tags = Tags::of_request(request)?.stored();
+    properties.extend(tags.map(|tags| (TAGS.to_owned(), tags)));
+    properties.extend(acl::of_request(request)?.map(|name| (ACL.to_owned(), name)));
     Ok(properties)
 }
 
@@ -49,6 +53,9 @@ pub fn to_headers(properties: &Properties, request: &Request) -> Result<HeaderMa
             Code::InvalidArgument.because(format!("{name} is not a valid header"))
         })?;
         headers.insert(name, value);
+    }
+    if let Some(tags) = properties.get(TAGS) {
+        headers.insert("x-amz-tagging-count", tags.split('&').count().into());
     }
     Ok(headers)
 }

@@ -3,7 +3,7 @@
 //! Whatever is not understood is refused: `PUT key?acl` taken for an upload would destroy the object, and
 //! an ignored request for encryption would mislead its sender.
 
-use crate::{Code, Request, Result, check_version, unset};
+use crate::{Code, Request, Result, acl, check_version, unset};
 
 /// Named as in Amazon's API reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,14 +17,31 @@ pub enum Operation {
     GetBucketCors,
     PutBucketCors,
     DeleteBucketCors,
+    GetBucketPolicy,
+    PutBucketPolicy,
+    DeleteBucketPolicy,
+    GetBucketPolicyStatus,
+    GetBucketAcl,
+    PutBucketAcl,
+    GetBucketTagging,
+    PutBucketTagging,
+    DeleteBucketTagging,
+    GetBucketLifecycle,
+    PutBucketLifecycle,
+    DeleteBucketLifecycle,
     ListObjects,
     ListObjectsV2,
     ListObjectVersions,
     PutObject,
+    PostObject,
     CopyObject,
     GetObject,
     HeadObject,
     GetObjectTagging,
+    PutObjectTagging,
+    DeleteObjectTagging,
+    GetObjectAcl,
+    PutObjectAcl,
     DeleteObject,
     DeleteObjects,
     CreateMultipartUpload,
@@ -78,16 +95,30 @@ impl Operation {
             (Bucket, "GET", ["cors"]) => GetBucketCors,
             (Bucket, "PUT", ["cors"]) => PutBucketCors,
             (Bucket, "DELETE", ["cors"]) => DeleteBucketCors,
+            (Bucket, "GET", ["policy"]) => GetBucketPolicy,
+            (Bucket, "PUT", ["policy"]) => PutBucketPolicy,
+            (Bucket, "DELETE", ["policy"]) => DeleteBucketPolicy,
+            (Bucket, "GET", ["policyStatus"]) => GetBucketPolicyStatus,
+            (Bucket, "GET", ["acl"]) => GetBucketAcl,
+            (Bucket, "PUT", ["acl"]) => PutBucketAcl,
+            (Bucket, "GET", ["tagging"]) => GetBucketTagging,
+            (Bucket, "PUT", ["tagging"]) => PutBucketTagging,
+            (Bucket, "DELETE", ["tagging"]) => DeleteBucketTagging,
+            (Bucket, "GET", ["lifecycle"]) => GetBucketLifecycle,
+            (Bucket, "PUT", ["lifecycle"]) => PutBucketLifecycle,
+            (Bucket, "DELETE", ["lifecycle"]) => DeleteBucketLifecycle,
             (Bucket, "POST", ["delete"]) => DeleteObjects,
-            (Bucket, "POST", []) => {
-                return unsupported("an upload from a form; use a presigned PUT");
-            }
+            (Bucket, "POST", []) => PostObject,
             (Object, "PUT", []) if is_copy => CopyObject,
             (Object, "PUT", []) => PutObject,
             (Object, "GET", []) => GetObject,
             (Object, "HEAD", []) => HeadObject,
             (Object, "DELETE", []) => DeleteObject,
             (Object, "GET", ["tagging"]) => GetObjectTagging,
+            (Object, "PUT", ["tagging"]) => PutObjectTagging,
+            (Object, "DELETE", ["tagging"]) => DeleteObjectTagging,
+            (Object, "GET", ["acl"]) => GetObjectAcl,
+            (Object, "PUT", ["acl"]) => PutObjectAcl,
             (Object, "POST", ["uploads"]) => CreateMultipartUpload,
             (Object, "PUT", ["partNumber", "uploadId"]) if is_copy => UploadPartCopy,
             (Object, "PUT", ["partNumber", "uploadId"]) => UploadPart,
@@ -130,7 +161,7 @@ fn check_headers(request: &Request) -> Result<()> {
     for (name, value) in &request.headers {
         let is_supported = match (name.as_str(), value.as_bytes()) {
             (_, b"") => true,
-            ("x-amz-acl", value) => value == b"private" || value.starts_with(b"bucket-owner-"),
+            ("x-amz-acl", _) => acl::of_request(request).is_ok(),
             ("x-amz-storage-class", value) => matches!(value, b"STANDARD" | b"REDUCED_REDUNDANCY"),
             ("x-amz-bucket-object-lock-enabled", value) => value.eq_ignore_ascii_case(b"false"),
             ("x-amz-if-match-size" | "x-amz-if-match-last-modified-time", _) => {
@@ -138,7 +169,7 @@ fn check_headers(request: &Request) -> Result<()> {
                     && !request.key.is_empty()
                     && subresources(request).is_empty()
             }
-            ("x-amz-tagging" | "content-range", _) => false,
+            ("content-range", _) => false,
             (name, _) => !UNSUPPORTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
         };
         if !is_supported {
@@ -153,8 +184,20 @@ fn unsupported<T>(what: &str) -> Result<T> {
 }
 
 /// The supported subresources. Version 2 signs only named parameters, and must cover these.
-pub(crate) const SUBRESOURCES: &[&str] =
-    &["cors", "delete", "location", "tagging", "uploadId", "uploads", "versioning", "versions"];
+pub(crate) const SUBRESOURCES: &[&str] = &[
+    "acl",
+    "cors",
+    "delete",
+    "lifecycle",
+    "location",
+    "policy",
+    "policyStatus",
+    "tagging",
+    "uploadId",
+    "uploads",
+    "versioning",
+    "versions",
+];
 const COMMON: &[&str] = &["AWSAccessKeyId", "Expires", "Signature", "versionId"];
 /// Presigned URLs repeat these headers as parameters.
 const HEADERS: &[&str] = &["cache-control", "content-md5", "content-type"];

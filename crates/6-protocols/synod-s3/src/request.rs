@@ -80,6 +80,13 @@ impl Request {
         format!("{}/{}", self.bucket, self.key)
     }
 
+    /// The URL without its query, as a client behind a proxy sees it.
+    pub fn url(&self, scheme: &str) -> String {
+        let forwarded = self.header("x-forwarded-proto").filter(|own| *own == "https");
+        let (scheme, host) = (forwarded.unwrap_or(scheme), self.header("host").unwrap_or_default());
+        format!("{scheme}://{host}{}", self.uri.path())
+    }
+
     /// A value that is not UTF-8 reads as one that matches nothing, so a condition is never dropped.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| str::from_utf8(value.as_bytes()).unwrap_or("\u{fffd}"))
@@ -151,7 +158,7 @@ fn parse_query(query: &str) -> Result<BTreeMap<String, String>> {
 }
 
 const HASH_OF_NO_BODY: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
-const MAX_KEY_BYTES: usize = 1024;
+pub(crate) const MAX_KEY_BYTES: usize = 1024;
 const MAX_PARAMETERS: usize = 200;
 /// Amazon's SDK for JavaScript puts this into every presigned upload, before the body is known.
 const CHECKSUM_OF_NO_BODY: (&str, &str) = ("x-amz-checksum-crc32", "AAAAAA==");

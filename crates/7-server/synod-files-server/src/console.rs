@@ -1,5 +1,7 @@
 //! The files of one directory. Their contents are never shown: a name links to a download from the HTTP API.
 
+use std::sync::Arc;
+
 use synod_base::readable::size;
 use synod_console::data::stored_in;
 use synod_console::widgets::{
@@ -12,12 +14,15 @@ use synod_net::html::Html;
 use synod_state::kv::KeyRange;
 use synod_tables::{FILE_CHUNKS_TABLE, FILE_INDEX_TABLE};
 
+use crate::bucket_findings;
 use crate::http::{status_of, url_of};
+use crate::server::FilesServer;
 
 const PATH: &str = "/console/files";
 
-pub(crate) fn section() -> Section {
-    Section::new("Files", PATH, list).position(80).summary(summary).for_all_users()
+pub(crate) fn section(server: Arc<FilesServer>) -> Section {
+    let page = async move |request: &PageRequest| list(request, &server).await;
+    Section::new("Files", PATH, page).position(80).summary(summary).for_all_users()
 }
 
 async fn summary(request: &PageRequest) -> Result<Option<Summary>, PageError> {
@@ -28,7 +33,7 @@ async fn summary(request: &PageRequest) -> Result<Option<Summary>, PageError> {
     Ok(Some(Summary::new(size(index_bytes + chunk_bytes), "stored, before replication")))
 }
 
-async fn list(request: &PageRequest) -> Result<Page, PageError> {
+async fn list(request: &PageRequest, server: &FilesServer) -> Result<Page, PageError> {
     let mut list = List::children(request.fields.text("directory"));
     (list.after, list.limit) = (request.fields.text("from").into(), ROWS as u32);
     let prefix = list.prefix.clone();
@@ -46,6 +51,13 @@ async fn list(request: &PageRequest) -> Result<Page, PageError> {
     }
     let page = request.extension::<Files>()?.list(list).await;
     let page = page.map_err(|error| PageError::new(status_of(&error), error.to_string()))?;
+    let findings =
+        bucket_findings::collect(server, &prefix).await.map_err(PageError::unavailable)?;
+    if !findings.is_empty() {
+        let rows = findings.iter().map(|own| [text(&own.what), text(&own.advice)]);
+        body +=
+            card("Public access and expiry", table(["Finding", "Advice"], rows, Html::default()));
+    }
     let name = |path: &str| code(&path[prefix.len()..]);
     let directories = page
         .directories

@@ -1,8 +1,11 @@
 //! Files on the client port: one gRPC method for the SDK, and plain HTTP for everybody else.
 
+mod add_only;
+mod bucket_findings;
 mod console;
 mod grpc;
 mod http;
+mod public;
 mod rights;
 mod server;
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_base::Wire;
 use synod_client::audit::{self, Change, Outcome};
+use synod_files::objects::property::{ACL, POLICY};
 use synod_files::objects::{BucketPage, ListObjects, ObjectCall, ObjectChange, ObjectQuery};
 use synod_files::{
     Call, Commit, Condition, FileError, PERMISSION_PREFIX, Rename, Transport, directory_prefix,
@@ -15,6 +16,7 @@ use synod_state::auth::Access::{self, Read, Write};
 use synod_state::auth::{AuthQuestion, Permission};
 use synod_state::kv::KeyRange;
 
+use crate::add_only::Admission;
 use crate::server::FilesServer;
 
 /// The service, with the permissions of one sender.
@@ -24,44 +26,57 @@ pub(crate) struct Authorized {
 }
 
 impl Transport for Authorized {
-    fn send(&self, call: Call) -> BoxFuture<'_, Result<Bytes, FileError>> {
-        Box::pin(async {
-            if self.server.users.borrow().enabled {
-                call.check()?;
-                self.authorize(&call).await.inspect_err(report_denial)?;
-            }
-            self.server.service.send(call).await
+    fn send(&self, mut call: Call) -> BoxFuture<'_, Result<Bytes, FileError>> {
+        Box::pin(async move {
+            let admission = self.admit(&mut call).await.inspect_err(report_denial)?;
+            admission.explain(self.server.service.send(call).await)
         })
     }
 
-    fn send_on_objects(&self, call: ObjectCall) -> BoxFuture<'_, Result<Bytes, FileError>> {
-        Box::pin(async {
-            if !self.server.users.borrow().enabled {
-                return self.send_audited(call).await;
-            }
-            if !self.is_admitted() {
-                return Err(FileError::Forbidden("permission denied: unknown user".into()));
-            }
-            call.check()?;
-            match &call {
-                ObjectCall::Change(change) => {
-                    self.authorize_change(change).await.inspect_err(report_denial)?
-                }
-                ObjectCall::Query(query) => {
-                    self.authorize_query(query).await.inspect_err(report_denial)?
-                }
-            }
+    fn send_on_objects(&self, mut call: ObjectCall) -> BoxFuture<'_, Result<Bytes, FileError>> {
+        Box::pin(async move {
+            let admission = self.admit_on_objects(&mut call).await.inspect_err(report_denial)?;
+            let has_users = self.server.users.borrow().enabled;
             match call {
-                ObjectCall::Query(ObjectQuery::Buckets(after)) => {
+                ObjectCall::Query(ObjectQuery::Buckets(after)) if has_users => {
                     Ok(self.visible_buckets(after).await.to_bytes())
                 }
-                other => self.send_audited(other).await,
+                other => admission.explain(self.send_audited(other).await),
             }
         })
     }
 }
 
 impl Authorized {
+    /// It may add a condition to the call.
+    pub async fn admit(&self, call: &mut Call) -> Result<Admission, FileError> {
+        if self.server.users.borrow().enabled {
+            call.check()?;
+            if let Err(denial) = self.authorize(call).await {
+                return self.admit_addition(call, denial).await;
+            }
+        }
+        Ok(Admission::Unchanged)
+    }
+
+    /// It may add a condition to the call.
+    pub async fn admit_on_objects(&self, call: &mut ObjectCall) -> Result<Admission, FileError> {
+        if !self.server.users.borrow().enabled {
+            return Ok(Admission::Unchanged);
+        } else if !self.is_admitted() {
+            return Err(FileError::Forbidden("permission denied: unknown user".into()));
+        }
+        call.check()?;
+        let authorized = match &*call {
+            ObjectCall::Change(change) => self.authorize_change(change).await,
+            ObjectCall::Query(query) => self.authorize_query(query).await,
+        };
+        match authorized {
+            Ok(()) => Ok(Admission::Unchanged),
+            Err(denial) => self.admit_addition_of_object(call, denial).await,
+        }
+    }
+
     /// Whether the sender is a current user, or need not be one.
     pub fn is_admitted(&self) -> bool {
         self.server.users.borrow().admits(&self.who)
@@ -117,18 +132,26 @@ impl Authorized {
     }
 
     async fn authorize_change(&self, change: &ObjectChange) -> Result<(), FileError> {
+        // Nobody may give the public a right that they lack themselves.
+        let needs: &[Access] =
+            if change.sets(ACL) || change.sets(POLICY) { &[Write, Read] } else { &[Write] };
+        let on_object = |path: &str| needs.iter().try_for_each(|own| self.on_path(*own, path));
         match change {
             ObjectChange::CreateBucket(name)
             | ObjectChange::DeleteBucket(name)
             | ObjectChange::SetBucketProperty { name, .. } => {
-                self.on_prefix(Write, &directory_prefix(name)).await
+                for access in needs {
+                    self.on_prefix(*access, &directory_prefix(name)).await?;
+                }
+                Ok(())
             }
             ObjectChange::Begin(path)
             | ObjectChange::Put { path, .. }
-            | ObjectChange::CreateMultipart { path, .. } => self.on_path(Write, path),
+            | ObjectChange::SetProperty { path, .. }
+            | ObjectChange::CreateMultipart { path, .. } => on_object(path),
             ObjectChange::PutPart { upload, .. }
             | ObjectChange::Complete { upload, .. }
-            | ObjectChange::AbortMultipart(upload) => self.on_path(Write, &upload.path),
+            | ObjectChange::AbortMultipart(upload) => on_object(&upload.path),
             ObjectChange::Delete { paths, .. } => {
                 paths.iter().try_for_each(|path| self.on_path(Write, path))
             }
@@ -169,11 +192,13 @@ impl Authorized {
         }
     }
 
-    /// A user sees a bucket if they may write to it, or read any part of it.
+    /// A user sees a bucket if they may write or add to it, or read any part of it.
     fn on_bucket(&self, name: &str) -> Result<(), FileError> {
         let (prefix, key) = (directory_prefix(name), format!("{PERMISSION_PREFIX}{name}/"));
         let readable = self.server.users.borrow().readable(&self.who);
-        if readable.iter().any(|range| range.key.starts_with(key.as_bytes())) {
+        if self.may_add(&prefix)
+            || readable.iter().any(|range| range.key.starts_with(key.as_bytes()))
+        {
             return Ok(());
         }
         self.on_path(Write, &prefix).or_else(|_| self.on_path(Read, &prefix))
@@ -211,14 +236,14 @@ impl Authorized {
     }
 }
 
-fn report_denial(error: &FileError) {
+pub(crate) fn report_denial(error: &FileError) {
     if let FileError::Forbidden(why) = error {
         let needs = why.strip_prefix(DENIED).unwrap_or(why);
         audit::denied("access files", needs.as_bytes(), "permission denied");
     }
 }
 
-fn denied(what: &str, key: &str) -> FileError {
+pub(crate) fn denied(what: &str, key: &str) -> FileError {
     FileError::Forbidden(format!("{DENIED}{what} {key:?}"))
 }
 

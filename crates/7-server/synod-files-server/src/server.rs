@@ -12,8 +12,10 @@ use synod_files::{CALL_PATH, Files, Layout};
 use synod_net::auth::AuthSnapshot;
 use synod_node::{Identity, Readers};
 use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
+use synod_s3::{Action, DAY_MS};
 use tokio::sync::watch;
 
+use crate::public::WithPublic;
 use crate::rights::Authorized;
 use crate::{grpc, http};
 
@@ -29,6 +31,7 @@ pub fn service_options(readers: Readers) -> ServiceOptions {
         chunk_partitions: CHUNK_PARTITIONS,
         upload_timeout_seconds: 60,
         multipart_timeout_seconds: 7 * 24 * 3600,
+        expiry_day_ms: DAY_MS,
         first_token: RandomState::new().hash_one(0),
         run_blocking: synod_net::blocking::spawn_for_client,
     }
@@ -62,12 +65,20 @@ impl FileAccess {
     pub fn files(&self, who: Identity) -> Files {
         Files::new(Authorized { server: self.0.clone(), who })
     }
+
+    /// For one S3 request. It also allows what buckets and objects allow to everybody for this action.
+    /// Without a sender it allows only that, even while authentication is disabled.
+    #[must_use]
+    pub fn with_public(&self, who: Option<Identity>, action: Action) -> Files {
+        Files::new(WithPublic::new(self.0.clone(), who, action))
+    }
 }
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let FileAccess(server) = FileAccess::new(context)?;
     let service = server.service.clone();
-    crate::console::section().register(context);
+    crate::console::section(server.clone()).register(context);
+    crate::bucket_findings::register(context, server.clone());
     let routes = http::routes()
         .route(CALL_PATH, post(grpc::answer))
         .route(OBJECT_CALL_PATH, post(grpc::answer))

@@ -107,7 +107,7 @@ impl RequestBody {
         Ok((hashing.finish().await?, reserved))
     }
 
-    async fn reserve(&mut self, call: &Call, bytes: u64) -> Result<Reservation> {
+    pub async fn reserve(&mut self, call: &Call, bytes: u64) -> Result<Reservation> {
         if !self.is_http2 {
             return call.reserve(bytes).await;
         }
@@ -116,7 +116,7 @@ impl RequestBody {
         Ok(call.memory.charge(bytes as usize))
     }
 
-    async fn next(&mut self, reserved: &mut Reservation) -> Result<Option<Bytes>> {
+    pub async fn next(&mut self, reserved: &mut Reservation) -> Result<Option<Bytes>> {
         reserved.set_waits_for_client(true);
         let next = timeout(STALL_TIMEOUT, self.stream.try_next()).await;
         reserved.set_waits_for_client(false);
@@ -159,7 +159,7 @@ fn too_much_xml() -> S3Error {
         .because(format!("the XML exceeds the limit of {} bytes", xml::MAX_BYTES))
 }
 
-const INCOMPLETE: &str = "the body is incomplete, and nothing was stored";
+pub(crate) const INCOMPLETE: &str = "the body is incomplete, and nothing was stored";
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const LINGER: Duration = Duration::from_secs(30);
 const XML_MEMORY_FACTOR: u64 = 6;

@@ -1,7 +1,7 @@
 //! What web pages may do on the port.
 //!
 //! While any key is accepted, a signature proves nothing. A page of another site then reaches only the
-//! objects of a bucket whose CORS rules name it.
+//! objects of a bucket whose CORS rules name it, and can read what is public.
 
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
@@ -16,16 +16,20 @@ use crate::responses::{empty, failed, set_header};
 pub(crate) const CORS_PROPERTY: &str = "cors";
 
 /// Empty unless a rule allows the request, or the one that a preflight announces.
+///
+/// If keys are required, they protect the objects. A bucket without rules then allows every page.
 pub(crate) async fn cors_headers(
     objects: &Objects,
     request: &Request,
     origin: &str,
+    requires_keys: bool,
 ) -> Result<HeaderMap> {
     let rules = match objects.bucket(&request.bucket).await {
         Err(FileError::NoBucket(_) | FileError::Invalid(_)) => None,
         bucket => bucket.map_err(failed)?.properties.remove(CORS_PROPERTY),
     };
     let rules = rules.map(|xml| CorsRules::parse(xml.as_bytes())).transpose()?;
+    let rules = rules.or_else(|| requires_keys.then(CorsRules::permissive));
     let [method, names] = match request.method {
         Method::OPTIONS => {
             [REQUEST_METHOD, REQUEST_HEADERS].map(|name| request.header(name).unwrap_or_default())
@@ -64,16 +68,16 @@ pub(crate) async fn admit_foreign(
             .because("a browser must use an IP address, TLS, or a name in --s3-domains"));
     }
     let stays_in_bucket = match operation {
-        CreateBucket | DeleteBucket | PutBucketCors | DeleteBucketCors => false,
+        DeleteObjects | PostObject => true,
         CopyObject | UploadPartCopy => {
             request.copy_source()?.split('/').next() == Some(&request.bucket)
         }
-        _ => true,
+        _ => request.method.is_safe() || !request.key.is_empty(),
     };
     // The request for an image names its page only in `Referer`.
     let page = request.header("origin").or(request.header("referer")).unwrap_or("null");
     let origin = page.match_indices('/').nth(2).map_or(page, |(end, _)| &page[..end]);
-    if stays_in_bucket && !cors_headers(objects, request, origin).await?.is_empty() {
+    if stays_in_bucket && !cors_headers(objects, request, origin, false).await?.is_empty() {
         return Ok(());
     }
     Err(Code::AccessDenied.because(NO_RULE))

@@ -1,5 +1,6 @@
 //! What an operation works with.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
@@ -12,6 +13,8 @@ use synod_s3::xml::Document;
 use synod_s3::{ChunkSigner, Code, Request, Result, S3Error};
 use tokio::time::timeout;
 
+use crate::expiration::Expirations;
+use crate::operations::FormUpload;
 use crate::responses::{failed, keep_alive, precondition_failed};
 
 /// An admitted request.
@@ -23,6 +26,11 @@ pub(crate) struct Call {
     pub memory: MemoryBudget,
     pub signer: Option<ChunkSigner>,
     pub request_id: String,
+    /// `http` or `https`.
+    pub scheme: &'static str,
+    pub expirations: Arc<Expirations>,
+    /// For PostObject.
+    pub form: Option<Box<FormUpload>>,
 }
 
 impl Call {

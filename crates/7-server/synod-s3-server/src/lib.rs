@@ -4,6 +4,7 @@ mod body;
 mod browsers;
 mod call;
 mod console;
+mod expiration;
 mod hashing;
 mod health;
 mod keys;

@@ -13,18 +13,22 @@ use axum::response::Response;
 use synod_base::request_stats::RequestCounters;
 use synod_client::NodeHandle;
 use synod_client::audit;
-use synod_files::Files;
 use synod_files::objects::Objects;
+use synod_files::{FileError, Files};
 use synod_files_server::FileAccess;
 use synod_net::origin::{OriginGuard, Refusal};
 use synod_net::port::{PortOptions, RequestMemory};
 use synod_node::Identity;
 use synod_protocol::{ApiGuard, Context, Service, Sockets};
-use synod_s3::{ChunkSigner, Code, Hosts, Operation, Request, Result, S3Error, Signature};
+use synod_s3::{
+    Action, ChunkSigner, Code, Hosts, Operation, Policy, Request, Result, S3Error, Signature,
+};
 
 use crate::body::RequestBody;
 use crate::call::Call;
+use crate::expiration::Expirations;
 use crate::keys::{AccessKeys, ID_BYTES};
+use crate::operations::FormUpload;
 use crate::responses::{self, set_header, unavailable};
 use crate::setup::{self, SetupStatus};
 use crate::unknown_hosts::UnknownHosts;
@@ -38,8 +42,10 @@ struct S3Server {
     guard: ApiGuard,
     keys: Arc<AccessKeys>,
     access: FileAccess,
-    /// With all permissions, only for reading CORS rules.
+    /// With all permissions, only for reading the settings of buckets.
     objects: Objects,
+    expirations: Arc<Expirations>,
+    scheme: &'static str,
     counters: Arc<RequestCounters>,
     next_request_id: AtomicU64,
 }
@@ -56,6 +62,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let domains = context.settings.value(&S3_DOMAINS).unwrap_or_default();
     let domains = Vec::from_iter(domains.split(',').map(|name| name.trim().to_owned()));
     let advertised = [&context.client_urls[..], &LISTENER.listen_urls(&context.settings)].concat();
+    let objects = context.extensions().get::<Files>()?.objects();
     let server = S3Server {
         hosts: Hosts::new(&domains, &advertised),
         unknown_hosts: UnknownHosts::default(),
@@ -64,7 +71,9 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         guard,
         keys,
         access: FileAccess::new(context)?,
-        objects: context.extensions().get::<Files>()?.objects(),
+        expirations: Arc::new(Expirations::new(objects.clone())),
+        objects,
+        scheme: if context.acceptor.is_some() { "https" } else { "http" },
         counters: context.apis.counters("s3"),
         next_request_id: AtomicU64::new(context.node.clock().now_ms() << 20),
     };
@@ -122,38 +131,90 @@ impl S3Server {
         let invalid = |error: S3Error| {
             if is_foreign { Code::AccessDenied.because(error.message) } else { error }
         };
-        let request = Request::new(method, uri, headers, &self.hosts).map_err(invalid)?;
+        let mut request = Request::new(method, uri, headers, &self.hosts).map_err(invalid)?;
         if !is_foreign && health::is_check(&request) {
             return health::answer(&request, &self.setup, &self.objects).await;
         }
         self.setup.wait().await?;
         self.guard.wait_until_ready().await.map_err(unavailable)?;
         self.unknown_hosts.check(&self.objects, &request).await.map_err(invalid)?;
+        let requires_keys = self.keys.are_required();
         if let Some(origin) = request.header("origin") {
-            *cors = browsers::cors_headers(&self.objects, &request, origin).await?;
+            *cors = browsers::cors_headers(&self.objects, &request, origin, requires_keys).await?;
         }
         if request.method == Method::OPTIONS {
             return browsers::preflight(&request, cors);
         }
         let operation = Operation::of(&request).map_err(invalid)?;
-        let (who, signer) = self.authenticate(&request).await?;
+        let action = Action::of(operation);
         // Browsers add no signature on their own, so a page that has a valid one was given it.
-        if let (Some(refusal), Identity::Nobody) = (extensions.remove(), &who) {
-            browsers::admit_foreign(&self.objects, &request, operation, refusal).await?;
+        let mut is_restricted = false;
+        if let Some(refusal) = extensions.remove::<Refusal>().filter(|_| !requires_keys) {
+            let may_read = refusal != Refusal::UntrustedHost && action == Some(Action::GetObject);
+            match browsers::admit_foreign(&self.objects, &request, operation, refusal).await {
+                Err(error) if may_read && error.code == Code::AccessDenied => is_restricted = true,
+                other => other?,
+            }
         }
-        let objects = self.access.files(who).objects();
-        let call = Call { request, objects, memory, signer, request_id: id.to_owned() };
+        let mut form = None;
+        if operation == Operation::PostObject {
+            form = Some(Box::pin(FormUpload::read(&request, self.scheme, body, &memory)).await?);
+        }
+        let now_ms = self.node.clock().now_ms();
+        let signature = match &form {
+            Some(upload) => Signature::of_form(&upload.form)?,
+            None => Signature::of(&request, now_ms / 1000)?,
+        };
+        let (who, signer) = match signature {
+            _ if !requires_keys => ((!is_restricted).then_some(Identity::Nobody), None),
+            Some(signature) => {
+                let (who, signer) = self.authenticate(&request, signature).await?;
+                (Some(who), signer)
+            }
+            None => {
+                Box::pin(self.admit_unsigned(&request.bucket, action)).await?;
+                (None, None)
+            }
+        };
+        if let Some(upload) = &mut form {
+            upload.admit(&mut request, now_ms)?;
+        }
+        let files = match action {
+            Some(action) => self.access.with_public(who, action),
+            None => self.access.files(who.ok_or_else(unsigned)?),
+        };
+        let (objects, expirations) = (files.objects(), self.expirations.clone());
+        let call = Call {
+            request,
+            objects,
+            memory,
+            signer,
+            request_id: id.to_owned(),
+            scheme: self.scheme,
+            expirations,
+            form,
+        };
         operations::run(operation, call, body).await
     }
 
-    async fn authenticate(&self, request: &Request) -> Result<(Identity, Option<ChunkSigner>)> {
-        let signature = Signature::of(request, self.node.clock().now_ms() / 1000)?;
-        if !self.keys.are_required() {
-            return Ok((Identity::Nobody, None));
+    /// Refuses what cannot be public before its body takes any memory. The file store checks each path.
+    async fn admit_unsigned(&self, name: &str, action: Option<Action>) -> Result<()> {
+        let action = action.ok_or_else(unsigned)?;
+        if action == Action::GetObject {
+            return Ok(());
         }
-        let signature = signature.ok_or_else(|| {
-            Code::AccessDenied.because("the request must be signed with an access key")
-        })?;
+        let bucket = match self.objects.bucket(name).await {
+            Err(FileError::NoBucket(_) | FileError::Invalid(_)) => return Err(unsigned()),
+            found => found.map_err(responses::failed)?,
+        };
+        Policy::of(name, &bucket.properties)?.has(action).then_some(()).ok_or_else(unsigned)
+    }
+
+    async fn authenticate(
+        &self,
+        request: &Request,
+        signature: Signature<'_>,
+    ) -> Result<(Identity, Option<ChunkSigner>)> {
         let found = self.keys.find(signature.access_key).await;
         let Some((who, secret)) = found.map_err(|error| unavailable(error.reason))? else {
             // Any other text may be a secret in the wrong setting.
@@ -171,6 +232,10 @@ impl S3Server {
         audit::set_user(&who);
         Ok((who, signer))
     }
+}
+
+fn unsigned() -> S3Error {
+    Code::AccessDenied.because("the request must be signed with an access key")
 }
 
 const UNKNOWN_KEY: &str = "the access key does not exist, or its user was deleted or has a new password; \

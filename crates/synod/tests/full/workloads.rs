@@ -144,6 +144,7 @@ const ADMINISTRATIVE: &[Kind] = &[
     kind::<tables::Holds>("holds", "Tables"),
     kind::<tables::Steps>("steps", "Tables"),
     kind::<gateway::Routes>("routes", "Gateway"),
+    kind::<files::BucketSettings>("s3-settings", "Files, S3"),
     kind::<files::Jobs>("jobs", "MapReduce"),
     Kind { name: "mesh", feature: "Gateway", create: || Box::new(settings::MESH_RULES) },
     Kind { name: "alerts", feature: "Console, alerts", create: || Box::new(settings::ALERT_RULES) },

@@ -176,3 +176,46 @@ fn restoring_an_old_backup_warns_about_retention_and_can_keep_the_records() {
     wait_until_empty(&kept, "short");
     assert_eq!(run(&kept, "topics consume orders"), "value\n");
 }
+
+#[test]
+fn a_jump_of_a_single_nodes_clock_expires_no_object_until_the_rules_are_set_again() {
+    let Some(clock) = FakeClock::new(0) else { return };
+    let ports = Ports::claim(1);
+    let mut cluster = Cluster::start_adjusted(1, &[], |_, node| {
+        node.arguments.push(format!("--listen-s3={}", ports.address(0)));
+        node.wrapper = clock.wrapper.clone();
+    });
+    let send = |method: &str, path: &str, body: &str, status: u16| {
+        wait_for(path, TIMEOUT, || {
+            http::send(&ports.address(0), method, path, body).filter(|answer| answer.0 == status)
+        });
+    };
+    let restart = |node: &mut Node, days: i64| {
+        node.kill();
+        clock.set(days);
+        node.start();
+        node.wait_ready();
+    };
+    // A scan has passed the other objects when it deletes `z`.
+    let rules = "<LifecycleConfiguration>\
+        <Rule><Status>Enabled</Status><Expiration><Days>7</Days></Expiration></Rule>\
+        <Rule><Status>Enabled</Status><Prefix>z</Prefix>\
+        <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
+    let (node, paths) = (&mut cluster.nodes[0], ["/logs/first", "/logs/written-while-behind"]);
+    for (path, body) in [("/logs", ""), (paths[0], ""), ("/logs?lifecycle", rules)] {
+        send("PUT", path, body, 200);
+    }
+    restart(node, -30);
+    send("PUT", paths[1], "", 200);
+    restart(node, 0);
+    send("PUT", "/logs/z", "", 200);
+    send("PUT", "/logs?lifecycle", rules, 200);
+    restart(node, 30);
+    send("GET", "/logs/z", "", 404);
+    paths.iter().for_each(|path| send("GET", path, "", 200));
+    let (_, findings, _) = attempt(node, "doctor");
+    assert!(findings.contains("Objects in bucket logs may expire"), "{findings}");
+
+    send("PUT", "/logs?lifecycle", rules, 200);
+    paths.iter().for_each(|path| send("GET", path, "", 404));
+}

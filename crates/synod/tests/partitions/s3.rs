@@ -25,6 +25,11 @@ fn awkward_keys_host_names_and_unset_settings_work() {
 }
 
 #[test]
+fn web_applications_get_public_reads_forms_tags_expiry_and_the_right_to_add() {
+    check(|| S3Cluster::start(1, false).authenticated(), &["public", "forms", "expiry", "adding"]);
+}
+
+#[test]
 fn the_overview_counts_the_buckets_once_there_are_any() {
     let s3 = S3Cluster::start(1, false);
     let overview = || http::get(&s3.cluster.clients()[0], "/").unwrap().1;

@@ -60,6 +60,28 @@ pub enum ObjectChange {
     Hold(String),
     RenewHold(Version),
     Release(Version),
+    /// Keeps the object's ID, ETag and time. Since format 5.
+    SetProperty {
+        path: String,
+        key: String,
+        value: Option<String>,
+    },
+}
+
+impl ObjectChange {
+    /// Whether it gives this property to an object, an upload or a bucket.
+    #[must_use]
+    pub fn sets(&self, property: &str) -> bool {
+        match self {
+            Self::Put { attributes: Attributes { properties, .. }, .. }
+            | Self::Complete { attributes: Attributes { properties, .. }, .. }
+            | Self::CreateMultipart { properties, .. } => properties.contains_key(property),
+            Self::SetBucketProperty { key, value, .. } | Self::SetProperty { key, value, .. } => {
+                key == property && value.is_some()
+            }
+            _ => false,
+        }
+    }
 }
 
 /// The bytes of a new object or part.
@@ -137,6 +159,7 @@ wire!(enum ObjectChange {
     8 => PutPart { upload, number, contents, attributes },
     9 => Complete { upload, parts, attributes, expect }, 10 => AbortMultipart(upload),
     11 => Hold(path), 12 => RenewHold(hold), 13 => Release(hold),
+    14 => SetProperty { path, key, value },
 });
 wire!(enum Contents { 0 => Inline(chunk), 1 => Uploaded { id, size_bytes } });
 wire!(struct Applied { id, time_ms, layout });

@@ -33,7 +33,9 @@ fn check_change(change: &ObjectChange) -> Result<(), FileError> {
         ObjectChange::CreateBucket(name)
         | ObjectChange::DeleteBucket(name)
         | ObjectChange::SetBucketProperty { name, .. } => check_bucket(name),
-        ObjectChange::Begin(path) | ObjectChange::Hold(path) => check_key(path),
+        ObjectChange::Begin(path)
+        | ObjectChange::Hold(path)
+        | ObjectChange::SetProperty { path, .. } => check_key(path),
         ObjectChange::Put { path, attributes, .. } => {
             check_key(path).and(check_attributes(attributes))
         }

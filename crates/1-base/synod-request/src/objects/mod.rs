@@ -5,6 +5,7 @@
 
 mod call;
 mod limits;
+pub mod property;
 
 use std::collections::BTreeMap;
 

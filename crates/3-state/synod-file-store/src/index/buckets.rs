@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_request::files::{FileError, List, MAX_PAGE_ENTRIES, directory_prefix};
+use synod_request::objects::property::LIFECYCLE;
 use synod_request::objects::{Bucket, BucketPage, Properties, check_properties};
 use synod_storage::engine::EngineError;
 
@@ -23,13 +24,19 @@ impl Index {
         name: &str,
         key: String,
         value: Option<String>,
+        now_ms: u64,
     ) -> Result<(), Failure> {
-        let mut bucket = self.bucket(name)?;
+        let (mut bucket, changes_rules) = (self.bucket(name)?, key == LIFECYCLE);
         match value {
             Some(value) => bucket.properties.insert(key, value),
             None => bucket.properties.remove(&key),
         };
         check_properties(&bucket.properties)?;
+        if changes_rules && bucket.properties.contains_key(LIFECYCLE) {
+            self.restart_expiry(name, now_ms);
+        } else if changes_rules {
+            self.stop_expiry(name);
+        }
         Ok(self.save_bucket(&bucket)?)
     }
 
@@ -40,6 +47,7 @@ impl Index {
         }
         let record: Option<Bucket> = self.take_counted(Section::Buckets, prefix.as_bytes())?;
         record.ok_or_else(|| FileError::NoBucket(name.into()))?;
+        self.stop_expiry(name);
         Ok(self.abort_multiparts_below(&prefix)?)
     }
 

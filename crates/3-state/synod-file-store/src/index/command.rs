@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use synod_base::wire;
 use synod_request::files::{Commit, ContentId, Layout, List, Rename, Version};
-use synod_request::objects::{Contents, ObjectChange, ObjectQuery};
+use synod_request::objects::{Contents, ListObjects, ObjectChange, ObjectQuery};
 
-use crate::{Fence, IdRange};
+use crate::{ExpiryStep, Fence, IdRange};
 
 /// A change to the index. The proposer has validated its paths. Unless noted, it returns `true`.
 #[derive(Clone, Debug)]
@@ -42,6 +42,8 @@ pub enum IndexCommand {
     ExpireMultiparts {
         before_ms: u64,
     },
+    /// Returns whether the step was current. Since format 5.
+    AdvanceExpiry(ExpiryStep),
 }
 
 /// What the proposer adds to a change of objects. Only `is_repeated` differs between its attempts.
@@ -65,6 +67,7 @@ impl IndexCommand {
                 change,
                 ObjectChange::Begin(_)
                     | ObjectChange::CreateBucket(_)
+                    | ObjectChange::SetProperty { value: Some(_), .. }
                     | ObjectChange::CreateMultipart { .. }
                     | ObjectChange::Put { contents: Contents::Inline(_), .. }
                     | ObjectChange::PutPart { contents: Contents::Inline(_), .. }
@@ -91,12 +94,16 @@ pub enum IndexQuery {
     Sizes { directory: String, paths: Vec<String> },
     /// Returns a map with the sizes of these top-level directories and of the largest ones.
     Directories(Vec<String>),
-    /// Since format 4, like all below.
+    /// Since format 4, like the next two.
     Objects(ObjectQuery),
     /// Returns the `Vec<Piece>` of one chunk of a current version or a hold.
     Locate { file: Version, index: u64 },
     /// Returns an `Option` of the `ChunkKey` for one byte of an object with parts.
     ChunkAt { id: ContentId, offset: u64 },
+    /// Returns an `ObjectPage` with the properties that expiry depends on. Since format 5, like all below.
+    ExpiryPage(ListObjects),
+    /// Returns a map with the `BucketReport`s of the next top-level directories after this one.
+    Reports(String),
 }
 
 /// The work for a collector, as of one moment.
@@ -121,11 +128,13 @@ wire!(enum IndexCommand {
     0 => Noop, 1 => Begin { path, layout }, 2 => Renew(upload), 3 => Commit { commit, now_ms },
     4 => Abort(upload), 5 => Expire(uploads), 6 => Remove(files), 7 => Rename(rename),
     8 => Forget(ids), 9 => Objects { attempt, change }, 10 => ExpireMultiparts { before_ms },
+    11 => AdvanceExpiry(step),
 });
 wire!(enum IndexQuery {
     0 => Stat(path), 1 => Open(file), 2 => Upload(upload), 3 => List(list), 4 => Backlog(from),
     60 => Sizes { directory, paths }, 61 => Directories(names), 62 => Objects(query),
     63 => Locate { file, index }, 64 => ChunkAt { id, offset },
+    65 => ExpiryPage(list), 66 => Reports(after),
 });
 wire!(struct Backlog { last, uploads, garbage });
 wire!(struct Attempt { token, now_ms, layout, is_repeated });

@@ -24,8 +24,7 @@ pub(super) fn object_page(
     if list.limit == 0 {
         return Ok(ObjectPage::default());
     }
-    let from = common_prefix(list, &list.after).map_or_else(|| successor(&list.after), end_of);
-    let Page { files, directories, next } = scan(records, list, from, |_| true)?;
+    let Page { files, directories, next } = page_with_markers(records, list)?;
     let mut objects = Vec::new();
     for file in files {
         let mut object = describe(records, file)?;
@@ -33,6 +32,14 @@ pub(super) fn object_page(
         objects.push(object);
     }
     Ok(ObjectPage { objects, prefixes: directories, next })
+}
+
+pub(super) fn page_with_markers(
+    records: &Records,
+    list: &ListObjects,
+) -> Result<Page, EngineError> {
+    let from = common_prefix(list, &list.after).map_or_else(|| successor(&list.after), end_of);
+    scan(records, list, from, |_| true)
 }
 
 fn scan(

@@ -1,11 +1,11 @@
 //! [`Index`]: applies commands and answers queries. Files and parts are not kept in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use synod_base::{Wire, wire};
+use synod_base::{Wire, lock, wire};
 use synod_request::files::{
     Chunk, Commit, Condition, ContentId, FileError, FileInfo, Layout, Rename, Version,
     directory_prefix,
@@ -18,7 +18,7 @@ use super::holds::Holds;
 use super::multipart::{Sessions, load_sessions};
 use super::receipts::Receipts;
 use super::usage::DirectorySizes;
-use super::{Backlog, IndexCommand, IndexQuery, listing, unused_ids};
+use super::{Backlog, Expiry, IndexCommand, IndexQuery, listing, unused_ids};
 use crate::IdRange;
 use crate::records::{Records, Section};
 
@@ -32,6 +32,8 @@ pub struct Index {
     pub(super) holds: Holds,
     pub(super) sessions: Sessions,
     pub(super) receipts: Receipts,
+    /// By bucket. It is shared with `activity`.
+    pub(super) expiries: Arc<BTreeMap<String, Expiry>>,
 }
 
 /// Lets the node's collector leave an idle index alone, so that its group can quiesce.
@@ -39,9 +41,15 @@ pub struct Index {
 pub struct IndexActivity {
     has_backlog: AtomicBool,
     oldest_multipart_ms: AtomicU64,
+    expiries: Mutex<Arc<BTreeMap<String, Expiry>>>,
 }
 
 impl IndexActivity {
+    /// The buckets with expiry rules, as this replica knows them.
+    pub fn expiries(&self) -> Arc<BTreeMap<String, Expiry>> {
+        lock(&self.expiries).clone()
+    }
+
     /// Whether this replica knows of open uploads or garbage.
     pub fn has_backlog(&self) -> bool {
         self.has_backlog.load(Relaxed)
@@ -84,6 +92,7 @@ impl Index {
             holds: Holds::load(&records)?,
             sessions: load_sessions(&records)?,
             receipts: Receipts::load(&records)?,
+            expiries: Arc::new(records.load(Section::Expiries)?),
             records,
             header,
             uploads,
@@ -121,6 +130,9 @@ impl Index {
                 return Ok(Ok::<_, FileError>(self.apply_once(attempt, change)?).to_bytes());
             }
             IndexCommand::ExpireMultiparts { before_ms } => self.expire_multiparts(before_ms)?,
+            IndexCommand::AdvanceExpiry(step) => {
+                return Ok(Ok::<_, FileError>(self.advance_expiry(step)?).to_bytes());
+            }
             IndexCommand::Forget(ids) => {
                 ids.into_iter().try_for_each(|ids| self.forget(ids.last))?
             }
@@ -182,6 +194,7 @@ impl Index {
         self.close_upload(id);
         let file = FileInfo { path, id, size_bytes, modified_ms: now_ms, layout };
         self.link(&file);
+        self.record_arrival(&file)?;
         Ok(Ok(file))
     }
 
@@ -198,8 +211,7 @@ impl Index {
             moves.push((file, to));
         }
         for (file, path) in moves {
-            self.unlink(&file);
-            self.link(&FileInfo { path, ..file });
+            self.relink(file, path)?;
         }
         Ok(Ok(true))
     }
@@ -220,6 +232,7 @@ impl Index {
 
     pub(super) fn remove(&mut self, file: &FileInfo) -> Result<(), EngineError> {
         self.unlink(file);
+        self.unlist_public(file)?;
         self.discard_unless_held(file)
     }
 
@@ -292,6 +305,7 @@ impl Index {
         self.activity.has_backlog.store(has_backlog, Relaxed);
         let oldest_ms = self.sessions.keys().next().map_or(u64::MAX, |(active_ms, _)| *active_ms);
         self.activity.oldest_multipart_ms.store(oldest_ms, Relaxed);
+        lock(&self.activity.expiries).clone_from(&self.expiries);
     }
 
     /// Skips the IDs that the cluster may have issued after the backup. All unused IDs become garbage,
@@ -349,6 +363,8 @@ impl Index {
                 let pieces = self.pieces(id, offset..offset.saturating_add(1))?;
                 Ok::<_, FileError>(pieces.first().map(|piece| piece.key)).to_bytes()
             }
+            IndexQuery::ExpiryPage(list) => Ok::<_, FileError>(self.expiry_page(&list)?).to_bytes(),
+            IndexQuery::Reports(after) => Ok::<_, FileError>(self.reports(&after)?).to_bytes(),
             IndexQuery::Backlog(from) => Ok::<_, FileError>(self.backlog(from)?).to_bytes(),
         })
     }

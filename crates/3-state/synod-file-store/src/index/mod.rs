@@ -2,6 +2,7 @@
 
 mod buckets;
 mod command;
+mod expiry;
 mod failure;
 mod holds;
 mod listing;
@@ -9,11 +10,14 @@ mod machine;
 mod multipart;
 mod objects;
 mod pieces;
+mod properties;
 mod receipts;
 mod unused_ids;
 mod usage;
 
 pub use command::{Attempt, Backlog, IndexCommand, IndexQuery};
+pub use expiry::{Expiry, ExpiryStep};
 pub use machine::{Index, IndexActivity};
 pub use pieces::Piece;
+pub use properties::BucketReport;
 pub use usage::top_directory;

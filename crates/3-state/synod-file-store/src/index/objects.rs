@@ -42,7 +42,10 @@ impl Index {
         match change {
             ObjectChange::CreateBucket(name) => self.create_bucket(name, new.time_ms)?,
             ObjectChange::SetBucketProperty { name, key, value } => {
-                self.set_bucket_property(&name, key, value)?
+                self.set_bucket_property(&name, key, value, new.time_ms)?
+            }
+            ObjectChange::SetProperty { path, key, value } => {
+                self.set_property(self.existing(&path)?, key, value)?
             }
             ObjectChange::DeleteBucket(name) => self.delete_bucket(&name)?,
             ObjectChange::Begin(path) => {
@@ -132,7 +135,8 @@ impl Index {
         replaced.iter().try_for_each(|old| self.remove(old))?;
         self.put_counted(Section::Descriptions, &key(file.id), description);
         self.link(file);
-        Ok(())
+        self.list_if_public(file, &description.attributes.properties);
+        self.record_arrival(file)
     }
 
     /// Frees the contents of a file that has neither a path nor a hold.
@@ -162,9 +166,7 @@ impl Index {
         }
         for (file, path, replaced) in moves {
             replaced.iter().try_for_each(|old| self.remove(old))?;
-            self.unlink(&file);
-            let file = FileInfo { path, ..file };
-            self.link(&file);
+            let file = self.relink(file, path)?;
             // S3 has no empty key. The record of a bucket keeps a top-level directory instead.
             if matches!(file.path.split_once('/'), Some((_, ""))) && file.size_bytes == 0 {
                 self.keep_bucket_of(&file.path)?;

@@ -156,3 +156,80 @@ fn a_part_becomes_garbage_when_no_upload_object_or_hold_needs_it() {
     index.change(ObjectChange::DeleteBucket("b".into())).unwrap();
     assert_eq!(index.1.summary().bytes, 0);
 }
+
+fn set_rules() -> ObjectChange {
+    let (key, value) = (property::LIFECYCLE.into(), Some("rules".into()));
+    ObjectChange::SetBucketProperty { name: "b".into(), key, value }
+}
+
+fn set(path: &str, key: &str) -> ObjectChange {
+    ObjectChange::SetProperty { path: path.into(), key: key.into(), value: Some("a".into()) }
+}
+
+impl Replica {
+    fn scanned(&mut self) -> Vec<Object> {
+        let all = IndexQuery::ExpiryPage(ListObjects::below("b/", String::new()));
+        self.query::<ObjectPage>(all).unwrap().objects
+    }
+
+    /// A step that deletes all that the bucket has now.
+    fn expire_all(&mut self, multiparts: Vec<Version>) -> IndexCommand {
+        let objects = self.scanned();
+        let from = self.1.activity().expiries()["b"].clone();
+        let to = crate::Expiry { cursor: None, ..from.clone() };
+        IndexCommand::AdvanceExpiry(crate::ExpiryStep {
+            bucket: "b".into(),
+            from,
+            to,
+            objects,
+            multiparts,
+        })
+    }
+}
+
+#[test]
+fn expiry_spares_what_has_changed_since_its_scan() {
+    let mut index = Replica::with_bucket();
+    index.change(set_rules()).unwrap();
+    for path in ["b/old", "b/replaced", "b/tagged"] {
+        index.change(put(path, Expect::Absent)).unwrap();
+    }
+    let by_old_rules = index.expire_all(Vec::new());
+    index.change(set_rules()).unwrap();
+    assert_eq!(index.apply::<bool>(by_old_rules), Ok(false));
+
+    let upload = index.multipart();
+    let (_, part) = index.part(&upload, 1);
+    let step = index.expire_all(vec![upload]);
+    index.change(put("b/replaced", Expect::Present)).unwrap();
+    index.change(set("b/tagged", property::TAGS)).unwrap();
+    assert_eq!(index.apply::<bool>(step), Ok(true));
+    let left = Vec::from_iter(index.scanned().into_iter().map(|own| own.file.path));
+    assert_eq!(left, ["b/replaced", "b/tagged"]);
+    assert_eq!(index.garbage(), [part]);
+}
+
+#[test]
+fn an_object_that_is_stamped_before_its_buckets_time_ages_from_that_time() {
+    let mut index = Replica::with_bucket();
+    index.propose(Attempt { now_ms: 900, ..attempt() }, set_rules()).unwrap();
+    index.propose(Attempt { now_ms: 5, ..attempt() }, put("b/k", Expect::Absent)).unwrap();
+    assert_eq!(index.scanned()[0].attributes.properties[property::ARRIVAL], "900");
+}
+
+#[test]
+fn the_list_of_public_objects_follows_moves_and_replacements() {
+    let mut index = Replica::with_bucket();
+    for path in ["b/moved", "b/replaced"] {
+        index.change(put(path, Expect::Absent)).unwrap();
+        index.change(set(path, property::ACL)).unwrap();
+    }
+    index.change(put("b/replaced", Expect::Present)).unwrap();
+    let pairs = vec![("moved".into(), "k".into())];
+    let rename =
+        synod_request::files::Rename { from_prefix: "b/".into(), to_prefix: "c/".into(), pairs };
+    index.change(ObjectChange::Move { rename, replaces: false }).unwrap();
+    let reports: std::collections::BTreeMap<String, crate::BucketReport> =
+        index.query(IndexQuery::Reports(String::new())).unwrap();
+    assert_eq!(Vec::from_iter(reports.into_values().flat_map(|own| own.public_objects)), ["c/k"]);
+}

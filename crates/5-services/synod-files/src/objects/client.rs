@@ -58,6 +58,17 @@ impl Objects {
         self.query(ObjectQuery::Head(path.into())).await
     }
 
+    /// Changes one property of the current version. `None` removes it.
+    pub async fn set_property(
+        &self,
+        path: &str,
+        key: &str,
+        value: Option<String>,
+    ) -> Result<(), FileError> {
+        let (path, key) = (path.into(), key.into());
+        self.change(ObjectChange::SetProperty { path, key, value }).await.map(drop)
+    }
+
     /// One page of a listing.
     pub async fn list(&self, list: ListObjects) -> Result<ObjectPage, FileError> {
         self.query(ObjectQuery::List(list)).await

@@ -1,6 +1,6 @@
 //! What a request claims about its sender, and for how long the claim holds.
 
-use super::{ChunkSigner, v2, v4};
+use super::{ChunkSigner, form, v2, v4};
 use crate::{Code, Request, Result, S3Error, dates};
 
 /// A signature that is well-formed and current, but not verified yet.
@@ -14,6 +14,7 @@ pub struct Signature<'a> {
 pub(super) enum Proof<'a> {
     V2(v2::Fields<'a>),
     V4(v4::Fields<'a>),
+    Form(form::Fields<'a>),
 }
 
 impl<'a> Signature<'a> {
@@ -40,6 +41,7 @@ impl<'a> Signature<'a> {
         match &self.proof {
             Proof::V2(fields) => fields.verify(request, secret).map(|()| None),
             Proof::V4(fields) => fields.verify(request, secret).map(Some),
+            Proof::Form(fields) => fields.verify(secret).map(|()| None),
         }
     }
 }

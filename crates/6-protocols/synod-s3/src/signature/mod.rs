@@ -1,7 +1,8 @@
-//! Signatures of versions 2 and 4, in the `Authorization` header or in a presigned URL.
+//! Signatures of versions 2 and 4, in the `Authorization` header, a presigned URL or a form.
 
 mod chunks;
 mod claim;
+mod form;
 mod v2;
 mod v4;
 

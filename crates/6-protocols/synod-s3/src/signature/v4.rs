@@ -74,10 +74,7 @@ impl Fields<'_> {
     pub fn verify(&self, request: &Request, secret: &str) -> Result<ChunkSigner> {
         self.check_coverage(request)?;
         let signature = from_hex::<32>(self.signature).ok_or_else(mismatch)?;
-        let mut key = hmac::Key::new(HMAC_SHA256, format!("AWS4{secret}").as_bytes());
-        for part in self.scope.split('/') {
-            key = hmac::Key::new(HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
-        }
+        let key = signing_key(secret, self.scope);
         let (time_and_scope, rest) =
             (format!("{}\n{}", self.time, self.scope), self.after_path(request)?);
         let signs = |path: &str| {
@@ -137,6 +134,14 @@ impl Fields<'_> {
         );
         Ok(text)
     }
+}
+
+pub(super) fn signing_key(secret: &str, scope: &str) -> hmac::Key {
+    let mut key = hmac::Key::new(HMAC_SHA256, format!("AWS4{secret}").as_bytes());
+    for part in scope.split('/') {
+        key = hmac::Key::new(HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
+    }
+    key
 }
 
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";

@@ -2,6 +2,7 @@
 
 mod fuzz;
 mod requests;
+mod web;
 
 use bytes::Bytes;
 

@@ -21,7 +21,8 @@ impl Document {
         }
     }
 
-    pub(crate) fn without_namespace(root: &'static str) -> Self {
+    /// For errors and for the response to a form.
+    pub fn without_namespace(root: &'static str) -> Self {
         Document { root, out: format!("<{root}>") }
     }
 
@@ -43,6 +44,20 @@ impl Document {
     /// Adds an element with the children that `fill` writes.
     pub fn element(&mut self, name: &str, fill: impl FnOnce(&mut Self)) -> &mut Self {
         self.out.extend(["<", name, ">"]);
+        fill(self);
+        self.out.extend(["</", name, ">"]);
+        self
+    }
+
+    /// Like [`Document::element`], with the attribute `xsi:type`.
+    pub(crate) fn typed(
+        &mut self,
+        name: &str,
+        kind: &str,
+        fill: impl FnOnce(&mut Self),
+    ) -> &mut Self {
+        let namespace = " xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\"";
+        self.out.extend(["<", name, namespace, " xsi:type=\"", kind, "\">"]);
         fill(self);
         self.out.extend(["</", name, ">"]);
         self

@@ -132,7 +132,7 @@ fn joined(mut names: impl Iterator<Item = Html>) -> Html {
 }
 
 /// What permissions on the keys with a prefix stand for.
-const SUBJECTS: [(&str, &str); 9] = [
+const SUBJECTS: [(&str, &str); 10] = [
     ("synod/rows/", "table rows"),
     ("synod/topics/", "topics"),
     ("synod/topic-groups/", "consumer groups"),
@@ -140,6 +140,7 @@ const SUBJECTS: [(&str, &str); 9] = [
     ("synod/redis-commands/", "Redis commands"),
     ("synod/redis-acl/", "Redis ACL rules"),
     ("synod/fs/", "files"),
+    ("synod/new-files/", "adding files"),
     ("synod/tasks/", "task queues"),
     ("synod/services/", "services"),
 ];

@@ -3,9 +3,10 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use synod_files::FileError;
+use synod_files::objects::property::ACL;
 use synod_s3::encoding::encode_path;
 use synod_s3::xml::{Document, Element, parsable};
-use synod_s3::{Code, CorsRules, Result, check_bucket_name, dates, unset_setting};
+use synod_s3::{Code, CorsRules, Result, acl, check_bucket_name, dates, unset_setting};
 
 use super::list::owner;
 use crate::body::RequestBody;
@@ -41,14 +42,26 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
             .text_of("LocationConstraint")
             .is_some();
     let name = &call.request.bucket;
+    let acl = acl::of_request(&call.request)?;
     // rclone creates the bucket before it uploads, even as a user with rights on only a part of it.
     let created = match call.objects.bucket(name).await {
+        Ok(old) if acl.is_some() && old.properties.get(ACL) != acl.as_ref() => {
+            return Err(Code::BucketAlreadyOwnedByYou.because("the bucket exists with another ACL"));
+        }
         Ok(_) => Err(FileError::Exists(name.clone())),
         Err(_) => {
             check_bucket_name(name)?;
             call.objects.create_bucket(name).await
         }
     };
+    if created.is_ok() && acl.is_some() {
+        let published = call.objects.set_bucket_property(name, ACL, acl).await.map_err(failed);
+        published.map_err(|error| {
+            error
+                .code
+                .because(format!("the bucket was created, but its ACL failed: {}", error.message))
+        })?;
+    }
     match created {
         // S3 reports this everywhere but in its default region.
         Err(FileError::Exists(_)) if has_region => {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use axum::response::Response;
 use synod_base::memory::Reservation;
 use synod_files::Download;
+use synod_files::objects::property::{ACL, TAGS};
 use synod_files::objects::{Object, Properties, Writer};
 use synod_s3::encoding::quoted;
 use synod_s3::multipart::{CHECKSUM_ALGORITHM, algorithm_of, part_number};
@@ -23,29 +24,40 @@ use crate::responses::{failed, precondition_failed, transfer_failed, unavailable
 pub(super) async fn object(call: Call) -> Result<Response> {
     let (request, expect) = (&call.request, call.expectation().await?);
     let algorithm = request.header(CHECKSUM_ALGORITHM).map(Algorithm::parse).transpose()?;
-    let replacement = match request.header("x-amz-metadata-directive").unwrap_or("COPY") {
-        "REPLACE" => Some(metadata::of_request(request)?),
-        "COPY" if algorithm.is_some() || request.copy_source()? != request.path() => None,
-        "COPY" => {
-            return Err(Code::InvalidRequest
-                .because("a copy of an object to itself must replace its metadata"));
-        }
-        _ => {
-            return Err(
-                Code::InvalidArgument.because("the metadata directive must be COPY or REPLACE")
-            );
-        }
-    };
+    let keeps_metadata = is_copied(request, "x-amz-metadata-directive")?;
+    let keeps_tags = is_copied(request, "x-amz-tagging-directive")?;
+    if keeps_metadata
+        && keeps_tags
+        && algorithm.is_none()
+        && request.copy_source()? == request.path()
+    {
+        return Err(
+            Code::InvalidRequest.because("a copy of an object to itself must replace its metadata")
+        );
+    }
+    let mut properties = metadata::of_request(request)?;
     let source = Source::open(&call).await?;
     let original = &source.object.attributes.properties;
     let algorithm = algorithm.or(Checksum::stored(original).map(|own| own.algorithm));
-    let properties = replacement.unwrap_or_else(|| original.clone());
+    // A copy of a public object is private, unless the request has an ACL.
+    let is_kept =
+        |name: &str| if name == TAGS { keeps_tags } else { keeps_metadata && name != ACL };
+    properties.retain(|name, _| !is_kept(name));
+    properties.extend(original.clone().into_iter().filter(|(name, _)| is_kept(name)));
     call.run_long(|call| async move {
         let (writer, digests, _reserved) = source.copy(&call, algorithm).await?;
         let new = writer.finish(attributes(&digests, properties), expect).await;
         Ok(result("CopyObjectResult", &digests, new.map_err(transfer_failed)?.file.modified_ms))
     })
     .await
+}
+
+fn is_copied(request: &Request, directive: &str) -> Result<bool> {
+    match request.header(directive) {
+        None | Some("COPY") => Ok(true),
+        Some("REPLACE") => Ok(false),
+        _ => Err(Code::InvalidArgument.because(format!("{directive} must be COPY or REPLACE"))),
+    }
 }
 
 pub(super) async fn part(call: Call) -> Result<Response> {

@@ -1,9 +1,10 @@
 //! The function of each operation.
 
 use axum::response::Response;
+use synod_files::objects::property::{LIFECYCLE, POLICY, TAGS};
 use synod_s3::{Operation, Result};
 
-use super::{buckets, copy, delete, get, list, multipart, put};
+use super::{buckets, copy, delete, form, get, list, multipart, properties, put};
 use crate::body::RequestBody;
 use crate::call::Call;
 
@@ -33,7 +34,19 @@ pub(crate) async fn run(
         CopyObject => copy::object(call).await,
         UploadPartCopy => copy::part(call).await,
         GetObject | HeadObject => get::object(&call).await,
-        GetObjectTagging => get::tags(&call).await,
+        PostObject => Box::pin(form::upload(call, body)).await,
+        GetBucketPolicy => properties::get_policy(&call).await,
+        GetBucketPolicyStatus => properties::get_policy_status(&call).await,
+        PutBucketPolicy => properties::put_policy(&mut call, body).await,
+        DeleteBucketPolicy => properties::set(&call, POLICY, None).await,
+        GetBucketLifecycle => properties::get_lifecycle(&call).await,
+        PutBucketLifecycle => properties::put_lifecycle(&mut call, body).await,
+        DeleteBucketLifecycle => properties::set(&call, LIFECYCLE, None).await,
+        GetBucketAcl | GetObjectAcl => properties::get_acl(&call).await,
+        PutBucketAcl | PutObjectAcl => properties::put_acl(&mut call, body).await,
+        GetBucketTagging | GetObjectTagging => properties::get_tags(&call).await,
+        PutBucketTagging | PutObjectTagging => properties::put_tags(&mut call, body).await,
+        DeleteBucketTagging | DeleteObjectTagging => properties::set(&call, TAGS, None).await,
         DeleteObject => delete::one(&call).await,
         DeleteObjects => delete::many(&mut call, body).await,
         CreateMultipartUpload => multipart::create(&call).await,

@@ -13,13 +13,12 @@ use synod_files::{ContentId, Download, FileError};
 use synod_files_server::{download_body, parse_range};
 use synod_s3::encoding::quoted;
 use synod_s3::multipart::{CHECKSUM_TYPE, part_number};
-use synod_s3::xml::Document;
 use synod_s3::{
     Checksum, Code, Precondition, Request, Result, S3Error, dates, evaluate_conditions, metadata,
 };
 
 use crate::call::{CHUNK_BYTES, Call};
-use crate::responses::{document, failed, precondition_failed, set_header, unavailable};
+use crate::responses::{failed, precondition_failed, set_header, unavailable};
 
 /// The bytes of an object that a response has.
 #[derive(Clone)]
@@ -42,7 +41,8 @@ pub(super) async fn object(call: &Call) -> Result<Response> {
         (object, Some(download))
     };
     let selection = select(&object)?;
-    let headers = headers(request, &object, &selection)?;
+    let mut headers = headers(request, &object, &selection)?;
+    call.expirations.describe(&request.bucket, &object, &mut headers).await;
     let body = match download {
         Some(download) if selection.range.end - selection.range.start <= SMALL_BYTES as u64 => {
             download.collect().await.map(Body::from)
@@ -51,14 +51,6 @@ pub(super) async fn object(call: &Call) -> Result<Response> {
         None => Ok(Body::empty()),
     };
     Ok((selection.status, headers, body.map_err(read_failed)?).into_response())
-}
-
-/// Objects have no tags, but aws-cli asks for them before a copy.
-pub(super) async fn tags(call: &Call) -> Result<Response> {
-    call.objects.head(&call.request.path()).await.map_err(read_failed)?;
-    let mut xml = Document::new("Tagging");
-    xml.text("TagSet", "");
-    Ok(document(xml))
 }
 
 /// Opening fetches up to a chunk. If the budget has no room for it, this waits and opens the object again.
@@ -164,7 +156,7 @@ fn headers(request: &Request, object: &Object, selection: &Selection) -> Result<
     Ok(headers)
 }
 
-fn read_failed(error: FileError) -> S3Error {
+pub(super) fn read_failed(error: FileError) -> S3Error {
     match error {
         // Clients probe keys such as `dir//`, which no object can have.
         FileError::Invalid(why) => Code::NoSuchKey.because(why),

@@ -4,9 +4,12 @@ mod buckets;
 mod copy;
 mod delete;
 mod dispatch;
+mod form;
 mod get;
 mod list;
 mod multipart;
+mod properties;
 mod put;
 
 pub(crate) use dispatch::run;
+pub(crate) use form::FormUpload;

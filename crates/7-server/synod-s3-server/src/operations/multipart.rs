@@ -5,7 +5,7 @@ use axum::response::Response;
 use synod_files::FileError;
 use synod_files::objects::{Expect, Part, Properties};
 use synod_net::blocking::run_for_client;
-use synod_s3::encoding::{encode_path, quoted};
+use synod_s3::encoding::quoted;
 use synod_s3::multipart::{self, CHECKSUM_ALGORITHM, CHECKSUM_TYPE, StoredPart};
 use synod_s3::xml::{Document, Element, parsable};
 use synod_s3::{Checksum, Code, Digests, Request, Result, dates, metadata};
@@ -80,7 +80,7 @@ pub(super) async fn complete(mut call: Call, body: &mut RequestBody) -> Result<R
 }
 
 async fn commit(call: Call, text: Vec<u8>, expect: Expect) -> Result<Document> {
-    let (upload, Call { request, objects, .. }) = (call.upload()?, call);
+    let (upload, Call { request, objects, scheme, .. }) = (call.upload()?, call);
     let properties = match objects.multipart(&upload).await {
         // A repeated completion succeeds, and changes nothing, as long as its object is current.
         Err(FileError::UploadClosed) => Properties::new(),
@@ -88,7 +88,7 @@ async fn commit(call: Call, text: Vec<u8>, expect: Expect) -> Result<Document> {
     };
     let mut parts = objects.parts(&upload).await.map_err(failed)?;
     let mut xml = about("CompleteMultipartUploadResult", &request);
-    xml.text("Location", format_args!("/{}", encode_path(&upload.path)));
+    xml.text("Location", request.url(scheme));
     let assemble = move || -> Result<_> {
         let stored = Vec::from_iter(parts.iter().map(stored_part));
         let selected =

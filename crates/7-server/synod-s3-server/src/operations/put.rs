@@ -2,6 +2,7 @@
 
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
+use synod_files::objects::property::{ACL, TAGS};
 use synod_files::objects::{Attributes, Properties};
 use synod_s3::encoding::quoted;
 use synod_s3::multipart::{CHECKSUM_TYPE, algorithm_of, part_number};
@@ -15,8 +16,10 @@ pub(super) async fn object(call: &mut Call, body: &mut RequestBody) -> Result<Re
     let (properties, expect) = (metadata::of_request(&call.request)?, call.expectation().await?);
     let mut writer = call.objects.writer(&call.request.path());
     let (digests, _reserved) = body.store(call, &mut writer, None).await?;
-    writer.finish(attributes(&digests, properties), expect).await.map_err(transfer_failed)?;
-    Ok(stored(&digests))
+    let new = writer.finish(attributes(&digests, properties), expect).await;
+    let (new, mut headers) = (new.map_err(transfer_failed)?, stored(&digests));
+    call.expirations.describe(&call.request.bucket, &new, &mut headers).await;
+    Ok(headers.into_response())
 }
 
 pub(super) async fn part(call: &mut Call, body: &mut RequestBody) -> Result<Response> {
@@ -29,24 +32,24 @@ pub(super) async fn part(call: &mut Call, body: &mut RequestBody) -> Result<Resp
         .finish_part(upload.id, number, attributes(&digests, Properties::new()))
         .await
         .map_err(failed)?;
-    Ok(stored(&digests))
+    Ok(stored(&digests).into_response())
 }
 
-/// Keeps only the metadata among `properties`, which may be those of an upload or of a copy's source.
+/// Keeps the metadata, tags and ACL among `properties`, which may be an upload's or a copied object's.
 pub(super) fn attributes(digests: &Digests, mut properties: Properties) -> Attributes {
-    properties.retain(|name, _| metadata::is_metadata(name));
+    properties.retain(|name, _| metadata::is_metadata(name) || name == TAGS || name == ACL);
     if let Some(Checksum { algorithm, value }) = &digests.checksum {
         properties.insert(algorithm.header().into(), value.clone());
     }
     Attributes { etag: digests.etag.clone(), properties }
 }
 
-fn stored(digests: &Digests) -> Response {
+pub(super) fn stored(digests: &Digests) -> HeaderMap {
     let mut headers = HeaderMap::new();
     set_header(&mut headers, "etag", &quoted(&digests.etag));
     if let Some(checksum) = &digests.checksum {
         set_header(&mut headers, checksum.algorithm.header(), &checksum.value);
         set_header(&mut headers, CHECKSUM_TYPE, checksum.kind());
     }
-    headers.into_response()
+    headers
 }

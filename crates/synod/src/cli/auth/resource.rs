@@ -44,6 +44,8 @@ enum Kind {
     Directory,
     /// One file
     File,
+    /// New files below a directory; write allows adding them, but not replacing or deleting any
+    NewFiles,
     /// A task queue; submitters and workers need readwrite
     Queue,
     /// A Redis key or channel
@@ -144,7 +146,7 @@ impl Resource {
             (Kind::ApplicationKeys, _) => return Err("`application-keys` takes no name or range"),
             (Kind::Jobs, _) if self.prefix => return Err("`jobs` takes the name of one team"),
             (_, None) => return Err("the name is missing"),
-            (Kind::Directory | Kind::File, Some(path)) => {
+            (Kind::Directory | Kind::File | Kind::NewFiles, Some(path)) => {
                 path.strip_prefix("synod://").unwrap_or(path).trim_start_matches('/')
             }
             (_, Some(name)) => name,
@@ -182,6 +184,7 @@ impl Kind {
             Kind::Group => group_permission_key(""),
             Kind::TransactionalId => "synod/topic-transactions/".into(),
             Kind::Directory | Kind::File => synod_files::PERMISSION_PREFIX.into(),
+            Kind::NewFiles => synod_files::NEW_FILES_PREFIX.into(),
             Kind::Queue => synod_tasks::TASKS_PREFIX.into(),
             Kind::RedisKey => "synod/redis/".into(),
             Kind::Sql => sql::ACCESS_KEY.into(),
@@ -193,7 +196,7 @@ impl Kind {
 
     /// Whether a name stands for all keys below it.
     fn has_children(self) -> bool {
-        matches!(self, Kind::Directory | Kind::Queue)
+        matches!(self, Kind::Directory | Kind::NewFiles | Kind::Queue)
     }
 }
 
@@ -223,6 +226,7 @@ mod tests {
             ("transactional-id x", KeyRange::one("synod/topic-transactions/x")),
             ("directory a/b", KeyRange::prefix("synod/fs/a/b/")),
             ("file a/b", KeyRange::one("synod/fs/a/b")),
+            ("new-files a", KeyRange::prefix("synod/new-files/a/")),
             ("queue q", KeyRange::prefix("synod/tasks/q/")),
             ("key synod/tasks/q/dead/ --prefix", KeyRange::prefix("synod/tasks/q/dead/")),
             ("redis-key cart: --prefix", KeyRange::prefix("synod/redis/cart:")),

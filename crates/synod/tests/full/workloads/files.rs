@@ -46,6 +46,64 @@ fn contents(target: &Target, number: usize) -> String {
     target.value(number).repeat(if is_repeated { 4000 } else { 1 })
 }
 
+/// A bucket for each write, with a policy, an expiry rule, and an object with tags and an ACL.
+#[derive(Default)]
+pub struct BucketSettings;
+
+impl Workload for BucketSettings {
+    fn write(&mut self, to: &Target, number: usize) -> Result<()> {
+        let bucket = to.key(number);
+        let put = |target: &str, body: &str| {
+            request(&to.address.s3, "PUT", &format!("/{bucket}{target}"), body)
+        };
+        for (target, body) in [
+            ("", ""),
+            ("/due?x-amz-tagging=state%3Ddue", "x"),
+            ("/kept?x-amz-tagging=state%3Ddue&x-amz-acl=public-read", "x"),
+            ("/kept?tagging", KEPT_TAGS),
+            ("?lifecycle", RULES),
+        ] {
+            put(target, body).map_err(Failure::rejected)?.expect("its target exists");
+        }
+        put("?policy", POLICY)?.expect("the bucket exists");
+        Ok(())
+    }
+
+    fn read(&self, from: &Target, numbers: Range<usize>) -> Result<Vec<usize>> {
+        read_each(numbers, |number| {
+            let bucket = from.key(number);
+            let get =
+                |target: &str| request(&from.address.s3, "GET", &format!("/{bucket}{target}"), "");
+            let Some(policy) = get("?policy")? else { return Ok(0) };
+            assert_eq!(policy, POLICY, "wrong answer: the policy of {bucket}");
+            for (target, part) in
+                [("?lifecycle", ">due<"), ("/kept?tagging", ">kept<"), ("/kept?acl", "AllUsers")]
+            {
+                let found = get(target)?.unwrap_or_default();
+                assert!(found.contains(part), "wrong answer: {bucket}{target} is {found:?}");
+            }
+            Ok(1)
+        })
+    }
+
+    fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()> {
+        for bucket in numbers.map(|number| from.key(number)) {
+            for target in ["?policy", "/due", "/kept", ""] {
+                request(&from.address.s3, "DELETE", &format!("/{bucket}{target}"), "")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+const POLICY: &str = r#"{"Statement": {"Effect": "Allow", "Principal": "*",
+    "Action": "s3:GetObject", "Resource": "arn:aws:s3:::*/public/*"}}"#;
+const KEPT_TAGS: &str =
+    "<Tagging><TagSet><Tag><Key>state</Key><Value>kept</Value></Tag></TagSet></Tagging>";
+const RULES: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status>\
+    <Filter><Tag><Key>state</Key><Value>due</Value></Tag></Filter>\
+    <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
+
 /// Counts the words of a new file, on the cluster.
 #[derive(Default)]
 pub struct Jobs;

@@ -9,5 +9,6 @@ mod data;
 mod guards;
 mod keys;
 mod nodes;
+mod s3_forms;
 mod services;
 mod work;

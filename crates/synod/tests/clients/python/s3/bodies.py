@@ -95,7 +95,7 @@ class Bodies(BucketTest):
 
     def test_bad_requests_get_their_codes(self) -> None:
         for suffix, headers, code in [
-            ("?acl", {}, "NotImplemented"),
+            ("?retention", {}, "NotImplemented"),
             ("?unknown=1", {}, "NotImplemented"),
             ("?uploadId=1", {}, "NotImplemented"),
             ("?partNumber=1&uploadId=x", {}, "NoSuchUpload"),
@@ -111,7 +111,7 @@ class Bodies(BucketTest):
         ]:
             self.assertEqual(Signed("PUT", self.path + suffix, UNSIGNED, headers).send(), code, (suffix, headers))
         self.assertEqual(Signed("PUT", self.path, UNSIGNED, {}, age_hours=1).send(), "RequestTimeTooSkewed")
-        self.assertEqual(Signed("DELETE", self.path + "?tagging", UNSIGNED, {}).send(), "NotImplemented")
+        self.assertEqual(Signed("DELETE", self.path + "?acl", UNSIGNED, {}).send(), "NotImplemented")
 
     def test_xml_must_be_complete_and_of_limited_size(self) -> None:
         start = b"<Delete><Object><Key>k</Key></Object>"

@@ -2,7 +2,7 @@
 
 import os
 
-from support import BucketTest, s3, send
+from support import BucketTest, policy, s3, send
 
 APP = {"Origin": "https://www.app.test"}
 
@@ -25,11 +25,15 @@ class Pages(BucketTest):
             ("PUT", s3.generate_presigned_url("put_object", self.at()), {"Origin": "https://other.test"}),
             ("PUT", url, APP | {"x-amz-copy-source": "other/k"}),
             ("PUT", f"/{self.bucket}?cors", APP),
+            ("PUT", f"/{self.bucket}?policy", APP),
+            ("PUT", f"/{self.bucket}?lifecycle", APP),
             ("GET", url, {"Host": "unknown", "User-Agent": "Mozilla/5.0"}),
         ]:
             self.assertEqual(send(method, target, b"", headers).code, "AccessDenied", headers)
         s3.delete_bucket_cors(Bucket=self.bucket)
         self.assertEqual(send("GET", url, b"", APP).status, 403)
+        s3.put_bucket_policy(Bucket=self.bucket, Policy=policy("GetObject", f"{self.bucket}/k"))
+        self.assertEqual([send(method, url, b"", headers).status for method, headers in allowed], [403, 403, 200])
 
     def test_a_stored_page_runs_on_neither_port(self) -> None:
         s3.put_object(**self.at(), Body=b"<p>", ContentType="text/html")

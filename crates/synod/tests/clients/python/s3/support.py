@@ -1,6 +1,7 @@
 """A bucket for each test, and requests that boto3 would not send."""
 
 import http.client
+import json
 import os
 import re
 import subprocess
@@ -13,11 +14,14 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import boto3
+from botocore import UNSIGNED
+from botocore.config import Config
 from botocore.exceptions import ClientError
 
 ENDPOINT = os.environ["AWS_ENDPOINT_URL"]
 MIB = 1 << 20
 s3 = boto3.client("s3", endpoint_url=ENDPOINT)
+anybody = boto3.client("s3", endpoint_url=ENDPOINT, config=Config(signature_version=UNSIGNED))
 
 
 @dataclass
@@ -46,6 +50,11 @@ def synod(words: str, status: int = 0) -> str:
     done = subprocess.run([os.environ["SYNOD_BIN"], *words.split()], capture_output=True, text=True, check=False)
     assert done.returncode == status, done
     return done.stdout + (done.stderr if status else "")
+
+
+def policy(action: str, resource: str, **more: Any) -> str:
+    allow = {"Effect": "Allow", "Principal": "*", "Action": f"s3:{action}", "Resource": f"arn:aws:s3:::{resource}"}
+    return json.dumps({"Version": "2012-10-17", "Statement": [allow | more]})
 
 
 class BucketTest(unittest.TestCase):

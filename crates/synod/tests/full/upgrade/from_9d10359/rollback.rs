@@ -31,6 +31,7 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
     let mut redis = Client::connect(cluster.address(0).redis_port);
     talk(&mut redis, "SYNOD.MOVE FREEZE -> ERR cannot use `synod move` before");
     check_that_task_options_are_refused(&cluster);
+    set_s3_properties(&cluster, 400);
     let (backup, positions) = (tempfile::tempdir().unwrap(), writers.positions());
     cluster.address(1).cli(&format!("backups create {}", backup.path().display()));
 
@@ -40,6 +41,7 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
 
     upgrade(&mut cluster, &writers, [2, 0, 1]);
     finish(&mut cluster, &writers);
+    set_s3_properties(&cluster, 200);
     for command in WITH_TASK_OPTIONS {
         cluster.address(0).cli(command);
     }
@@ -51,6 +53,23 @@ fn no_acknowledged_write_is_lost_and_nodes_can_go_back_until_the_upgrade_is_fini
     for (mut client, position) in clients.into_iter().zip(positions) {
         client.forget_from(position);
         client.require_data(&restored.address(0));
+    }
+}
+
+/// A released node would ignore them.
+fn set_s3_properties(cluster: &Cluster, expected: u16) {
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status>\
+        <Expiration><Days>9</Days></Expiration></Rule></LifecycleConfiguration>";
+    for (path, body) in [
+        ("/bucket/tagged?x-amz-tagging=a", ""),
+        ("/bucket/tagged?acl&x-amz-acl=public-read", ""),
+        ("/bucket?policy", r#"{"Statement": []}"#),
+        ("/bucket?lifecycle", rules),
+    ] {
+        let answer = synod_testkit::http::send(&cluster.address(0).s3, "PUT", path, body);
+        let (status, text) = answer.unwrap();
+        assert_eq!(status / 100, expected / 100, "{path}: {text}");
+        assert_eq!(text.contains("synod upgrade finish"), expected == 400, "{path}: {text}");
     }
 }
 

@@ -21,6 +21,7 @@ fn a_read_of_a_file_outlasts_a_leader_with_a_full_disk() {
             chunk_partitions: 1,
             upload_timeout_seconds: 60,
             multipart_timeout_seconds: 60,
+            expiry_day_ms: 86_400_000,
             first_token: 1,
             run_blocking: |work| work(),
         };

@@ -4,6 +4,7 @@
 //! a file spans several blocks. `history.rs` checks what clients read, and [`inspect`] looks for leaks.
 
 mod clients;
+mod expiry;
 mod history;
 mod objects;
 
@@ -24,7 +25,8 @@ pub(super) use history::FileHistory;
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "uploads removals reads changed_reads aborts abandoned_uploads \
     incomplete_commits renames lost_answers file_syncs failed_file_syncs moves alterations backups \
-    replacements comparisons object_puts multiparts abandoned_multiparts object_moves held_reads";
+    replacements comparisons object_puts multiparts abandoned_multiparts object_moves held_reads \
+    expired_objects renewed_objects";
 
 const LAYOUT: Layout = Layout { chunk_bytes: 256, chunks_per_block: 2 };
 
@@ -43,6 +45,7 @@ pub(super) fn start(
         chunk_partitions: 3,
         upload_timeout_seconds: 7,
         multipart_timeout_seconds: 10,
+        expiry_day_ms: expiry::DAY_MS,
         first_token: rng.u64(..),
         run_blocking: |work| work(),
     };
@@ -53,6 +56,7 @@ pub(super) fn start(
     let mut client = || Client::new(service.clone(), checker.clone(), rng.fork());
     tasks.spawn(client().write_files());
     tasks.spawn(client().write_objects());
+    tasks.spawn(client().write_expiring());
     tasks.spawn(client().break_uploads());
     tasks.spawn(client().read_files());
     Files::new(service)
@@ -76,6 +80,10 @@ pub(super) async fn inspect(
     checker: &Shared,
     overview: &Overview,
 ) -> Option<String> {
+    match expiry::finish(files).await {
+        Ok(0) => {}
+        left => return Some(format!("objects that have not expired: {left:?}")),
+    }
     let needed_bytes = match read_all(files, checker).await {
         Ok(needed_bytes) => needed_bytes,
         Err(error) => return Some(error.to_string()),

@@ -1,0 +1,143 @@
+//! Changes the properties of stored objects, and tracks which objects are public.
+
+use std::collections::BTreeMap;
+
+use synod_base::wire;
+use synod_request::files::{FileInfo, directory_prefix};
+use synod_request::objects::property::{ACL, ARRIVAL, POLICY};
+use synod_request::objects::{Bucket, Object, Properties, check_properties};
+use synod_storage::engine::EngineError;
+
+use super::failure::Failure;
+use super::machine::key;
+use super::objects::{Description, describe};
+use super::{Index, top_directory};
+use crate::records::{Section, end_of};
+
+/// What operators are told about a bucket that is public in some way, or has expiry rules.
+#[derive(Clone, Debug, Default)]
+pub struct BucketReport {
+    /// Its policy and ACL.
+    pub properties: Properties,
+    /// The first paths that have an ACL.
+    pub public_objects: Vec<String>,
+    pub has_more_public_objects: bool,
+    pub expiry_time_ms: Option<u64>,
+}
+
+wire!(struct BucketReport { properties, public_objects, has_more_public_objects, expiry_time_ms });
+
+impl Index {
+    pub(super) fn set_property(
+        &mut self,
+        file: FileInfo,
+        name: String,
+        value: Option<String>,
+    ) -> Result<(), Failure> {
+        let mut object = describe(&self.records, file)?;
+        match value {
+            Some(value) => object.attributes.properties.insert(name, value),
+            None => object.attributes.properties.remove(&name),
+        };
+        check_properties(&object.attributes.properties)?;
+        self.unlist_public(&object.file)?;
+        self.list_if_public(&object.file, &object.attributes.properties);
+        Ok(self.save_description(object)?)
+    }
+
+    /// Gives a file another path, which must be free.
+    pub(super) fn relink(&mut self, file: FileInfo, path: String) -> Result<FileInfo, EngineError> {
+        self.unlink(&file);
+        let (is_public, file) = (self.unlist_public(&file)?, FileInfo { path, ..file });
+        if is_public {
+            self.put_counted(Section::Public, file.path.as_bytes(), &file.path);
+        }
+        self.link(&file);
+        self.record_arrival(&file)?;
+        Ok(file)
+    }
+
+    /// Keeps a file from expiring early if it was moved here, or was written while the clock was behind.
+    pub(super) fn record_arrival(&mut self, file: &FileInfo) -> Result<(), EngineError> {
+        let expiry = top_directory(&file.path).and_then(|bucket| self.expiries.get(bucket));
+        let Some(expiry) = expiry.filter(|own| own.time_ms > file.modified_ms) else {
+            return Ok(());
+        };
+        let mut object = describe(&self.records, file.clone())?;
+        object.attributes.properties.insert(ARRIVAL.into(), expiry.time_ms.to_string());
+        self.save_description(object)
+    }
+
+    pub(super) fn list_if_public(&mut self, file: &FileInfo, properties: &Properties) {
+        if properties.contains_key(ACL) {
+            self.put_counted(Section::Public, file.path.as_bytes(), &file.path);
+        }
+    }
+
+    /// Returns whether it was listed.
+    pub(super) fn unlist_public(&mut self, file: &FileInfo) -> Result<bool, EngineError> {
+        Ok(self.take_counted::<String>(Section::Public, file.path.as_bytes())?.is_some())
+    }
+
+    fn save_description(&mut self, object: Object) -> Result<(), EngineError> {
+        let Object { file, attributes, part_count } = object;
+        let old = self.take_counted::<Description>(Section::Descriptions, &key(file.id))?;
+        if old.is_none() && file.layout.is_inline(file.size_bytes) {
+            // Its upload may have left chunks, which `discard` expects only of a plain file.
+            self.add_garbage(file.id);
+        }
+        self.put_counted(
+            Section::Descriptions,
+            &key(file.id),
+            &Description { attributes, part_count },
+        );
+        Ok(())
+    }
+
+    /// The next reports, by the bucket's directory with its slash. Empty after the last one.
+    pub(super) fn reports(
+        &self,
+        after: &str,
+    ) -> Result<BTreeMap<String, BucketReport>, EngineError> {
+        let mut all = BTreeMap::<String, BucketReport>::new();
+        let mut from = if after.is_empty() { Vec::new() } else { end_of(after) };
+        self.records.scan(
+            Section::Buckets,
+            &from,
+            None,
+            |Bucket { name, mut properties, .. }| {
+                properties.retain(|name, _| name == ACL || name == POLICY);
+                let expiry_time_ms = self.expiries.get(&name).map(|own| own.time_ms);
+                if !properties.is_empty() || expiry_time_ms.is_some() {
+                    let report =
+                        BucketReport { properties, expiry_time_ms, ..BucketReport::default() };
+                    all.insert(directory_prefix(&name), report);
+                }
+                all.len() < REPORTS_PER_PAGE
+            },
+        )?;
+        for _ in 0..REPORTS_PER_PAGE {
+            let mut paths = Vec::<String>::new();
+            self.records.scan(Section::Public, &from, None, |path: String| {
+                // S3 does not reach a file in the root.
+                paths.extend(path.contains('/').then_some(path));
+                paths.len() <= PATHS_PER_REPORT
+            })?;
+            let Some(bucket) = paths.first().and_then(|path| top_directory(path)) else { break };
+            let directory = directory_prefix(bucket);
+            paths.retain(|path| path.starts_with(&directory));
+            from = end_of(&directory);
+            let report = all.entry(directory).or_default();
+            report.has_more_public_objects = paths.len() > PATHS_PER_REPORT;
+            paths.truncate(PATHS_PER_REPORT);
+            report.public_objects = paths;
+        }
+        while all.len() > REPORTS_PER_PAGE {
+            all.pop_last();
+        }
+        Ok(all)
+    }
+}
+
+const REPORTS_PER_PAGE: usize = 50;
+const PATHS_PER_REPORT: usize = 5;
