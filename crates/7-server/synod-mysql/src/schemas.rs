@@ -57,6 +57,7 @@ impl Session<'_> {
         plan: &Result<Plan<'_>, SqlError>,
     ) -> Option<SchemaChecks<'c>> {
         let (need, queries) = match plan {
+            _ if self.reads.shards.is_some() => return None,
             _ if self.writes.unit_depth > 0 || statement.is_fetch() => return None,
             Ok(Plan::Write(write)) if statement.inserts_by_position() => {
                 (Need::RecordedColumns, &write.queries[..])
