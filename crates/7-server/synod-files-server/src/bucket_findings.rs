@@ -64,7 +64,8 @@ fn of_policy(name: &str, report: &BucketReport) -> Option<CheckFinding> {
         }
         Err(error) => (true, format!("The policy of bucket {name} allows nothing: {error}.")),
     };
-    let advice = "If that is not intended, use `aws s3api delete-bucket-policy` and `put-bucket-acl --acl private`.";
+    let advice = "If that is not intended, use `aws s3api delete-bucket-policy` and \
+        `put-bucket-acl --acl private`.";
     Some(CheckFinding {
         is_problem,
         what: what.replace(char::is_control, " "),
@@ -91,7 +92,7 @@ fn of_time(name: &str, report: &BucketReport, now_ms: u64) -> Option<CheckFindin
              was stopped.",
             about(Duration::from_millis(gap_ms))
         ),
-        advice: "Check the clocks. If they are right, set the bucket's lifecycle rules again.".into(),
+        advice: "Check the clocks. If they are right, set its lifecycle rules again.".into(),
     })
 }
 

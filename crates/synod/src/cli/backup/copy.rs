@@ -11,7 +11,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_archive::{BackupError, BackupKey, Location, Reader};
 use synod_base::readable::counted;
 use synod_client::system_time_ms;
-use synod_files::objects::{Attributes, Expect, Objects, Part, Properties};
+use synod_files::objects::property::{ACL, LIFECYCLE, POLICY};
+use synod_files::objects::{Attributes, Bucket, Expect, Objects, Part, Properties};
 use synod_files::{
     FileError, FileInfo, Files, List, Version, check_prefix, directory_prefix, path_of_url,
 };
@@ -159,7 +160,8 @@ async fn copy_files(
 ) -> Result<usize, Failure> {
     let copy = async |file: FileInfo| {
         let path = format!("{target}{}", &file.path[source.len()..]);
-        if let Some(attributes) = directory.attributes(&file)? {
+        if let Some(mut attributes) = directory.attributes(&file)? {
+            attributes.properties.retain(|name, _| name != ACL || source == target);
             return copy_object(files, directory, &file, &path, attributes).await;
         }
         let mut upload = files.create(&path).await?;
@@ -169,6 +171,7 @@ async fn copy_files(
         upload.finish().await?;
         Ok::<_, Failure>(())
     };
+    let buckets = buckets_to_copy(&files.objects(), directory, [source, target]).await?;
     let (mut next, mut count) = (Some(String::new()), 0);
     while let Some(after) = next {
         let page = directory.page(after)?;
@@ -179,19 +182,38 @@ async fn copy_files(
             .try_collect::<()>()
             .await?;
     }
-    copy_buckets(&files.objects(), directory, [source, target]).await?;
+    copy_buckets(&files.objects(), buckets).await?;
     Ok(count)
 }
 
-/// A bucket whose copy is a bucket too keeps its properties, except those that the target already has.
-async fn copy_buckets(
+/// The buckets whose copies are buckets too, with their new names.
+///
+/// Only a lost bucket gets its public access and rules back. Others may have dropped them on purpose.
+async fn buckets_to_copy(
     objects: &Objects,
     directory: &ExtractedDirectory,
     [source, target]: [&str; 2],
-) -> Outcome {
-    for bucket in directory.buckets()? {
+) -> Result<Vec<Bucket>, Failure> {
+    let mut all = Vec::new();
+    for mut bucket in directory.buckets()? {
         let prefix = directory_prefix(&bucket.name).replacen(source, target, 1);
         let Some((name, "")) = prefix.split_once('/') else { continue };
+        let is_lost = name == bucket.name
+            && matches!(objects.bucket(name).await, Err(FileError::NoBucket(_)));
+        for (key, what) in [(POLICY, "policy"), (ACL, "ACL"), (LIFECYCLE, "expiry rules")] {
+            if !is_lost && bucket.properties.remove(key).is_some() {
+                eprintln!("synod: warning: bucket {name} does not get the {what} from the backup");
+            }
+        }
+        all.push(Bucket { name: name.into(), ..bucket });
+    }
+    Ok(all)
+}
+
+/// Keeps the properties that a target already has.
+async fn copy_buckets(objects: &Objects, buckets: Vec<Bucket>) -> Outcome {
+    for bucket in buckets {
+        let name = &bucket.name;
         if bucket.created_ms > 0 || !bucket.properties.is_empty() {
             ensure_bucket(objects, name).await?;
         }

@@ -1,6 +1,7 @@
 //! Objects with parts and attributes, as the rest of the product sees them.
 
 use synod::files::Version;
+use synod_files::objects::property::{ACL, LIFECYCLE, POLICY, TAGS};
 use synod_files::objects::{Attributes, Expect, Object, Part};
 
 use super::*;
@@ -67,6 +68,44 @@ fn an_object_with_parts_survives_a_move_both_kinds_of_restore_and_its_removal_du
         f.wait(objects.buckets());
         segments(&f.cluster.nodes[0]).is_empty().then_some(())
     });
+}
+
+#[test]
+fn public_access_tags_and_rules_are_restored_but_a_copy_is_private() {
+    let mut f = Fixture::start(1, &[]);
+    let objects = f.files.objects();
+    let policy = r#"{"Statement": {"Effect": "Allow", "Principal": "*",
+        "Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/p/*"}}"#;
+    let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status>\
+        <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+    f.wait(f.files.put("b/k", "x"));
+    for (key, value) in [(TAGS, "a=b"), (ACL, "public-read")] {
+        f.wait(objects.set_property("b/k", key, Some(value.into())));
+    }
+    for (key, value) in [(TAGS, "a=b"), (POLICY, policy), (LIFECYCLE, rules)] {
+        f.wait(objects.set_bucket_property("b", key, Some(value.into())));
+    }
+    let properties = |f: &Fixture, name: &str| {
+        let object = f.wait(objects.head(&format!("{name}/k")));
+        [object.attributes.properties, f.wait(objects.bucket(name)).properties]
+    };
+    let original = properties(&f, "b");
+    f.run("backup create backups");
+    f.cluster.nodes[0].kill();
+    fs::remove_dir_all(f.local("n1")).unwrap();
+    f.run("backup restore backups --name n1 --data n1");
+    f.cluster.nodes[0].start();
+    f.cluster.nodes[0].wait_ready();
+    assert_eq!(properties(&f, "b"), original);
+
+    f.run("files rm b/k");
+    f.wait(objects.delete_bucket("b"));
+    f.run("backup restore backups --directory b");
+    assert_eq!(properties(&f, "b"), original);
+    f.run("backup restore backups --directory b --as copy");
+    for own in properties(&f, "copy") {
+        assert_eq!(Vec::from_iter(own.into_keys()), [TAGS]);
+    }
 }
 
 #[test]
