@@ -1,8 +1,8 @@
 //! Declares the S3 port.
 
 use synod_protocol::{DefaultPort, Listener, Protocol, SettingType, TypedSetting, setting_type};
-use synod_s3::check_bucket_name;
 
+use crate::first_buckets::FirstBucket;
 use crate::server::start;
 
 /// The entry in a server's list of protocols.
@@ -58,19 +58,12 @@ pub const S3_SECRET_KEY: TypedSetting<String> = TypedSetting::new(
 pub const S3_BUCKETS: TypedSetting<String> = TypedSetting::new(
     "s3-buckets",
     setting_type!(String, "NAMES", parse_buckets),
-    "Buckets to create at the start if they are missing, separated by commas",
+    "Buckets to create at the start, separated by commas; NAME:download makes one public",
 )
 .env("SYNOD_S3_BUCKETS");
 
-pub(crate) fn bucket_names(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|name| !name.is_empty())
-}
-
 fn parse_buckets(list: &str) -> Result<String, String> {
-    for name in bucket_names(list) {
-        check_bucket_name(name).map_err(|error| format!("{name:?}: {}", error.message))?;
-    }
-    Ok(list.to_owned())
+    FirstBucket::parse_all(list).map(|_| list.to_owned())
 }
 
 fn parse_domains(text: &str) -> Result<String, &'static str> {

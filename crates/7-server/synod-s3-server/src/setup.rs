@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::background::LoopStatus;
+use synod_files::Files;
 use synod_files::objects::Objects;
-use synod_files::{FileError, Files};
 use synod_net::auth::Passwords;
 use synod_protocol::{Context, Service};
 use synod_s3::S3Error;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::first_buckets::FirstBucket;
 use crate::keys::{AccessKeys, KeyPair};
-use crate::protocol::bucket_names;
 use crate::responses::unavailable;
 use crate::{S3_ACCESS_KEY, S3_BUCKETS, S3_SECRET_KEY};
 
@@ -38,7 +38,7 @@ impl SetupStatus {
 
 struct Setup {
     key: Option<KeyPair>,
-    buckets: Vec<String>,
+    buckets: Vec<FirstBucket>,
     keys: Arc<AccessKeys>,
     passwords: Arc<Passwords>,
     objects: Objects,
@@ -55,7 +55,7 @@ pub(crate) fn start(
         _ => return Err(io::Error::other("--s3-access-key and --s3-secret-key need each other")),
     };
     let buckets = settings.value(&S3_BUCKETS).unwrap_or_default();
-    let buckets = Vec::from_iter(bucket_names(&buckets).map(str::to_owned));
+    let buckets = FirstBucket::parse_all(&buckets).map_err(io::Error::other)?;
     let is_empty = key.is_none() && buckets.is_empty();
     let (done, is_done) = watch::channel(is_empty);
     if is_empty {
@@ -79,22 +79,11 @@ impl Setup {
             let installed = Box::pin(self.keys.install_root_key(&self.passwords, key)).await;
             installed.map_err(|error| format!("cannot create root's key: {}", error.reason))?;
         }
-        for name in &self.buckets {
-            let created = self.create_bucket(name).await;
+        for bucket in &self.buckets {
+            let (name, created) = (&bucket.name, bucket.create(&self.objects).await);
             created.map_err(|error| format!("cannot create the bucket {name}: {error}"))?;
         }
         Ok(())
-    }
-
-    async fn create_bucket(&self, name: &str) -> Result<(), FileError> {
-        match self.objects.bucket(name).await {
-            Err(FileError::NoBucket(_)) => {}
-            found => return found.map(drop),
-        }
-        match self.objects.create_bucket(name).await {
-            Err(FileError::Exists(_)) => Ok(()),
-            created => created,
-        }
     }
 }
 

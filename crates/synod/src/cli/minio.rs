@@ -50,9 +50,9 @@ pub struct Minio {
 impl Minio {
     pub fn run(self) -> Outcome {
         self.check_settings()?;
-        let (id, secret) = root_key()?;
         let mut buckets = self.prepared_buckets()?;
         buckets.extend(variable("MINIO_DEFAULT_BUCKETS").map(|list| list.replace([' ', ';'], ",")));
+        let (id, secret) = root_key(&self.directory.join(".synod-has-key"))?;
         let host = if self.address.starts_with(':') { "0.0.0.0" } else { "" };
         let mut builder = Builder::standalone()
             .set_text("data", self.directory.join(".synod"))?
@@ -127,15 +127,26 @@ impl Minio {
     }
 }
 
-fn root_key() -> Result<(String, String), Failure> {
+/// The marker file keeps a forgotten variable from opening existing data to the default key.
+fn root_key(marker: &Path) -> Result<(String, String), Failure> {
     for [id, secret] in
         [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]]
     {
         match (credential(id)?, credential(secret)?) {
-            (Some(id), Some(secret)) => return Ok((id, secret)),
+            (Some(id), Some(secret)) => {
+                fs::write(marker, "").map_err(|error| {
+                    Failure::Failed(format!("cannot write {}: {error}", marker.display()))
+                })?;
+                return Ok((id, secret));
+            }
             (None, None) => {}
             _ => return Err(Failure::WrongUse(format!("{id} and {secret} need each other"))),
         }
+    }
+    if marker.exists() {
+        return Err(Failure::WrongUse(
+            "this node has a key: set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD".into(),
+        ));
     }
     eprintln!(
         "synod: WARNING: the default key is minioadmin; set MINIO_ROOT_USER and its password"

@@ -2,7 +2,7 @@
 # Starts `minio`, which is Synod, as Compose files do. Arguments: the S3, client and peer addresses.
 set -euxo pipefail
 url=http://$1 server=(minio server data --address "$1" --console-address :9001 -- --listen-client "$2" --listen-peer "$3")
-export SYNOD_ENDPOINTS=$2 MINIO_ROOT_USER=app MINIO_ROOT_PASSWORD=first/secret MINIO_DEFAULT_BUCKETS=media,logs
+export SYNOD_ENDPOINTS=$2 MINIO_ROOT_USER=app MINIO_ROOT_PASSWORD=first/secret MINIO_DEFAULT_BUCKETS=media,logs,made:download
 export MINIO_UPDATE=off MC_UPDATE=off
 
 # refuses TEXT COMMAND...
@@ -19,7 +19,7 @@ start() {
     MC_HOST_local=$url "$(dirname "$0")/../../../../packaging/mc-ready" ready local
 }
 
-mkdir -p data/.minio.sys data/made
+mkdir -p data/.minio.sys data/made data/empty
 refuses 'mc mirror' "${server[@]}"
 rmdir data/.minio.sys
 MINIO_KMS_SECRET_KEY=a:b refuses MINIO_KMS_SECRET_KEY "${server[@]}"
@@ -30,7 +30,9 @@ start
 mc alias set own "$url" app first/secret
 mc ready own
 mc mb --ignore-existing own/media own/more
-test "$(mc ls own | awk '{ print $NF }' | xargs)" = 'logs/ made/ media/ more/'
+test "$(mc ls own | awk '{ print $NF }' | xargs)" = 'empty/ logs/ made/ media/ more/'
+mc anonymous get own/made | grep download
+curl -fsS "$url/made/" | grep ListBucketResult
 mc anonymous set none own/logs
 mc anonymous set download own/media
 mc ilm rule add --expire-days 7 own/logs
@@ -48,6 +50,7 @@ refuses denied mc ls ann/logs
 
 # A new secret ends the old one, as a key and as a password.
 kill $! && wait $!
+MINIO_ROOT_USER='' MINIO_ROOT_PASSWORD='' refuses 'has a key' "${server[@]}"
 echo second-secret >secret
 MINIO_ROOT_PASSWORD_FILE=secret start
 refuses signature mc ls own
