@@ -23,6 +23,11 @@ impl Changes {
     /// What a commit may have done if nothing is known about it.
     pub const ALL: Self = Changes { written: u64::MAX, moved: u64::MAX };
 
+    /// The set that has the table with this name.
+    pub fn bit(table: &[u8]) -> u64 {
+        1 << (xxh3_64(&table.to_ascii_lowercase()) % 64)
+    }
+
     /// Any change of these tables.
     pub fn writes(tables: u64) -> Self {
         Changes { written: tables, moved: 0 }
@@ -66,8 +71,7 @@ impl Statement {
             }
             at += 1;
         }
-        let bit = |name: &str| 1u64 << (xxh3_64(name.to_ascii_lowercase().as_bytes()) % 64);
-        names.into_iter().map(bit).fold(0, BitOr::bitor)
+        names.into_iter().map(|name| Changes::bit(name.as_bytes())).fold(0, BitOr::bitor)
     }
 
     /// The primary shard and all that have one of its tables.

@@ -3,6 +3,7 @@
 //! Where it can, a read gets read views that agree (`views.rs`). Otherwise the statement runs, and is
 //! repeated if a commit has come between its shards (`overlap.rs`) or between its steps (`rereads.rs`).
 
+mod binlog;
 mod overlap;
 mod reads;
 mod rereads;

@@ -206,22 +206,27 @@ impl Run<'_, '_> {
         let warning_count = self.session.diagnostics.warnings.len();
         loop {
             let check = self.session.start_check(relevant).await?;
-            if has_plain_read {
-                self.session.reads.rereads.start(statement, self.catalog);
+            if has_plain_read && matches!(self.read, Read::Gather(_)) {
+                let is_last_resort =
+                    !self.is_repeatable() || attempts.failure_count >= ATTEMPTS_WITHOUT_LOCKS;
+                self.session.start_rereads(statement, self.catalog, shards, is_last_resort).await?;
             }
             let outer = self.session.client.cursor.replace(CursorWriter::new());
             self.session.reads.shards = Some(shards.to_vec());
-            let result = async {
-                let answer = self.execute().await?;
-                if matches!(answer, Answer::Done(Some(_))) {
+            let result: Result<Answer, SqlError> = async {
+                let answer = self.execute().await;
+                if matches!(
+                    answer,
+                    Ok(Answer::Done(Some(_))) | Err(SqlError { code: SEVERAL_ROWS, .. })
+                ) {
                     self.session.reread(self.request, self.catalog).await?;
                     self.session.finish_check(&check).await?;
                 }
-                Ok::<_, SqlError>(answer)
+                answer
             }
             .await;
             self.session.reads.shards = None;
-            self.session.reads.rereads.stop();
+            self.session.reads.rereads = Rereads::default();
             let held = replace(&mut self.session.client.cursor, outer);
             match (result, held) {
                 (Err(error), _) if error.code == OVERLAPPED => {}
@@ -291,3 +296,7 @@ impl Run<'_, '_> {
             })
     }
 }
+
+const ATTEMPTS_WITHOUT_LOCKS: u32 = 3;
+/// A subquery may have seen a moving row on two shards.
+const SEVERAL_ROWS: u16 = 1242;

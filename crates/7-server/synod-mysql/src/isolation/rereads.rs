@@ -1,15 +1,15 @@
 //! Checks a gathered query that must see the writes of its own `READ COMMITTED` transaction.
 //!
 //! InnoDB gives each of its steps a new view. So the rows are read again after the last step: if they are
-//! the same, they were current when that step ran. Rows that are found to change may also change back, so
-//! for a while the session then reads them with shared locks.
+//! the same, they were current when that step ran, unless they were changed and changed back. The second
+//! of such commits would be in a binlog. If the tables keep being written, shared locks rule it out instead.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use synod_mysql_wire::{Format, SqlError};
-use synod_sql::{Catalog, Fetch, Statement};
+use synod_sql::{Catalog, Changes, Fetch, ShardId, Statement};
 
+use super::binlog::Position;
 use super::overlap::overlapped;
 use crate::capture::Captured;
 use crate::cursor::{CursorWriter, FULL};
@@ -21,24 +21,32 @@ pub(super) struct Rereads {
     /// The steps so far, each with the digest of its rows. `None` unless they must be checked.
     steps: Option<Vec<(Fetch, u64)>>,
     takes_locks: bool,
-    last_change: Option<Instant>,
-}
-
-impl Rereads {
-    pub fn start(&mut self, statement: &Statement, catalog: &Catalog) {
-        // Such a program may change the rows itself.
-        let writes = statement.has_writing_program(catalog);
-        let is_contended = self.last_change.is_some_and(|at| at.elapsed() < LOCKING_PERIOD);
-        self.steps = (!writes).then(Vec::new);
-        self.takes_locks = (writes || is_contended) && !statement.skips_locked();
-    }
-
-    pub fn stop(&mut self) {
-        (self.steps, self.takes_locks) = (None, false);
-    }
+    /// From before the first step.
+    positions: Vec<Position>,
 }
 
 impl Session<'_> {
+    pub(super) async fn start_rereads(
+        &mut self,
+        statement: &Statement,
+        catalog: &Catalog,
+        shards: &[ShardId],
+        is_last_resort: bool,
+    ) -> Result<(), SqlError> {
+        // Such a program may change the rows itself.
+        let writes = statement.has_writing_program(catalog);
+        let mut rereads = Rereads { steps: (!writes).then(Vec::new), ..Rereads::default() };
+        // `SKIP LOCKED` must not wait, and gives no consistent view on one server either.
+        if !statement.skips_locked() {
+            for shard in if is_last_resort { &[] } else { shards } {
+                rereads.positions.extend(Position::current(&self.router.cluster, *shard).await?);
+            }
+            rereads.takes_locks = rereads.positions.len() < shards.len();
+        }
+        self.reads.rereads = rereads;
+        Ok(())
+    }
+
     /// Runs a step of the gathered statement in `request`.
     pub async fn run_fetch(
         &mut self,
@@ -84,6 +92,7 @@ impl Session<'_> {
         request: Request<'_>,
         catalog: &Catalog,
     ) -> Result<(), SqlError> {
+        let mut tables = 0;
         for (fetch, digest) in self.reads.rereads.steps.take().unwrap_or_default() {
             let max_bytes = self.router.max_gather_bytes;
             let is_same = match self.run_fetch(request, catalog, &fetch, max_bytes).await {
@@ -91,12 +100,18 @@ impl Session<'_> {
                 captured => captured?.rows.digest()? == digest,
             };
             if !is_same {
-                self.reads.rereads.last_change = Some(Instant::now());
+                return Err(overlapped());
+            }
+            let statement = fetch.parse(catalog)?;
+            tables |= statement.table_bits(catalog);
+            statement.object_names().for_each(|name| tables |= Changes::bit(&name));
+        }
+        let Rereads { positions, takes_locks, .. } = std::mem::take(&mut self.reads.rereads);
+        for position in positions {
+            if !takes_locks && position.may_precede_write(&self.router.cluster, tables).await? {
                 return Err(overlapped());
             }
         }
         Ok(())
     }
 }
-
-const LOCKING_PERIOD: Duration = Duration::from_secs(10);
