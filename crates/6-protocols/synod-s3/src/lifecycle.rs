@@ -82,7 +82,8 @@ impl Lifecycle {
     /// When the object is due, in milliseconds since 1970, and the ID of the rule.
     pub fn expiry(&self, object: &Object, day_ms: u64) -> Option<(u64, &str)> {
         let (file, properties) = (&object.file, &object.attributes.properties);
-        let arrival_ms = properties.get(ARRIVAL).and_then(|text| text.parse::<u64>().ok());
+        let arrival_ms =
+            properties.get(ARRIVAL).and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
         let start_ms = file.modified_ms.max(arrival_ms.unwrap_or(0));
         // Only the Rust client can store invalid tags. They match no filter.
         let tags = Tags::of(properties).unwrap_or_default();

@@ -1,11 +1,11 @@
 //! The right to add files without replacing or deleting any. It is tried for calls that were denied.
 //!
-//! The commit gets the condition that its path is free, so the index decides races. Chunks and parts need a
-//! free path too: otherwise they could go into another user's upload, which then replaces the file.
+//! The commit gets the condition that its path is free, so the index decides races. Chunks, parts and aborts
+//! need a free path too: otherwise they could reach another user's replacement or download of the file.
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_files::objects::property::ACL;
+use synod_files::objects::property::{ACL, ARRIVAL};
 use synod_files::objects::{Expect, ObjectCall, ObjectChange, ObjectQuery};
 use synod_files::{
     Call, Commit, Condition, FileError, Files, NEW_FILES_PREFIX, PERMISSION_PREFIX, Version,
@@ -49,16 +49,14 @@ impl Authorized {
         denial: FileError,
     ) -> Result<Admission, FileError> {
         match call {
-            Call::Begin(path) | Call::Write { upload: Version { path, .. }, .. }
+            Call::Begin(path)
+            | Call::Abort(Version { path, .. })
+            | Call::Write { upload: Version { path, .. }, .. }
                 if self.may_add(path) =>
             {
                 self.require_free(path).await
             }
-            Call::Stat(path)
-            | Call::Renew(Version { path, .. })
-            | Call::Abort(Version { path, .. })
-                if self.may_add(path) =>
-            {
+            Call::Stat(path) | Call::Renew(Version { path, .. }) if self.may_add(path) => {
                 Ok(Admission::Unchanged)
             }
             Call::Commit(Commit { upload, condition, .. }) if self.may_add(&upload.path) => {
@@ -77,10 +75,11 @@ impl Authorized {
         use ObjectCall::{Change, Query};
         use ObjectChange::{AbortMultipart, Begin, Complete, CreateMultipart, Put, PutPart};
         match call {
-            Change(change) if change.sets(ACL) => Err(denial),
+            Change(change) if change.sets(ACL) || change.sets(ARRIVAL) => Err(denial),
             Change(
                 Begin(path)
                 | CreateMultipart { path, .. }
+                | AbortMultipart(Version { path, .. })
                 | PutPart { upload: Version { path, .. }, .. },
             ) if self.may_add(path) => self.require_free(path).await,
             Change(
@@ -88,8 +87,7 @@ impl Authorized {
             ) if self.may_add(path) => {
                 restrict(expect, &Expect::Anything, Expect::Absent).ok_or(denial)
             }
-            Change(AbortMultipart(upload))
-            | Query(ObjectQuery::Multipart(upload) | ObjectQuery::Parts { upload, .. })
+            Query(ObjectQuery::Multipart(upload) | ObjectQuery::Parts { upload, .. })
                 if self.may_add(&upload.path) =>
             {
                 Ok(Admission::Unchanged)

@@ -86,13 +86,13 @@ fn of_objects(report: &BucketReport) -> Option<CheckFinding> {
 fn of_time(name: &str, report: &BucketReport, now_ms: u64) -> Option<CheckFinding> {
     let gap_ms = report.expiry_time_ms?.abs_diff(now_ms);
     (gap_ms > DAY_MS / 12).then(|| CheckFinding {
-        is_problem: gap_ms > DAY_MS,
+        is_problem: false,
         what: format!(
             "Objects in bucket {name} may expire {} late, because the clock has jumped or the cluster \
              was stopped.",
             about(Duration::from_millis(gap_ms))
         ),
-        advice: "Check the clocks. If they are right, set its lifecycle rules again.".into(),
+        advice: "If the clocks are right, delete its lifecycle rules and set them again.".into(),
     })
 }
 

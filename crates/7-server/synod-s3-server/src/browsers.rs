@@ -3,7 +3,7 @@
 //! While any key is accepted, a signature proves nothing. A page of another site then reaches only the
 //! objects of a bucket whose CORS rules name it, and can read what is public.
 
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use synod_files::FileError;
 use synod_files::objects::Objects;
@@ -30,12 +30,9 @@ pub(crate) async fn cors_headers(
     };
     let rules = rules.map(|xml| CorsRules::parse(xml.as_bytes())).transpose()?;
     let rules = rules.or_else(|| requires_keys.then(CorsRules::permissive));
-    let [method, names] = match request.method {
-        Method::OPTIONS => {
-            [REQUEST_METHOD, REQUEST_HEADERS].map(|name| request.header(name).unwrap_or_default())
-        }
-        _ => [request.method.as_str(), ""],
-    };
+    // Scripts cannot set these headers.
+    let method = request.header(REQUEST_METHOD).unwrap_or(request.method.as_str());
+    let names = request.header(REQUEST_HEADERS).unwrap_or_default();
     let mut headers = HeaderMap::new();
     for (name, value) in
         rules.and_then(|rules| rules.allow(origin, method, names)).unwrap_or_default()

@@ -178,7 +178,7 @@ fn restoring_an_old_backup_warns_about_retention_and_can_keep_the_records() {
 }
 
 #[test]
-fn a_jump_of_a_single_nodes_clock_expires_no_object_until_the_rules_are_set_again() {
+fn a_jump_of_a_single_nodes_clock_expires_no_object_early() {
     let Some(clock) = FakeClock::new(0) else { return };
     let ports = Ports::claim(1);
     let mut cluster = Cluster::start_adjusted(1, &[], |_, node| {
@@ -207,15 +207,15 @@ fn a_jump_of_a_single_nodes_clock_expires_no_object_until_the_rules_are_set_agai
     }
     restart(node, -30);
     send("PUT", paths[1], "", 200);
-    restart(node, 0);
+    restart(node, 30);
     send("PUT", "/logs/z", "", 200);
     send("PUT", "/logs?lifecycle", rules, 200);
-    restart(node, 30);
     send("GET", "/logs/z", "", 404);
     paths.iter().for_each(|path| send("GET", path, "", 200));
     let (_, findings, _) = attempt(node, "doctor");
     assert!(findings.contains("Objects in bucket logs may expire"), "{findings}");
 
+    send("DELETE", "/logs?lifecycle", "", 204);
     send("PUT", "/logs?lifecycle", rules, 200);
     paths.iter().for_each(|path| send("GET", path, "", 404));
 }

@@ -13,7 +13,7 @@ use synod_storage::engine::EngineError;
 
 use super::failure::separate;
 use super::objects::describe;
-use super::{Index, listing};
+use super::{Index, listing, top_directory};
 use crate::records::Section;
 
 /// The state of a bucket with rules.
@@ -23,6 +23,10 @@ pub struct Expiry {
     pub rules: ContentId,
     /// The bucket's own time, which does not follow a jump of the cluster time.
     pub time_ms: u64,
+    /// How far that was behind the cluster time.
+    pub lag_ms: u64,
+    /// The first `rules` since the bucket had none. Times of different epochs cannot be compared.
+    pub epoch: ContentId,
     /// During a scan: the number of the rules' current prefix, and the last path that was read in it.
     pub cursor: Option<(u32, String)>,
 }
@@ -38,13 +42,18 @@ pub struct ExpiryStep {
     pub multiparts: Vec<Version>,
 }
 
-wire!(struct Expiry { rules, time_ms, cursor });
+wire!(struct Expiry { rules, time_ms, lag_ms, epoch, cursor });
 wire!(struct ExpiryStep { bucket, from, to, objects, multiparts });
 
 impl Index {
+    /// A bucket that has rules keeps its time: scripts set them at every start, also under a wrong clock.
     pub(super) fn restart_expiry(&mut self, bucket: &str, time_ms: u64) {
-        let rules = self.new_id();
-        self.save_expiry(bucket, Expiry { rules, time_ms, cursor: Some((0, String::new())) });
+        let (rules, cursor) = (self.new_id(), Some((0, String::new())));
+        let expiry = match self.expiries.get(bucket) {
+            Some(old) => Expiry { rules, cursor, ..*old },
+            None => Expiry { rules, time_ms, lag_ms: 0, epoch: rules, cursor },
+        };
+        self.save_expiry(bucket, expiry);
     }
 
     pub(super) fn stop_expiry(&mut self, bucket: &str) {
@@ -60,9 +69,9 @@ impl Index {
         }
         for seen in step.objects {
             let Some(file) = self.file(&seen.file.path)? else { continue };
-            let current = self.describe_for_expiry(file)?;
+            let current = self.describe_for_expiry(file.clone())?;
             if current == seen {
-                self.remove(&current.file)?;
+                self.remove(&file)?;
             }
         }
         for upload in step.multiparts {
@@ -89,9 +98,17 @@ impl Index {
         Ok(page)
     }
 
+    /// Its modification time is in the bucket's time, if that is known.
     fn describe_for_expiry(&self, file: FileInfo) -> Result<Object, EngineError> {
         let mut object = describe(&self.records, file)?;
         object.attributes.properties.retain(|name, _| name == TAGS || name == ARRIVAL);
+        let expiry = top_directory(&object.file.path).and_then(|name| self.expiries.get(name));
+        if let Some((expiry, arrival)) = expiry.zip(object.attributes.properties.get(ARRIVAL))
+            && let Some(Ok(time_ms)) =
+                arrival.strip_suffix(&format!(" {}", expiry.epoch.0)).map(str::parse::<u64>)
+        {
+            object.file.modified_ms = time_ms;
+        }
         Ok(object)
     }
 

@@ -57,14 +57,17 @@ impl Index {
         Ok(file)
     }
 
-    /// Keeps a file from expiring early if it was moved here, or was written while the clock was behind.
+    /// Lets a file age from now, also if it was moved here or the clock is not the bucket's time.
     pub(super) fn record_arrival(&mut self, file: &FileInfo) -> Result<(), EngineError> {
         let expiry = top_directory(&file.path).and_then(|bucket| self.expiries.get(bucket));
-        let Some(expiry) = expiry.filter(|own| own.time_ms > file.modified_ms) else {
+        let Some(expiry) = expiry else { return Ok(()) };
+        let time_ms = expiry.time_ms.max(file.modified_ms.saturating_sub(expiry.lag_ms));
+        if time_ms == file.modified_ms {
             return Ok(());
-        };
+        }
         let mut object = describe(&self.records, file.clone())?;
-        object.attributes.properties.insert(ARRIVAL.into(), expiry.time_ms.to_string());
+        let arrival = format!("{time_ms} {}", expiry.epoch.0);
+        object.attributes.properties.insert(ARRIVAL.into(), arrival);
         self.save_description(object)
     }
 

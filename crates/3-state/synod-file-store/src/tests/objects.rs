@@ -210,11 +210,24 @@ fn expiry_spares_what_has_changed_since_its_scan() {
 }
 
 #[test]
-fn an_object_that_is_stamped_before_its_buckets_time_ages_from_that_time() {
-    let mut index = Replica::with_bucket();
-    index.propose(Attempt { now_ms: 900, ..attempt() }, set_rules()).unwrap();
-    index.propose(Attempt { now_ms: 5, ..attempt() }, put("b/k", Expect::Absent)).unwrap();
-    assert_eq!(index.scanned()[0].attributes.properties[property::ARRIVAL], "900");
+fn objects_age_by_their_buckets_time_until_its_rules_are_deleted() {
+    let (mut index, at) = (Replica::with_bucket(), |now_ms| Attempt { now_ms, ..attempt() });
+    let times = |index: &mut Replica| {
+        Vec::from_iter(index.scanned().iter().map(|own| own.file.modified_ms))
+    };
+    index.propose(at(900), set_rules()).unwrap();
+    let IndexCommand::AdvanceExpiry(mut step) = index.expire_all(Vec::new()) else { panic!() };
+    step.to.lag_ms = 7000;
+    assert_eq!(index.apply::<bool>(IndexCommand::AdvanceExpiry(step)), Ok(true));
+    index.propose(at(8000), set_rules()).unwrap();
+    index.propose(at(8000), put("b/ahead", Expect::Absent)).unwrap();
+    index.propose(at(5), put("b/behind", Expect::Absent)).unwrap();
+    assert_eq!(times(&mut index), [1000, 900]);
+
+    let (name, key) = ("b".into(), property::LIFECYCLE.into());
+    index.change(ObjectChange::SetBucketProperty { name, key, value: None }).unwrap();
+    index.propose(at(8000), set_rules()).unwrap();
+    assert_eq!(times(&mut index)[0], 8000);
 }
 
 #[test]
