@@ -1,7 +1,8 @@
 //! Checks that tables can be moved, and says why not.
 
+use synod_base::FormatVersion;
 use synod_mysql_shards::Cluster;
-use synod_sql::{ColumnSchema, Distribution, ShardId, quote_name, quote_text};
+use synod_sql::{ColumnSchema, Distribution, Schema, ShardId, quote_name, quote_text};
 
 use super::record::Move;
 use super::{Layout, Reshard, relations, triggers, watch};
@@ -34,6 +35,15 @@ pub async fn obstacles(cluster: &Cluster, record: &mut Reshard) -> Result<Vec<St
     if obstacles.is_empty() {
         obstacles.extend(watch::watches(record).err());
     }
+    if cluster.store.kv().node().summary().is_none_or(|node| node.format < FormatVersion::V5) {
+        let new =
+            record.moves.iter().filter(|table| table.schema.as_ref().is_some_and(has_new_key_type));
+        obstacles.extend(new.map(|Move { name, .. }| {
+            format!(
+                "a type in the keys of `{name}` needs format 5; run `synod upgrade finish` first"
+            )
+        }));
+    }
     if !record.foreign_keys.is_empty() {
         obstacles
             .extend(require_upgrade(cluster, "foreign keys").err().map(|error| error.to_string()));
@@ -56,6 +66,17 @@ pub async fn obstacles(cluster: &Cluster, record: &mut Reshard) -> Result<Vec<St
         record.rows_total += check_shard(&mut link, record, &mut obstacles).await?;
     }
     Ok(obstacles)
+}
+
+/// Whether a node of release 9d10359 could not continue the table's move.
+fn has_new_key_type(schema: &Schema) -> bool {
+    let kind = |name: &String| schema.column(name).map_or("", |column| column.data_type.as_str());
+    let primary = schema.unique_keys.iter().filter(|key| key.name == "PRIMARY");
+    let primary = Vec::from_iter(primary.flat_map(|key| &key.columns).map(kind));
+    let cascading = schema.foreign_keys.iter().filter(|key| key.changes_child());
+    let mut all = cascading.flat_map(|key| &key.columns).map(kind).chain(primary.iter().copied());
+    primary.first() == Some(&"enum")
+        || all.any(|kind| matches!(kind, "float" | "double" | "time" | "bit" | "set" | "inet4"))
 }
 
 /// Checks one shard again.
