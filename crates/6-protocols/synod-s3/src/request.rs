@@ -1,4 +1,4 @@
-//! The head of a request, with its address decoded. Dots and repeated slashes are never resolved.
+//! The head of a request, with its address decoded. The segments `.` and `..` are never resolved.
 
 use std::collections::BTreeMap;
 
@@ -71,7 +71,7 @@ impl Request {
         {
             headers.insert(PAYLOAD_HASH, HeaderValue::from_static(HASH_OF_NO_BODY));
         }
-        let (bucket, key, is_virtual_host) = (bucket.into(), key.into(), in_host.is_some());
+        let (bucket, is_virtual_host) = (bucket.into(), in_host.is_some());
         Ok(Request { method, bucket, key, unknown_host, uri, is_virtual_host, query, headers })
     }
 
@@ -126,12 +126,12 @@ impl Request {
     }
 }
 
-/// Drops leading slashes, as MinIO does: objects that were copied from it have none, while their applications
-/// still send them. A key of only slashes stays invalid, and never names the bucket.
-pub fn normalize_key(key: &str) -> &str {
-    match key.trim_start_matches('/') {
-        "" => key,
-        rest => rest,
+/// As in MinIO, a key that starts with a slash loses it, and all repeated ones. Objects that were copied from
+/// MinIO lack them, while their applications still send them. A key of only slashes never names the bucket.
+pub fn normalize_key(key: &str) -> String {
+    match key.starts_with('/') && key.bytes().any(|byte| byte != b'/') {
+        true => key.split_inclusive('/').filter(|name| *name != "/").collect(),
+        false => key.to_owned(),
     }
 }
 

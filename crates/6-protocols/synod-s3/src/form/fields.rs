@@ -8,7 +8,7 @@ use synod_request::objects::property::{ACL, TAGS};
 
 use crate::encoding::{encode_component, quoted};
 use crate::request::MAX_KEY_BYTES;
-use crate::{Code, Operation, Request, Result, Tags, metadata};
+use crate::{Code, Operation, Request, Result, Tags, metadata, normalize_key};
 
 /// The fields, by their names in lower case.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Form {
     /// Turns the request into the equivalent PutObject. Its own headers are dropped: no policy covers them.
     pub fn apply_to(&self, request: &mut Request) -> Result<()> {
         request.method = Method::PUT;
-        request.key = self.field("key").unwrap_or_default().trim_start_matches('/').into();
+        request.key = normalize_key(self.field("key").unwrap_or_default());
         request.query.clear();
         request.headers.clear();
         for (name, value) in &self.0 {

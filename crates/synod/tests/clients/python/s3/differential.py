@@ -5,6 +5,7 @@ Usage: differential.py MINIO_URL SEED STEPS. Both servers have the key in the en
 MinIO differs from S3 in these ways, which the comparison leaves out:
 - It does not list `a/b` beside an object `a`, so no key here is also a directory.
 - It has error codes of its own for invalid keys, so only the refusal is compared.
+- It refuses to copy a part from a key that starts with a slash.
 - The order and the pages of its listings follow its directories. Their entries are compared, and Synod's
   pages are checked against S3's rule.
 """
@@ -115,11 +116,12 @@ def random_request(keys: list[str]) -> "partial[Any]":
             *[partial(put, key, body, rng.choice(written))] * 3,
             *[partial(get, key, rng.choice(read))] * 2,
             *[partial(listing, operation, prefix, delimiter, rng.randint(1, 9))] * 3,
-            partial(put_invalid, key + rng.choice(["//a", "/../a", "/./a", "/..", "\0", "a" * 1025])),
+            partial(put, "/" + key.replace("/", "//"), body, {}),
+            partial(put_invalid, key.lstrip("/") + rng.choice(["//a", "/../a", "/./a", "/..", "\0", "a" * 1025])),
             partial(presigned, "PUT", key, body),
             partial(presigned, "GET", key, b""),
             partial(copy, key, other),
-            partial(multipart, key, other),
+            partial(multipart, key, other.lstrip("/")),
             partial(delete, key),
             partial(delete_many, rng.sample(in_xml, 2)),
         ]
