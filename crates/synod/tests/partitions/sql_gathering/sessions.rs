@@ -13,6 +13,7 @@ pub fn check(deployment: &Deployment) {
     a_read_only_transaction_keeps_its_snapshot(deployment);
     a_refusal_gives_the_reason_and_keeps_the_transaction(deployment);
     a_killed_statement_leaves_no_table(deployment);
+    pages_without_an_order_fit_together(deployment);
 }
 
 fn each_worker_locks_only_its_job(deployment: &Deployment) {
@@ -102,6 +103,14 @@ fn a_killed_statement_leaves_no_table(deployment: &Deployment) {
         deployment.connect().execute(format!("KILL QUERY {id}"));
     });
     assert_eq!(client.text(format!("SELECT @kept, u.id {JOIN}")), "3,8");
+}
+
+/// The first ones copy rows of `wide`, and the later ones run on its shards.
+fn pages_without_an_order_fit_together(deployment: &Deployment) {
+    let (mut client, sql) =
+        (deployment.connect(), "SELECT w.id FROM wide w JOIN jobs j ON j.id = w.id % 4 + 1");
+    let pages = [0, 60, 120].map(|first| client.text(format!("{sql} LIMIT {first}, 60"))).join(";");
+    assert_eq!(std::collections::BTreeSet::from_iter(pages.split(';')).len(), 180);
 }
 
 const JOIN: &str = "FROM posts p JOIN users u ON u.id = p.user_id WHERE p.id = 7";

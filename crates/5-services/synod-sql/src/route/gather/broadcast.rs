@@ -7,7 +7,7 @@ use super::analysis::Analysis;
 use super::reference::Need;
 use super::schedule::Gathering;
 use super::table::TemporaryTable;
-use super::text::{COPY_PREFIX, Rewriter, copy_name};
+use super::text::{COPY_PREFIX, Edit, Rewriter, copy_name};
 use crate::syntax::{Body, Span};
 use crate::{
     Catalog, ColumnSchema, Context, Distribution, Gather, Kind, Merge, Plan, Query, Statement,
@@ -40,11 +40,15 @@ impl<'c> Gathering<'c> {
         let gather = Gather { reason: String::new(), whole_tables: Vec::new() };
         let mut analysis =
             Analysis::new(self.analysis.planner, &gather, self.analysis.options).ok()?;
+        for (reference, table) in analysis.references.iter_mut().enumerate() {
+            // No single shard can tell whether such a page is full.
+            let page = table.page.take_if(|page| page.check.is_some());
+            let place = page.and_then(|page| page.check?.missing_order);
+            analysis.edits.extend(place.map(|span| (span, Edit::Order(reference))));
+        }
         let stays = analysis.staying_with(at)?;
         for (table, stays) in analysis.references.iter_mut().zip(stays) {
             table.need = if stays { Need::Original } else { Need::Copy };
-            // No single shard can tell whether such a page is full.
-            table.page.take_if(|page| page.check.is_some());
             // The merge needs the aggregates as they are.
             table.possible_summary.take_if(|it| it.is_result && !it.totals.edits.is_empty());
         }

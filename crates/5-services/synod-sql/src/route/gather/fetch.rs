@@ -17,6 +17,8 @@ pub struct Fetch {
     text: Text,
     mode: FetchMode,
     sql_mode: SqlMode,
+    /// The length of the text after the query that reads the table, if that is a derived one.
+    outer_bytes: usize,
     /// It takes one row of each group, which the SQL mode `ONLY_FULL_GROUP_BY` forbids.
     pub has_loose_columns: bool,
 }
@@ -34,7 +36,8 @@ impl Fetch {
     #[must_use]
     pub fn with_shared_locks(&self) -> Self {
         let mut locking = self.clone();
-        locking.text.push(" LOCK IN SHARE MODE");
+        let (sql, end) = (&mut locking.text.sql, self.text.sql.len() - self.outer_bytes);
+        sql.splice(end..end, *b" LOCK IN SHARE MODE");
         locking
     }
 
@@ -210,6 +213,7 @@ impl Gathering<'_> {
             [] => (b"''".to_vec(), &summary.first_rows),
             all => (self.analysis.encode(&all.join(", ")), &summary.first_rows),
         });
+        let mut inner_end = None;
         match groups {
             None => _ = query.append(&rows),
             Some((groups, None)) => {
@@ -222,6 +226,7 @@ impl Gathering<'_> {
                 query.push(", ROW_NUMBER() OVER (PARTITION BY ").push(groups);
                 push_terms(order, &mut query);
                 query.push(") AS _synod_rank").append(&rows);
+                inner_end = Some(query.sql.len());
                 query.push(format!(") AS ranked WHERE _synod_rank <= {count}"));
             }
         }
@@ -231,7 +236,8 @@ impl Gathering<'_> {
             &mut query,
         );
         query.push(" ").push(&table.locking);
-        Fetch { has_loose_columns, ..self.fetch(query, mode) }
+        let outer_bytes = inner_end.map_or(0, |end| query.sql.len() - end);
+        Fetch { has_loose_columns, outer_bytes, ..self.fetch(query, mode) }
     }
 
     fn select<'p>(&self, at: usize, columns: impl IntoIterator<Item = &'p usize>) -> Text {
@@ -263,7 +269,13 @@ impl Gathering<'_> {
             self.analysis.original(planner.statement.features.prefix)
         };
         text.push(" ").append(&query);
-        Fetch { text, mode, sql_mode: planner.statement.mode, has_loose_columns: false }
+        Fetch {
+            text,
+            mode,
+            sql_mode: planner.statement.mode,
+            outer_bytes: 0,
+            has_loose_columns: false,
+        }
     }
 }
 

@@ -23,6 +23,8 @@ pub struct Check {
     pub head: Option<Span>,
     pub clauses: Span,
     pub limit: u64,
+    /// Where `ORDER BY` would stand, if the router has chosen the order of several rows.
+    pub missing_order: Option<Span>,
 }
 
 impl Analysis<'_> {
@@ -118,6 +120,8 @@ impl Analysis<'_> {
         if !stands_alone || !is_repeatable || planner.statement.is_fetch() {
             return None;
         }
+        let is_unordered = order.is_empty() && !select.is_distinct && row_count > 1;
+        let missing_order = is_unordered.then_some(Span::new(select.block.end, select.block.end));
         if order.is_empty() {
             // Consecutive pages must agree on the order.
             let key = table.keys().next()?.0.columns.iter();
@@ -127,7 +131,8 @@ impl Analysis<'_> {
         let needs_head = select.is_distinct
             || select.having.is_some()
             || terms.any(|term| term.expr.column().is_none_or(|column| column.table.is_none()));
-        let check = Some(Check { head: needs_head.then_some(select.head), clauses, limit });
+        let check =
+            Some(Check { head: needs_head.then_some(select.head), clauses, limit, missing_order });
         // Spare rows make a second attempt rare, but must not be locked.
         let factor = if table.locking.is_empty() { 2 } else { 1 };
         Some(Page { order, row_count: row_count.saturating_mul(factor), check })

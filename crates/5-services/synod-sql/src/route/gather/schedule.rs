@@ -185,8 +185,16 @@ impl<'c> Gathering<'c> {
 
     /// The rows that the shards expect to examine for all of them.
     pub fn examined_rows(&self) -> u64 {
-        let estimates = self.required().into_iter().filter_map(|at| self.progress[at].estimate);
-        estimates.fold(0, u64::saturating_add)
+        let estimate = |at: usize| self.progress[at].estimate.filter(|_| self.is_required(at));
+        let bounded = self.analysis.references.iter().enumerate().filter_map(|(at, table)| {
+            // A lookup by a unique key finds at most one row for each row of another copy.
+            let lookups = self.analysis.links.iter().filter(|link| {
+                link.to.reference == at && table.keys().any(|(_, key)| key == [link.to.column])
+            });
+            let bounds = lookups.filter_map(|link| estimate(link.from.reference));
+            Some(bounds.fold(estimate(at)?, u64::min))
+        });
+        bounded.fold(0, u64::saturating_add)
     }
 
     pub(super) fn row_count(&self, at: usize) -> u64 {

@@ -107,7 +107,8 @@ impl Analysis<'_> {
         let offset = planner.row_count(&select.offset).ok()?.unwrap_or(0);
         let count = planner.row_count(&select.limit).ok()??.saturating_add(offset);
         summary.first_rows = Some((order, count));
-        Some(())
+        // Without an order, consecutive pages would not fit together.
+        (count == 1 || !select.order.is_empty()).then_some(())
     }
 
     /// The expression that an entry of `ORDER BY` certainly stands for, free of aliases.

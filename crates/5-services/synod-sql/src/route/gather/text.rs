@@ -31,6 +31,8 @@ pub enum Edit {
         reference: usize,
         position: usize,
     },
+    /// Orders by the reference's key, as the pages do for which its rows are copied.
+    Order(usize),
     /// Keeps the name of a column whose text changes.
     Alias(Span),
     /// MySQL cannot open a temporary table twice, so each further use repeats the definition.
@@ -92,6 +94,7 @@ impl<'s, 'c> Rewriter<'s, 'c> {
                     let totals = &summary.expect("its edits are added with it").totals;
                     self.text.push(" (").append(&totals.replacements[position]).push(") ");
                 }
+                Edit::Order(reference) => _ = self.text.push(analysis.order_by_key(reference)),
                 Edit::Alias(name) => {
                     let name = name.of(sql);
                     let length =
@@ -184,6 +187,14 @@ impl Analysis<'_> {
 
     pub fn qualified(&self, table: &str) -> String {
         format!("{}.{}", quote_name(self.planner.catalog.database()), quote_name(table))
+    }
+
+    fn order_by_key(&self, reference: usize) -> Vec<u8> {
+        let table = &self.references[reference];
+        let alias = quote_name(&table.alias.map_or(table.table.into(), |alias| self.name(alias)));
+        let columns = table.keys().take(1).flat_map(|(key, _)| &key.columns);
+        let terms = Vec::from_iter(columns.map(|name| format!("{alias}.{}", quote_name(name))));
+        self.encode(&format!(" ORDER BY {} ", terms.join(", ")))
     }
 
     /// The position of the first token from this byte on.
