@@ -154,12 +154,13 @@ impl Router {
             holders_by_wait.entry((row.number(0), row.number(1))).or_default().push(holder);
         }
         for ((id, _), holders) in holders_by_wait {
-            let holders: Option<Vec<usize>> = holders.into_iter().collect();
-            if let (Some((waiter, connection)), Some(holders)) = (waiter(id), holders) {
+            // Those without an owner here may belong to another shard on the same server.
+            let (is_exact, holders) = (holders.len() == 1, holders.into_iter().flatten().collect());
+            if let Some((waiter, connection)) = waiter(id) {
                 observed.push(Observed {
                     wait: LockWait { waiter, holders },
                     connection,
-                    is_exact: true,
+                    is_exact,
                 });
             }
         }
