@@ -25,7 +25,7 @@ impl Failure {
     pub fn report(self) -> ExitCode {
         match self {
             Failure::Failed(line) => {
-                eprintln!("synod: {}", one_line(&line));
+                eprintln!("synod: {}{}", one_line(&line), login_hint(&line));
                 ExitCode::from(1)
             }
             Failure::WrongUse(line) => {
@@ -63,6 +63,14 @@ fn command_of(text: &str) -> String {
     words.join(" ")
 }
 
+/// etcd's message for a missing login does not say what is wrong. Every feature's error can wrap it.
+fn login_hint(line: &str) -> &'static str {
+    match line.rsplit(": ").next() {
+        Some("user name is empty") => "; authentication is enabled, so log in with --user",
+        _ => "",
+    }
+}
+
 fn one_line(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     words.join(" ")
@@ -76,6 +84,9 @@ impl From<ClientError> for Failure {
             }
             (ClientError::Unreachable { .. }, _) => {
                 "; start a node with `synod up`, or specify another with --endpoints"
+            }
+            (ClientError::ConnectionLost { reason, .. }, _) if reason.contains("uses TLS") => {
+                "; give its CA with --cacert"
             }
             (_, Advice::ReadFirst) => {
                 "; the request may have been applied, so check before retrying"

@@ -41,7 +41,7 @@ fn commands_take_a_user_and_say_what_it_may_not() {
     for (key, user, printed) in [
         ("b", &["--user", "ann:secret"][..], "permission denied"),
         ("a", &["--user", "ann:wrong"], "invalid user ID or password"),
-        ("a", &[], "user name is empty"),
+        ("a", &[], "user name is empty; authentication is enabled, so log in with --user"),
     ] {
         let line = refused(&[&put(key, &endpoint)[..], user].concat(), 1);
         assert!(line.contains(printed), "{line}");

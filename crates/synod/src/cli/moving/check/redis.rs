@@ -32,8 +32,9 @@ pub(super) fn check(source: &Source, report: &mut Report) -> Outcome {
             None => format!("Redis {}", info.get("redis_version").unwrap_or(&"")),
         };
     }
-    let [keys, writes] = [keys, writes_per_second].map(output::count);
-    report.source += &format!(" with {keys} keys, and {writes} writes a second on average");
+    let [keys, writes] = [(keys, "key"), (writes_per_second, "write")]
+        .map(|(number, noun): (u64, &str)| output::counted(number as usize, noun));
+    report.source += &format!(" with {keys}, and {writes} a second on average");
     report.skip("options of commands, and commands on replicas or before the last restart", "");
     Ok(())
 }

@@ -73,6 +73,9 @@ impl Comparison {
         let (mut out, keys) = (std::io::stdout().lock(), output::count(self.keys));
         let printed = match (json, self.differences) {
             (true, _) => output::print_json(&mut out, self),
+            (false, 0) if self.keys == 1 => {
+                writeln!(out, "1 key is equal at revision {}", self.revision)
+            }
             (false, 0) => writeln!(out, "{keys} keys are equal at revision {}", self.revision),
             (false, _) => writeln!(out, "{}", self.examples.join("\n")),
         };
