@@ -36,7 +36,7 @@ fn the_example_of_mutual_tls_runs_as_printed() {
     }
     let Some(mut shell) = Shell::start(Network::Private, &[]) else { return };
     shell.run("PATH=$PWD/target/debug:$PATH");
-    shell.follow(&page("docs/operations/cluster.md"));
+    shell.follow(&page("docs/operations/tls.md"));
 }
 
 #[test]

@@ -50,7 +50,7 @@ pub(super) async fn examine(
                  their rows or Redis keys cannot be reached."
             ),
             advice: "Their data is still on disk. An earlier version let a client delete the keys \
-                     under synod/tables/; docs/operations/cluster.md says how to restore them."
+                     under synod/tables/; see docs/reference/older-releases.md to restore them."
                 .into(),
         });
     }

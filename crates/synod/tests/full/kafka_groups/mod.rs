@@ -1,7 +1,7 @@
 //! Consumer groups, compared with a real Apache Kafka broker and used by real clients.
 //!
 //! Each scenario runs on both brokers with the same settings, and all its observations must be equal. The
-//! intended differences are stated with [`Run::differs`], and listed in `docs/guides/topics-groups.md`.
+//! intended differences are stated with [`Run::differs`], and listed in `docs/reference/topics.md`.
 
 mod classic;
 mod clients;

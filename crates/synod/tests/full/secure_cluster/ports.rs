@@ -32,7 +32,7 @@ fn a_users_certificate_opens_the_listed_ports_and_not_the_peer_port() {
 #[test]
 fn python_accepts_the_manuals_certificates_and_only_a_listed_port_requires_one() {
     let (folder, ports) = (TempDir::new().unwrap(), Ports::claim(1));
-    let manual = page("docs/operations/cluster.md");
+    let manual = page("docs/operations/tls.md");
     let recipe =
         &manual[manual.find("$ new()").unwrap()..manual.find("$ synod server --cert").unwrap()];
     let mut bash = Command::new("bash");

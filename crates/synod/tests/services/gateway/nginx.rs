@@ -43,7 +43,7 @@ fn the_five_configurations_of_the_manual_answer_as_nginx_does() {
     setup.run(&format!("put synod/gateway-secrets/staff {HTPASSWD}"));
     let mut proxies = Proxies { nginx: None, program, gateway: setup.gateway(""), setup };
     until("its status", || proxies.setup.run("gateway status").contains(&proxies.gateway.address));
-    assert_eq!(MANUAL.matches("\n## ").count(), 5);
+    assert_eq!(MANUAL.matches("```nginx").count(), 5);
     django(&mut proxies, &backend.address);
     single_page_application(&mut proxies, &backend.address);
     websockets(&mut proxies);

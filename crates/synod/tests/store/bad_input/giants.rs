@@ -120,7 +120,7 @@ fn values_of_no_bytes_and_one_that_is_huge_pass_together() {
     let (printed, good, most) = watched(folder.path(), command);
     assert!(good, "{printed}");
     eprintln!("a value of {} MiB with --memory-mib {memory}: {most} MiB of memory", large >> 20);
-    // As docs/guides/jobs.md says of records of a quarter of the memory; the program itself comes on top.
+    // As docs/reference/jobs.md says of records of a quarter of the memory; the program comes on top.
     assert!(
         most <= memory * 5 / 2 + PROGRAM_MIB,
         "{most} MiB of memory with --memory-mib {memory}"

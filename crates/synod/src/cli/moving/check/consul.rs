@@ -1,4 +1,5 @@
-//! Checks a Consul datacenter for the differences in docs/guides/consul.md. The URL's password is its token.
+//! Checks a Consul datacenter for the differences in docs/reference/consul.md.
+//! The URL's password is its token.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Checks a Kafka cluster's configs, ACLs and groups for the differences in docs/guides/topics.md.
+//! Checks a Kafka cluster's configs, ACLs and groups for the differences in docs/reference/topics.md.
 
 use std::collections::BTreeMap;
 use std::io;

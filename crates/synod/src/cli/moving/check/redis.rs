@@ -33,7 +33,7 @@ pub(super) fn check(source: &Source, report: &mut Report) -> Outcome {
         };
     }
     let [keys, writes] = [(keys, "key"), (writes_per_second, "write")]
-        .map(|(number, noun): (u64, &str)| output::counted(number as usize, noun));
+        .map(|(number, noun): (u64, &str)| synod_base::readable::counted(number as usize, noun));
     report.source += &format!(" with {keys}, and {writes} a second on average");
     report.skip("options of commands, and commands on replicas or before the last restart", "");
     Ok(())

@@ -1,5 +1,5 @@
 //! Synod beside a real Consul: the same requests must give the same results, except for the
-//! differences that `docs/guides/consul.md` lists.
+//! differences that `docs/reference/consul.md` lists.
 //!
 //! `pair.rs` starts both servers. `script.rs` runs the `.txt` files and describes their format.
 

@@ -6,7 +6,7 @@
 //! | `DIG ARGUMENTS` | Compares the response code, the truncation flag and the records. |
 //! | `COUNT ARGUMENTS` | The same with the number of records, for a random choice of them. |
 //! | `~ WORDS` | Both bodies must contain these words, which clients look for. |
-//! | `! STATUS TEXT` | The results must differ, Synod's must have this status, and `docs/guides/consul.md` |
+//! | `! STATUS TEXT` | The results must differ, Synod's must have this status, and `docs/reference/consul.md` |
 //! | | must contain this text among its differences. |
 //!
 //! `~` and `!` apply up to the next empty line. `$SESSION` is the session that was created last,
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::pair::{Pair, Server};
 
-const MANUAL: &str = include_str!("../../../../../../docs/guides/consul.md");
+const MANUAL: &str = include_str!("../../../../../../docs/reference/consul.md");
 
 /// Fails with all lines whose results are not as the script says.
 pub fn run(pair: &Pair, script: &str) {
@@ -32,7 +32,7 @@ pub fn run(pair: &Pair, script: &str) {
             Some(("!", text)) => {
                 let (status, text) = text.split_once(' ').unwrap();
                 let (_, listed) = MANUAL.split_once("## Differences from Consul").unwrap();
-                assert!(listed.contains(text), "docs/guides/consul.md does not list {text:?}");
+                assert!(listed.contains(text), "docs/reference/consul.md does not list {text:?}");
                 difference = Some(status);
             }
             Some((method, rest)) => {
@@ -154,7 +154,7 @@ fn filled(text: &str) -> String {
     format!("{before}{}{after}", "A".repeat(count.parse().unwrap()))
 }
 
-/// Without the differences that `docs/guides/consul.md` lists under "Fields".
+/// Without the differences that `docs/reference/consul.md` lists under "Fields".
 fn normalized(value: Value, path: &str) -> Value {
     match value {
         Value::Array(list) => {
