@@ -41,7 +41,8 @@ fn task_problem(files: &Files, page: &str, text: &str) -> Option<&'static str> {
     if !is_area && !contains(files, test, page) {
         return Some("its test is neither an area, nor a file that names the page");
     }
-    let has_task = text.split("\n## ").take(2).any(|part| part.contains("\n\n```console\n$ "));
+    let visible = text.replace("<!--\n```console", "");
+    let has_task = visible.split("\n## ").take(2).any(|part| part.contains("\n```console\n$ "));
     (!has_task).then_some("its first section has no console block")
 }
 
