@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use synod_mysql_wire::code;
 
 use super::Planner;
+use super::constant::Constant;
 use super::extraction::Extraction;
 use super::planner::{Result, refuse};
 use crate::rowwise::{Parts, Staging};
@@ -204,6 +205,14 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
         })
     }
 
+    /// Whether MariaDB rejects the value. MySQL does so when it prepares the statement.
+    fn sets_generated(self, column: &ColumnSchema, value: &Expr) -> bool {
+        column.is_generated()
+            && self.context.mode.is_strict
+            && !matches!(value.op, Op::Default)
+            && !matches!(self.constant(value), Some(Constant::Null))
+    }
+
     fn source_rows(
         self,
         insert: &Insert,
@@ -219,6 +228,9 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
                 (extraction.assigned, extraction.others) = (insert.columns.clone(), others.clone());
             }
             for (value, column) in values.next().unwrap_or_default().iter().zip(targets) {
+                if !insert.ignores && self.sets_generated(column, value) {
+                    return Err(table.generated_value(column));
+                }
                 extraction.add(b"", value, column)?;
             }
             let query = [b"SELECT ", &*extraction.items.join(&b',')].concat();
@@ -296,12 +308,16 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
         let table = self.row_table(name, schemas)?;
         let (mut extraction, mut needs_values) = (Extraction::new(self, &table, alias), false);
         extraction.others = self.other_tables(name, schemas);
+        let mut error = None;
         for (name, item) in change.assigned.iter().zip(&change.rows.items) {
             if extraction.is_own(name) {
                 let column = &table.schema.columns[self.position_in(&table, name.name)?];
                 extraction.add(&[&*self.piece(name.name), b"="].concat(), &item.expr, column)?;
                 extraction.assigned.push(name.name);
                 needs_values |= self.needs_value(&table, column);
+                if !change.ignores && self.sets_generated(column, &item.expr) {
+                    error = Some(table.generated_value(column));
+                }
             }
         }
         let (is_update, Extraction { assigned, items, template: list, .. }) =
@@ -347,7 +363,7 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
         }
         select.extend_from_slice(b" FOR UPDATE");
         Ok(Some(RowChange {
-            assignments: is_update.then_some(Assignments { list, needs_values }),
+            assignments: is_update.then_some(Assignments { list, needs_values, error }),
             batch_order: self.plain_order(rows).filter(|_| is_batched),
             ignores: change.ignores,
             has_limit: rows.limit.is_some(),

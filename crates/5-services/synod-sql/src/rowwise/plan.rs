@@ -94,6 +94,8 @@ pub struct Assignments {
     pub list: Template,
     /// The router must know the new values before it stores them.
     pub needs_values: bool,
+    /// The error for the first row, if a generated column gets a value.
+    pub error: Option<synod_mysql_wire::SqlError>,
 }
 
 /// SQL with places for the values of a row.

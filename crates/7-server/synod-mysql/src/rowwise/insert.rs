@@ -63,6 +63,7 @@ impl Steps<'_, '_> {
                 let end = width + insert.upsert_clause.value_count();
                 while let Some(mut batch) = self.next_batch(&mut result)? {
                     batch.iter_mut().for_each(|row| conversions.apply(row));
+                    self.check_generated(&insert, &batch)?;
                     let tuples = Vec::from_iter(batch.iter().map(|row| row[..width].join(&b',')));
                     let further = Vec::from_iter(batch.iter().map(|row| row[width..end].to_vec()));
                     self.insert_batch(&insert, &tuples, &further, &mut ids).await?;
@@ -75,6 +76,18 @@ impl Steps<'_, '_> {
         }
         if !insert.returning.is_empty() && self.totals.returned.is_none() {
             self.return_row(&insert.table.reference, &insert.returning, b"0").await?;
+        }
+        Ok(())
+    }
+
+    /// Fails as MariaDB does if a selected value is meant for a generated column.
+    fn check_generated(&self, insert: &RowInsert, rows: &[Values]) -> Result<(), SqlError> {
+        let is_strict = self.session.settings.mode.is_strict && !insert.ignores;
+        for (position, at) in insert.columns.iter().enumerate() {
+            let column = &insert.table.schema.columns[*at];
+            if is_strict && column.is_generated() && rows.iter().any(|row| row[position] != b"NULL") {
+                return Err(insert.table.generated_value(column));
+            }
         }
         Ok(())
     }
