@@ -196,7 +196,10 @@ impl RowTable {
 
     /// MariaDB's error in strict mode for a value in a generated column, which a scratch table does not give.
     pub fn generated_value(&self, column: &ColumnSchema) -> synod_mysql_wire::SqlError {
-        let message = format!("the generated column '{}' of table '{}' takes no value", column.name, self.name);
+        let message = format!(
+            "the generated column '{}' of table '{}' takes no value",
+            column.name, self.name
+        );
         synod_mysql_wire::SqlError::new(1906, message)
     }
 

@@ -61,8 +61,9 @@ pub async fn refresh_programs(cluster: &Cluster) -> Result<Arc<Catalog>, SqlErro
 /// Records what is changed directly on the server, and what a dead node has left pending. Never returns.
 pub async fn follow_programs(cluster: &Arc<Cluster>) {
     let (status, mut has_scanned) = (LoopStatus::new("sql-programs"), false);
+    let mut tables_due_at = Instant::now();
     loop {
-        let (started, catalog) = (Instant::now(), cluster.store.catalog());
+        let (mut started, catalog) = (Instant::now(), cluster.store.catalog());
         let compare = async {
             let mut primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
             if read(cluster, &mut primary, &catalog).await? != catalog.programs {
@@ -75,8 +76,14 @@ pub async fn follow_programs(cluster: &Arc<Cluster>) {
             let hidden = warnings::hidden_programs(cluster, &mut primary).await?;
             *synod_base::lock(&cluster.scan_warnings) = Vec::from_iter(hidden);
             drop(primary);
-            let differences = Box::pin(scan_tables(cluster, &catalog)).await?;
-            *synod_base::lock(&cluster.table_differences) = differences;
+            // It has its own interval, so that many tables do not delay the scans of programs.
+            let now = Instant::now();
+            if now >= tables_due_at {
+                let differences = Box::pin(scan_tables(cluster, &catalog)).await;
+                started += now.elapsed();
+                tables_due_at = now + pause_after(now.elapsed());
+                *synod_base::lock(&cluster.table_differences) = differences?;
+            }
             Ok(())
         };
         if catalog.tables.is_empty() {
@@ -92,9 +99,12 @@ pub async fn follow_programs(cluster: &Arc<Cluster>) {
         } else {
             status.record(within(STEP_TIMEOUT, compare).await);
         }
-        sleep((started.elapsed() * SCAN_PAUSE_FACTOR).clamp(MIN_SCAN_INTERVAL, MAX_SCAN_INTERVAL))
-            .await;
+        sleep(pause_after(started.elapsed())).await;
     }
+}
+
+fn pause_after(scan: Duration) -> Duration {
+    (scan * SCAN_PAUSE_FACTOR).clamp(MIN_SCAN_INTERVAL, MAX_SCAN_INTERVAL)
 }
 
 async fn announce(cluster: &Cluster, primary: &mut Link, defined: Vec<Program>) -> Result<()> {

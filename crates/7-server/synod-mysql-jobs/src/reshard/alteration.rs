@@ -50,7 +50,14 @@ impl Alteration {
                 format!("the definition of `{}` may be unprintable", column.name),
             )?;
         }
-        let is_versioned = String::from_utf8_lossy(&definition.body).contains("SYSTEM VERSIONING");
+        let text = String::from_utf8_lossy(&definition.body).into_owned();
+        for column in new.columns.iter().filter(|column| column.data_type == "timestamp") {
+            let name = quote_name(&column.name);
+            let is_used =
+                text.lines().any(|line| line.contains(" GENERATED ") && line.contains(&name));
+            require(!is_used, "a generated column may depend on the time zone")?;
+        }
+        let is_versioned = text.contains("SYSTEM VERSIONING");
         require(!is_versioned && definition.next_id == 1, "it sets versioning or AUTO_INCREMENT")?;
         require(old.foreign_keys == new.foreign_keys, "its foreign keys change")?;
         let alteration = Alteration { schema: new, body: definition.body, names };

@@ -145,7 +145,8 @@ async fn check_warnings(link: &mut Link, count: u16) -> Result<()> {
     match warnings.iter().find(|row| row.number(1) != Some(NO_DEFAULT)) {
         Some(row) => {
             let code = row.number(1).map_or(code::UNKNOWN, |code| code as u16);
-            Err(JobError::Permanent(SqlError::new(code, row.text(2))))
+            let message = row.text(2).replace(&link.area(Area::New), &link.database);
+            Err(JobError::Permanent(SqlError::new(code, message)))
         }
         None if warnings.len() < usize::from(count) => {
             Err(JobError::permanent(format!("{} needs a higher max_error_count", link.name)))

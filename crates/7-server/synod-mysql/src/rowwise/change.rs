@@ -21,7 +21,9 @@ impl Steps<'_, '_> {
                 }
                 match &change.assignments {
                     _ if rows.is_empty() => {}
-                    Some(Assignments { needs_values: true, error: Some(error), .. }) => return Err(error.clone()),
+                    Some(Assignments { needs_values: true, error: Some(error), .. }) => {
+                        return Err(error.clone());
+                    }
                     Some(Assignments { list, needs_values: true, .. }) => {
                         self.update_to_values(change, list, &rows).await?
                     }

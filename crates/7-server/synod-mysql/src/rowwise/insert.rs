@@ -85,7 +85,8 @@ impl Steps<'_, '_> {
         let is_strict = self.session.settings.mode.is_strict && !insert.ignores;
         for (position, at) in insert.columns.iter().enumerate() {
             let column = &insert.table.schema.columns[*at];
-            if is_strict && column.is_generated() && rows.iter().any(|row| row[position] != b"NULL") {
+            if is_strict && column.is_generated() && rows.iter().any(|row| row[position] != b"NULL")
+            {
                 return Err(insert.table.generated_value(column));
             }
         }

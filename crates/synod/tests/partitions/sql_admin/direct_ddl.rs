@@ -31,7 +31,7 @@ fn shards_that_differ_are_reported_and_move_no_row_until_they_agree() {
     on_shards(&deployment, "ALTER TABLE t ADD UNIQUE credit (credit)");
     assert_eq!(client.error("INSERT INTO t VALUES (9, 1, 1, 55)").code, code::DUPLICATE_ENTRY);
     on_shards(&deployment, "ALTER TABLE t MODIFY team VARCHAR(9)");
-    assert_contains(&client.error(MOVE).message, "cannot follow");
+    assert_contains(&client.error("INSERT INTO t VALUES (9, 1, 1, 1)").message, "cannot follow");
     wait_for_problem(&deployment, "`t` was altered directly");
 }
 

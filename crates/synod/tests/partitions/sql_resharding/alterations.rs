@@ -3,6 +3,8 @@
 use std::thread::{sleep, spawn};
 use std::time::Duration;
 
+use synod_testkit::{TIMEOUT, wait_for};
+
 use super::jobs::{assert_cleaned_up, fill, hold, wait_for_job};
 use crate::sql_support::{Client, Deployment};
 
@@ -20,7 +22,7 @@ fn a_large_table_is_altered_under_writes_and_despite_a_kill_as_on_one_server() {
     let Some((mut deployment, mut reference)) = large_table() else { return };
     let (held, mut client) = (hold(&deployment, 1, "t"), deployment.connect());
     let altering = spawn(move || client.try_execute(ALTER));
-    wait_for_job(&deployment, "phase", "copying");
+    wait_for_alteration(&deployment, "phase", "copying");
     let mut client = deployment.connect();
     (1..20).for_each(|turn| write(&mut client, &mut reference, turn));
     let node = &mut deployment.routers.cluster.nodes[0];
@@ -53,7 +55,7 @@ fn a_late_value_that_does_not_fit_fails_an_alteration_on_all_shards() {
     let narrow = "ALTER TABLE t MODIFY n SMALLINT";
     let (held, mut client) = (hold(&deployment, 1, "t"), deployment.connect());
     let altering = spawn(move || client.error(narrow));
-    wait_for_job(&deployment, "phase", "switching");
+    wait_for_alteration(&deployment, "error", "tried again");
     let mut client = deployment.connect();
     for side in [&mut client, &mut reference] {
         side.execute("UPDATE t SET n = 100000 WHERE id = 1");
@@ -85,6 +87,13 @@ fn large_table() -> Option<(Deployment, Client)> {
         fill(side, "t", values, ROWS);
     }
     Some((deployment, reference))
+}
+
+fn wait_for_alteration(deployment: &Deployment, field: &str, text: &str) {
+    wait_for("the job", TIMEOUT, || {
+        deployment.routers.poll_status()?["jobs"].to_string().contains("ALTER").then_some(())
+    });
+    wait_for_job(deployment, field, text);
 }
 
 fn write(router: &mut Client, reference: &mut Client, turn: usize) {
