@@ -40,7 +40,7 @@ fn statements_that_differ_in_values_are_counted_together() {
         parse(example).without_values(&catalog()),
         "SELECT ? FROM t WHERE id IN (?) AND name = ?"
     );
-    assert!(!parse("CREATE USER ann IDENTIFIED BY 'secret'").is_traffic());
+    assert!(!parse("SET @key = 'secret'").is_traffic());
 }
 
 #[test]
