@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, Query, ShardId};
+use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Query, ShardId};
 use tokio::time::timeout;
 
 use super::overlap::not_isolated;
@@ -99,6 +99,12 @@ impl Run<'_, '_> {
             if !result.as_ref().is_err_and(|error| error.code == OVERLAPPED) {
                 return result;
             }
+        }
+        // Its program would notice a transaction.
+        if is_alone && self.session.programs.needs.contains(&ProgramNeed::InTransaction) {
+            let shards = self.shards();
+            let shards = self.session.acquire_available(self.catalog, &shards).await?;
+            return Box::pin(self.until_undisturbed(&shards)).await;
         }
         if is_alone {
             return Box::pin(self.in_own_transaction()).await;

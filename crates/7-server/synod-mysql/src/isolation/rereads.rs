@@ -38,7 +38,8 @@ impl Session<'_> {
         let mut rereads = Rereads { steps: (!writes).then(Vec::new), ..Rereads::default() };
         // `SKIP LOCKED` must not wait, and gives no consistent view on one server either.
         if !statement.skips_locked() {
-            for shard in if is_last_resort { &[] } else { shards } {
+            let locks = is_last_resort && self.shards.transaction.is_some();
+            for shard in if locks { &[] } else { shards } {
                 rereads.positions.extend(Position::current(&self.router.cluster, *shard).await?);
             }
             rereads.takes_locks = rereads.positions.len() < shards.len();
@@ -56,7 +57,7 @@ impl Session<'_> {
         max_bytes: u64,
     ) -> Result<Captured, SqlError> {
         let mut statement = fetch.parse(catalog)?;
-        let is_checked = statement.is_plain_fetch() && self.shards.transaction.is_some();
+        let is_checked = statement.is_plain_fetch() && self.isolation() != Some("READ-UNCOMMITTED");
         if is_checked && self.reads.rereads.takes_locks {
             statement = fetch.with_shared_locks().parse(catalog)?;
         }
