@@ -231,6 +231,7 @@ fn password_id(known: &AuthSnapshot, user: &str) -> Option<String> {
 fn failed(error: TableError) -> ObjectError {
     let status = match error {
         TableError::Unknown(_) => StatusCode::GATEWAY_TIMEOUT,
+        TableError::Invalid(_) => StatusCode::CONFLICT,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     ObjectError::new(status, error.to_string())
