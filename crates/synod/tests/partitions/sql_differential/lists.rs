@@ -37,7 +37,12 @@ fn a_table_above_the_size_limit_is_counted_and_sorted_through_joins_with_small_o
         let mut sequences = vec![(generator.all("known"), false)];
         for _ in 0..STATEMENTS_PER_SEED {
             let kind = generator.choose("list_kind");
-            sequences.push((generator.any(kind), kind != "list"));
+            let mut cases = generator.any(kind);
+            // MySQL cannot prepare the start of a transaction.
+            if ["BEGIN", "START"].iter().any(|word| cases[0].sql.starts_with(word)) {
+                cases[0].parameters = None;
+            }
+            sequences.push((cases, kind != "list"));
         }
         for (cases, may_fail) in sequences {
             let found = cases.iter().filter_map(|case| difference(&mut sides, case, may_fail));
