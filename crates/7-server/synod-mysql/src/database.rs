@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use synod_mysql_wire::{OkPacket, SqlError};
+use synod_mysql_wire::{OkPacket, SqlError, code};
 use synod_sql::ShardId;
 
 use crate::client::Outcome;
@@ -58,6 +58,11 @@ impl Session<'_> {
         if request.statement.drops_database() {
             let rest = self.first_column(DROPS).await?;
             self.run_in_steps(request, &rest).await?;
+            if !self.first_column(DROPS).await?.is_empty() {
+                let message =
+                    "the database was only partly emptied; use SET NAMES utf8mb4, and try again";
+                return Err(SqlError::new(code::UNKNOWN, message));
+            }
         }
         Ok(())
     }

@@ -25,12 +25,12 @@ impl Session<'_> {
             statement.migration(&Context { mode: self.settings.mode, ..Context::new(&catalog) })?;
         let Some(migration) = found else { return Box::pin(self.route_definition(request)).await };
         self.shards.release();
-        let Placement { mut before, mut after, fallback } =
+        let Placement { mut before, mut after, fallback, needs_stages } =
             Box::pin(find_placement(cluster, &migration, &self.settings.variables)).await?;
         if before.is_empty() {
             return Box::pin(self.run_placed(request, &migration)).await;
         }
-        if !migration.stages.is_empty() {
+        if needs_stages {
             return self.run_in_steps(request, &migration.stages).await;
         }
         let mut notes = Vec::new();

@@ -77,21 +77,34 @@ impl Planner<'_, '_> {
             self.add_trial(definition, &mut ddl)?;
             found.ddl = ddl.trial.is_some().then_some(ddl);
         }
-        found.stages = self.stages(definition);
+        found.stages = self.stages(definition, found.ddl.as_ref());
         Ok(found)
     }
 
     /// A table can be split only by a column that it has, and only as its present keys allow.
-    fn stages(self, definition: &Definition) -> Vec<Vec<u8>> {
-        let mut stages: [Vec<Fragment>; 4] = Default::default();
-        for clause in self.alter_clauses(definition) {
+    /// So the first stage drops keys and adds the columns of new ones. It loses no value if the next fails.
+    fn stages(self, definition: &Definition, ddl: Option<&Ddl>) -> Vec<Vec<u8>> {
+        let clauses = self.alter_clauses(definition);
+        let is_key = |clause: &[Token]| clause.iter().any(|token| token.is(self.sql, "foreign"));
+        let is_for_key = |name: &Token| {
+            let mut keys = clauses.iter().filter(|clause| is_key(clause));
+            let mut replaced = ddl.iter().flat_map(|ddl| &ddl.columns);
+            keys.any(|key| {
+                let list = key.iter().skip_while(|token| !token.is(self.sql, "("));
+                list.take_while(|token| !token.is(self.sql, ")"))
+                    .any(|token| self.same_column(token.span, name.span))
+            }) && !replaced.any(|(old, _)| self.is_named(name.span, old))
+        };
+        let mut stages: [Vec<Fragment>; 3] = Default::default();
+        for clause in &clauses {
             let (Some(first), Some(last)) = (clause.first(), clause.last()) else { continue };
-            let is_key = clause.iter().any(|token: &Token| token.is(self.sql, "foreign"))
-                && !clause.get(1).is_some_and(|token| token.is(self.sql, "("));
-            let stage = match is_key {
-                true if first.is(self.sql, "drop") => 0,
-                true => 2,
-                false if definition.new_name.is_some_and(|new| new.name == last.span) => 3,
+            let name = clause[1..].iter().find(|token| {
+                !["column", "if", "not", "exists"].iter().any(|word| token.is(self.sql, word))
+            });
+            let stage = match is_key(clause) {
+                true => usize::from(!first.is(self.sql, "drop")),
+                false if definition.new_name.is_some_and(|new| new.name == last.span) => 2,
+                false if first.is(self.sql, "add") && name.is_some_and(is_for_key) => 0,
                 false => 1,
             };
             stages[stage].push(Fragment::of(Span::new(first.span.start, last.span.end)));

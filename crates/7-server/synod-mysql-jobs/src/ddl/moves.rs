@@ -6,12 +6,12 @@ use std::sync::Arc;
 use synod_mysql_shards::{Cluster, Variables};
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Ddl, Distribution, JobState, Moves, ShardId, quote_name};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::run_ddl;
 use crate::definition::read_schema;
 use crate::jobs;
-use crate::limits::SHORT_DELAY;
+use crate::limits::{POLL_INTERVAL, SHORT_DELAY};
 use crate::link::{Link, Role};
 use crate::reshard::start_reshard;
 
@@ -82,8 +82,9 @@ async fn alter(cluster: &Arc<Cluster>, name: &str, verb: &str, rest: &str) -> Re
 
 async fn reshard(cluster: &Arc<Cluster>, moves: Moves) -> Result<(), SqlError> {
     let id = Box::pin(start_reshard(cluster, Vec::from_iter(moves))).await?;
+    let started = Instant::now();
     loop {
-        sleep(SHORT_DELAY).await;
+        sleep((started.elapsed() / 8).clamp(SHORT_DELAY, POLL_INTERVAL)).await;
         let (job, _) = jobs::read(cluster, id).await?;
         let error = job.error.map(SqlError::from);
         let is_stuck = error.as_ref().is_some_and(|error| error.code == code::SHARD_UNAVAILABLE);
@@ -98,4 +99,4 @@ async fn reshard(cluster: &Arc<Cluster>, moves: Moves) -> Result<(), SqlError> {
     }
 }
 
-const KEY_COLUMN: &str = "_synod_move";
+pub const KEY_COLUMN: &str = "_synod_move";

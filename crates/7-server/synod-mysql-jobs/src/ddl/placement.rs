@@ -12,6 +12,7 @@ use synod_sql::{
     ShardId, Table, quote_name,
 };
 
+use super::moves::KEY_COLUMN;
 use super::trial;
 use crate::definition::read_schema;
 use crate::error::{JobError, Result};
@@ -28,6 +29,8 @@ pub struct Placement {
     pub after: Moves,
     /// Replaces `before` and `after` if the tables cannot move.
     pub fallback: Option<Moves>,
+    /// The moves are possible only between the stages of the statement.
+    pub needs_stages: bool,
 }
 
 /// Fails if a large table would no longer be split.
@@ -39,12 +42,25 @@ pub async fn find_placement(
     let catalog = cluster.store.catalog();
     let primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
     let mut search = Search { cluster, catalog: &catalog, primary };
+    if !migration.steps.is_empty() {
+        search.check_names(&migration.renames).await?;
+    }
     let mut found = Box::pin(search.for_renames(&migration.renames)).await?;
+    let is_staged = !migration.stages.is_empty();
+    found.needs_stages = is_staged && !found.before.is_empty();
     if let Some(ddl) = migration.ddl.as_ref().filter(|_| found.before.is_empty()) {
-        let is_staged = !migration.stages.is_empty();
         found = Box::pin(search.for_definition(ddl, is_staged, variables)).await?;
     }
     found.before.extend(migration.view.clone().map(|name| (name, Distribution::Unsharded)));
+    // A move to where the table is removes the key that an interrupted one has left.
+    let renamed = migration.renames.iter().map(|(old, _)| old);
+    for name in renamed.chain(migration.ddl.iter().flat_map(|ddl| &ddl.tables)) {
+        if let Some(Table { distribution, schema: Some(schema), .. }) = catalog.tables.get(name)
+            && schema.column(KEY_COLUMN).is_some()
+        {
+            found.before.entry(name.clone()).or_insert_with(|| distribution.clone());
+        }
+    }
     Ok(found)
 }
 
@@ -55,6 +71,19 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Fails if a table is missing or a name is taken, which a later step would notice too late.
+    async fn check_names(&mut self, renames: &[(String, String)]) -> Result<(), SqlError> {
+        for (old, new) in renames {
+            self.primary.execute(format!("SHOW CREATE TABLE {}", quote_name(old))).await?;
+            let is_vacated = renames.iter().any(|(name, _)| name == new);
+            if !is_vacated && read_schema(&mut self.primary, new).await?.is_some() {
+                let message = format!("Table '{new}' already exists");
+                return Err(SqlError { code: TABLE_EXISTS, state: *b"42S01", message });
+            }
+        }
+        Ok(())
+    }
+
     /// A table gets the rule of its new name, unless its own rule is more recent.
     async fn for_renames(&mut self, renames: &[(String, String)]) -> Result<Placement> {
         if renames.is_empty() {
@@ -111,7 +140,7 @@ impl Search<'_> {
             return Ok(Placement { before: least, ..Placement::default() });
         }
         let fallback = self.check_sizes(&least).await.is_ok().then_some(least);
-        Ok(Placement { before, after, fallback })
+        Ok(Placement { before, after, fallback, needs_stages: false })
     }
 
     async fn for_definition(
@@ -173,6 +202,13 @@ impl Search<'_> {
             found.before = self.complete(&keys, wanted, Some((name, schema))).await?;
         }
         self.check_sizes(&found.before).await?;
+        if let Some(old) = old.as_ref().filter(|_| is_staged) {
+            let target =
+                |name: &str| found.before.get(name).unwrap_or(catalog.distribution(name)).clone();
+            let own = target(name);
+            let is_broken = |key: &ForeignKey| key.obstacle(&own, &target(&key.parent)).is_some();
+            found.needs_stages = own.check(old).is_err() || old.foreign_keys.iter().any(is_broken);
+        }
         if let Some(rule) = later {
             for moved in found.before.keys() {
                 found.after.insert(moved.clone(), catalog.distribution(moved).clone());
@@ -291,3 +327,5 @@ fn with_old_names(ddl: &Ddl, mut key: ForeignKey) -> ForeignKey {
     key.child.clone_from(&ddl.tables[0]);
     key
 }
+
+const TABLE_EXISTS: u16 = 1050;

@@ -34,6 +34,11 @@ fn tables_move_to_where_a_migration_needs_them() {
     let Some(deployment) = Deployment::start(1, 1, 2) else { return };
     let mut pair = Pair::new(&deployment);
     pair.run(&deployment, include_str!("unattended.txt"));
+    // This is what a node leaves if it dies during a move.
+    pair.split.execute(
+        "ALTER TABLE roles_users ADD _synod_move BIGINT AUTO_INCREMENT PRIMARY KEY INVISIBLE",
+    );
+    pair.run(&deployment, "ALTER TABLE roles_users ADD PRIMARY KEY (user, role)");
     pair.compare_tables();
     assert_cleaned_up(&deployment);
 }
