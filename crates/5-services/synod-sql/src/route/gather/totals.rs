@@ -46,7 +46,7 @@ impl Analysis<'_> {
                 pending.extend(&expr.args);
                 continue;
             };
-            if is_distinct {
+            if is_distinct && (function != Aggregate::Count || expr.args.len() > 1) {
                 continue;
             }
             let [value] = &expr.args[..] else { return None };
@@ -57,13 +57,19 @@ impl Analysis<'_> {
             });
             let totals = &mut summary.totals;
             let of_column = own.and_then(|origin| {
-                totals.of_column(function, &alias, self.column(origin), origin.column)
+                let (column, mut keys) = (self.column(origin), self.references[reference].keys());
+                if !is_distinct {
+                    return totals.of_column(function, &alias, column, origin.column);
+                }
+                let is_id = column.is_integer() && keys.any(|(_, key)| key == [origin.column]);
+                is_id.then(|| totals.count_distinct_ids(&alias, column))
             });
             let text = match (of_column, function) {
                 (Some(sql), _) if self.is_unambiguous(value, names) => {
                     summary.ignored.push(expr.span);
                     Text::new(self.encode(&sql))
                 }
+                _ if is_distinct => continue,
                 (_, Aggregate::Min | Aggregate::Max) => continue,
                 _ => self.weighted(function, value, &totals.count(&alias, "*"), names)?,
             };
@@ -104,7 +110,7 @@ impl Analysis<'_> {
                 "CAST(IFNULL(SUM(#), 0) AS SIGNED)"
             }
             Aggregate::Count => "CAST(IFNULL(SUM(IF(($) IS NULL, 0, #)), 0) AS SIGNED)",
-            _ if !self.is_exact_number(value, names) => return None,
+            _ if !self.can_be_weighted(value, names) => return None,
             Aggregate::Sum => "SUM(($) * #)",
             Aggregate::Avg => "SUM(($) * #) / SUM(IF(($) IS NULL, 0, #))",
             _ => return None,
@@ -119,27 +125,29 @@ impl Analysis<'_> {
         Some(text)
     }
 
-    /// Whether its product with a count has the digits and the type of its sum.
-    fn is_exact_number(&self, value: &Expr, names: Names<'_>) -> bool {
-        let is_exact = |part: &Expr| self.is_exact_number(part, names);
+    /// Whether its product with a count has the scale and the type of its sum.
+    fn can_be_weighted(&self, value: &Expr, names: Names<'_>) -> bool {
+        let is_number = |part: &Expr| self.can_be_weighted(part, names);
         let follows = |part: &Expr, words| {
             self.has_word(self.tokens[self.token_at(part.span.start) - 1].span, words)
         };
         match value.op {
-            Op::Column(_) => self
-                .resolve(value, names)
-                .is_some_and(|it| Encoding::of(self.column(it.field.origin)) == Encoding::Number),
+            Op::Column(_) => self.resolve(value, names).is_some_and(|found| {
+                let column = self.column(found.field.origin);
+                Encoding::of(column) == Encoding::Number
+                    || matches!(&*column.column_type, "float" | "double")
+            }),
             Op::Literal(_, span) => {
                 span.of(self.planner.sql).iter().all(|it| it.is_ascii_digit() || *it == b'.')
             }
             Op::Scalar(Divide) => false,
             Op::Scalar(Add | Subtract | Multiply | Negate | Coalesce | Round) => {
-                value.args.iter().all(is_exact)
+                value.args.iter().all(is_number)
             }
             Op::Scalar(_) | Op::Null | Op::Boolean(_) | Op::Parameter(_) => true,
-            Op::Call(name) if self.has_word(name, "if") => value.args.iter().skip(1).all(is_exact),
+            Op::Call(name) if self.has_word(name, "if") => value.args.iter().skip(1).all(is_number),
             Op::Other if value.args.iter().any(|part| follows(part, "then")) => {
-                value.args.iter().filter(|part| follows(part, "then else")).all(is_exact)
+                value.args.iter().filter(|part| follows(part, "then else")).all(is_number)
             }
             _ => false,
         }
@@ -181,6 +189,15 @@ impl Totals {
     fn count(&mut self, alias: &str, argument: &str) -> String {
         let total = self.add(format!("COUNT({argument})"), number("decimal", "(20,0)"), None);
         format!("{alias}.{total}")
+    }
+
+    /// A join may repeat a group. Its ID in the upper digits makes its size count once in the sum.
+    fn count_distinct_ids(&mut self, alias: &str, column: &ColumnSchema) -> String {
+        let shifted = format!("{alias}.{} * 100000000000000000000", quote_name(&column.name));
+        let size = self.count(alias, "*");
+        format!(
+            "CAST(IFNULL(SUM(DISTINCT {shifted} + {size}) - SUM(DISTINCT {shifted}), 0) AS SIGNED)"
+        )
     }
 
     fn sum(&mut self, alias: &str, column: &ColumnSchema) -> Option<String> {
