@@ -237,7 +237,10 @@ impl Session<'_> {
         for (index, query) in queries[..sent].iter().enumerate() {
             let held = self.shards.held(query.shard);
             // After an error it is faster to close a connection, if the session can do without it.
-            let goes_on = result.as_ref().err().is_none_or(|error| error.code == OVERLAPPED);
+            let goes_on = result
+                .as_ref()
+                .err()
+                .is_none_or(|error| matches!(error.code, OVERLAPPED | code::DEADLOCK));
             if goes_on || held.branch.is_some() || held.is_pinned || has_table_locks {
                 let skipped = held.connection.skip_response(index < heads.len()).await;
                 // The first error must not hide a deadlock, which has rolled its branch back.

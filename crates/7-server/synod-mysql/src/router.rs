@@ -19,7 +19,7 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::time::timeout;
 
 use crate::ephemeral_tls::EphemeralTls;
-use crate::isolation::PrepareCounts;
+use crate::isolation::Leaderless;
 use crate::login::{Host, KeyPair, accept};
 use crate::programs::PlainNames;
 use crate::schemas::SeenSchemas;
@@ -38,7 +38,7 @@ pub struct Router {
     pub max_gather_bytes: u64,
     /// The bits of the tables that have been gathered in a `REPEATABLE READ` transaction.
     pub(crate) gathered_tables: AtomicU64,
-    pub(crate) prepare_counts: Mutex<PrepareCounts>,
+    pub(crate) leaderless: Mutex<Leaderless>,
     pub(crate) defaults: Defaults,
     pub(crate) definitions: Definitions,
     pub(crate) schemas: SeenSchemas,
@@ -113,7 +113,7 @@ impl Router {
             has_consistent_reads,
             max_gather_bytes,
             gathered_tables: AtomicU64::new(0),
-            prepare_counts: Mutex::default(),
+            leaderless: Mutex::default(),
             defaults: Defaults::default(),
             definitions: Definitions::default(),
             schemas: SeenSchemas::default(),

@@ -37,7 +37,27 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
 
     let mut client = deployment.connect();
     deployment.routers.cluster.nodes[1].kill();
-    assert_eq!(client.number(COUNT), 5, "a read needs no leader");
+    reads_need_no_majority(&deployment, &mut client);
+}
+
+fn reads_need_no_majority(deployment: &Deployment, client: &mut Client) {
+    let join = "SELECT COUNT(*) FROM tickets a JOIN tickets b ON a.id = b.id";
+    for start in ["DO 0", "BEGIN"] {
+        client.execute(start);
+        assert_eq!([client.number(COUNT), client.number(join)], [5, 5]);
+    }
+    client.execute("COMMIT");
+    // The shards then look as if the majority were committing to other tables.
+    let mut other = deployment.shard(1);
+    thread::scope(|scope| {
+        let reads = scope.spawn(|| assert_eq!([client.number(COUNT), client.number(join)], [5, 5]));
+        while !reads.is_finished() {
+            for step in ["START", "END", "PREPARE", "COMMIT"] {
+                other.execute(format!("XA {step} 'other'"));
+            }
+            other.execute("DO SLEEP(0.02)");
+        }
+    });
 }
 
 fn a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(deployment: &Deployment) {

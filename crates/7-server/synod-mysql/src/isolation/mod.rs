@@ -4,13 +4,15 @@
 //! repeated if a commit has come between its shards (`overlap.rs`) or between its steps (`rereads.rs`).
 
 mod binlog;
+mod leaderless;
 mod overlap;
 mod reads;
 mod rereads;
 mod views;
 mod writes;
 
-pub(crate) use overlap::{Attempts, Check, OVERLAPPED, PrepareCounts};
+pub(crate) use leaderless::Leaderless;
+pub(crate) use overlap::{Attempts, Check, OVERLAPPED};
 pub(crate) use reads::{Read, ReadState};
 pub(crate) use views::Views;
 pub(crate) use writes::WriteCheck;

@@ -1,14 +1,12 @@
 //! Notices commits across shards that overlap a statement, and limits how often it is repeated for them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_base::lock;
 use synod_mysql_wire::SqlError;
-use synod_sql::{Changes, ShardId};
-use synod_sql_store::{Mark, Recovery};
+use synod_sql::Changes;
+use synod_sql_store::Mark;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 
 use crate::Router;
 use crate::session::Session;
@@ -20,9 +18,6 @@ pub(crate) struct Check {
     mark: Mark,
     relevant: Changes,
 }
-
-/// How many branches each shard's server had prepared, and since when it is known to have had none open.
-pub(crate) type PrepareCounts = BTreeMap<ShardId, (u64, Instant)>;
 
 impl Session<'_> {
     /// Precedes the statement, whose shards are acquired.
@@ -52,56 +47,6 @@ impl Session<'_> {
             Box::pin(mark.wait_for_unfinished(&mut branches, relevant)).await?;
         }
         Ok(())
-    }
-
-    /// While the store has no leader, the shards themselves can show that nothing was committed across them.
-    pub(super) async fn changes_since(&mut self, mark: &Mark) -> Result<Changes, SqlError> {
-        let (router, shards) =
-            (self.router, Vec::from_iter(self.shards.held.iter().map(|it| it.shard)));
-        let ask_shards = async {
-            sleep(STORE_PATIENCE).await;
-            match Box::pin(router.unprepared_since(&shards)).await {
-                Ok(Some(since)) if since < mark.taken_at => return Changes::NONE,
-                // The next attempt can use these counts.
-                Ok(Some(_)) => sleep(ELECTION_PATIENCE).await,
-                // The store's answer or error decides.
-                _ => std::future::pending().await,
-            }
-            Changes::ALL
-        };
-        let mut ask_shards = Box::pin(ask_shards);
-        let failure = tokio::select! {
-            biased;
-            changes = Box::pin(router.cluster.store.changes_since(mark)) => match changes {
-                Err(error) => error,
-                changes => return changes,
-            },
-            changes = &mut ask_shards => return Ok(changes),
-        };
-        timeout(2 * ELECTION_PATIENCE, ask_shards).await.map_err(|_| rolled_back(failure.message))
-    }
-}
-
-impl Router {
-    /// Since when the shards are known to have had no prepared branch. `None` if one has any now.
-    async fn unprepared_since(&self, shards: &[ShardId]) -> Result<Option<Instant>, SqlError> {
-        let mut since = None;
-        for shard in shards {
-            let rows =
-                self.cluster.query(*shard, "SHOW GLOBAL STATUS LIKE 'Com_xa_prepare'").await?;
-            let count =
-                rows.first().and_then(|row| row.number(1)).ok_or_else(SqlError::malformed)?;
-            if !self.cluster.prepared(*shard).await?.is_empty() {
-                return Ok(None);
-            }
-            let (mut counts, current) = (lock(&self.prepare_counts), (count, Instant::now()));
-            let known = counts.entry(*shard).or_insert(current);
-            if known.0 != count {
-                *known = current;
-            }
-            since = since.max(Some(known.1));
-        }
-        Ok(since)
     }
 }
 
@@ -153,5 +98,3 @@ pub(crate) const OVERLAPPED: u16 = 998;
 const MAX_ATTEMPTS: u32 = 30;
 const MAX_DURATION: Duration = Duration::from_secs(5);
 const FIRST_HOLD: Duration = Duration::from_millis(25);
-const STORE_PATIENCE: Duration = Duration::from_millis(200);
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);

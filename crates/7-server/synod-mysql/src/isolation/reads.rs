@@ -9,6 +9,7 @@ use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Query, ShardId};
 use tokio::time::timeout;
 
+use super::leaderless::no_leader;
 use super::overlap::not_isolated;
 use super::rereads::Rereads;
 use super::{Attempts, Check, OVERLAPPED};
@@ -96,7 +97,10 @@ impl Run<'_, '_> {
             self.session.reads.check = Some(Box::new(check));
             let result = self.execute().await;
             self.session.reads.check = None;
-            if !result.as_ref().is_err_and(|error| error.code == OVERLAPPED) {
+            if !result
+                .as_ref()
+                .is_err_and(|error| error.code == OVERLAPPED || *error == no_leader())
+            {
                 return result;
             }
         }
@@ -120,19 +124,29 @@ impl Run<'_, '_> {
 
     /// Its views or its locks then last until all steps are done.
     async fn in_own_transaction(&mut self) -> Result<Answer, SqlError> {
+        let level = (!self.request.statement.has_locking_read()).then_some(REPEATABLE_READ);
+        match self.at_level(level).await {
+            // Locks on all that it reads need no check.
+            Err(error) if error == no_leader() && self.is_repeatable() => {
+                self.at_level(Some("SERIALIZABLE")).await
+            }
+            result => result,
+        }
+    }
+
+    async fn at_level(&mut self, level: Option<&'static str>) -> Result<Answer, SqlError> {
         let (statement, is_repeatable) = (self.request.statement, self.is_repeatable());
         let session = &mut *self.session;
         session.shards.begin().may_take_snapshot = false;
-        if !statement.has_locking_read() {
-            if session.isolation() != Some(REPEATABLE_READ) {
-                session.shards.begin().characteristics.isolation = Some(REPEATABLE_READ);
-            }
-            // A read-only transaction could create no temporary table.
-            if session.settings.variables.keys().any(|name| name.ends_with("_read_only"))
-                && is_repeatable
-            {
-                session.shards.begin().characteristics.read_only = Some(false);
-            }
+        if level.is_some() && session.isolation() != level {
+            session.shards.begin().characteristics.isolation = level;
+        }
+        // A read-only transaction could create no temporary table.
+        if session.settings.variables.keys().any(|name| name.ends_with("_read_only"))
+            && is_repeatable
+            && !statement.has_locking_read()
+        {
+            session.shards.begin().characteristics.read_only = Some(false);
         }
         session.reads.has_own_transaction = true;
         let result = Box::pin(self.in_transaction()).await;
