@@ -39,9 +39,8 @@ impl Session<'_> {
             if since.is_some_and(|since| since < mark.taken_at) {
                 return Ok(Changes::NONE);
             }
-            let is_confirmed = lock(&router.leaderless).is_confirmed;
             if answer.is_err() {
-                let limit = if is_confirmed { STORE_PATIENCE } else { ELECTION_PATIENCE };
+                let limit = if router.lacks_leader() { STORE_PATIENCE } else { ELECTION_PATIENCE };
                 answer = timeout(limit, ask_store).await;
             }
         }
@@ -52,6 +51,10 @@ impl Session<'_> {
 }
 
 impl Router {
+    pub(super) fn lacks_leader(&self) -> bool {
+        lock(&self.leaderless).is_confirmed
+    }
+
     async fn without_commits_since(&self, shards: &[ShardId]) -> Result<Option<Instant>, SqlError> {
         let (mut since, mut lists) = (None, BTreeSet::new());
         for shard in shards {

@@ -11,6 +11,8 @@ use synod_sql::{Catalog, Changes, Kind, ShardId, Statement, quote_name};
 use synod_sql_store::{Mark, ReadViews};
 
 use super::Attempts;
+use super::leaderless::no_leader;
+use super::overlap::not_isolated;
 use crate::session::Session;
 use crate::snapshot::{Branches, OPEN_VIEW, REPEATABLE_READ};
 
@@ -58,8 +60,12 @@ impl Session<'_> {
     /// Precedes such a statement.
     pub async fn before_first_view(&mut self, catalog: &Catalog) -> Result<(), SqlError> {
         let mark = self.router.cluster.store.mark().await?;
-        if mark.recent.intersects(self.changes_to_avoid()) {
-            return Box::pin(self.open_views(catalog, Vec::new(), Changes::NONE)).await.map(drop);
+        if mark.recent.intersects(self.changes_to_avoid()) && !self.router.lacks_leader() {
+            match Box::pin(self.open_views(catalog, Vec::new(), Changes::NONE)).await {
+                // Only a later read across shards needs them to agree.
+                Err(error) if error == no_leader() || error == not_isolated() => {}
+                result => return result.map(drop),
+            }
         }
         let views = &mut self.shards.begin().views;
         views.dispute(mark.unconfirmed);
