@@ -1,5 +1,7 @@
 //! The parts of a write that runs row by row.
 
+use synod_mysql_wire::SqlError;
+
 use super::{RowTable, Sql, Staging};
 
 /// Who made a write. Those of the router have values exactly as stored, and never run row by row themselves.
@@ -95,7 +97,7 @@ pub struct Assignments {
     /// The router must know the new values before it stores them.
     pub needs_values: bool,
     /// The error for the first row, if a generated column gets a value.
-    pub error: Option<synod_mysql_wire::SqlError>,
+    pub error: Option<SqlError>,
 }
 
 /// SQL with places for the values of a row.

@@ -195,12 +195,12 @@ impl RowTable {
     }
 
     /// MariaDB's error in strict mode for a value in a generated column, which a scratch table does not give.
-    pub fn generated_value(&self, column: &ColumnSchema) -> synod_mysql_wire::SqlError {
+    pub fn generated_value(&self, column: &ColumnSchema) -> SqlError {
         let message = format!(
             "the generated column '{}' of table '{}' takes no value",
             column.name, self.name
         );
-        synod_mysql_wire::SqlError::new(1906, message)
+        SqlError::new(1906, message)
     }
 
     /// Puts the unique keys into the order of `SHOW CREATE TABLE`, in which a server looks for conflicts.
