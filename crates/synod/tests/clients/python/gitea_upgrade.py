@@ -32,17 +32,22 @@ PASSWD = {PASSWORD}
 CHARSET = utf8mb4
 LOG_SQL = false
 [server]
-PROTOCOL = unix
+PROTOCOL = http+unix
 HTTP_ADDR = {HOME}/socket
 STATIC_ROOT_PATH = {PREFIX}/source
+ROOT_URL = http://127.0.0.1/
 OFFLINE_MODE = true
 DISABLE_SSH = true
 [security]
 INSTALL_LOCK = true
+PASSWORD_HASH_ALGO = pbkdf2$1$16
 [cron.update_checker]
 ENABLED = false
 [indexer]
 ISSUE_INDEXER_TYPE = db
+[log]
+; The old logger crashes if it is built with Go 1.24 or newer.
+LEVEL = {"Fatal" if STEP == "fill" else "Warn"}
 [i18n]
 LANGS = en-US
 NAMES = English
@@ -68,7 +73,7 @@ def call(method, path, **body):
 
 @contextlib.contextmanager
 def server():
-    process = subprocess.Popen([*GITEA, "web"], stdout=sys.stderr)
+    process = subprocess.Popen([*GITEA, "web", "--quiet"], stdout=sys.stderr)
     try:
         while not os.path.exists("socket"):
             assert process.poll() is None, "Gitea did not start"
@@ -92,7 +97,8 @@ def add_issue(repository, title):
 def fill():
     gitea("migrate")
     for name in ["ann", "bob"]:
-        gitea(f"admin user create --username {name} --password password --email {name}@example.com")
+        account = f"--username {name} --password password --email {name}@example.com"
+        gitea(f"admin user create --admin {account}")
     with server():
         call("POST", "orgs", username="team")
         for name in "abc":
@@ -102,6 +108,7 @@ def fill():
             call("PUT", f"user/starred/team/{name}")
             for number in range(3):
                 add_issue(f"repos/team/{name}", f"{name}{number}")
+            call("POST", f"repos/team/{name}/issues/2/pin")
 
 
 def upgrade():
