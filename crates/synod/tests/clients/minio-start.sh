@@ -15,6 +15,7 @@ refuses() {
 start() {
     "${server[@]}" &
     trap 'kill $!' EXIT
+    curl -s --retry 60 --retry-delay 1 --retry-connrefused "$SYNOD_ENDPOINTS/synod/v1/files/" | grep password
     curl -s --retry 60 --retry-delay 1 --retry-connrefused "$url/logs/" | grep AccessDenied
     MC_HOST_local=$url "$(dirname "$0")/../../../../packaging/mc-ready" ready local
 }

@@ -18,7 +18,6 @@ impl AccessKeys {
         pair: &KeyPair,
     ) -> Result<(), ObjectError> {
         self.catch_up().await?;
-        self.allow_chosen_ids().await?;
         let password = password_of(&pair.secret);
         if !self.are_required() {
             if passwords.are_mandatory() {
@@ -26,6 +25,8 @@ impl AccessKeys {
             }
             passwords.enable_with_root(password.to_owned()).await.map_err(unavailable)?;
         }
+        // Not earlier: the client port waits for authentication, and `synod upgrade finish` needs it.
+        self.allow_chosen_ids().await?;
         for old in self.list().await? {
             if old.is_from_settings && (old.id != pair.id || old.secret != pair.secret) {
                 let replaced = passwords.replace_root_password(password_of(&old.secret), password);

@@ -17,14 +17,16 @@ use tokio::sync::watch;
 use super::directory::{Directory, FIRST_TOKEN};
 use super::options::has_key_source;
 use super::{JoinTokens, PkiError, is_secure};
+use crate::settings::S3_ACCESS_KEY;
 
-/// Open from the start without `--secure`.
+/// Open from the start without `--secure` or `--s3-access-key`.
 #[derive(Clone)]
 pub(crate) struct AuthGate(Option<watch::Receiver<AuthSnapshot>>);
 
 impl AuthGate {
     pub(crate) fn new(given: &Settings, users: &watch::Receiver<AuthSnapshot>) -> Self {
-        AuthGate(is_secure(given).then(|| users.clone()))
+        let needs_users = is_secure(given) || given.value(&S3_ACCESS_KEY).is_some();
+        AuthGate(needs_users.then(|| users.clone()))
     }
 
     /// Waits until this node requires authentication. False if the node ends first.
