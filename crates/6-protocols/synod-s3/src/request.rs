@@ -112,7 +112,18 @@ impl Request {
 
     /// The path that a copy reads.
     pub fn copy_source(&self) -> Result<String> {
-        let source = self.header("x-amz-copy-source").unwrap_or_default();
+        Self::parse_copy_source(self.header("x-amz-copy-source").unwrap_or_default())
+    }
+
+    /// The path that a copy reads if each `+` in its key is a space. `None` if it has none.
+    pub fn copy_source_with_spaces(&self) -> Option<String> {
+        let source = self.header("x-amz-copy-source").filter(|source| source.contains('+'))?;
+        let path = Self::parse_copy_source(&source.replace('+', " ")).ok()?;
+        let is_same_bucket = path.split('/').next() == self.copy_source().ok()?.split('/').next();
+        is_same_bucket.then_some(path)
+    }
+
+    fn parse_copy_source(source: &str) -> Result<String> {
         let (path, version) = source.split_once("?versionId=").unwrap_or((source, "null"));
         check_version(Some(version))?;
         let path = decode(path)?;

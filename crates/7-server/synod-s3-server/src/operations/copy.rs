@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use axum::response::Response;
 use synod_base::memory::Reservation;
-use synod_files::Download;
 use synod_files::objects::property::{ACL, TAGS};
 use synod_files::objects::{Object, Properties, Writer};
+use synod_files::{Download, FileError};
 use synod_s3::encoding::quoted;
 use synod_s3::multipart::{CHECKSUM_ALGORITHM, algorithm_of, part_number};
 use synod_s3::xml::Document;
@@ -83,7 +83,8 @@ struct Source {
 impl Source {
     async fn open(call: &Call) -> Result<Source> {
         let range = |object: &Object| select(&call.request, object).unwrap_or_default();
-        let (object, download) = open(call, &call.request.copy_source()?, &range).await?;
+        let path = source_path(call).await?;
+        let (object, download) = open(call, &path, &range).await?;
         let Range { start, end } = select(&call.request, &object)?;
         Ok(Source { object, download, size_bytes: end - start })
     }
@@ -104,6 +105,27 @@ impl Source {
             writer.write(&data).await.map_err(transfer_failed)?;
         }
         Ok((writer, hashing.finish().await?, reserved))
+    }
+}
+
+/// S3 reads a `+` in the source as a space, and MinIO does not. Clients rely on each.
+async fn source_path(call: &Call) -> Result<String> {
+    let literal = call.request.copy_source()?;
+    let Some(spaced) = call.request.copy_source_with_spaces() else { return Ok(literal) };
+    match [is_readable(call, &literal).await?, is_readable(call, &spaced).await?] {
+        [true, true] => Err(Code::InvalidArgument.because(format!(
+            "the source may be {literal:?} or {spaced:?}: write a plus as %2B, and a space as %20"
+        ))),
+        [false, true] => Ok(spaced),
+        [_, false] => Ok(literal),
+    }
+}
+
+async fn is_readable(call: &Call, path: &str) -> Result<bool> {
+    match call.objects.head(path).await {
+        Ok(_) => Ok(true),
+        Err(FileError::NotFound(_) | FileError::Forbidden(_)) => Ok(false),
+        Err(error) => Err(failed(error)),
     }
 }
 

@@ -33,6 +33,13 @@ class Names(BucketTest):
         s3.delete_object(**self.at("/"))
         self.assertEqual(self.keys(), [])
 
+    def test_a_plus_in_the_source_of_a_copy_is_a_space_or_a_plus(self) -> None:
+        for key in "a b", "c+d", "e f", "e+f":
+            s3.put_object(**self.at(key), Body=key.encode())
+        for source, code, data in ("a+b", "200", b"a b"), ("c+d", "200", b"c+d"), ("e+f", "InvalidArgument", b"c+d"):
+            copy = Signed("PUT", f"/{self.bucket}/k", UNSIGNED, {"x-amz-copy-source": f"{self.bucket}/{source}"})
+            self.assertEqual([copy.send(b""), self.read()], [code, data])
+
     def test_every_listing_encodes_what_it_repeats(self) -> None:
         for call in s3.list_objects, s3.list_objects_v2, s3.list_object_versions, s3.list_multipart_uploads:
             page = call(Bucket=self.bucket, Prefix="a+%/", Delimiter="%", EncodingType="url")
