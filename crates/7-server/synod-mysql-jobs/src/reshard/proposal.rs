@@ -46,13 +46,20 @@ pub async fn propose(
     let column =
         catalog.distribution(&table).key().or(primary_key).unwrap_or(&schema.columns[0].name);
     let may_choose = rule.is_none();
-    let rule = rule.map_or_else(|| Distribution::parse(&format!("hash({column})"), shards), Ok)?;
+    let hash_of = |column: &str| Distribution::parse(&format!("hash({column})"), shards);
+    let mut rule = rule.map_or_else(|| hash_of(column), Ok)?;
 
     let (mut workload, mut keys) = (Workload::new(catalog.clone(), tables, traffic), Vec::new());
     for key in workload.keys(&table, &rule) {
         if may_choose && rule.key() != Some(&key) && servers.spreads_rows(&table, &key).await? {
             keys.push(key);
         }
+    }
+    if !keys.is_empty()
+        && let Some(default) = rule.key()
+        && !servers.spreads_rows(&table, default).await?
+    {
+        rule = hash_of(&keys.remove(0))?;
     }
     // This may take seconds, and the thread also runs jobs that pause tables.
     let search = tokio::task::spawn_blocking(move || {

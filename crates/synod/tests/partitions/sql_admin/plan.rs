@@ -17,6 +17,9 @@ fn the_traffic_of_all_nodes_chooses_the_key_and_the_copies() {
     direct.execute("CREATE TABLE keyless (name VARCHAR(9))");
     fill(&mut direct, "metrics", "n % 3, n % 20, n / 7e0, 0", 600);
     let [mut second, mut third] = [1, 2].map(|node| deployment.routers.connect(node));
+    // Either column finds one shard, but `name` has only three values.
+    second.rows("SELECT value FROM metrics WHERE name = '1' AND run = 1");
+    assert_eq!(plan(&deployment, &["metrics"])["rule"], "hash(run) % 2");
     for run in 0..20 {
         second.rows(format!("SELECT value FROM metrics WHERE run = {run} AND is_nan = 0"));
         // More statements name this column, but all rows would be on one shard.
@@ -31,7 +34,7 @@ fn the_traffic_of_all_nodes_chooses_the_key_and_the_copies() {
     assert_eq!(found["command"], "synod sql shard metrics --by 'hash(run) % 2' --copy units");
     let counts =
         ["one_shard", "several_shards", "in_steps"].map(|way| found["traffic"][way].as_u64());
-    assert_eq!(counts.iter().flatten().sum::<u64>(), 42);
+    assert_eq!(counts.iter().flatten().sum::<u64>(), 43);
     assert_eq!(counts[1], Some(20));
     let without = plan(&deployment, &["metrics", "--no-traffic"]);
     assert_eq!(without["command"], "synod sql shard metrics --by 'hash(name) % 2'");
