@@ -16,4 +16,5 @@ mod server;
 mod setup;
 mod unknown_hosts;
 
+pub use keys::password_of_secret;
 pub use protocol::{LISTENER, PROTOCOL, S3_ACCESS_KEY, S3_BUCKETS, S3_DOMAINS, S3_SECRET_KEY};

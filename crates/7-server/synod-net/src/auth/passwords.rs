@@ -139,12 +139,6 @@ impl Passwords {
         Ok(())
     }
 
-    /// Whether the node runs with `--secure`, which creates root itself.
-    #[doc(hidden)]
-    pub fn are_mandatory(&self) -> bool {
-        self.is_mandatory
-    }
-
     /// A secret that all nodes compute alike. It is empty while authentication is disabled.
     pub async fn secret_for(&self, purpose: &str) -> Result<String, RequestError> {
         if self.authenticator.lacks_key() {

@@ -5,4 +5,5 @@ mod root_key;
 mod table;
 
 pub(crate) use api::routes;
+pub use root_key::password_of_secret;
 pub(crate) use table::{AccessKeys, ID_BYTES, KeyPair};

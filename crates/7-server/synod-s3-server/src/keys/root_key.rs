@@ -11,25 +11,17 @@ use synod_state::auth::ROOT;
 use super::table::{AccessKeys, KeyPair};
 
 impl AccessKeys {
-    /// Also enables authentication, because the other ports serve the same files.
+    /// The server has already created root and enabled authentication.
     pub async fn install_root_key(
         &self,
         passwords: &Passwords,
         pair: &KeyPair,
     ) -> Result<(), ObjectError> {
-        self.catch_up().await?;
-        let password = password_of(&pair.secret);
-        if !self.are_required() {
-            if passwords.are_mandatory() {
-                return Err(unavailable("--secure has not created the user root yet"));
-            }
-            passwords.enable_with_root(password.to_owned()).await.map_err(unavailable)?;
-        }
-        // Not earlier: the client port waits for authentication, and `synod upgrade finish` needs it.
         self.allow_chosen_ids().await?;
+        let password = password_of_secret(&pair.secret);
         for old in self.list().await? {
             if old.is_from_settings && (old.id != pair.id || old.secret != pair.secret) {
-                let replaced = passwords.replace_root_password(password_of(&old.secret), password);
+                let replaced = passwords.replace_root_password(password_of_secret(&old.secret), password);
                 replaced.await.map_err(unavailable)?;
                 self.delete(&old.id).await?;
             }
@@ -50,7 +42,8 @@ impl AccessKeys {
     }
 }
 
-fn password_of(secret: &str) -> &str {
+/// The password that a new root gets with `--s3-secret-key`.
+pub fn password_of_secret(secret: &str) -> &str {
     (0..=MAX_PASSWORD_BYTES).rev().find_map(|end| secret.get(..end)).unwrap_or(secret)
 }
 

@@ -5,11 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_client::ClientError;
+use synod_client::{ClientError, NodeHandle};
 use synod_client::background::LoopStatus;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_node::{Request, RequestError, Response};
 use synod_protocol::{Context, Service, Settings};
+use synod_s3_server::password_of_secret;
 use synod_state::auth::{AuthAnswer, AuthQuestion};
 use thiserror::Error;
 use tokio::sync::watch;
@@ -17,7 +18,7 @@ use tokio::sync::watch;
 use super::directory::{Directory, FIRST_TOKEN};
 use super::options::has_key_source;
 use super::{JoinTokens, PkiError, is_secure};
-use crate::settings::S3_ACCESS_KEY;
+use crate::settings::{S3_ACCESS_KEY, S3_SECRET_KEY};
 
 /// Open from the start without `--secure` or `--s3-access-key`.
 #[derive(Clone)]
@@ -37,7 +38,7 @@ impl AuthGate {
 }
 
 pub(crate) fn enable_authentication(context: &Context) -> Service {
-    let Ok(tokens) = context.extensions().get::<JoinTokens>() else { return Service::default() };
+    let Ok(tokens) = context.extensions().get::<JoinTokens>() else { return enable_for_s3_key(context) };
     let setup = Setup {
         tokens,
         passwords: context.passwords.clone(),
@@ -50,6 +51,30 @@ pub(crate) fn enable_authentication(context: &Context) -> Service {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     })
+}
+
+/// The key itself is created afterwards, by a task of the S3 port that waits at the gate.
+fn enable_for_s3_key(context: &Context) -> Service {
+    let Some(secret) = context.settings.value(&S3_SECRET_KEY) else { return Service::default() };
+    let (node, passwords) = (context.node.clone(), context.passwords.clone());
+    Service::default().with_loop(context, "root-user", async move {
+        let (status, password) = (LoopStatus::new("root-user"), password_of_secret(&secret));
+        while status.record(enable_once(&node, &passwords, password).await).is_none() {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    })
+}
+
+async fn enable_once(node: &NodeHandle, passwords: &Passwords, password: &str) -> Result<(), SetupError> {
+    if is_enabled(node).await? {
+        return Ok(());
+    }
+    passwords.enable_with_root(password.to_owned()).await.map_err(SetupError::Credentials)
+}
+
+async fn is_enabled(node: &NodeHandle) -> Result<bool, RequestError> {
+    let (_, status) = node.request(Request::AskAuth(AuthQuestion::Status)).await?;
+    Ok(matches!(status, Response::Auth(AuthAnswer::Status { enabled: true, .. })))
 }
 
 struct Setup {
@@ -73,9 +98,7 @@ enum SetupError {
 
 impl Setup {
     async fn run(&self) -> Result<(), SetupError> {
-        let node = self.tokens.kv.node();
-        let (_, status) = node.request(Request::AskAuth(AuthQuestion::Status)).await?;
-        if matches!(status, Response::Auth(AuthAnswer::Status { enabled: true, .. })) {
+        if is_enabled(self.tokens.kv.node()).await? {
             return Ok(());
         }
         if self.is_first_node && self.files.read(FIRST_TOKEN)?.is_none() {
