@@ -21,7 +21,8 @@ impl AccessKeys {
         let password = password_of_secret(&pair.secret);
         for old in self.list().await? {
             if old.is_from_settings && (old.id != pair.id || old.secret != pair.secret) {
-                let replaced = passwords.replace_root_password(password_of_secret(&old.secret), password);
+                let replaced =
+                    passwords.replace_root_password(password_of_secret(&old.secret), password);
                 replaced.await.map_err(unavailable)?;
                 self.delete(&old.id).await?;
             }

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_client::{ClientError, NodeHandle};
 use synod_client::background::LoopStatus;
+use synod_client::{ClientError, NodeHandle};
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_node::{Request, RequestError, Response};
 use synod_protocol::{Context, Service, Settings};
@@ -38,7 +38,9 @@ impl AuthGate {
 }
 
 pub(crate) fn enable_authentication(context: &Context) -> Service {
-    let Ok(tokens) = context.extensions().get::<JoinTokens>() else { return enable_for_s3_key(context) };
+    let Ok(tokens) = context.extensions().get::<JoinTokens>() else {
+        return enable_for_s3_key(context);
+    };
     let setup = Setup {
         tokens,
         passwords: context.passwords.clone(),
@@ -65,7 +67,11 @@ fn enable_for_s3_key(context: &Context) -> Service {
     })
 }
 
-async fn enable_once(node: &NodeHandle, passwords: &Passwords, password: &str) -> Result<(), SetupError> {
+async fn enable_once(
+    node: &NodeHandle,
+    passwords: &Passwords,
+    password: &str,
+) -> Result<(), SetupError> {
     if is_enabled(node).await? {
         return Ok(());
     }
