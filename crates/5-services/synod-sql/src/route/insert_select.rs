@@ -3,7 +3,7 @@
 use super::Planner;
 use super::planner::Result;
 use crate::rowwise::{Parts, Staging};
-use crate::syntax::{Insert, Select, Span};
+use crate::syntax::{Insert, Relation, Select, Span};
 use crate::{ColumnSchema, RowSource, Schema, Sql};
 
 impl<'a: 'c, 'c> Planner<'a, 'c> {
@@ -15,7 +15,9 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
         targets: &[&ColumnSchema],
         mut further: Vec<Sql>,
         sources: &[&Schema],
+        generates_ids: bool,
     ) -> Result<(RowSource, Vec<usize>, Staging)> {
+        let order = self.scan_order(select).filter(|_| generates_ids);
         let block = select.unwrapped();
         // A view has no keys, and may compute quotients.
         let may_read_view = sources.iter().any(|schema| schema.unique_keys.is_empty())
@@ -34,8 +36,8 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
         }
         let staging = Staging {
             prefix: self.piece(self.statement.features.prefix),
-            query: self.changed_query(insert, select, Vec::new(), &further),
-            buffered_query: self.changed_query(insert, select, buffering, &further),
+            query: self.changed_query(insert, select, Vec::new(), &further, order.as_ref()),
+            buffered_query: self.changed_query(insert, select, buffering, &further, order.as_ref()),
             has_unknown_digits,
             names_labels: Parts::of(select)
                 .exprs
@@ -60,10 +62,33 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
                 further.push(text);
             }
         }
-        let query =
-            [&*staging.prefix, b" ", &self.changed_query(insert, select, changes, &further)]
-                .concat();
+        let query = [
+            &*staging.prefix,
+            b" ",
+            &self.changed_query(insert, select, changes, &further, order.as_ref()),
+        ]
+        .concat();
         Ok((RowSource::Select(query), quotients, staging))
+    }
+
+    /// One server scans a table in the order of its primary key, and the new rows get their IDs in that order.
+    fn scan_order(self, select: &Select) -> Option<Sql> {
+        let Relation::Table { name, alias } = select.from.as_ref()? else { return None };
+        let schema = self.distributed(*name).ok()??.schema;
+        let key = schema.unique_keys.iter().find(|key| key.name == "PRIMARY")?;
+        let is_scan = select.with.is_empty()
+            && select.arms.is_empty()
+            && select.order.is_empty()
+            && select.having.is_none()
+            && !(select.is_distinct || select.is_grouped() || select.has_window())
+            // Merging by other types may need all rows on one server.
+            && key.columns.iter().all(|name| schema.column(name).is_some_and(ColumnSchema::is_integer));
+        let mode = self.statement.mode;
+        let columns =
+            key.columns.iter().map(|name| [self.piece(*alias), mode.quote_name(name)].join(&b'.'));
+        is_scan.then(|| {
+            [b" ORDER BY ".to_vec(), Vec::from_iter(columns).join(&b','), b" ".to_vec()].concat()
+        })
     }
 
     /// `changes` are in its select list, and ascend.
@@ -73,12 +98,14 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
         select: &Select,
         mut changes: Vec<(Span, Sql)>,
         further: &[Sql],
+        order: Option<&Sql>,
     ) -> Sql {
         let (mut sql, mut start, block) = (Sql::new(), select.head.start, select.unwrapped());
         if !further.is_empty() && block.arms.is_empty() {
             let list = [b",", &*further.join(&b','), b" "].concat();
             changes.push((Span::new(block.head.end, block.head.end), list));
         }
+        changes.extend(order.map(|it| (Span::new(block.block.end, block.block.end), it.clone())));
         for (span, text) in changes {
             sql.extend([self.piece(Span::new(start, span.start)), text].concat());
             start = span.end;

@@ -157,7 +157,12 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
             further.push(self.selected_part(expr, value, column, &sources, &table.schema)?);
         }
         let (source, quotients, staging) = match &insert.select {
-            Some(select) => self.source_queries(insert, select, &targets, further, &sources)?,
+            Some(select) => {
+                let generates_ids =
+                    table.schema.columns.iter().any(ColumnSchema::is_auto_increment)
+                        && !targets.iter().any(|column| column.is_auto_increment());
+                self.source_queries(insert, select, &targets, further, &sources, generates_ids)?
+            }
             None => {
                 let rows = self.source_rows(insert, &table, &targets, schemas)?;
                 (RowSource::Values(rows), Vec::new(), Staging::default())
