@@ -12,4 +12,5 @@ mod service;
 mod settings;
 
 pub use service::{FileService, ServiceOptions};
+pub use settings::OWNERSHIP;
 pub use synod_file_store::BucketReport;

@@ -39,7 +39,7 @@ impl FileService {
             .require_format(FormatVersion::V4, "S3 and moves of files")
             .await
             .map_err(to_file_error)?;
-        self.check_settings(&change).await?;
+        self.check_settings(all, &change).await?;
         if let ObjectChange::Put { path, contents, .. }
         | ObjectChange::PutPart { upload: Version { path, .. }, contents, .. } = &change
         {

@@ -3,17 +3,24 @@
 use std::collections::BTreeMap;
 
 use synod_base::FormatVersion;
-use synod_file_store::{BucketReport, IndexQuery};
+use synod_file_store::{BucketReport, IndexQuery, top_directory};
 use synod_files::FileError;
-use synod_files::objects::ObjectChange;
 use synod_files::objects::property::{ACL, LIFECYCLE, POLICY, TAGS};
+use synod_files::objects::{Bucket, ObjectChange, ObjectQuery};
 use synod_s3::{Lifecycle, Policy};
 
 use crate::FileService;
-use crate::partitions::to_file_error;
+use crate::partitions::{Partitions, to_file_error};
+
+/// The property of a bucket that was created with ACLs disabled.
+pub const OWNERSHIP: &str = "x-amz-object-ownership";
 
 impl FileService {
-    pub(crate) async fn check_settings(&self, change: &ObjectChange) -> Result<(), FileError> {
+    pub(crate) async fn check_settings(
+        &self,
+        all: &Partitions,
+        change: &ObjectChange,
+    ) -> Result<(), FileError> {
         if let ObjectChange::SetBucketProperty { name, key, value: Some(text) } = change {
             let checked = match key.as_str() {
                 POLICY => Policy::parse(name, text.as_bytes()).map(drop),
@@ -27,6 +34,15 @@ impl FileService {
         {
             let feature = "policies, ACLs, tags and expiry rules";
             self.router.require_format(FormatVersion::V5, feature).await.map_err(to_file_error)?;
+        }
+        if change.sets(ACL)
+            && let Some(name) = bucket_of(change)
+        {
+            let query = IndexQuery::Objects(ObjectQuery::Bucket(name.into()));
+            if Box::pin(all.read_index::<Bucket>(query)).await?.properties.contains_key(OWNERSHIP) {
+                let why = "the bucket was created with BucketOwnerEnforced, which disables ACLs";
+                return Err(FileError::Invalid(why.into()));
+            }
         }
         Ok(())
     }
@@ -42,5 +58,18 @@ impl FileService {
             return all.read_index(IndexQuery::Reports(after)).await;
         }
         Ok(BTreeMap::new())
+    }
+}
+
+/// For a change that can set a property.
+fn bucket_of(change: &ObjectChange) -> Option<&str> {
+    use ObjectChange::{Complete, CreateMultipart, Put, SetBucketProperty, SetProperty};
+    match change {
+        SetBucketProperty { name, .. } => Some(name.as_str()),
+        Put { path, .. } | CreateMultipart { path, .. } | SetProperty { path, .. } => {
+            top_directory(path)
+        }
+        Complete { upload, .. } => top_directory(&upload.path),
+        _ => None,
     }
 }

@@ -11,3 +11,4 @@ mod server;
 
 pub use http::{download_body, parse_range};
 pub use server::{FileAccess, PROTOCOL, service_options};
+pub use synod_file_service::OWNERSHIP;

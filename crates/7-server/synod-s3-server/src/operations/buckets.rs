@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use synod_files::FileError;
 use synod_files::objects::property::ACL;
+use synod_files_server::OWNERSHIP;
 use synod_s3::encoding::encode_path;
 use synod_s3::xml::{Document, Element, parsable};
 use synod_s3::{Code, CorsRules, Result, acl, check_bucket_name, dates, unset_setting};
@@ -42,10 +43,16 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
             .text_of("LocationConstraint")
             .is_some();
     let name = &call.request.bucket;
-    let acl = acl::of_request(&call.request)?;
+    let setting = match (acl::of_request(&call.request)?, call.request.header(OWNERSHIP)) {
+        (Some(_), Some(OWNER_ENFORCED)) => {
+            return Err(Code::InvalidRequest.because("BucketOwnerEnforced allows no public ACL"));
+        }
+        (None, Some(OWNER_ENFORCED)) => Some((OWNERSHIP, OWNER_ENFORCED.to_owned())),
+        (acl, _) => acl.map(|acl| (ACL, acl)),
+    };
     // rclone creates the bucket before it uploads, even as a user with rights on only a part of it.
     let created = match call.objects.bucket(name).await {
-        Ok(old) if acl.is_some() && old.properties.get(ACL) != acl.as_ref() => {
+        Ok(old) if matches!(&setting, Some((ACL, acl)) if old.properties.get(ACL) != Some(acl)) => {
             return Err(Code::BucketAlreadyOwnedByYou.because("the bucket exists with another ACL"));
         }
         Ok(_) => Err(FileError::Exists(name.clone())),
@@ -54,12 +61,13 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
             call.objects.create_bucket(name).await
         }
     };
-    if created.is_ok() && acl.is_some() {
-        let published = call.objects.set_bucket_property(name, ACL, acl).await.map_err(failed);
-        published.map_err(|error| {
-            error
-                .code
-                .because(format!("the bucket was created, but its ACL failed: {}", error.message))
+    if created.is_ok()
+        && let Some((key, value)) = setting
+    {
+        let set = call.objects.set_bucket_property(name, key, Some(value)).await.map_err(failed);
+        set.map_err(|error| {
+            let why = format!("the bucket was created, but {key} failed: {}", error.message);
+            error.code.because(why)
         })?;
     }
     match created {
@@ -93,9 +101,19 @@ pub(super) async fn default_of(call: &Call, setting: &'static str) -> Result<Res
     Ok(document(Document::new(setting)))
 }
 
-/// Reads or deletes a setting that Synod does not have.
+/// Reads or deletes a setting that Synod does not have, or that only CreateBucket sets.
 pub(super) async fn unset(call: &Call) -> Result<Response> {
-    call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
+    let bucket = call.objects.bucket(&call.request.bucket).await.map_err(failed)?;
+    if call.request.parameter("ownershipControls").is_some()
+        && let Some(ownership) = bucket.properties.get(OWNERSHIP)
+    {
+        if !call.request.method.is_safe() {
+            return Err(Code::NotImplemented.because("a bucket's ownership cannot be changed"));
+        }
+        let mut xml = Document::new("OwnershipControls");
+        xml.element("Rule", |xml| _ = xml.text("ObjectOwnership", ownership));
+        return Ok(document(xml));
+    }
     match unset_setting(&call.request).filter(|_| call.request.method.is_safe()) {
         Some(answer) => answer.map(document),
         None => Ok(empty(StatusCode::NO_CONTENT)),
@@ -124,3 +142,5 @@ pub(super) async fn delete_cors(call: &Call) -> Result<Response> {
 async fn set_cors(call: &Call, xml: Option<String>) -> Result<()> {
     call.objects.set_bucket_property(&call.request.bucket, CORS_PROPERTY, xml).await.map_err(failed)
 }
+
+const OWNER_ENFORCED: &str = "BucketOwnerEnforced";

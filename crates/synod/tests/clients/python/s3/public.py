@@ -69,6 +69,17 @@ class Public(BucketTest):
         s3.create_bucket(Bucket=self.bucket)
         self.assertEqual(self.statuses(""), [403])
 
+    def test_a_bucket_with_enforced_ownership_takes_no_public_acl(self) -> None:
+        self.bucket += "-owned"
+        s3.create_bucket(Bucket=self.bucket, ObjectOwnership="BucketOwnerEnforced")
+        self.assertIn("BucketOwnerEnforced", str(s3.get_bucket_ownership_controls(Bucket=self.bucket)))
+        s3.put_object(**self.at(), ACL="private")
+        for call in s3.put_object, s3.put_object_acl, s3.create_multipart_upload:
+            with self.fails("InvalidArgument"):
+                call(**self.at(), ACL="public-read")
+        with self.fails("InvalidArgument"):
+            s3.put_bucket_acl(Bucket=self.bucket, ACL="public-read")
+
     def test_doctor_and_the_console_show_what_is_public(self) -> None:
         self.allow("GetObject", "/pub/*")
         s3.put_object(**self.at("logo"), ACL="public-read")
