@@ -1,8 +1,8 @@
 //! Project rules that rustc, rustfmt and clippy cannot check.
 //!
 //! `source` reads the files and identifies test code. `rules` checks lines, `docs` doc comments, `exports`
-//! the library's names, `dependencies` the manifests, `architecture` ARCHITECTURE.md, and `links` and `manual`
-//! the manual. Long files only cause a warning.
+//! the library's names, `dependencies` the manifests, `architecture` ARCHITECTURE.md, and `links` and
+//! `manual` the manual. Long files only cause a warning.
 
 mod architecture;
 mod dependencies;

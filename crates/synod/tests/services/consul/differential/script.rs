@@ -6,7 +6,7 @@
 //! | `DIG ARGUMENTS` | Compares the response code, the truncation flag and the records. |
 //! | `COUNT ARGUMENTS` | The same with the number of records, for a random choice of them. |
 //! | `~ WORDS` | Both bodies must contain these words, which clients look for. |
-//! | `! STATUS TEXT` | The results must differ, Synod's must have this status, and `docs/reference/consul.md` |
+//! | `! STATUS TEXT` | The results must differ, ours must have this status, and `docs/reference/consul.md` |
 //! | | must contain this text among its differences. |
 //!
 //! `~` and `!` apply up to the next empty line. `$SESSION` is the session that was created last,
