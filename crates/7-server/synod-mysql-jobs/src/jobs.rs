@@ -47,7 +47,10 @@ pub async fn create(cluster: &Cluster, job: Job) -> Result<u64> {
         let running: Vec<&Job> = jobs.iter().filter(|other| other.is_running()).collect();
         let overlaps = |other: &&&Job| other.tables.iter().any(|name| job.tables.contains(name));
         if let Some(Job { id, description, work, .. }) = running.iter().find(overlaps) {
-            let is_move = matches!(work, Work::Reshard(it) if it.moves.iter().all(|it| it.alteration.is_none()));
+            let is_move = match work {
+                Work::Reshard(copy) => copy.moves.iter().all(|it| it.alteration.is_none()),
+                Work::Ddl(_) => false,
+            };
             if is_move || Instant::now() >= deadline {
                 return Err(JobError::permanent(format_args!(
                     "job {id} ({description}) is using the table: wait for it, or run `synod sql abort {id}`"

@@ -1,4 +1,4 @@
-//! Finds MySQL shards that a node cannot use, tables that differ between them, and SQL jobs that are stuck or have failed.
+//! Finds unusable MySQL shards, tables that differ between shards, and stuck or failed SQL jobs.
 
 use std::sync::Arc;
 

@@ -14,8 +14,9 @@ const CREATE: &str = "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, n INT, 
     price DECIMAL(7, 1), day DATE, ratio FLOAT, unused INT)";
 const ALTER: &str = "ALTER TABLE t MODIFY id BIGINT AUTO_INCREMENT, MODIFY n MEDIUMINT NOT NULL, \
     CHANGE name title TEXT CHARSET utf8mb4, MODIFY color ENUM('blue', 'green', 'red'), \
-    MODIFY size VARCHAR(5), MODIFY price DECIMAL(12, 3), MODIFY day DATETIME(3), MODIFY ratio DOUBLE, \
-    DROP unused, ADD added INT NOT NULL DEFAULT 5 FIRST, ADD twice INT AS (n * 2) STORED";
+    MODIFY size VARCHAR(5), MODIFY price DECIMAL(12, 3), MODIFY day DATETIME(3), \
+    MODIFY ratio DOUBLE, DROP unused, ADD added INT NOT NULL DEFAULT 5 FIRST, \
+    ADD twice INT AS (n * 2) STORED";
 
 #[test]
 fn a_large_table_is_altered_under_writes_and_despite_a_kill_as_on_one_server() {
