@@ -20,7 +20,7 @@ impl Workload {
     ) -> (Proposal, Distribution) {
         let mut search = |rule: &Distribution, reason: &str| {
             let first = ProposedTable::new(table, rule.key(), reason.to_owned());
-            // A parent along the shard key can be split or copied. Splitting may break its other children's keys.
+            // A parent can be split or copied. Splitting may break its other children's keys.
             let [split, copied] = [true, false].map(|splits_parents| {
                 Search { workload: &mut *self, foreign_keys, rule, splits_parents }
                     .run(first.clone())
