@@ -1,4 +1,4 @@
-//! Gitea and MLflow upgrade their split tables themselves, and end with the rows that they have on one server.
+//! Gitea and MLflow upgrade their split tables themselves, and end with the same rows as on one server.
 //!
 //! The old version fills a database, of which Synod gets a copy. The new version upgrades both and uses them.
 

@@ -71,18 +71,19 @@ impl<'a: 'c, 'c> Planner<'a, 'c> {
         Ok((RowSource::Select(query), quotients, staging))
     }
 
-    /// One server scans a table in the order of its primary key, and the new rows get their IDs in that order.
+    /// One server scans a table in the order of its primary key, and generates IDs in that order.
     fn scan_order(self, select: &Select) -> Option<Sql> {
         let Relation::Table { name, alias } = select.from.as_ref()? else { return None };
         let schema = self.distributed(*name).ok()??.schema;
         let key = schema.unique_keys.iter().find(|key| key.name == "PRIMARY")?;
+        let is_integer = |name: &String| schema.column(name).is_some_and(ColumnSchema::is_integer);
         let is_scan = select.with.is_empty()
             && select.arms.is_empty()
             && select.order.is_empty()
             && select.having.is_none()
             && !(select.is_distinct || select.is_grouped() || select.has_window())
             // Merging by other types may need all rows on one server.
-            && key.columns.iter().all(|name| schema.column(name).is_some_and(ColumnSchema::is_integer));
+            && key.columns.iter().all(is_integer);
         let mode = self.statement.mode;
         let columns =
             key.columns.iter().map(|name| [self.piece(*alias), mode.quote_name(name)].join(&b'.'));
