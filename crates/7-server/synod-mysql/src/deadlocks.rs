@@ -203,8 +203,8 @@ const BLOCKED_COUNT: &str = "SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_wa
 const MARIADB_WAITS: &str = "SELECT DISTINCT r.trx_mysql_thread_id, b.trx_id, b.trx_mysql_thread_id \
     FROM information_schema.INNODB_LOCK_WAITS w JOIN information_schema.INNODB_TRX r \
     ON r.trx_id = w.requesting_trx_id AND r.trx_requested_lock_id = w.requested_lock_id \
-    JOIN information_schema.INNODB_TRX b ON b.trx_id = w.blocking_trx_id AND b.trx_lock_structs > 0 \
-    AND b.trx_mysql_thread_id <> r.trx_mysql_thread_id";
+    JOIN information_schema.INNODB_TRX b ON b.trx_id = w.blocking_trx_id \
+    AND b.trx_lock_structs > 0 AND b.trx_mysql_thread_id <> r.trx_mysql_thread_id";
 const MYSQL_WAITS: &str = "SELECT DISTINCT r.trx_mysql_thread_id, b.trx_id, b.trx_mysql_thread_id \
     FROM performance_schema.data_lock_waits w \
     JOIN information_schema.INNODB_TRX r ON r.trx_id = w.REQUESTING_ENGINE_TRANSACTION_ID \
