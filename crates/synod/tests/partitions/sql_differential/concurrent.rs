@@ -77,7 +77,12 @@ fn run_workload(grammar: &str, urls: &[String], workload: &str, level: &str, see
         let mut history = History::default();
         for _ in 0..TRANSACTIONS_PER_SESSION {
             if history.violations.is_empty() {
-                history.run(&mut client, &generator.any(workload), level);
+                let mut transaction = generator.any(workload);
+                // MySQL cannot prepare statements such as BEGIN.
+                for case in &mut transaction {
+                    case.parameters.take_if(|all| all.is_empty());
+                }
+                history.run(&mut client, &transaction, level);
             }
         }
         history
