@@ -20,6 +20,7 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
     a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(&deployment);
     statements_that_wait_for_a_moving_row_find_it(&deployment);
     deadlocks_end_and_other_waits_go_on(&deployment);
+    a_write_in_steps_can_start_a_transaction(&mut client);
 
     // Only new connections lose a global privilege.
     for shard in [0, 1] {
@@ -38,6 +39,14 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
     let mut client = deployment.connect();
     deployment.routers.cluster.nodes[1].kill();
     reads_need_no_majority(&deployment, &mut client);
+}
+
+fn a_write_in_steps_can_start_a_transaction(client: &mut Client) {
+    client.execute("CREATE TABLE teams AS SELECT 3 AS team");
+    client.execute("SET autocommit = 0");
+    let sql = "UPDATE tickets t JOIN teams u ON u.team = t.team SET minutes = minutes + 1";
+    assert_eq!(client.execute(sql).affected_rows, 1);
+    client.execute("COMMIT");
 }
 
 fn reads_need_no_majority(deployment: &Deployment, client: &mut Client) {

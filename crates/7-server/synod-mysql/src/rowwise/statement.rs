@@ -78,6 +78,8 @@ impl Session<'_> {
         let (catalog, is_alone) = (context.catalog, self.shards.transaction.is_none());
         let kill_count = lock(&self.handle.activity).kill_count;
         self.acquire_fenced(catalog, ShardId::PRIMARY, version).await?;
+        // Without `autocommit`, MySQL starts a transaction to describe a table, and then refuses `XA START`.
+        self.shards.join(ShardId::PRIMARY).await?;
         let plan = self.plan_rows(request, context).await?;
         let unit = self.begin_unit().await?;
         if is_alone && !self.shards.has_table_locks && !plan.reads_tables() {
