@@ -65,8 +65,8 @@ fn fill(deployment: &Deployment, rows: u32) -> Result<()> {
         // Without the checks, MariaDB loads an empty table in bulk.
         endpoint.query(&format!(
             "SET sql_log_bin = 0, unique_checks = 0, foreign_key_checks = 0; \
-             INSERT INTO issues SELECT seq, CRC32(seq) % 100 + 1, seq % 7 + 1, seq % 5 + 1, MD5(seq) \
-             FROM seq_1_to_{rows} WHERE {part}; ANALYZE TABLE issues"
+             INSERT INTO issues SELECT seq, CRC32(seq) % 100 + 1, seq % 7 + 1, seq % 5 + 1, \
+             MD5(seq) FROM seq_1_to_{rows} WHERE {part}; ANALYZE TABLE issues"
         ))?;
     }
     Ok(())
@@ -75,8 +75,8 @@ fn fill(deployment: &Deployment, rows: u32) -> Result<()> {
 fn page(order: &str) -> String {
     format!(
         "SELECT COUNT(*) {JOINS} {VISIBLE};\n\
-         SELECT i.*, p.name, s.name {JOINS} LEFT JOIN priorities e ON e.id = i.priority_id {VISIBLE} \
-         ORDER BY {order} LIMIT {PAGE_ROWS};\n"
+         SELECT i.*, p.name, s.name {JOINS} LEFT JOIN priorities e ON e.id = i.priority_id \
+         {VISIBLE} ORDER BY {order} LIMIT {PAGE_ROWS};\n"
     )
 }
 
