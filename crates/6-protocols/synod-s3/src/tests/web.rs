@@ -17,7 +17,8 @@ const POLICY: &str = r#"{"Statement": [
      "Resource": ["arn:aws:s3:::b"], "Condition": {"StringLike": {"s3:prefix": "p/*"}}}]}"#;
 const RULES: &str = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><And>\
     <Prefix>t/</Prefix><Tag><Key>a</Key><Value>b c</Value></Tag>\
-    <ObjectSizeLessThan>9</ObjectSizeLessThan></And></Filter><Expiration><Days>2</Days></Expiration>\
+    <ObjectSizeLessThan>9</ObjectSizeLessThan></And></Filter>\
+    <Expiration><Days>2</Days></Expiration>\
     </Rule><Rule><Status>Disabled</Status><Filter/><Expiration><Days>1</Days></Expiration></Rule>\
     <Rule><Status>Enabled</Status><Prefix>u/</Prefix><AbortIncompleteMultipartUpload>\
     <DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload></Rule>\

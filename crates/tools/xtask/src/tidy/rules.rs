@@ -244,6 +244,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-feeds/src/", &["clock"], "pauses between rounds, and the lag"),
     ("synod-files/src/", &["clock"], "renewals, and pauses between retries"),
     ("synod-file-service/src/collector.rs", &["clock"], "pauses between rounds"),
+    ("synod-file-service/src/expiry.rs", &["clock"], "pauses, and the time between steps"),
     ("synod-file-service/src/objects.rs", &["clock"], "a timeout, and pauses between retries"),
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),

@@ -17,7 +17,8 @@ pub(super) const DAY_MS: u64 = 4_000;
 
 const BUCKET: &str = "expiring";
 const RULES: &str = "<LifecycleConfiguration>\
-    <Rule><Status>Enabled</Status><Prefix>aged/</Prefix><Expiration><Days>1</Days></Expiration></Rule>\
+    <Rule><Status>Enabled</Status><Prefix>aged/</Prefix>\
+    <Expiration><Days>1</Days></Expiration></Rule>\
     <Rule><Status>Enabled</Status><Filter><Tag><Key>due</Key><Value/></Tag></Filter>\
     <Expiration><Date>1970-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
 
