@@ -9,6 +9,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use synod_server::settings::S3_SECRET_KEY;
 use tokio::sync::mpsc;
 
 use super::NodePlan;
@@ -183,10 +184,14 @@ impl NodeProcess {
             initial_cluster,
             "--skip-taken-ports",
         ];
-        let more = synod_server::flags::arguments(&node.settings);
+        let mut more = synod_server::flags::arguments(&node.settings);
+        // Other users of the machine can read a process's arguments.
+        more.retain(|word| !word.as_encoded_bytes().starts_with(b"--s3-secret-key="));
+        let secret = S3_SECRET_KEY.untyped().env.zip(node.settings.value(&S3_SECRET_KEY));
         let mut child = Command::new(&program)
             .args(arguments)
             .args(&more)
+            .envs(secret)
             .arg("--stop-with-stdin")
             // This process reports readiness, once all nodes are ready.
             .env_remove(systemd::NOTIFY_SOCKET)

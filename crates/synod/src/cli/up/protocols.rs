@@ -6,7 +6,9 @@ use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, value_parser};
 use synod::server::PROTOCOLS;
 use synod::server::protocol::{DefaultPort, Listener, Setting, Settings};
 use synod_server::flags::{declared, flag, is_for_certificates, read};
-use synod_server::settings::{CLIENT_CA, CONSENSUS, PARTITION_THREADS};
+use synod_server::settings::{
+    CLIENT_CA, CONSENSUS, PARTITION_THREADS, S3_ACCESS_KEY, S3_BUCKETS, S3_SECRET_KEY,
+};
 
 use super::{HIGHEST_PORT, PORT_STEP};
 
@@ -74,7 +76,13 @@ impl FromArgMatches for UpProtocolFlags {
 
 /// The settings that are passed on to every node.
 fn shared() -> impl Iterator<Item = &'static Setting> {
-    let with_same_help = [CONSENSUS.untyped().name, PARTITION_THREADS.untyped().name];
+    let with_same_help = [
+        CONSENSUS.untyped().name,
+        PARTITION_THREADS.untyped().name,
+        S3_ACCESS_KEY.untyped().name,
+        S3_SECRET_KEY.untyped().name,
+        S3_BUCKETS.untyped().name,
+    ];
     declared(PROTOCOLS).filter(move |it| {
         it.up_help.is_some() || with_same_help.contains(&it.name) || is_for_certificates(it)
     })
