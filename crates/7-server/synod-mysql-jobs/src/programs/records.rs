@@ -64,6 +64,17 @@ pub async fn follow_programs(cluster: &Arc<Cluster>) {
     let mut tables_due_at = Instant::now();
     loop {
         let (mut started, catalog) = (Instant::now(), cluster.store.catalog());
+        if catalog.tables.is_empty() {
+            synod_base::lock(&cluster.scan_warnings).clear();
+            synod_base::lock(&cluster.table_differences).clear();
+            // Until a table is distributed, it is enough that statements notice later changes.
+            if !has_scanned && !catalog.shards.is_empty() {
+                let scan = async { Ok(refresh_programs(cluster).await?) };
+                has_scanned = status.record(within(STEP_TIMEOUT, scan).await).is_some();
+            } else {
+                status.succeed();
+            }
+        } else {
         let compare = async {
             let mut primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
             if read(cluster, &mut primary, &catalog).await? != catalog.programs {
@@ -86,17 +97,6 @@ pub async fn follow_programs(cluster: &Arc<Cluster>) {
             }
             Ok(())
         };
-        if catalog.tables.is_empty() {
-            synod_base::lock(&cluster.scan_warnings).clear();
-            synod_base::lock(&cluster.table_differences).clear();
-            // Until a table is distributed, it is enough that statements notice later changes.
-            if !has_scanned && !catalog.shards.is_empty() {
-                let scan = async { Ok(refresh_programs(cluster).await?) };
-                has_scanned = status.record(within(STEP_TIMEOUT, scan).await).is_some();
-            } else {
-                status.succeed();
-            }
-        } else {
             status.record(within(STEP_TIMEOUT, compare).await);
         }
         sleep(pause_after(started.elapsed())).await;
