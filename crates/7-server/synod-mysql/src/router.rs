@@ -36,8 +36,8 @@ pub struct Router {
     pub(crate) has_consistent_reads: bool,
     /// What one statement may copy into temporary tables.
     pub max_gather_bytes: u64,
-    /// The bits of the tables that have been gathered in a `REPEATABLE READ` transaction.
-    pub(crate) gathered_tables: AtomicU64,
+    /// The bits of the tables that a `REPEATABLE READ` transaction has read across shards.
+    pub(crate) tables_read_across_shards: AtomicU64,
     pub(crate) leaderless: Mutex<Leaderless>,
     pub(crate) defaults: Defaults,
     pub(crate) definitions: Definitions,
@@ -112,7 +112,7 @@ impl Router {
             memory,
             has_consistent_reads,
             max_gather_bytes,
-            gathered_tables: AtomicU64::new(0),
+            tables_read_across_shards: AtomicU64::new(0),
             leaderless: Mutex::default(),
             defaults: Defaults::default(),
             definitions: Definitions::default(),

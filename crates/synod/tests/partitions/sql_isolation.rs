@@ -41,6 +41,23 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
     reads_need_no_majority(&deployment, &mut client);
 }
 
+#[test]
+fn a_merged_read_in_a_transaction_never_sees_half_of_a_commit() {
+    let Some(deployment) = Deployment::start(2, 2, 2) else { return };
+    deployment.sql(&["shard", "accounts", "--by", "id % 2"]);
+    let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
+    writer.execute("CREATE TABLE accounts (id INT PRIMARY KEY, balance INT)");
+    writer.execute("INSERT INTO accounts VALUES (0, 5), (1, 5)");
+    let sums = [(); 2].map(|()| {
+        reader.execute("BEGIN");
+        reader.execute("SELECT * FROM accounts WHERE id = 0");
+        writer.execute("UPDATE accounts SET balance = balance + 1 - 2 * id");
+        let sum = reader.try_rows("SELECT SUM(balance) FROM accounts");
+        sum.map(|rows| rows[0][0].clone()).map_err(|error| error.code)
+    });
+    assert_eq!(sums, [Err(code::DEADLOCK), Ok("10".to_owned())]);
+}
+
 fn a_write_in_steps_can_start_a_transaction(client: &mut Client) {
     client.execute("CREATE TABLE teams AS SELECT 3 AS team");
     client.execute("SET autocommit = 0");

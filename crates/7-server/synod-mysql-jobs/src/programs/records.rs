@@ -75,28 +75,28 @@ pub async fn follow_programs(cluster: &Arc<Cluster>) {
                 status.succeed();
             }
         } else {
-        let compare = async {
-            let mut primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
-            if read(cluster, &mut primary, &catalog).await? != catalog.programs {
-                refresh_programs(cluster).await?;
-            }
-            // They may have been recorded while an older node was still running.
-            if !catalog.excludes_older_routers() && catalog.has_foreign_keys_or_programs() {
-                cluster.exclude_older_routers().await?;
-            }
-            let hidden = warnings::hidden_programs(cluster, &mut primary).await?;
-            *synod_base::lock(&cluster.scan_warnings) = Vec::from_iter(hidden);
-            drop(primary);
-            // It has its own interval, so that many tables do not delay the scans of programs.
-            let now = Instant::now();
-            if now >= tables_due_at {
-                let differences = Box::pin(scan_tables(cluster, &catalog)).await;
-                started += now.elapsed();
-                tables_due_at = now + pause_after(now.elapsed());
-                *synod_base::lock(&cluster.table_differences) = differences?;
-            }
-            Ok(())
-        };
+            let compare = async {
+                let mut primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
+                if read(cluster, &mut primary, &catalog).await? != catalog.programs {
+                    refresh_programs(cluster).await?;
+                }
+                // They may have been recorded while an older node was still running.
+                if !catalog.excludes_older_routers() && catalog.has_foreign_keys_or_programs() {
+                    cluster.exclude_older_routers().await?;
+                }
+                let hidden = warnings::hidden_programs(cluster, &mut primary).await?;
+                *synod_base::lock(&cluster.scan_warnings) = Vec::from_iter(hidden);
+                drop(primary);
+                // It has its own interval, so that many tables do not delay the scans of programs.
+                let now = Instant::now();
+                if now >= tables_due_at {
+                    let differences = Box::pin(scan_tables(cluster, &catalog)).await;
+                    started += now.elapsed();
+                    tables_due_at = now + pause_after(now.elapsed());
+                    *synod_base::lock(&cluster.table_differences) = differences?;
+                }
+                Ok(())
+            };
             status.record(within(STEP_TIMEOUT, compare).await);
         }
         sleep(pause_after(started.elapsed())).await;

@@ -199,14 +199,13 @@ impl Run<'_, '_> {
         if self.request.statement.has_plain_read(self.catalog)
             && session.isolation() == Some(REPEATABLE_READ)
         {
-            let (writes, moves) = (Changes::writes(self.tables), Changes::moves(self.tables));
-            let is_gathered = matches!(self.read, Read::Gather(_));
-            if is_gathered && !session.reads.has_own_transaction {
-                session.router.gathered_tables.fetch_or(self.tables, Relaxed);
+            let writes = Changes::writes(self.tables);
+            if !session.reads.has_own_transaction {
+                session.router.tables_read_across_shards.fetch_or(self.tables, Relaxed);
             }
             let disputed =
                 Box::pin(session.open_views(self.catalog, shards.clone(), writes)).await?;
-            if disputed.intersects(if is_gathered { writes } else { moves }) {
+            if disputed.intersects(writes) {
                 return Err(not_isolated());
             }
         }

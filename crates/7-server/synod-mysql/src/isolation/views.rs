@@ -77,9 +77,10 @@ impl Session<'_> {
     fn changes_to_avoid(&self) -> Changes {
         match self.reads.has_own_transaction {
             true => Changes::NONE,
-            false => {
-                Changes { written: self.router.gathered_tables.load(Relaxed), moved: u64::MAX }
-            }
+            false => Changes {
+                written: self.router.tables_read_across_shards.load(Relaxed),
+                moved: u64::MAX,
+            },
         }
     }
 
