@@ -26,6 +26,8 @@ pub(crate) enum Section {
     Receipts = 13,
     Expiries = 14,
     Public = 15,
+    LongSteps = 16,
+    Uploaders = 17,
 }
 
 impl Section {

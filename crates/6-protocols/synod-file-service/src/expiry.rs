@@ -64,6 +64,7 @@ impl FileService {
             let cursor = state.cursor.clone().or(is_new_hour.then_some((0, String::new())));
             let mut step = ExpiryStep {
                 bucket: bucket.into(),
+                is_long: time_ms > state.time_ms + hour_ms,
                 to: Expiry { time_ms, lag_ms: now_ms.saturating_sub(time_ms), cursor, ..state },
                 from: state,
                 objects: Vec::new(),

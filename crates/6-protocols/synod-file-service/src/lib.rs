@@ -10,6 +10,7 @@ mod quotas;
 mod reading;
 mod service;
 mod settings;
+mod uploaders;
 
 pub use service::{FileService, ServiceOptions};
 pub use settings::OWNERSHIP;

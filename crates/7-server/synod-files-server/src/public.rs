@@ -32,7 +32,7 @@ impl Transport for WithPublic {
     fn send(&self, mut call: Call) -> BoxFuture<'_, Result<Bytes, FileError>> {
         Box::pin(async move {
             let admitted = match &self.sender {
-                Some(sender) => sender.admit(&mut call).await,
+                Some(sender) => sender.admit(&mut call).await.map(|how| (sender, how)),
                 None => Err(not_public()),
             };
             match admitted {
@@ -40,8 +40,8 @@ impl Transport for WithPublic {
                     Box::pin(self.send_publicly(call)).await?.ok_or_else(|| self.refuse(denial))
                 }
                 other => {
-                    let admission = other?;
-                    admission.explain(self.server.service.send(call).await)
+                    let (sender, admission) = other?;
+                    sender.finish(admission, self.server.service.send(call).await).await
                 }
             }
         })
@@ -50,7 +50,7 @@ impl Transport for WithPublic {
     fn send_on_objects(&self, mut call: ObjectCall) -> BoxFuture<'_, Result<Bytes, FileError>> {
         Box::pin(async move {
             let admitted = match &self.sender {
-                Some(sender) => sender.admit_on_objects(&mut call).await,
+                Some(sender) => sender.admit_on_objects(&mut call).await.map(|how| (sender, how)),
                 None => Err(not_public()),
             };
             match admitted {
@@ -59,8 +59,8 @@ impl Transport for WithPublic {
                     answer.ok_or_else(|| self.refuse(denial))
                 }
                 other => {
-                    let admission = other?;
-                    admission.explain(self.server.service.send_on_objects(call).await)
+                    let (sender, admission) = other?;
+                    sender.finish(admission, self.server.service.send_on_objects(call).await).await
                 }
             }
         })

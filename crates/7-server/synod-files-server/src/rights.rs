@@ -29,7 +29,7 @@ impl Transport for Authorized {
     fn send(&self, mut call: Call) -> BoxFuture<'_, Result<Bytes, FileError>> {
         Box::pin(async move {
             let admission = self.admit(&mut call).await.inspect_err(report_denial)?;
-            admission.explain(self.server.service.send(call).await)
+            self.finish(admission, self.server.service.send(call).await).await
         })
     }
 
@@ -41,7 +41,7 @@ impl Transport for Authorized {
                 ObjectCall::Query(ObjectQuery::Buckets(after)) if has_users => {
                     Ok(self.visible_buckets(after).await.to_bytes())
                 }
-                other => admission.explain(self.send_audited(other).await),
+                other => self.finish(admission, self.send_audited(other).await).await,
             }
         })
     }

@@ -44,6 +44,11 @@ pub enum IndexCommand {
     },
     /// Returns whether the step was current. Since format 5.
     AdvanceExpiry(ExpiryStep),
+    /// Records who has opened an upload or a multipart upload. Since format 5.
+    SetUploader {
+        upload: Version,
+        user: String,
+    },
 }
 
 /// What the proposer adds to a change of objects. Only `is_repeated` differs between its attempts.
@@ -104,6 +109,8 @@ pub enum IndexQuery {
     ExpiryPage(ListObjects),
     /// Returns a map with the `BucketReport`s of the next top-level directories after this one.
     Reports(String),
+    /// Returns whether an upload or a multipart upload is this user's, or has ended.
+    MayContinue { upload: Version, user: String },
 }
 
 /// The work for a collector, as of one moment.
@@ -128,13 +135,13 @@ wire!(enum IndexCommand {
     0 => Noop, 1 => Begin { path, layout }, 2 => Renew(upload), 3 => Commit { commit, now_ms },
     4 => Abort(upload), 5 => Expire(uploads), 6 => Remove(files), 7 => Rename(rename),
     8 => Forget(ids), 9 => Objects { attempt, change }, 10 => ExpireMultiparts { before_ms },
-    11 => AdvanceExpiry(step),
+    11 => AdvanceExpiry(step), 12 => SetUploader { upload, user },
 });
 wire!(enum IndexQuery {
     0 => Stat(path), 1 => Open(file), 2 => Upload(upload), 3 => List(list), 4 => Backlog(from),
     60 => Sizes { directory, paths }, 61 => Directories(names), 62 => Objects(query),
     63 => Locate { file, index }, 64 => ChunkAt { id, offset },
-    65 => ExpiryPage(list), 66 => Reports(after),
+    65 => ExpiryPage(list), 66 => Reports(after), 67 => MayContinue { upload, user },
 });
 wire!(struct Backlog { last, uploads, garbage });
 wire!(struct Attempt { token, now_ms, layout, is_repeated });

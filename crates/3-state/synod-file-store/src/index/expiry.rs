@@ -13,6 +13,7 @@ use synod_storage::engine::EngineError;
 
 use super::failure::separate;
 use super::objects::describe;
+use super::pieces::key_in;
 use super::{Index, listing, top_directory};
 use crate::records::Section;
 
@@ -37,13 +38,15 @@ pub struct ExpiryStep {
     pub bucket: String,
     pub from: Expiry,
     pub to: Expiry,
+    /// It covers over an hour. Objects that arrived during it age from its end: their clock may have lagged.
+    pub is_long: bool,
     /// As `IndexQuery::ExpiryPage` has returned them.
     pub objects: Vec<Object>,
     pub multiparts: Vec<Version>,
 }
 
 wire!(struct Expiry { rules, time_ms, lag_ms, epoch, cursor });
-wire!(struct ExpiryStep { bucket, from, to, objects, multiparts });
+wire!(struct ExpiryStep { bucket, from, to, is_long, objects, multiparts });
 
 impl Index {
     /// A bucket that has rules keeps its time: scripts set them at every start, also under a wrong clock.
@@ -56,16 +59,24 @@ impl Index {
         self.save_expiry(bucket, expiry);
     }
 
-    pub(super) fn stop_expiry(&mut self, bucket: &str) {
-        if Arc::make_mut(&mut self.expiries).remove(bucket).is_some() {
+    pub(super) fn stop_expiry(&mut self, bucket: &str) -> Result<(), EngineError> {
+        if let Some(Expiry { epoch, .. }) = Arc::make_mut(&mut self.expiries).remove(bucket) {
             self.records.delete(Section::Expiries, bucket);
+            for (_, to_ms) in self.long_steps_after(epoch, 0)? {
+                self.records.delete(Section::LongSteps, key_in(epoch, to_ms));
+            }
         }
+        Ok(())
     }
 
     /// Returns whether the step was current.
     pub(super) fn advance_expiry(&mut self, step: ExpiryStep) -> Result<bool, EngineError> {
         if self.expiries.get(&step.bucket) != Some(&step.from) {
             return Ok(false);
+        }
+        if step.is_long {
+            let times = (step.from.time_ms, step.to.time_ms);
+            self.records.put(Section::LongSteps, key_in(step.to.epoch, step.to.time_ms), &times);
         }
         for seen in step.objects {
             let Some(file) = self.file(&seen.file.path)? else { continue };
@@ -109,7 +120,25 @@ impl Index {
         {
             object.file.modified_ms = time_ms;
         }
+        if let Some(expiry) = expiry {
+            let steps = self.long_steps_after(expiry.epoch, object.file.modified_ms)?;
+            if let Some(&(from_ms, to_ms)) = steps.first()
+                && from_ms <= object.file.modified_ms
+            {
+                object.file.modified_ms = to_ms;
+            }
+        }
         Ok(object)
+    }
+
+    /// The start and end of each long step that ends after this time, in order.
+    fn long_steps_after(
+        &self,
+        epoch: ContentId,
+        time_ms: u64,
+    ) -> Result<Vec<(u64, u64)>, EngineError> {
+        let from = key_in(epoch, time_ms.min(u64::MAX - 1) + 1);
+        self.records.range(Section::LongSteps, &from, &key_in(epoch, u64::MAX))
     }
 
     fn save_expiry(&mut self, bucket: &str, expiry: Expiry) {

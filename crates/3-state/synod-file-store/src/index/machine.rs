@@ -63,7 +63,7 @@ impl IndexActivity {
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Header {
-    last: ContentId,
+    pub last: ContentId,
     file_count: u64,
     pub size_bytes: u64,
     garbage_count: u64,
@@ -130,6 +130,7 @@ impl Index {
                 return Ok(Ok::<_, FileError>(self.apply_once(attempt, change)?).to_bytes());
             }
             IndexCommand::ExpireMultiparts { before_ms } => self.expire_multiparts(before_ms)?,
+            IndexCommand::SetUploader { upload, user } => self.set_uploader(&upload, user)?,
             IndexCommand::AdvanceExpiry(step) => {
                 return Ok(Ok::<_, FileError>(self.advance_expiry(step)?).to_bytes());
             }
@@ -275,6 +276,7 @@ impl Index {
 
     pub(super) fn close_upload(&mut self, id: ContentId) {
         self.records.delete(Section::Uploads, key(id));
+        self.records.delete(Section::Uploaders, key(id));
         self.uploads.remove(&id);
     }
 
@@ -364,6 +366,9 @@ impl Index {
                 Ok::<_, FileError>(pieces.first().map(|piece| piece.key)).to_bytes()
             }
             IndexQuery::ExpiryPage(list) => Ok::<_, FileError>(self.expiry_page(&list)?).to_bytes(),
+            IndexQuery::MayContinue { upload, user } => {
+                Ok::<_, FileError>(self.may_continue(&upload, user)?).to_bytes()
+            }
             IndexQuery::Reports(after) => Ok::<_, FileError>(self.reports(&after)?).to_bytes(),
             IndexQuery::Backlog(from) => Ok::<_, FileError>(self.backlog(from)?).to_bytes(),
         })

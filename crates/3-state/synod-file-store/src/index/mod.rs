@@ -13,6 +13,7 @@ mod pieces;
 mod properties;
 mod receipts;
 mod unused_ids;
+mod uploaders;
 mod usage;
 
 pub use command::{Attempt, Backlog, IndexCommand, IndexQuery};

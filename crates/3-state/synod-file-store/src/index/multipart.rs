@@ -116,6 +116,7 @@ impl Index {
         }
         let replaced = self.expected(&upload.path, expect)?;
         self.close_session(&session)?;
+        self.records.delete(Section::Uploaders, key(upload.id));
         for own in unused {
             self.discard_part(upload.id, own.part.number)?;
         }
@@ -158,6 +159,7 @@ impl Index {
 
     /// Those of an upload or of an object.
     pub(super) fn discard_parts(&mut self, owner: ContentId) -> Result<(), EngineError> {
+        self.records.delete(Section::Uploaders, key(owner));
         let mut end = 0;
         for own in self.all_parts(owner)? {
             end += self.discard_part(owner, own.part.number)?;

@@ -181,6 +181,7 @@ impl Replica {
             bucket: "b".into(),
             from,
             to,
+            is_long: false,
             objects,
             multiparts,
         })
@@ -228,6 +229,43 @@ fn objects_age_by_their_buckets_time_until_its_rules_are_deleted() {
     index.change(ObjectChange::SetBucketProperty { name, key, value: None }).unwrap();
     index.propose(at(8000), set_rules()).unwrap();
     assert_eq!(times(&mut index)[0], 8000);
+}
+
+#[test]
+fn an_object_written_after_an_outage_does_not_age_by_it() {
+    let (mut index, at) = (Replica::with_bucket(), |now_ms| Attempt { now_ms, ..attempt() });
+    index.propose(at(800), put("b/old", Expect::Absent)).unwrap();
+    index.propose(at(900), set_rules()).unwrap();
+    index.propose(at(5), put("b/clock-behind", Expect::Absent)).unwrap();
+    index.propose(at(901), put("b/clock-stopped", Expect::Absent)).unwrap();
+    let IndexCommand::AdvanceExpiry(mut step) = index.expire_all(Vec::new()) else { panic!() };
+    (step.to.time_ms, step.is_long) = (9000, true);
+    assert_eq!(index.apply::<bool>(IndexCommand::AdvanceExpiry(step)), Ok(true));
+    index.propose(at(9001), put("b/later", Expect::Absent)).unwrap();
+    let times = Vec::from_iter(index.scanned().iter().map(|own| own.file.modified_ms));
+    assert_eq!(times, [9000, 9000, 9001]);
+}
+
+#[test]
+fn only_its_uploader_may_continue_an_open_upload() {
+    let mut index = Replica::with_bucket();
+    let allowed = |index: &mut Replica, upload: &Version| {
+        ["uploader", "other"].map(|user| {
+            let query = IndexQuery::MayContinue { upload: upload.clone(), user: user.into() };
+            index.query::<bool>(query).unwrap()
+        })
+    };
+    let (plain, multipart) = (index.begin("b/k"), index.multipart());
+    for upload in [&plain, &multipart] {
+        assert_eq!(allowed(&mut index, upload), [false, false]);
+        let command = IndexCommand::SetUploader { upload: upload.clone(), user: "uploader".into() };
+        assert_eq!(index.apply::<bool>(command), Ok(true));
+        index.part(&multipart, 1);
+        assert_eq!(allowed(&mut index, upload), [true, false]);
+    }
+    index.commit(&plain, Condition::Always).unwrap();
+    assert_eq!(allowed(&mut index, &plain), [true, true]);
+    assert_eq!(allowed(&mut index, &Version { id: ContentId(1000), ..plain }), [false, false]);
 }
 
 #[test]

@@ -70,6 +70,16 @@ class Adding(BucketTest):
             self.assertIn("permission", synod(f"{command} --user {name}:pw", 1))
         self.assertEqual(self.read(), b"first")
 
+    def test_the_uploads_of_others_need_the_full_right(self) -> None:
+        user = self.new_user("write new-files")
+        other = {"UploadId": s3.create_multipart_upload(**self.at())["UploadId"], **self.at()}
+        with self.fails("AccessDenied"):
+            user.upload_part(**other, PartNumber=1, Body=b"x")
+        with self.fails("AccessDenied"):
+            user.abort_multipart_upload(**other)
+        for sender in user, s3:
+            sender.abort_multipart_upload(**self.at(), UploadId=user.create_multipart_upload(**self.at())["UploadId"])
+
     def test_a_user_who_cannot_read_cannot_publish_but_reads_what_is_public(self) -> None:
         user, everything = self.new_user("write directory"), policy("GetObject", f"{self.bucket}/*")
         user.put_object(**self.at())
