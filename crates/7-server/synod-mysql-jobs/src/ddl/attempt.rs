@@ -10,7 +10,7 @@ use synod_sql::{Catalog, ColumnSchema, Distribution, JobState, Safeguards, Shard
 use synod_sql_store::reset_ids_op;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{SchemaChange, online, row_checks, trial};
+use super::{SchemaChange, direct, online, row_checks, trial};
 use crate::definition::{Definition, read_schema};
 use crate::error::{JobError, Result, is_disconnect, within};
 use crate::job::Work;
@@ -205,6 +205,10 @@ impl Attempt<'_> {
         let (mut schemas, mut writes) = (BTreeMap::new(), self.forget_earlier());
         for name in &tables {
             let schema = read_schema(self.links.get(ShardId::PRIMARY), name).await?;
+            if direct::is_outdated(&self.change.ddl, schema.as_ref()) {
+                // This definition has passed no check, so it needs a job of its own.
+                continue;
+            }
             if own.contains(name)
                 && schema
                     .iter()

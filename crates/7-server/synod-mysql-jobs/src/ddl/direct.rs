@@ -154,9 +154,19 @@ async fn follow(cluster: &Arc<Cluster>, name: &str, readers: &mut Readers) -> Re
     Ok(SchemaState::Recording)
 }
 
-/// The number in its statement identifies the definition, so that one that was rejected is not tried again.
+/// Whether `ddl` records another definition than `found`, because the table has been altered again.
+pub fn is_outdated(ddl: &Ddl, found: Option<&Schema>) -> bool {
+    ddl.trial.as_ref().is_some_and(|sql| sql.starts_with(NO_EFFECT.as_bytes()))
+        && ddl.trial != found.map(statement_for)
+}
+
+/// Its number identifies the definition, so that one that was rejected is not tried again.
+fn statement_for(found: &Schema) -> Vec<u8> {
+    format!("{NO_EFFECT}{}", xxh3_64(format!("{found:?}").as_bytes())).into_bytes()
+}
+
 fn recording(name: &str, table: &Table, found: &Schema, planned_at: u64) -> SchemaChange {
-    let sql = format!("DO {}", xxh3_64(format!("{found:?}").as_bytes())).into_bytes();
+    let sql = statement_for(found);
     let ddl = Ddl {
         tables: vec![name.to_owned()],
         statements: holders(table).into_iter().map(|shard| (shard, sql.clone())).collect(),
@@ -265,4 +275,5 @@ fn is_same(a: &Option<Schema>, b: &Option<Schema>) -> bool {
     }
 }
 
+const NO_EFFECT: &str = "DO ";
 const DESCRIPTION: &str = "record the definition of ";
