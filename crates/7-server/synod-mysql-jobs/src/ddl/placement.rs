@@ -312,7 +312,7 @@ fn by_primary_key(ddl: &Ddl, table: &Table, new: &Schema) -> Option<Distribution
 }
 
 /// The rules and the other tables' keys have the names from before the statement.
-fn with_old_names(ddl: &Ddl, mut key: ForeignKey) -> ForeignKey {
+pub fn with_old_names(ddl: &Ddl, mut key: ForeignKey) -> ForeignKey {
     let restore = |column: &mut String| {
         let renamed = ddl.columns.iter().find(|(_, new)| new.as_ref() == Some(&*column));
         if let Some((old, _)) = renamed {

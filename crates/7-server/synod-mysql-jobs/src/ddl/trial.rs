@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use synod_mysql_shards::{Cluster, Variables};
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Ddl, Distribution, Safeguards, Schema, ShardId, quote_name, quote_text};
+use synod_sql::{
+    Ddl, Distribution, ForeignKey, Safeguards, Schema, ShardId, quote_name, quote_text,
+};
 
+use super::placement::with_old_names;
 use super::{SchemaChange, direct, row_checks};
 use crate::definition::{Definition, read_schema, read_schema_in};
 use crate::error::{JobError, Result};
@@ -79,16 +82,32 @@ pub async fn check(
     if !only_pauses || !schema.foreign_keys.is_empty() || change.definition.is_some() {
         require_upgrade(&runner.cluster, "this change")?;
     }
-    let known = table.schema.as_ref().filter(|_| !ddl.is_create && ddl.columns.is_empty());
+    let known = table.schema.as_ref().filter(|_| !ddl.is_create);
     for key in &schema.foreign_keys {
-        if known.is_some_and(|old| !old.foreign_keys.contains(key))
+        if let Some(key) = known.and_then(|old| key_to_check(ddl, old, key))
             && client.number("SELECT @checks").await? == 1
         {
-            links.each(&shards[1..], |link| row_checks::check_orphans(link, key)).await?;
+            links.each(&shards[next + 1..], |link| row_checks::check_orphans(link, &key)).await?;
         }
     }
     change.safeguards = safeguards;
     Ok(())
+}
+
+/// A foreign key with the names from before the statement. `None` if the table has it already, or if one of
+/// its columns is new and only takes the name of an old one.
+fn key_to_check(ddl: &Ddl, old: &Schema, key: &ForeignKey) -> Option<ForeignKey> {
+    let is_replaced = |column: &String| {
+        ddl.columns.iter().any(|(name, _)| name.eq_ignore_ascii_case(column))
+            && ddl.columns.iter().all(|(_, new)| new.as_ref() != Some(column))
+    };
+    let found = with_old_names(ddl, key.clone());
+    let exists = old.foreign_keys.iter().any(|known| {
+        // A generated name changes with the table's.
+        let name = if ddl.renames.is_empty() { &found.name } else { &known.name };
+        *known == ForeignKey { name: name.clone(), ..found.clone() }
+    });
+    (!exists && !key.columns.iter().any(is_replaced)).then_some(found)
 }
 
 /// The table before and after the statement, from a trial outside of a job. All such trials on a server take
