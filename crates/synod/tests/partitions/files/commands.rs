@@ -70,9 +70,10 @@ fn more_files_than_a_page_are_listed_and_removed() {
 #[test]
 fn a_copy_goes_on_past_entries_that_it_cannot_take_and_can_be_resumed() {
     let f = Fixture::start(1, &[]);
-    for name in ["in/a", "in/b\n", "in/c"] {
+    for name in ["in/a", "in/c"] {
         f.write(name, "1");
     }
+    fs::write(f.local("in").join(OsStr::from_bytes(b"b\xff")), "1").unwrap();
     std::os::unix::fs::symlink("gone", f.local("in/a-link")).unwrap();
     f.wait(f.files.put("d/a", "old"));
     f.refuses("files put --no-clobber in/. d/", "in/./a-link");
