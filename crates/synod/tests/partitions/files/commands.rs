@@ -1,5 +1,8 @@
 //! `synod files`, `hadoop fs` and the SDK.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+
 use synod_testkit::pty::OnTerminal;
 
 use super::*;
