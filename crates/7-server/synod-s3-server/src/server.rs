@@ -194,7 +194,10 @@ impl S3Server {
             expirations,
             form,
         };
-        operations::run(operation, call, body).await
+        match operations::run(operation, call, body).await {
+            Err(error) if is_restricted && error.code == Code::NoSuchKey => Err(invalid(error)),
+            result => result,
+        }
     }
 
     /// Refuses what cannot be public before its body takes any memory. The file store checks each path.

@@ -21,7 +21,7 @@ use synod_state::auth::{AuthQuestion, AuthRefusal};
 use super::table::{AccessKey, AccessKeys, KeyPair};
 
 #[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
 enum Change {
     /// For this user.
     Create(String),
@@ -92,6 +92,10 @@ async fn serve(
                 format!("the access key {id:?} does not exist"),
             )),
         },
+        // Other messages may quote a secret.
+        Err(error) if error.to_string().starts_with("unknown field") => {
+            Err(ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))
+        }
         Err(_) => Err(ObjectError::new(StatusCode::BAD_REQUEST, EXPECTED)),
     }
 }
