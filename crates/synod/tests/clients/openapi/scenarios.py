@@ -12,7 +12,7 @@ from api import Api
 from tasks import TRACE, grant
 
 # They need database servers, and the `sql_admin` tests call them.
-UNUSED = {"changeSql", "explainSql", "getSqlTraffic", "planSql"}
+UNUSED = {"changeSql", "explainSql", "planSql"}
 # They need --secure, and the `secure_cluster` tests call them.
 UNUSED |= {"listJoinTokens", "changeJoinTokens", "createCertificate"}
 
