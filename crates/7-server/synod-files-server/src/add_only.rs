@@ -1,7 +1,7 @@
 //! The right to add files without replacing or deleting any. It is tried for calls that were denied.
 //!
-//! The commit gets the condition that its path is free, so the index decides races. The index also records who
-//! has opened an upload with this right, and the right covers no other uploads.
+//! The commit gets the condition that its path is free, so the index decides races. The index also records
+//! who has opened an upload with this right, and the right covers no other uploads.
 
 use bytes::Bytes;
 use synod_base::Wire;
