@@ -11,7 +11,7 @@ use synod::tables::{Ask, DeletedTable, GroupId, TOPIC_PREFIX, TableError, Tables
 use super::Outcome;
 use super::connect::Cluster;
 use super::dates::Date;
-use super::failure::Failure;
+use super::failure::{Failure, is_failed_login};
 use super::output::{plain, print_objects, print_table, size};
 use super::partitions::heading;
 use super::upgrade::explain_older_node;
@@ -173,7 +173,10 @@ async fn delete_and_warn(
     remote: &Remote,
     delete: impl Future<Output = Result<&'static str, Failure>>,
 ) -> Result<&'static str, Failure> {
-    let found = remote.describe_table(&kind.catalog_name(name)).await;
+    let found = match remote.describe_table(&kind.catalog_name(name)).await {
+        Err(error) if is_failed_login(&error) => return Err(error.into()),
+        found => found,
+    };
     let result = delete.await?;
     // A user who may delete may not have the right to either lookup.
     if let (Ok(table), Ok(kept)) = (found, remote.deleted_tables().await)

@@ -8,6 +8,7 @@ use synod::jobs::JobError;
 use synod::kv::Refusal;
 use synod::server::{RestoreFailure, SaveError, ServerError, SnapshotError};
 use synod::tables::TableError;
+use synod_state::auth::AuthRefusal;
 
 /// Why a command did not do what it was asked.
 #[derive(Debug)]
@@ -61,6 +62,11 @@ fn command_of(text: &str) -> String {
     let words: Vec<&str> =
         usage.split(' ').take_while(is_name).take_while(|word| !word.starts_with('-')).collect();
     words.join(" ")
+}
+
+/// Whether the server has rejected the password. Each further request would be another failed login.
+pub fn is_failed_login(error: &dyn std::fmt::Display) -> bool {
+    error.to_string().ends_with(&AuthRefusal::Failed.to_string())
 }
 
 /// etcd's message for a missing login does not say what is wrong. Every feature's error can wrap it.

@@ -178,6 +178,7 @@ async fn describe(api: &Api, name: &str, json: bool) -> Outcome {
     if json {
         return Ok(print_json(&mut stdout(), &feed)?);
     }
+    let changes = if feed.lag() == "1" { "change" } else { "changes" };
     let lines = [
         ("source", feed.source()),
         ("topic", feed.topic.clone()),
@@ -185,7 +186,7 @@ async fn describe(api: &Api, name: &str, json: bool) -> Outcome {
         ("format", format!("{}{}", feed.format, if feed.schema { ", with a schema" } else { "" })),
         ("tombstones", if feed.tombstones { "yes" } else { "no" }.into()),
         ("state", feed.status()),
-        ("lag", format!("{} changes, {}", feed.lag(), size(feed.lag_bytes))),
+        ("lag", format!("{} {changes}, {}", feed.lag(), size(feed.lag_bytes))),
     ];
     Ok(print_table(&mut stdout(), &lines.map(|(name, value)| vec![name.into(), plain(&value)]))?)
 }

@@ -1,6 +1,6 @@
 //! `synod members list|add|promote`. Those that move partitions are in `partitions/members.rs`.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -63,7 +63,7 @@ enum Change {
 impl MemberCommand {
     pub fn run(self) -> Outcome {
         block_on(async move {
-            let members = match self.command {
+            let mut members = match self.command {
                 Change::List { json: true, cluster } => {
                     let (_, members) = cluster.connect()?.member_list().await?;
                     return output::print_objects(members.iter().map(object));
@@ -85,9 +85,17 @@ impl MemberCommand {
                 Change::Drain(command) => return command.run().await,
                 Change::Promote { id, cluster } => cluster.connect()?.member_promote(id).await?.1,
             };
+            sort_for_terminal(&mut members);
             print_members(&members)?;
             Ok(())
         })
+    }
+}
+
+/// Sorts by name on a terminal. Scripts get the order of the released versions, which is by ID.
+pub(super) fn sort_for_terminal(members: &mut [Member]) {
+    if std::io::stdout().is_terminal() {
+        members.sort_by(|a, b| a.name.cmp(&b.name));
     }
 }
 

@@ -20,6 +20,7 @@ mod consensus;
 mod counter;
 mod dates;
 mod deleted;
+mod denied;
 mod doctor;
 mod elect;
 mod etcd;
@@ -215,7 +216,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         allocator::avoid_huge_pages();
     }
     let arguments = table::resolve_key_flag(arguments);
-    let cli = match grammar::parse(arguments) {
+    let cli = match grammar::parse(arguments.clone()) {
         Ok(cli) => cli,
         Err(error) => return failure::wrong_use(&error),
     };
@@ -287,6 +288,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Explain(command) => command.run(),
         Command::Generate(command) => command.run(grammar::command()),
     };
+    let outcome = outcome.map_err(|failure| denied::explain(failure, arguments));
     outcome.map_or_else(Failure::report, |()| ExitCode::SUCCESS)
 }
 

@@ -7,6 +7,22 @@ use serde_json::{Map, Value, json};
 use synod::kv::{EventKind, KeyValue};
 pub use synod_base::readable::{about, count, duration, size};
 
+/// A number and a noun with a regular plural: `1 file`, `1,200 files`.
+pub fn counted(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", count(number), plural(number))
+}
+
+/// The ending of a regular noun after this number.
+pub fn plural(number: u64) -> &'static str {
+    if number == 1 { "" } else { "s" }
+}
+
+/// Confirms a change on standard error, for a command whose standard output scripts expect to be empty.
+pub fn confirm(change: &str) {
+    // The change is made, so a closed pipe must not fail the command.
+    drop(writeln!(io::stderr(), "{}", plain(change)));
+}
+
 /// A key and its value, a line each; the bytes as they are.
 pub fn print_key_value(out: &mut impl Write, kv: &KeyValue, values: bool) -> io::Result<()> {
     out.write_all(&kv.key)?;

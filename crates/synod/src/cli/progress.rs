@@ -171,7 +171,7 @@ fn what(now: &Snapshot, pace: &Estimate) -> String {
     }
     let given_up = now.maps_given_up + now.reduces_given_up;
     if given_up > 0 {
-        parts.push(format!("{given_up} tasks given up"));
+        parts.push(format!("{} given up", output::counted(given_up, "task")));
     }
     parts.join("  ")
 }

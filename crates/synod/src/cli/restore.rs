@@ -12,7 +12,7 @@ use synod_server::flags::{DEFAULT_DATA, DEFAULT_NAME, DEFAULT_PEER};
 
 use super::consensus::protocol_parser;
 use super::failure::Failure;
-use super::output::count;
+use super::output::{count, counted};
 use super::server::start_log;
 use super::{Outcome, parse};
 
@@ -115,11 +115,11 @@ impl Restore {
         }
         writeln!(
             out,
-            "restored revision {} to {}: {} events, {} leases",
+            "restored revision {} to {}: {}, {}",
             restored.revision,
             self.member.data.display(),
-            count(restored.events),
-            count(restored.leases)
+            counted(restored.events, "event"),
+            counted(restored.leases, "lease")
         )?;
         Ok(())
     }

@@ -52,6 +52,9 @@ impl Status {
                     if let ([only], 1) = (&mut members[..], given.len()) {
                         only.client_urls = given;
                     }
+                    if !self.json {
+                        super::member::sort_for_terminal(&mut members);
+                    }
                     nodes_of(members)
                 }
                 // Without a majority each node still speaks for itself.

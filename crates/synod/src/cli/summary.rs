@@ -11,7 +11,7 @@ use synod::jobs::given_up::warning;
 use synod::jobs::input_warnings;
 use synod::jobs::{Counters, JobSummary};
 
-use super::output::{self, count, duration, plain, size};
+use super::output::{self, count, duration, plain, plural, size};
 use super::store_flags::topic_inputs;
 
 /// Slowest tasks that are shown.
@@ -51,11 +51,12 @@ impl Done<'_> {
         });
         writeln!(
             out,
-            "{}: {} from {splits} splits{}, {} records in {}",
+            "{}: {} from {splits} split{}{}, {} in {}",
             plain(self.name),
             size(*input_bytes),
+            plural(*splits as u64),
             took.unwrap_or_default(),
-            count(manifest.counters.reduce_records_out),
+            output::counted(manifest.counters.reduce_records_out, "record"),
             plain(&self.output.display().to_string()),
         )?;
         if let Some(id) = self.id {
@@ -105,15 +106,16 @@ impl Done<'_> {
 /// What went in, through and out.
 pub fn facts(counted: &Counters, report: &JobReport, files: u64) -> Vec<(&'static str, String)> {
     let mut facts = vec![
-        ("input", format!("{} records", count(counted.map_records_in))),
+        ("input", output::counted(counted.map_records_in, "record")),
         ("map", mapped(counted)),
     ];
     if counted.runs_written > 0 {
-        let (bytes, runs) = (size(counted.run_bytes_written), count(counted.runs_written));
-        facts.push(("on disk", format!("{bytes} of intermediate data in {runs} runs")));
+        let (bytes, runs) =
+            (size(counted.run_bytes_written), output::counted(counted.runs_written, "run"));
+        facts.push(("on disk", format!("{bytes} of intermediate data in {runs}")));
     }
     if let Some(skew) = report.skew {
-        let mut text = format!("{} groups", count(counted.reduce_groups_in));
+        let mut text = output::counted(counted.reduce_groups_in, "group");
         if skew.median_pairs > 0 {
             let times = skew.largest_pairs as f64 / skew.median_pairs as f64;
             let largest = skew.largest;
@@ -125,8 +127,8 @@ pub fn facts(counted: &Counters, report: &JobReport, files: u64) -> Vec<(&'stati
         facts.push(("reduce", text));
     }
     let written = size(counted.reduce_bytes_out);
-    let records = count(counted.reduce_records_out);
-    facts.push(("output", format!("{records} records, {written} in {files} files")));
+    let records = output::counted(counted.reduce_records_out, "record");
+    facts.push(("output", format!("{records}, {written} in {files} file{}", plural(files))));
     let warnings = warnings(counted, report);
     if !warnings.is_empty() {
         facts.push(("trouble", warnings.join(", ")));
@@ -137,7 +139,7 @@ pub fn facts(counted: &Counters, report: &JobReport, files: u64) -> Vec<(&'stati
 
 fn mapped(counted: &Counters) -> String {
     let (emitted, left) = (counted.map_pairs_out, counted.combined_pairs_out);
-    let pairs = format!("{} pairs", count(emitted));
+    let pairs = output::counted(emitted, "pair");
     if left >= emitted {
         return pairs;
     }
@@ -148,16 +150,16 @@ fn mapped(counted: &Counters) -> String {
 /// What did not go well although the job is done.
 fn warnings(counted: &Counters, report: &JobReport) -> Vec<String> {
     let all = [
-        (counted.maps_given_up, "maps given up"),
-        (counted.reduces_given_up, "reduces given up"),
-        (u64::from(report.failed_attempts), "failed attempts"),
-        (u64::from(report.backup_attempts), "attempts beside slow ones"),
-        (u64::from(report.lost_outputs), "lost map outputs"),
-        (counted.bad_records_skipped, "bad records left out"),
-        (counted.long_records_skipped, "too long records left out"),
+        (counted.maps_given_up, "map", " given up"),
+        (counted.reduces_given_up, "reduce", " given up"),
+        (u64::from(report.failed_attempts), "failed attempt", ""),
+        (u64::from(report.backup_attempts), "attempt", " beside slow ones"),
+        (u64::from(report.lost_outputs), "lost map output", ""),
+        (counted.bad_records_skipped, "bad record", " left out"),
+        (counted.long_records_skipped, "too long record", " left out"),
     ];
-    let there = all.into_iter().filter(|(number, _)| *number > 0);
-    there.map(|(number, what)| format!("{} {what}", count(number))).collect()
+    let there = all.into_iter().filter(|(number, ..)| *number > 0);
+    there.map(|(number, noun, rest)| output::counted(number, noun) + rest).collect()
 }
 
 /// The first tasks that the job went on without.
@@ -332,6 +334,14 @@ mod tests {
         ] {
             assert!(text.lines().any(|l| l == line), "`{line}` is not in\n{text}");
         }
+    }
+
+    #[test]
+    fn one_of_a_kind_is_singular() {
+        let counted = Counters { reduce_records_out: 1, maps_given_up: 1, ..Counters::default() };
+        let facts = facts(&counted, &JobReport::default(), 1);
+        assert!(facts.contains(&("output", "1 record, 0 B in 1 file".into())), "{facts:?}");
+        assert!(facts.contains(&("trouble", "1 map given up".into())), "{facts:?}");
     }
 
     #[test]

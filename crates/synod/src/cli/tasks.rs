@@ -14,7 +14,7 @@ use synod::tasks::{
 use super::connect::{Cluster, block_on};
 use super::dates::Date;
 use super::failure::Failure;
-use super::output::{cut, plain, print_objects, print_table};
+use super::output::{confirm, cut, plain, print_objects, print_table};
 use super::{Outcome, parse, queues, stdin};
 
 /// Submit background tasks and manage task queues
@@ -250,6 +250,7 @@ impl Tasks {
                 }
                 Action::Retry { queue, id: Some(id) } => {
                     found(Queue::new(&kv, &queue)?.retry(&id).await?, &id)?;
+                    confirm(&format!("task {id} will run again"));
                 }
                 Action::Retry { queue, id: None } => {
                     let queue = Queue::new(&kv, &queue)?;
@@ -270,10 +271,12 @@ impl Tasks {
                     describe(&Queue::new(&kv, &queue)?, &id, json).await?
                 }
                 Action::Cancel { queue, id, force } => {
-                    cancel(&Queue::new(&kv, &queue)?, &id, force).await?
+                    cancel(&Queue::new(&kv, &queue)?, &id, force).await?;
+                    confirm(&format!("task {id} canceled"));
                 }
                 Action::Cron { queue, name: Some(name), remove: true, .. } => {
                     found(Queue::new(&kv, &queue)?.remove_cron(&name).await?, &name)?;
+                    confirm(&format!("schedule {name} removed"));
                 }
                 Action::Cron {
                     queue,
@@ -314,6 +317,7 @@ impl Tasks {
                 }
                 Action::Partitions { queue, count: Some(count), .. } => {
                     Queue::new(&kv, &queue)?.set_partitions(count).await?;
+                    confirm(&format!("partitions of queue {queue} set to {count}"));
                 }
                 Action::Partitions { queue, count: None, json } => {
                     let count = Queue::new(&kv, &queue)?.partition_count().await?;
@@ -325,6 +329,7 @@ impl Tasks {
                 Action::Limit { queue, running, per_second } => {
                     let limits = Limits { running, per_second };
                     Queue::new(&kv, &queue)?.set_limits(limits).await?;
+                    confirm(&format!("limits of queue {queue} set"));
                 }
             }
             Ok(())

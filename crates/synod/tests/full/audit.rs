@@ -101,6 +101,18 @@ impl Fixture {
 }
 
 #[test]
+fn a_deletion_with_a_wrong_password_is_one_failed_login() {
+    let f = Fixture::start("audit");
+    for line in ["tables delete orders", "topics delete events"] {
+        assert!(!f.output("ann:secret9", line).status.success(), "{line}");
+    }
+    f.output("last:secret9", "get k");
+    f.wait_for_event("login failed last");
+    let log = fs::read_to_string(f.folder.path().join("audit")).unwrap();
+    assert_eq!(log.matches(r#""event":"login""#).count(), 3, "{log}");
+}
+
+#[test]
 fn every_port_records_failed_logins_denials_and_changes() {
     let f = Fixture::start("audit");
     assert_eq!(f.logins("ann:secret9"), [false; 3]);

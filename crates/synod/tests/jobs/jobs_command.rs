@@ -128,8 +128,8 @@ fn a_job_that_went_on_without_a_task_says_so_wherever_it_is_shown() {
     let id = row["id"].as_str().unwrap();
     let shown = bench.jobs(&["show", id]);
     for part in [
-        "tasks     1 of 2 maps, 1 of 1 reduces; 0 running; 1 maps and 0 reduces given up",
-        "trouble   1 maps given up, 1 failed attempts",
+        "tasks     1 of 2 maps, 1 of 1 reduces; 0 running; 1 map and 0 reduces given up",
+        "trouble   1 map given up, 1 failed attempt",
         "given up  m000001: input ",
     ] {
         assert!(shown.contains(part), "{part} is not in\n{shown}");

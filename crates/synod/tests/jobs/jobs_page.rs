@@ -469,7 +469,7 @@ fn a_browser_shows_a_running_job_and_its_timeline_moves_with_it() {
     maps(1, 1);
     let document = rendered(&bench.client, &page).unwrap();
     assert_eq!((bars(&document, "map-runs"), bars(&document, "map")), (1, 1), "{document}");
-    assert!(document.contains("1 attempts running") && document.contains("1 of 2"), "{document}");
+    assert!(document.contains("1 attempt running") && document.contains("1 of 2"), "{document}");
     fs::write(bench.path("go-b"), "").unwrap();
     assert!(job.wait(TIMEOUT).success());
     let document = rendered(&bench.client, &page).unwrap();

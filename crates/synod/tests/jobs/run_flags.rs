@@ -80,8 +80,7 @@ fn a_job_goes_on_without_as_many_failed_maps_as_are_allowed_and_warns_of_it_howe
         printed.lines().any(|line| line.starts_with(warning) && line.contains("torn.gz")),
         "{printed}"
     );
-    for part in
-        ["trouble   1 maps given up, ", "given up  m000001: input ", "output    2 records, "]
+    for part in ["trouble   1 map given up, ", "given up  m000001: input ", "output    2 records, "]
     {
         assert!(shown.contains(part), "{part} is not in\n{shown}");
     }

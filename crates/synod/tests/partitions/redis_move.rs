@@ -109,7 +109,7 @@ fn a_cluster_moves_and_returns_although_a_master_is_flushed_and_a_slot_migrates(
     moving.run("verify", 0, "equal: 2 keys");
     talk(&mut high, "FLUSHALL -> OK");
     follower.wait_for_output(|output| output.matches("copied").count() == 2);
-    moving.run("verify", 0, "equal: 1 keys");
+    moving.run("verify", 0, "equal: 1 key");
 
     let [from, to] = [&mut low, &mut high].map(|node| text(&node.ask("CLUSTER MYID")));
     talk(&mut high, &format!("CLUSTER SETSLOT 3300 IMPORTING {from} -> OK"));
@@ -147,7 +147,7 @@ fn a_source_may_require_tls_and_a_user_and_its_users_move_too() {
     talk(client, "ACL SETUSER mover +psync +replconf -> OK");
     let _follower = moving.start("follow");
     talk(client, "ACL SETUSER app on >word ~app:* &app:* +@all -> OK\nINCR app:n -> 1");
-    moving.run("verify", 0, "equal: 1 keys");
+    moving.run("verify", 0, "equal: 1 key");
     talk(client, "ACL SETUSER mover +client +config|get -> OK");
     moving.run("finish --stop-writes --max-pause 20s", 1, "CONFIG SET");
     talk(client, "INCR app:n -> 2\nACL SETUSER mover +config +acl -> OK");

@@ -43,7 +43,7 @@ fn a_right_covers_what_it_names_and_no_similar_name() {
     shell.says("users list", 1, "--user");
 
     shell.run("--user root:r roles revoke app write key shop");
-    shell.says("--user ann:a put shop y", 1, "permission denied");
+    shell.says("--user ann:a put shop y", 1, "permission denied; this needs write on key shop");
     shell.run("--user root:r users alter ann --new-password-stdin < b");
     shell.says("--user ann:a get shop", 1, "authentication failed");
     shell.run("--user ann:b get shop");

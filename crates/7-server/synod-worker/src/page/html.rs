@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::readable::{about, duration, size};
+use synod_base::readable::{about, counted, duration, size};
 use synod_jobs::cluster::status::JobRow;
 use synod_net::html::{Html, escape};
 
@@ -27,13 +27,14 @@ const ROWS: usize = 10;
 /// The list of jobs.
 pub(super) fn list(list: &List<'_>, menu: &Html) -> Bytes {
     let mut page = Page::begin("Jobs", list.node, None, menu);
-    let (workers, slots) = (list.workers.len(), list.slots);
+    let (workers, slots) =
+        (counted(list.workers.len(), "worker"), counted(list.slots as usize, "slot"));
     page.element("h1", "Jobs");
     if list.jobs.is_empty() {
         page.element("p", "There are no jobs. Start one with:");
         page.element("p", "synod run wordcount FILES --output DIR --endpoints HOST:PORT");
     } else {
-        page.element("p", &format!("{workers} workers registered, {slots} slots"));
+        page.element("p", &format!("{workers} registered, {slots}"));
         page.raw("<div class=\"scroll\"><table><thead><tr>");
         for heading in ["Job", "State", "Progress", "Maps", "Reduces", "Input", "Time", "Submitted"]
         {
@@ -137,7 +138,9 @@ pub(super) fn job(one: &One<'_>, menu: &Html) -> Bytes {
 /// Describes the tasks that a job has given up, if any.
 fn given_up(job: &JobRow) -> Option<String> {
     let (maps, reduces) = (job.progress.maps_given_up, job.progress.reduces_given_up);
-    (maps + reduces > 0).then(|| format!("{maps} maps, {reduces} reduces"))
+    (maps + reduces > 0).then(|| {
+        format!("{}, {}", counted(maps as usize, "map"), counted(reduces as usize, "reduce"))
+    })
 }
 
 /// A page that is being written.

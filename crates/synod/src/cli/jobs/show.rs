@@ -8,7 +8,7 @@ use synod::jobs::cluster::status::{JobDetail, RunningRow};
 use synod::server::read_job;
 
 use super::{ago, millis, print_json, unknown};
-use crate::cli::output::{self, count, cut, plain, size};
+use crate::cli::output::{self, count, cut, plain, plural, size};
 use crate::cli::{Outcome, summary};
 
 /// Running attempts that are shown; `--json` has more.
@@ -68,7 +68,11 @@ fn facts(job: &JobDetail, now: u64) -> Vec<(&'static str, String)> {
     );
     let (maps, reduces) = (progress.maps_given_up, progress.reduces_given_up);
     if maps + reduces > 0 {
-        tasks += &format!("; {maps} maps and {reduces} reduces given up");
+        tasks += &format!(
+            "; {maps} map{} and {reduces} reduce{} given up",
+            plural(maps),
+            plural(reduces)
+        );
     }
     facts.push(("tasks", tasks));
     if job.report.counters.map_records_in > 0 {

@@ -113,16 +113,20 @@ impl Action {
                 if let Some(timeout) = wait {
                     registry.drained(&service, &which.id, timeout).await?;
                 }
+                let state = if wait.is_some() { "drained" } else { "is draining" };
+                output::confirm(&format!("instance {} {state}", which.id));
             }
             Action::Resume(which) => {
                 let (registry, service) = which.find().await?;
                 registry.resume(&service, &which.id).await?;
+                output::confirm(&format!("instance {} resumed", which.id));
             }
             Action::Deregister(which) => {
                 let (registry, service) = which.find().await?;
                 if !registry.deregister(&service, &which.id).await? {
                     return Err(RegistryError::UnknownInstance { id: which.id }.into());
                 }
+                output::confirm(&format!("instance {} deregistered", which.id));
             }
             Action::Report { status, output, check, which } => {
                 let (registry, service) = which.find().await?;

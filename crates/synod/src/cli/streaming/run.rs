@@ -23,7 +23,7 @@ use super::log::{self, CommandLog};
 use super::on::{HandOver, refuse_what_was_meant_for_another};
 use crate::cli::Outcome;
 use crate::cli::failure::Failure;
-use crate::cli::output::plain;
+use crate::cli::output::{plain, plural};
 use crate::cli::running_job::{
     CLUSTER_RATE_WINDOW, LocalContext, OnInterrupt, RATE_WINDOW, run_locally,
 };
@@ -249,9 +249,11 @@ fn run(submission: &Submission, arguments: &Arguments, style: Style) -> Result<(
             }
             writeln!(
                 out,
-                "streaming: {} splits, {} records in {}",
+                "streaming: {} split{}, {} record{} in {}",
                 summary.splits,
+                plural(summary.splits as u64),
                 summary.manifest.counters.reduce_records_out,
+                plural(summary.manifest.counters.reduce_records_out),
                 spec.output.display()
             )?;
         }

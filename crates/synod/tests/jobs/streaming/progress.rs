@@ -38,7 +38,7 @@ fn on_a_terminal_a_bar_makes_room_for_the_lines_of_commands_and_goes_at_the_end(
     assert!(!shown.contains("reduce 0%"), "{frames:#?}");
     let counters = shown.find("Counters: ").unwrap();
     assert!(shown[..counters].ends_with("\u{1b}[2K"), "{:?}", &shown[..counters]);
-    assert!(frames.last().unwrap().starts_with("streaming: 1 splits, 2 records"), "{frames:#?}");
+    assert!(frames.last().unwrap().starts_with("streaming: 1 split, 2 records"), "{frames:#?}");
 }
 
 #[test]

@@ -44,7 +44,7 @@ function progressCard(row, now, ended) {
   if (row.rate !== null && !ended) facts.push(size(row.rate) + "/s");
   if (row.left_ms !== null && !ended) facts.push("about " + about(row.left_ms) + " left in this phase");
   if (withoutTasks(row)) facts.push("without " + withoutTasks(row));
-  if (!ended) facts.push(row.attempts_running + " attempts running");
+  if (!ended) facts.push(row.attempts_running + (row.attempts_running === 1 ? " attempt running" : " attempts running"));
   facts.push("submitted " + ago(row.submitted_ms, now));
   return el("section", { class: "card", "aria-label": "Progress" },
     row.maps_total > 0 && el("div", { class: "phases" }, lines.map(([label, fraction, own, value]) => [

@@ -23,7 +23,7 @@ use super::topology::{Master, Topology, write_count};
 use super::{checked, copier, entry, failed, items, key_count, message, report, text, warn};
 use crate::cli::import::{Connection, ProgressMeter, shown};
 use crate::cli::moving::Back;
-use crate::cli::output::{count, duration};
+use crate::cli::output::{count, counted, duration};
 use crate::cli::{Failure, Outcome};
 
 pub(in crate::cli::moving) fn back(command: &Back) -> Outcome {
@@ -176,7 +176,7 @@ impl Session {
         })?;
         drop(meter);
         self.shards.iter_mut().try_for_each(Shard::flush)?;
-        report(format!("copied {} keys in {}", count(keys), duration(began.elapsed())));
+        report(format!("copied {} in {}", counted(keys, "key"), duration(began.elapsed())));
         Ok(())
     }
 

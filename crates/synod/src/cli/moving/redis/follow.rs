@@ -15,7 +15,7 @@ use super::topology::{Master, Topology};
 use super::{failed, first_copy, in_parallel, locked, message, report, text, warn};
 use crate::cli::import::ProgressMeter;
 use crate::cli::moving::Follow;
-use crate::cli::output::{count, duration, size};
+use crate::cli::output::{count, counted, duration, size};
 use crate::cli::{Failure, Outcome};
 
 pub(in crate::cli::moving) fn follow(command: &Follow) -> Outcome {
@@ -134,8 +134,8 @@ impl Follower {
         }
         self.applier.synod.checked(&["SYNOD.MOVE", "COPIED", &self.applier.token])?;
         report(format!(
-            "copied {} keys in {}",
-            count(done.into_inner()),
+            "copied {} in {}",
+            counted(done.into_inner(), "key"),
             duration(began.elapsed())
         ));
         Ok(replicas.into_iter().map(|replica| (replica.position.clone(), Some(replica))).collect())

@@ -18,7 +18,7 @@ use super::topology::{Master, Topology};
 use super::{checked, failed, in_parallel, items, report, text, warn};
 use crate::cli::import::{Connection, ProgressMeter};
 use crate::cli::moving::Verify;
-use crate::cli::output::{count, print_json};
+use crate::cli::output::{count, counted, print_json};
 use crate::cli::{Failure, Outcome};
 
 pub(in crate::cli::moving) fn verify(command: &Verify) -> Outcome {
@@ -44,7 +44,7 @@ pub fn require_equal(result: &Report) -> Outcome {
             count(result.differences)
         ));
     }
-    report(format!("equal: {} keys", count(result.keys)));
+    report(format!("equal: {}", counted(result.keys, "key")));
     if result.changing > 0 {
         report(format!("{} more changed meanwhile, and were copied again", count(result.changing)));
     }
