@@ -18,6 +18,6 @@ pub use chunks::{
 pub use fence::Fence;
 pub use id_range::IdRange;
 pub use index::{
-    Attempt, Backlog, BucketReport, Expiry, ExpiryStep, Index, IndexActivity, IndexCommand,
-    IndexQuery, Piece, top_directory,
+    Attempt, Backlog, BucketReport, Expiry, ExpiryPage, ExpiryStep, Index, IndexActivity,
+    IndexCommand, IndexQuery, Piece, top_directory,
 };

@@ -26,8 +26,10 @@ pub(crate) enum Section {
     Receipts = 13,
     Expiries = 14,
     Public = 15,
-    LongSteps = 16,
+    Ticks = 16,
     Uploaders = 17,
+    Uptime = 18,
+    Arrivals = 19,
 }
 
 impl Section {

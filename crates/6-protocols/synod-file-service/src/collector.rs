@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join_all, join4};
+use synod_base::FormatVersion;
 use synod_client::background::LoopStatus;
 use synod_file_store::{Backlog, ChunkCommand, IdRange, IndexActivity, IndexCommand, IndexQuery};
-use synod_files::{ContentId, FileError};
+use synod_files::{ContentId, FileError, Version};
 use tokio::time::sleep;
 
 use crate::FileService;
@@ -40,20 +41,30 @@ impl FileService {
         }
     }
 
-    /// They last for days and across restarts, so their age is measured in cluster time.
+    /// They last across restarts, so both the cluster time and the index's uptime must have passed.
     async fn expire_multiparts(&self) {
         let status = LoopStatus::new("multipart-expiry");
         let timeout_ms = 1000 * u64::from(self.options.multipart_timeout_seconds);
+        // The uptime at which none was left to abort.
+        let mut checked_ms = None;
         loop {
             sleep(Duration::from_secs(1)).await;
             let Some(now) = self.router.clock().get() else { continue };
             let before_ms = (now.as_millis() as u64).saturating_sub(timeout_ms);
             let activity = self.options.readers.find::<IndexActivity>();
-            let is_due = activity.is_some_and(|own| own.has_multipart_before(before_ms));
+            let due = activity.filter(|own| own.has_multipart_before(before_ms));
+            let uptime_ms = due.map(|own| own.uptime_ms());
             let _attempt = status.attempt();
             let expire = async {
-                if is_due && let Some(all) = self.partitions().await? {
-                    all.write_index::<bool>(IndexCommand::ExpireMultiparts { before_ms }).await?;
+                if uptime_ms > checked_ms
+                    && let Some(all) = self.partitions().await?
+                {
+                    if !self.router.has_format(FormatVersion::V5).await {
+                        all.write_index::<bool>(IndexCommand::ExpireMultiparts { before_ms })
+                            .await?;
+                    } else if !abort_idle(all, before_ms, timeout_ms).await? {
+                        checked_ms = uptime_ms;
+                    }
                 }
                 Ok::<_, FileError>(())
             };
@@ -92,6 +103,13 @@ impl FileService {
         }
         Ok(None)
     }
+}
+
+/// Returns whether it has found any.
+async fn abort_idle(all: &Partitions, before_ms: u64, idle_ms: u64) -> Result<bool, FileError> {
+    let idle: Vec<(Version, ContentId)> =
+        all.read_index(IndexQuery::IdleMultiparts { before_ms, idle_ms }).await?;
+    Ok(!idle.is_empty() && all.write_index::<bool>(IndexCommand::AbortIdle(idle)).await?)
 }
 
 /// Counts a round, and returns the uploads that have expired.

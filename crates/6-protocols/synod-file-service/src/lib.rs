@@ -11,6 +11,7 @@ mod reading;
 mod service;
 mod settings;
 mod uploaders;
+mod uptime;
 
 pub use service::{FileService, ServiceOptions};
 pub use settings::OWNERSHIP;

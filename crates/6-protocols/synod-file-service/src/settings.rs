@@ -35,6 +35,14 @@ impl FileService {
             let feature = "policies, ACLs, tags and expiry rules";
             self.router.require_format(FormatVersion::V5, feature).await.map_err(to_file_error)?;
         }
+        if change.sets(OWNERSHIP)
+            && let ObjectChange::SetBucketProperty { name, .. } = change
+            && self.router.has_format(FormatVersion::V5).await
+            && Box::pin(all.read_index::<bool>(IndexQuery::HasAcls(name.clone()))).await?
+        {
+            let why = "the bucket or one of its objects has a public ACL: make it private first";
+            return Err(FileError::Invalid(why.into()));
+        }
         if change.sets(ACL)
             && let Some(name) = bucket_of(change)
         {

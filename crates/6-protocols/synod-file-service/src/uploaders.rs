@@ -22,7 +22,7 @@ impl FileService {
         all.write_index::<bool>(IndexCommand::SetUploader { upload, user }).await.map(drop)
     }
 
-    /// Whether the upload is recorded as this user's, or has ended.
+    /// Whether the upload is recorded as this user's, or has ended and has no parts.
     pub async fn may_continue(&self, upload: Version, user: String) -> Result<bool, FileError> {
         self.require_uploaders().await?;
         let all = self.partitions().await?.ok_or(FileError::UploadClosed)?;

@@ -35,7 +35,7 @@ pub use cors::CorsRules;
 pub use decoder::{Decoder, Piece};
 pub use error::{Code, Result, S3Error};
 pub use form::{Form, FormReader};
-pub use lifecycle::{DAY_MS, Lifecycle};
+pub use lifecycle::{DAY_MS, ExpiryClock, Lifecycle};
 pub use operation::Operation;
 pub use policy::{Action, Policy};
 pub use request::{Request, check_version, normalize_key};

@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use synod_request::objects::property::ARRIVAL;
 use synod_request::objects::{Multipart, Object};
 
 use crate::encoding::encode_component;
@@ -13,6 +12,30 @@ use crate::{Code, Result, S3Error, Tags, dates};
 
 /// The length of a day outside of simulations.
 pub const DAY_MS: u64 = 86_400_000;
+
+/// The times by which rules are applied. Both must agree that something is due.
+#[derive(Clone, Copy, Debug)]
+pub struct ExpiryClock {
+    /// The cluster time.
+    pub now_ms: u64,
+    /// The cluster time when the bucket got rules, plus the time that has certainly passed since.
+    pub counted_ms: u64,
+    pub day_ms: u64,
+}
+
+impl ExpiryClock {
+    /// The time of day in `start_ms` may be wrong, so only one more whole day is sure to include a midnight.
+    fn is_after_days(self, days: u32, start_ms: u64, age_ms: u64) -> bool {
+        age_ms / self.day_ms > u64::from(days)
+            && midnight_after(start_ms, days, self.day_ms) <= self.now_ms
+    }
+
+    /// The signature of the request that set the rules let the cluster time be up to 15 minutes ahead.
+    fn is_after_date(self, date_ms: u64) -> bool {
+        let skew_ms = self.day_ms / 24 / 4;
+        date_ms <= self.now_ms.min(self.counted_ms.saturating_sub(skew_ms))
+    }
+}
 
 /// A valid `LifecycleConfiguration`.
 #[derive(Debug)]
@@ -79,25 +102,35 @@ impl Lifecycle {
         prefixes
     }
 
-    /// When the object is due, in milliseconds since 1970, and the ID of the rule.
+    /// The earliest time at which the object can be due, in milliseconds since 1970, and the ID of the rule.
     pub fn expiry(&self, object: &Object, day_ms: u64) -> Option<(u64, &str)> {
-        let (file, properties) = (&object.file, &object.attributes.properties);
-        let arrival_ms =
-            properties.get(ARRIVAL).and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
-        let start_ms = file.modified_ms.max(arrival_ms.unwrap_or(0));
+        let times = self.matching(object).filter_map(|rule| {
+            let by_age =
+                rule.days.map(|days| midnight_after(object.file.modified_ms, days, day_ms));
+            Some((rule.date_ms.or(by_age)?, rule.id.as_str()))
+        });
+        times.min()
+    }
+
+    /// Whether to delete an object that has had its path for at least `age_ms`.
+    pub fn deletes(&self, object: &Object, age_ms: u64, clock: ExpiryClock) -> bool {
+        let start_ms = object.file.modified_ms;
+        self.matching(object).any(|rule| match rule.date_ms {
+            Some(date_ms) => clock.is_after_date(date_ms),
+            None => rule.days.is_some_and(|days| clock.is_after_days(days, start_ms, age_ms)),
+        })
+    }
+
+    fn matching(&self, object: &Object) -> impl Iterator<Item = &Rule> {
+        let file = &object.file;
         // Only the Rust client can store invalid tags. They match no filter.
-        let tags = Tags::of(properties).unwrap_or_default();
-        let matching = self.enabled.iter().filter(|rule| {
+        let tags = Tags::of(&object.attributes.properties).unwrap_or_default();
+        self.enabled.iter().filter(move |rule| {
             rule.covers(&file.path)
                 && tags.contains(&rule.tags)
                 && rule.above_bytes.is_none_or(|limit| file.size_bytes > limit)
                 && rule.below_bytes.is_none_or(|limit| file.size_bytes < limit)
-        });
-        let times = matching.filter_map(|rule| {
-            let by_age = rule.days.map(|days| midnight_after(start_ms, days, day_ms));
-            Some((rule.date_ms.or(by_age)?, rule.id.as_str()))
-        });
-        times.min()
+        })
     }
 
     /// The value of `x-amz-expiration`.
@@ -107,11 +140,11 @@ impl Lifecycle {
         Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
     }
 
-    /// When the upload is due, in milliseconds since 1970.
-    pub fn abort_time(&self, multipart: &Multipart, day_ms: u64) -> Option<u64> {
+    /// Whether to abort an upload that has been open for at least `age_ms`.
+    pub fn aborts(&self, multipart: &Multipart, age_ms: u64, clock: ExpiryClock) -> bool {
         let matching = self.enabled.iter().filter(|rule| rule.covers(&multipart.upload.path));
-        let days = matching.filter_map(|rule| rule.abort_days).min()?;
-        Some(midnight_after(multipart.created_ms, days, day_ms))
+        let days = matching.filter_map(|rule| rule.abort_days).min();
+        days.is_some_and(|days| clock.is_after_days(days, multipart.created_ms, age_ms))
     }
 }
 

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_files::objects::property::{ACL, ARRIVAL};
+use synod_files::objects::property::ACL;
 use synod_files::objects::{Applied, Contents, Expect, ObjectCall, ObjectChange, ObjectQuery};
 use synod_files::{
     Call, Commit, Condition, ContentId, FileError, Files, Layout, NEW_FILES_PREFIX,
@@ -101,7 +101,7 @@ impl Authorized {
         use ObjectCall::{Change, Query};
         use ObjectChange::{AbortMultipart, Begin, Complete, CreateMultipart, Put, PutPart};
         match call {
-            Change(change) if change.sets(ACL) || change.sets(ARRIVAL) => Err(denial),
+            Change(change) if change.sets(ACL) => Err(denial),
             Change(Begin(path) | CreateMultipart { path, .. }) if self.may_add(path) => {
                 self.server.service.require_uploaders().await?;
                 self.require_free(path).await?;
@@ -126,7 +126,7 @@ impl Authorized {
             Query(ObjectQuery::Multipart(upload) | ObjectQuery::Parts { upload, .. })
                 if self.may_add(&upload.path) =>
             {
-                Ok(Admission::Unchanged)
+                self.require_own(upload).await
             }
             _ => Err(denial),
         }

@@ -92,7 +92,7 @@ fn of_time(name: &str, report: &BucketReport, now_ms: u64) -> Option<CheckFindin
              was stopped.",
             about(Duration::from_millis(gap_ms))
         ),
-        advice: "If the clocks are right, delete its lifecycle rules and set them again.".into(),
+        advice: "If the clocks are right and a rule has a Date, delete the rules and set them again.".into(),
     })
 }
 

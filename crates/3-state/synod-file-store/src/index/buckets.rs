@@ -35,7 +35,7 @@ impl Index {
         if changes_rules && bucket.properties.contains_key(LIFECYCLE) {
             self.restart_expiry(name, now_ms);
         } else if changes_rules {
-            self.stop_expiry(name)?;
+            self.stop_expiry(name);
         }
         Ok(self.save_bucket(&bucket)?)
     }
@@ -47,7 +47,7 @@ impl Index {
         }
         let record: Option<Bucket> = self.take_counted(Section::Buckets, prefix.as_bytes())?;
         record.ok_or_else(|| FileError::NoBucket(name.into()))?;
-        self.stop_expiry(name)?;
+        self.stop_expiry(name);
         Ok(self.abort_multiparts_below(&prefix)?)
     }
 

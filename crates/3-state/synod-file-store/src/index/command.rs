@@ -38,7 +38,7 @@ pub enum IndexCommand {
         attempt: Attempt,
         change: ObjectChange,
     },
-    /// Aborts some of the multipart uploads that have had no part since then. Since format 4.
+    /// Aborts some of the multipart uploads that have had no part since then. Only in format 4.
     ExpireMultiparts {
         before_ms: u64,
     },
@@ -49,6 +49,13 @@ pub enum IndexCommand {
         upload: Version,
         user: String,
     },
+    /// Advances the uptime if it is still `from_ms`, and returns whether it was. Since format 5.
+    Tick {
+        from_ms: u64,
+        to_ms: u64,
+    },
+    /// Aborts those results of `IdleMultiparts` that have had no part since. Since format 5.
+    AbortIdle(Vec<(Version, ContentId)>),
 }
 
 /// What the proposer adds to a change of objects. Only `is_repeated` differs between its attempts.
@@ -105,12 +112,18 @@ pub enum IndexQuery {
     Locate { file: Version, index: u64 },
     /// Returns an `Option` of the `ChunkKey` for one byte of an object with parts.
     ChunkAt { id: ContentId, offset: u64 },
-    /// Returns an `ObjectPage` with the properties that expiry depends on. Since format 5, like all below.
+    /// Returns an `ExpiryPage`. Since format 5, like all below.
     ExpiryPage(ListObjects),
     /// Returns a map with the `BucketReport`s of the next top-level directories after this one.
     Reports(String),
-    /// Returns whether an upload or a multipart upload is this user's, or has ended.
+    /// Returns whether an upload or a multipart upload is this user's, or has ended and has no parts.
     MayContinue { upload: Version, user: String },
+    /// Returns a lower bound for the milliseconds since each ID was issued.
+    Ages(Vec<ContentId>),
+    /// Returns some multipart uploads, with their arrivals, that have had no part since then and for so long.
+    IdleMultiparts { before_ms: u64, idle_ms: u64 },
+    /// Returns whether a bucket or any of its objects has an ACL.
+    HasAcls(String),
 }
 
 /// The work for a collector, as of one moment.
@@ -135,13 +148,15 @@ wire!(enum IndexCommand {
     0 => Noop, 1 => Begin { path, layout }, 2 => Renew(upload), 3 => Commit { commit, now_ms },
     4 => Abort(upload), 5 => Expire(uploads), 6 => Remove(files), 7 => Rename(rename),
     8 => Forget(ids), 9 => Objects { attempt, change }, 10 => ExpireMultiparts { before_ms },
-    11 => AdvanceExpiry(step), 12 => SetUploader { upload, user },
+    11 => AdvanceExpiry(step), 12 => SetUploader { upload, user }, 13 => Tick { from_ms, to_ms },
+    14 => AbortIdle(uploads),
 });
 wire!(enum IndexQuery {
     0 => Stat(path), 1 => Open(file), 2 => Upload(upload), 3 => List(list), 4 => Backlog(from),
     60 => Sizes { directory, paths }, 61 => Directories(names), 62 => Objects(query),
     63 => Locate { file, index }, 64 => ChunkAt { id, offset },
     65 => ExpiryPage(list), 66 => Reports(after), 67 => MayContinue { upload, user },
+    68 => Ages(ids), 69 => IdleMultiparts { before_ms, idle_ms }, 70 => HasAcls(bucket),
 });
 wire!(struct Backlog { last, uploads, garbage });
 wire!(struct Attempt { token, now_ms, layout, is_repeated });

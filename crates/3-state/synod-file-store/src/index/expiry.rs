@@ -7,14 +7,13 @@ use std::sync::Arc;
 
 use synod_base::{Wire, wire};
 use synod_request::files::{ContentId, FileInfo, Version};
-use synod_request::objects::property::{ARRIVAL, TAGS};
-use synod_request::objects::{ListObjects, Object, ObjectPage};
+use synod_request::objects::property::TAGS;
+use synod_request::objects::{ListObjects, Object};
 use synod_storage::engine::EngineError;
 
 use super::failure::separate;
 use super::objects::describe;
-use super::pieces::key_in;
-use super::{Index, listing, top_directory};
+use super::{Index, listing};
 use crate::records::Section;
 
 /// The state of a bucket with rules.
@@ -22,51 +21,55 @@ use crate::records::Section;
 pub struct Expiry {
     /// New whenever the rules are set.
     pub rules: ContentId,
-    /// The bucket's own time, which does not follow a jump of the cluster time.
-    pub time_ms: u64,
-    /// How far that was behind the cluster time.
-    pub lag_ms: u64,
-    /// The first `rules` since the bucket had none. Times of different epochs cannot be compared.
-    pub epoch: ContentId,
+    /// The first `rules` since the bucket had none.
+    pub first_rules: ContentId,
+    /// The cluster time when those were set. Adding their age gives a date that follows no later jump.
+    pub first_set_ms: u64,
+    /// The index's uptime when the last scan began.
+    pub scanned_ms: u64,
     /// During a scan: the number of the rules' current prefix, and the last path that was read in it.
     pub cursor: Option<(u32, String)>,
 }
 
-/// Advances a bucket's time and scan.
+/// One page of a scan.
+#[derive(Clone, Debug)]
+pub struct ExpiryPage {
+    /// Each has only its tags as properties, and comes with the ID that it ages by.
+    pub objects: Vec<(Object, ContentId)>,
+    pub next: Option<String>,
+}
+
+/// Advances a bucket's scan.
 #[derive(Clone, Debug)]
 pub struct ExpiryStep {
     pub bucket: String,
     pub from: Expiry,
     pub to: Expiry,
-    /// It covers over an hour. Objects that arrived during it age from its end: their clock may have lagged.
-    pub is_long: bool,
     /// As `IndexQuery::ExpiryPage` has returned them.
-    pub objects: Vec<Object>,
+    pub objects: Vec<(Object, ContentId)>,
     pub multiparts: Vec<Version>,
 }
 
-wire!(struct Expiry { rules, time_ms, lag_ms, epoch, cursor });
-wire!(struct ExpiryStep { bucket, from, to, is_long, objects, multiparts });
+wire!(struct Expiry { rules, first_rules, first_set_ms, scanned_ms, cursor });
+wire!(struct ExpiryPage { objects, next });
+wire!(struct ExpiryStep { bucket, from, to, objects, multiparts });
 
 impl Index {
-    /// A bucket that has rules keeps its time: scripts set them at every start, also under a wrong clock.
-    pub(super) fn restart_expiry(&mut self, bucket: &str, time_ms: u64) {
+    /// A bucket that has rules keeps its date: scripts set them at every start, also under a wrong clock.
+    pub(super) fn restart_expiry(&mut self, bucket: &str, now_ms: u64) {
         let (rules, cursor) = (self.new_id(), Some((0, String::new())));
+        let scanned_ms = self.uptime.total_ms;
         let expiry = match self.expiries.get(bucket) {
-            Some(old) => Expiry { rules, cursor, ..*old },
-            None => Expiry { rules, time_ms, lag_ms: 0, epoch: rules, cursor },
+            Some(old) => Expiry { rules, scanned_ms, cursor, ..*old },
+            None => Expiry { rules, first_rules: rules, first_set_ms: now_ms, scanned_ms, cursor },
         };
         self.save_expiry(bucket, expiry);
     }
 
-    pub(super) fn stop_expiry(&mut self, bucket: &str) -> Result<(), EngineError> {
-        if let Some(Expiry { epoch, .. }) = Arc::make_mut(&mut self.expiries).remove(bucket) {
+    pub(super) fn stop_expiry(&mut self, bucket: &str) {
+        if Arc::make_mut(&mut self.expiries).remove(bucket).is_some() {
             self.records.delete(Section::Expiries, bucket);
-            for (_, to_ms) in self.long_steps_after(epoch, 0)? {
-                self.records.delete(Section::LongSteps, key_in(epoch, to_ms));
-            }
         }
-        Ok(())
     }
 
     /// Returns whether the step was current.
@@ -74,12 +77,8 @@ impl Index {
         if self.expiries.get(&step.bucket) != Some(&step.from) {
             return Ok(false);
         }
-        if step.is_long {
-            let times = (step.from.time_ms, step.to.time_ms);
-            self.records.put(Section::LongSteps, key_in(step.to.epoch, step.to.time_ms), &times);
-        }
         for seen in step.objects {
-            let Some(file) = self.file(&seen.file.path)? else { continue };
+            let Some(file) = self.file(&seen.0.file.path)? else { continue };
             let current = self.describe_for_expiry(file.clone())?;
             if current == seen {
                 self.remove(&file)?;
@@ -94,12 +93,12 @@ impl Index {
         Ok(true)
     }
 
-    pub(super) fn expiry_page(&self, list: &ListObjects) -> Result<ObjectPage, EngineError> {
+    pub(super) fn expiry_page(&self, list: &ListObjects) -> Result<ExpiryPage, EngineError> {
         let files = listing::page_with_markers(&self.records, list)?;
-        let (mut page, mut bytes) = (ObjectPage { next: files.next, ..ObjectPage::default() }, 0);
+        let (mut page, mut bytes) = (ExpiryPage { objects: Vec::new(), next: files.next }, 0);
         for file in files.files {
             if bytes > MAX_PAGE_BYTES {
-                page.next = page.objects.last().map(|last| last.file.path.clone());
+                page.next = page.objects.last().map(|(last, _)| last.file.path.clone());
                 break;
             }
             let object = self.describe_for_expiry(file)?;
@@ -109,36 +108,11 @@ impl Index {
         Ok(page)
     }
 
-    /// Its modification time is in the bucket's time, if that is known.
-    fn describe_for_expiry(&self, file: FileInfo) -> Result<Object, EngineError> {
+    fn describe_for_expiry(&self, file: FileInfo) -> Result<(Object, ContentId), EngineError> {
+        let arrival = self.arrival(file.id)?;
         let mut object = describe(&self.records, file)?;
-        object.attributes.properties.retain(|name, _| name == TAGS || name == ARRIVAL);
-        let expiry = top_directory(&object.file.path).and_then(|name| self.expiries.get(name));
-        if let Some((expiry, arrival)) = expiry.zip(object.attributes.properties.get(ARRIVAL))
-            && let Some(Ok(time_ms)) =
-                arrival.strip_suffix(&format!(" {}", expiry.epoch.0)).map(str::parse::<u64>)
-        {
-            object.file.modified_ms = time_ms;
-        }
-        if let Some(expiry) = expiry {
-            let steps = self.long_steps_after(expiry.epoch, object.file.modified_ms)?;
-            if let Some(&(from_ms, to_ms)) = steps.first()
-                && from_ms <= object.file.modified_ms
-            {
-                object.file.modified_ms = to_ms;
-            }
-        }
-        Ok(object)
-    }
-
-    /// The start and end of each long step that ends after this time, in order.
-    fn long_steps_after(
-        &self,
-        epoch: ContentId,
-        time_ms: u64,
-    ) -> Result<Vec<(u64, u64)>, EngineError> {
-        let from = key_in(epoch, time_ms.min(u64::MAX - 1) + 1);
-        self.records.range(Section::LongSteps, &from, &key_in(epoch, u64::MAX))
+        object.attributes.properties.retain(|name, _| name == TAGS);
+        Ok((object, arrival))
     }
 
     fn save_expiry(&mut self, bucket: &str, expiry: Expiry) {

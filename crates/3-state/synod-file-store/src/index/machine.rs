@@ -13,6 +13,7 @@ use synod_request::files::{
 use synod_request::rows::Summary;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
+use super::ages::Uptime;
 use super::failure::separate;
 use super::holds::Holds;
 use super::multipart::{Sessions, load_sessions};
@@ -32,6 +33,7 @@ pub struct Index {
     pub(super) holds: Holds,
     pub(super) sessions: Sessions,
     pub(super) receipts: Receipts,
+    pub(super) uptime: Uptime,
     /// By bucket. It is shared with `activity`.
     pub(super) expiries: Arc<BTreeMap<String, Expiry>>,
 }
@@ -41,10 +43,16 @@ pub struct Index {
 pub struct IndexActivity {
     has_backlog: AtomicBool,
     oldest_multipart_ms: AtomicU64,
+    uptime_ms: AtomicU64,
     expiries: Mutex<Arc<BTreeMap<String, Expiry>>>,
 }
 
 impl IndexActivity {
+    /// The time that ticks have counted, as this replica knows it.
+    pub fn uptime_ms(&self) -> u64 {
+        self.uptime_ms.load(Relaxed)
+    }
+
     /// The buckets with expiry rules, as this replica knows them.
     pub fn expiries(&self) -> Arc<BTreeMap<String, Expiry>> {
         lock(&self.expiries).clone()
@@ -92,6 +100,7 @@ impl Index {
             holds: Holds::load(&records)?,
             sessions: load_sessions(&records)?,
             receipts: Receipts::load(&records)?,
+            uptime: records.get(Section::Uptime, [])?.unwrap_or_default(),
             expiries: Arc::new(records.load(Section::Expiries)?),
             records,
             header,
@@ -130,6 +139,10 @@ impl Index {
                 return Ok(Ok::<_, FileError>(self.apply_once(attempt, change)?).to_bytes());
             }
             IndexCommand::ExpireMultiparts { before_ms } => self.expire_multiparts(before_ms)?,
+            IndexCommand::AbortIdle(uploads) => self.abort_idle(&uploads)?,
+            IndexCommand::Tick { from_ms, to_ms } => {
+                return Ok(Ok::<_, FileError>(self.tick(from_ms, to_ms)).to_bytes());
+            }
             IndexCommand::SetUploader { upload, user } => self.set_uploader(&upload, user)?,
             IndexCommand::AdvanceExpiry(step) => {
                 return Ok(Ok::<_, FileError>(self.advance_expiry(step)?).to_bytes());
@@ -195,7 +208,7 @@ impl Index {
         self.close_upload(id);
         let file = FileInfo { path, id, size_bytes, modified_ms: now_ms, layout };
         self.link(&file);
-        self.record_arrival(&file)?;
+        self.record_arrival(id);
         Ok(Ok(file))
     }
 
@@ -307,6 +320,7 @@ impl Index {
         self.activity.has_backlog.store(has_backlog, Relaxed);
         let oldest_ms = self.sessions.keys().next().map_or(u64::MAX, |(active_ms, _)| *active_ms);
         self.activity.oldest_multipart_ms.store(oldest_ms, Relaxed);
+        self.activity.uptime_ms.store(self.uptime.total_ms, Relaxed);
         lock(&self.activity.expiries).clone_from(&self.expiries);
     }
 
@@ -366,6 +380,14 @@ impl Index {
                 Ok::<_, FileError>(pieces.first().map(|piece| piece.key)).to_bytes()
             }
             IndexQuery::ExpiryPage(list) => Ok::<_, FileError>(self.expiry_page(&list)?).to_bytes(),
+            IndexQuery::Ages(ids) => {
+                let ages: Result<Vec<u64>, _> = ids.into_iter().map(|id| self.age_ms(id)).collect();
+                Ok::<_, FileError>(ages?).to_bytes()
+            }
+            IndexQuery::IdleMultiparts { before_ms, idle_ms } => {
+                Ok::<_, FileError>(self.idle_multiparts(before_ms, idle_ms)?).to_bytes()
+            }
+            IndexQuery::HasAcls(bucket) => separate(self.has_acls(&bucket))?.to_bytes(),
             IndexQuery::MayContinue { upload, user } => {
                 Ok::<_, FileError>(self.may_continue(&upload, user)?).to_bytes()
             }

@@ -1,5 +1,6 @@
 //! The partition that maps paths to contents, and tracks uploads and garbage.
 
+mod ages;
 mod buckets;
 mod command;
 mod expiry;
@@ -17,7 +18,7 @@ mod uploaders;
 mod usage;
 
 pub use command::{Attempt, Backlog, IndexCommand, IndexQuery};
-pub use expiry::{Expiry, ExpiryStep};
+pub use expiry::{Expiry, ExpiryPage, ExpiryStep};
 pub use machine::{Index, IndexActivity};
 pub use pieces::Piece;
 pub use properties::BucketReport;

@@ -13,7 +13,7 @@ use synod_request::objects::{
 use synod_storage::engine::EngineError;
 
 use super::Index;
-use super::failure::Failure;
+use super::failure::{Failure, separate};
 use super::machine::key;
 use super::objects::Description;
 use super::pieces::{Extent, key_in};
@@ -81,6 +81,7 @@ impl Index {
         session.size_bytes += size_bytes;
         session.active_ms = session.active_ms.max(new.time_ms);
         self.open_session(&session);
+        self.record_arrival(upload.id);
         if layout.is_inline(size_bytes) {
             self.header.size_bytes += size_bytes;
         }
@@ -116,7 +117,6 @@ impl Index {
         }
         let replaced = self.expected(&upload.path, expect)?;
         self.close_session(&session)?;
-        self.records.delete(Section::Uploaders, key(upload.id));
         for own in unused {
             self.discard_part(upload.id, own.part.number)?;
         }
@@ -148,6 +148,10 @@ impl Index {
     }
 
     pub(super) fn expire_multiparts(&mut self, before_ms: u64) -> Result<(), EngineError> {
+        // The proposer has not yet learned of format 5, and has only a wall clock to go by.
+        if self.uptime.total_ms > 0 {
+            return Ok(());
+        }
         let expired = self.sessions.range(..(before_ms, ContentId(0))).take(EXPIRIES_PER_STEP);
         for name in Vec::from_iter(expired.map(|((_, id), path)| session_key(path, *id))) {
             if let Some(session) = self.records.get(Section::Sessions, name)? {
@@ -157,9 +161,39 @@ impl Index {
         Ok(())
     }
 
+    pub(super) fn idle_multiparts(
+        &self,
+        before_ms: u64,
+        idle_ms: u64,
+    ) -> Result<Vec<(Version, ContentId)>, EngineError> {
+        let mut idle = Vec::new();
+        for ((_, id), path) in self.sessions.range(..(before_ms, ContentId(0))) {
+            let arrival = self.arrival(*id)?;
+            if self.age_ms(arrival)? >= idle_ms {
+                idle.push((Version { path: path.clone(), id: *id }, arrival));
+            }
+            if idle.len() == EXPIRIES_PER_STEP {
+                break;
+            }
+        }
+        Ok(idle)
+    }
+
+    pub(super) fn abort_idle(&mut self, idle: &[(Version, ContentId)]) -> Result<(), EngineError> {
+        for (upload, arrival) in idle {
+            if self.arrival(upload.id)? == *arrival
+                && let Ok(session) = separate(self.session(upload))?
+            {
+                self.abort_multipart(&session)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Those of an upload or of an object.
     pub(super) fn discard_parts(&mut self, owner: ContentId) -> Result<(), EngineError> {
         self.records.delete(Section::Uploaders, key(owner));
+        self.forget_arrival(owner)?;
         let mut end = 0;
         for own in self.all_parts(owner)? {
             end += self.discard_part(owner, own.part.number)?;

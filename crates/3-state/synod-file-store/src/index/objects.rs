@@ -136,12 +136,14 @@ impl Index {
         self.put_counted(Section::Descriptions, &key(file.id), description);
         self.link(file);
         self.list_if_public(file, &description.attributes.properties);
-        self.record_arrival(file)
+        self.record_arrival(file.id);
+        Ok(())
     }
 
     /// Frees the contents of a file that has neither a path nor a hold.
     pub(super) fn discard(&mut self, file: &FileInfo) -> Result<(), EngineError> {
         self.records.delete(Section::Inline, key(file.id));
+        self.forget_arrival(file.id)?;
         match self.take_counted::<Description>(Section::Descriptions, &key(file.id))? {
             Some(own) if own.part_count > 0 => self.discard_parts(file.id)?,
             Some(_) if file.layout.is_inline(file.size_bytes) => {}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_base::wire;
 use synod_request::files::{FileInfo, directory_prefix};
-use synod_request::objects::property::{ACL, ARRIVAL, POLICY};
+use synod_request::objects::property::{ACL, POLICY};
 use synod_request::objects::{Bucket, Object, Properties, check_properties};
 use synod_storage::engine::EngineError;
 
@@ -53,22 +53,8 @@ impl Index {
             self.put_counted(Section::Public, file.path.as_bytes(), &file.path);
         }
         self.link(&file);
-        self.record_arrival(&file)?;
+        self.record_arrival(file.id);
         Ok(file)
-    }
-
-    /// Lets a file age from now, also if it was moved here or the clock is not the bucket's time.
-    pub(super) fn record_arrival(&mut self, file: &FileInfo) -> Result<(), EngineError> {
-        let expiry = top_directory(&file.path).and_then(|bucket| self.expiries.get(bucket));
-        let Some(expiry) = expiry else { return Ok(()) };
-        let time_ms = expiry.time_ms.max(file.modified_ms.saturating_sub(expiry.lag_ms));
-        if time_ms == file.modified_ms {
-            return Ok(());
-        }
-        let mut object = describe(&self.records, file.clone())?;
-        let arrival = format!("{time_ms} {}", expiry.epoch.0);
-        object.attributes.properties.insert(ARRIVAL.into(), arrival);
-        self.save_description(object)
     }
 
     pub(super) fn list_if_public(&mut self, file: &FileInfo, properties: &Properties) {
@@ -80,6 +66,11 @@ impl Index {
     /// Returns whether it was listed.
     pub(super) fn unlist_public(&mut self, file: &FileInfo) -> Result<bool, EngineError> {
         Ok(self.take_counted::<String>(Section::Public, file.path.as_bytes())?.is_some())
+    }
+
+    pub(super) fn has_acls(&self, bucket: &str) -> Result<bool, Failure> {
+        Ok(self.bucket(bucket)?.properties.contains_key(ACL)
+            || self.records.has_prefix(Section::Public, &directory_prefix(bucket))?)
     }
 
     fn save_description(&mut self, object: Object) -> Result<(), EngineError> {
@@ -110,15 +101,18 @@ impl Index {
             None,
             |Bucket { name, mut properties, .. }| {
                 properties.retain(|name, _| name == ACL || name == POLICY);
-                let expiry_time_ms = self.expiries.get(&name).map(|own| own.time_ms);
-                if !properties.is_empty() || expiry_time_ms.is_some() {
-                    let report =
-                        BucketReport { properties, expiry_time_ms, ..BucketReport::default() };
+                if !properties.is_empty() || self.expiries.contains_key(&name) {
+                    let report = BucketReport { properties, ..BucketReport::default() };
                     all.insert(directory_prefix(&name), report);
                 }
                 all.len() < REPORTS_PER_PAGE
             },
         )?;
+        for (directory, report) in &mut all {
+            if let Some(own) = self.expiries.get(directory.trim_end_matches('/')) {
+                report.expiry_time_ms = Some(own.first_set_ms + self.age_ms(own.first_rules)?);
+            }
+        }
         for _ in 0..REPORTS_PER_PAGE {
             let mut paths = Vec::<String>::new();
             self.records.scan(Section::Public, &from, None, |path: String| {

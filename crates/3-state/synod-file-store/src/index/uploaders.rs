@@ -1,6 +1,7 @@
 //! Who has opened an upload. It is recorded only for users who may not touch the uploads of others.
 
 use synod_request::files::Version;
+use synod_request::objects::has_parts;
 use synod_storage::engine::EngineError;
 
 use super::Index;
@@ -22,7 +23,10 @@ impl Index {
 
     /// A commit may be repeated after its upload has ended. An ID that is not issued yet may become anyone's.
     pub(super) fn may_continue(&self, upload: &Version, user: String) -> Result<bool, EngineError> {
-        if self.is_in_progress(upload)? {
+        // The parts of a completed upload can still be listed, so its object keeps the record.
+        if self.is_in_progress(upload)?
+            || self.current(upload)?.is_some_and(|file| has_parts(file.layout))
+        {
             return Ok(
                 self.records.get::<String>(Section::Uploaders, key(upload.id))? == Some(user)
             );

@@ -167,9 +167,31 @@ fn set(path: &str, key: &str) -> ObjectChange {
 }
 
 impl Replica {
-    fn scanned(&mut self) -> Vec<Object> {
+    fn scanned(&mut self) -> Vec<(Object, ContentId)> {
         let all = IndexQuery::ExpiryPage(ListObjects::below("b/", String::new()));
-        self.query::<ObjectPage>(all).unwrap().objects
+        self.query::<ExpiryPage>(all).unwrap().objects
+    }
+
+    fn tick(&mut self, from_ms: u64, to_ms: u64) -> bool {
+        self.apply(IndexCommand::Tick { from_ms, to_ms }).unwrap()
+    }
+
+    fn age_ms(&mut self, id: ContentId) -> u64 {
+        self.query::<Vec<u64>>(IndexQuery::Ages(vec![id])).unwrap()[0]
+    }
+
+    fn move_away_and_back(&mut self, path: &str) {
+        for (from, to) in [(path, "c/k"), ("c/k", path)] {
+            let pairs = vec![(from.into(), to.into())];
+            let rename = Rename { from_prefix: String::new(), to_prefix: String::new(), pairs };
+            assert_eq!(self.apply(IndexCommand::Rename(rename)), Ok(true));
+        }
+    }
+
+    fn complete(&mut self, upload: Version, part: (u32, ContentId)) {
+        let (attributes, expect) = (Attributes::default(), Expect::Anything);
+        self.change(ObjectChange::Complete { upload, parts: vec![part], attributes, expect })
+            .unwrap();
     }
 
     /// A step that deletes all that the bucket has now.
@@ -181,7 +203,6 @@ impl Replica {
             bucket: "b".into(),
             from,
             to,
-            is_long: false,
             objects,
             multiparts,
         })
@@ -192,7 +213,7 @@ impl Replica {
 fn expiry_spares_what_has_changed_since_its_scan() {
     let mut index = Replica::with_bucket();
     index.change(set_rules()).unwrap();
-    for path in ["b/old", "b/replaced", "b/tagged"] {
+    for path in ["b/moved", "b/old", "b/replaced", "b/tagged"] {
         index.change(put(path, Expect::Absent)).unwrap();
     }
     let by_old_rules = index.expire_all(Vec::new());
@@ -201,49 +222,94 @@ fn expiry_spares_what_has_changed_since_its_scan() {
 
     let upload = index.multipart();
     let (_, part) = index.part(&upload, 1);
+    assert!(index.tick(0, 1));
     let step = index.expire_all(vec![upload]);
+    index.move_away_and_back("b/moved");
     index.change(put("b/replaced", Expect::Present)).unwrap();
     index.change(set("b/tagged", property::TAGS)).unwrap();
     assert_eq!(index.apply::<bool>(step), Ok(true));
-    let left = Vec::from_iter(index.scanned().into_iter().map(|own| own.file.path));
-    assert_eq!(left, ["b/replaced", "b/tagged"]);
+    let left = Vec::from_iter(index.scanned().into_iter().map(|(own, _)| own.file.path));
+    assert_eq!(left, ["b/moved", "b/replaced", "b/tagged"]);
     assert_eq!(index.garbage(), [part]);
 }
 
 #[test]
-fn objects_age_by_their_buckets_time_until_its_rules_are_deleted() {
-    let (mut index, at) = (Replica::with_bucket(), |now_ms| Attempt { now_ms, ..attempt() });
-    let times = |index: &mut Replica| {
-        Vec::from_iter(index.scanned().iter().map(|own| own.file.modified_ms))
-    };
-    index.propose(at(900), set_rules()).unwrap();
-    let IndexCommand::AdvanceExpiry(mut step) = index.expire_all(Vec::new()) else { panic!() };
-    step.to.lag_ms = 7000;
-    assert_eq!(index.apply::<bool>(IndexCommand::AdvanceExpiry(step)), Ok(true));
-    index.propose(at(8000), set_rules()).unwrap();
-    index.propose(at(8000), put("b/ahead", Expect::Absent)).unwrap();
-    index.propose(at(5), put("b/behind", Expect::Absent)).unwrap();
-    assert_eq!(times(&mut index), [1000, 900]);
-
-    let (name, key) = ("b".into(), property::LIFECYCLE.into());
-    index.change(ObjectChange::SetBucketProperty { name, key, value: None }).unwrap();
-    index.propose(at(8000), set_rules()).unwrap();
-    assert_eq!(times(&mut index)[0], 8000);
+fn no_clock_and_no_order_of_ticks_makes_anything_older_than_it_is() {
+    for seed in (0..50).map(synod_features::seed) {
+        let (mut index, mut rng) = (Replica::with_bucket(), fastrand::Rng::with_seed(seed));
+        index.put("b/k");
+        let (mut upload, mut multipart) = (index.begin("b/k"), index.multipart());
+        let (mut real_ms, mut arrived_ms, mut opened_ms) = (0, 0, 0);
+        // The uptime that each node has seen, and when.
+        let mut seen = [(0, 0); 3];
+        for _ in 0..200 {
+            real_ms += rng.u64(1..1000);
+            let (node, action) = (rng.usize(..3), rng.u32(..40));
+            match action {
+                0 => {
+                    let wrong = Attempt { now_ms: rng.u64(..1 << 20), ..attempt() };
+                    index.propose(wrong, put("b/k", Expect::Anything)).unwrap();
+                }
+                1 => {
+                    index.commit(&upload, Condition::Always).unwrap();
+                    upload = index.begin("b/k");
+                }
+                2 => {
+                    let part = index.part(&multipart, 1);
+                    index.complete(multipart, part);
+                    (multipart, opened_ms) = (index.multipart(), real_ms);
+                }
+                3 => index.move_away_and_back("b/k"),
+                4..25 => seen[node] = (index.1.activity().uptime_ms(), real_ms),
+                _ => _ = index.tick(seen[node].0, seen[node].0 + real_ms - seen[node].1),
+            }
+            if action < 4 {
+                arrived_ms = real_ms;
+            }
+            let arrival = index.scanned()[0].1;
+            assert!(index.age_ms(arrival) <= real_ms - arrived_ms, "seed {seed}");
+            assert!(index.age_ms(multipart.id) <= real_ms - opened_ms, "seed {seed}");
+        }
+        let (arrival, uptime_ms) = (index.scanned()[0].1, index.1.activity().uptime_ms());
+        assert!(index.tick(uptime_ms, real_ms + 1) && index.tick(real_ms + 1, 2 * real_ms + 1));
+        assert!(index.age_ms(arrival) >= real_ms, "seed {seed}");
+    }
 }
 
 #[test]
-fn an_object_written_after_an_outage_does_not_age_by_it() {
-    let (mut index, at) = (Replica::with_bucket(), |now_ms| Attempt { now_ms, ..attempt() });
-    index.propose(at(800), put("b/old", Expect::Absent)).unwrap();
-    index.propose(at(900), set_rules()).unwrap();
-    index.propose(at(5), put("b/clock-behind", Expect::Absent)).unwrap();
-    index.propose(at(901), put("b/clock-stopped", Expect::Absent)).unwrap();
-    let IndexCommand::AdvanceExpiry(mut step) = index.expire_all(Vec::new()) else { panic!() };
-    (step.to.time_ms, step.is_long) = (9000, true);
-    assert_eq!(index.apply::<bool>(IndexCommand::AdvanceExpiry(step)), Ok(true));
-    index.propose(at(9001), put("b/later", Expect::Absent)).unwrap();
-    let times = Vec::from_iter(index.scanned().iter().map(|own| own.file.modified_ms));
-    assert_eq!(times, [9000, 9000, 9001]);
+fn a_buckets_date_ignores_the_clock_until_its_rules_are_deleted() {
+    let date_after_setting = |index: &mut Replica, now_ms| {
+        index.propose(Attempt { now_ms, ..attempt() }, set_rules()).unwrap();
+        let reports: std::collections::BTreeMap<String, BucketReport> =
+            index.query(IndexQuery::Reports(String::new())).unwrap();
+        reports["b/"].expiry_time_ms
+    };
+    let mut index = Replica::with_bucket();
+    assert_eq!(date_after_setting(&mut index, 900), Some(900));
+    assert!(index.tick(0, 5000) && index.tick(5000, 5100));
+    assert_eq!(date_after_setting(&mut index, 8000), Some(1000));
+    let (name, key) = ("b".into(), property::LIFECYCLE.into());
+    index.change(ObjectChange::SetBucketProperty { name, key, value: None }).unwrap();
+    assert_eq!(date_after_setting(&mut index, 8000), Some(8000));
+}
+
+#[test]
+fn a_clock_that_is_ahead_makes_no_multipart_upload_idle() {
+    let idle = |index: &mut Replica| -> Vec<(Version, ContentId)> {
+        index.query(IndexQuery::IdleMultiparts { before_ms: u64::MAX, idle_ms: 100 }).unwrap()
+    };
+    let mut index = Replica::with_bucket();
+    let (abandoned, resumed) = (index.multipart(), index.multipart());
+    let (_, part) = index.part(&abandoned, 1);
+    assert!(index.tick(0, 500) && index.tick(500, 599));
+    assert_eq!(index.apply(IndexCommand::ExpireMultiparts { before_ms: u64::MAX }), Ok(true));
+    assert_eq!(idle(&mut index), []);
+    assert!(index.tick(599, 600));
+    let both = idle(&mut index);
+    assert_eq!(both.len(), 2);
+    index.part(&resumed, 1);
+    assert_eq!(index.apply(IndexCommand::AbortIdle(both)), Ok(true));
+    assert_eq!((idle(&mut index), index.garbage()), (vec![], vec![part]));
 }
 
 #[test]
@@ -266,6 +332,9 @@ fn only_its_uploader_may_continue_an_open_upload() {
     index.commit(&plain, Condition::Always).unwrap();
     assert_eq!(allowed(&mut index, &plain), [true, true]);
     assert_eq!(allowed(&mut index, &Version { id: ContentId(1000), ..plain }), [false, false]);
+    let part = index.part(&multipart, 1);
+    index.complete(multipart.clone(), part);
+    assert_eq!(allowed(&mut index, &multipart), [true, false]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use synod_fuzz::Target;
 use synod_request::files::{ContentId, FileInfo, Layout, Version};
-use synod_request::objects::property::{ARRIVAL, TAGS};
+use synod_request::objects::property::TAGS;
 use synod_request::objects::{Attributes, Multipart, Object};
 
 use super::*;
@@ -80,27 +80,60 @@ fn a_policy_with_any_part_that_cannot_be_enforced_is_refused() {
     }
 }
 
+fn object(path: &str, size_bytes: u64, tags: &str, modified_ms: u64) -> Object {
+    let (id, layout) = (ContentId(1), Layout::DEFAULT);
+    let file = FileInfo { path: path.into(), id, size_bytes, modified_ms, layout };
+    let properties = [(TAGS.into(), tags.into())].into();
+    Object { file, attributes: Attributes { etag: String::new(), properties }, part_count: 0 }
+}
+
 #[test]
 fn a_rule_is_due_at_the_midnight_after_its_days_if_all_its_filters_match() {
     let stored = Lifecycle::parse(RULES.as_bytes()).unwrap().into_xml();
     let rules = Lifecycle::parse(stored.as_bytes()).unwrap();
-    let (id, layout) = (ContentId(1), Layout::DEFAULT);
-    let due = |path: &str, size_bytes: u64, tags: &str, arrival: &str| {
-        let file = FileInfo { path: path.into(), id, size_bytes, modified_ms: 150, layout };
-        let properties = [(TAGS.into(), tags.into()), (ARRIVAL.into(), arrival.into())].into();
-        let attributes = Attributes { etag: String::new(), properties };
-        rules.expiry(&Object { file, attributes, part_count: 0 }, 100).map(|(due, _)| due)
+    let due = |path: &str, size_bytes: u64, tags: &str| {
+        rules.expiry(&object(path, size_bytes, tags, 150), 100).map(|(due, _)| due)
     };
-    assert_eq!(due("b/t/k", 8, "a=b+c&d=e", ""), Some(400));
-    assert_eq!(due("b/t/k", 8, "a=b+c", "950"), Some(1200));
+    assert_eq!(due("b/t/k", 8, "a=b+c&d=e"), Some(400));
     for (path, size, tags) in [("b/u/k", 8, "a=b+c"), ("b/t/k", 9, "a=b+c"), ("b/t/k", 8, "a=b")] {
-        assert_eq!(due(path, size, tags, ""), None);
+        assert_eq!(due(path, size, tags), None);
     }
-    let aborts = ["b/u/k", "b/t/k"].map(|path| {
-        let upload = Version { path: path.into(), id };
-        rules.abort_time(&Multipart { upload, created_ms: 150, properties: [].into() }, 100)
-    });
-    assert_eq!((aborts, rules.prefixes()), ([Some(300), None], vec!["t/"]));
+    assert_eq!(rules.prefixes(), ["t/"]);
+}
+
+#[test]
+fn no_wrong_clock_ends_a_rules_days_early() {
+    let rules = Lifecycle::parse(RULES.as_bytes()).unwrap();
+    let decide = |created_ms: u64, now_ms: u64, age_ms: u64| {
+        let clock = ExpiryClock { now_ms, counted_ms: now_ms, day_ms: 100 };
+        let aborts = |path: &str| {
+            let upload = Version { path: path.into(), id: ContentId(1) };
+            rules.aborts(&Multipart { upload, created_ms, properties: [].into() }, age_ms, clock)
+        };
+        assert!(!aborts("b/t/k"));
+        (aborts("b/u/k"), rules.deletes(&object("b/t/k", 8, "a=b+c", created_ms), age_ms, clock))
+    };
+    for start_ms in [1000, 1001, 1050, 1099] {
+        for (behind_ms, ahead_ms) in [(0, 0), (1, 0), (0, 1), (4, 4), (1000, 0), (0, 1000)] {
+            let at =
+                |real_ms: u64| decide(start_ms - behind_ms, real_ms + ahead_ms, real_ms - start_ms);
+            assert_eq!([1199, 1299, 1399].map(at), [(false, false), (true, false), (true, true)]);
+        }
+    }
+    assert_eq!(decide(1000, 1199, 5000), (false, false));
+}
+
+#[test]
+fn a_date_must_have_passed_by_the_cluster_time_and_by_the_counted_time() {
+    let xml = RULES.replace("<Days>2</Days>", "<Date>1970-01-02T00:00:00Z</Date>");
+    let rules = Lifecycle::parse(xml.as_bytes()).unwrap();
+    let safe_ms = DAY_MS + 15 * 60_000;
+    for (now_ms, counted_ms, is_due) in
+        [(DAY_MS, safe_ms, true), (u64::MAX, safe_ms - 1, false), (DAY_MS - 1, u64::MAX, false)]
+    {
+        let clock = ExpiryClock { now_ms, counted_ms, day_ms: DAY_MS };
+        assert_eq!(rules.deletes(&object("b/t/k", 8, "a=b+c", 0), 0, clock), is_due);
+    }
 }
 
 #[test]

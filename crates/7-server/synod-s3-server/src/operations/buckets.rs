@@ -50,10 +50,15 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
         (None, Some(OWNER_ENFORCED)) => Some((OWNERSHIP, OWNER_ENFORCED.to_owned())),
         (acl, _) => acl.map(|acl| (ACL, acl)),
     };
+    let disables_acls = matches!(setting, Some((OWNERSHIP, _)));
     // rclone creates the bucket before it uploads, even as a user with rights on only a part of it.
     let created = match call.objects.bucket(name).await {
         Ok(old) if matches!(&setting, Some((ACL, acl)) if old.properties.get(ACL) != Some(acl)) => {
             return Err(Code::BucketAlreadyOwnedByYou.because("the bucket exists with another ACL"));
+        }
+        // The answer is a success, so ACLs must be disabled afterwards.
+        Ok(old) if disables_acls && !has_region && !old.properties.contains_key(OWNERSHIP) => {
+            Ok(())
         }
         Ok(_) => Err(FileError::Exists(name.clone())),
         Err(_) => {
@@ -66,7 +71,7 @@ pub(super) async fn create(call: &mut Call, body: &mut RequestBody) -> Result<Re
     {
         let set = call.objects.set_bucket_property(name, key, Some(value)).await.map_err(failed);
         set.map_err(|error| {
-            let why = format!("the bucket was created, but {key} failed: {}", error.message);
+            let why = format!("the bucket exists, but {key} failed: {}", error.message);
             error.code.because(why)
         })?;
     }

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use synod_archive::{BackupError, BackupKey, Location, Reader};
 use synod_base::readable::counted;
 use synod_client::system_time_ms;
-use synod_files::objects::property::{ACL, ARRIVAL, LIFECYCLE, POLICY};
+use synod_files::objects::property::{ACL, LIFECYCLE, POLICY};
 use synod_files::objects::{Attributes, Bucket, Expect, Objects, Part, Properties};
 use synod_files::{
     FileError, FileInfo, Files, List, Version, check_prefix, directory_prefix, path_of_url,
@@ -161,9 +161,7 @@ async fn copy_files(
     let copy = async |file: FileInfo| {
         let path = format!("{target}{}", &file.path[source.len()..]);
         if let Some(mut attributes) = directory.attributes(&file)? {
-            attributes
-                .properties
-                .retain(|name, _| name != ARRIVAL && (name != ACL || source == target));
+            attributes.properties.retain(|name, _| name != ACL || source == target);
             return copy_object(files, directory, &file, &path, attributes).await;
         }
         let mut upload = files.create(&path).await?;

@@ -73,10 +73,28 @@ class Adding(BucketTest):
     def test_the_uploads_of_others_need_the_full_right(self) -> None:
         user = self.new_user("write new-files")
         other = {"UploadId": s3.create_multipart_upload(**self.at())["UploadId"], **self.at()}
-        with self.fails("AccessDenied"):
-            user.upload_part(**other, PartNumber=1, Body=b"x")
-        with self.fails("AccessDenied"):
-            user.abort_multipart_upload(**other)
+        part = {"PartNumber": 1, "ETag": s3.upload_part(**other, PartNumber=1, Body=b"x")["ETag"]}
+        parts = {"MultipartUpload": {"Parts": [part]}}
+        s3.put_object(**self.at("source"), Body=b"y", ACL="public-read")
+        for state in "open", "completed":
+            for call, arguments in [
+                (user.list_parts, other),
+                (user.list_multipart_uploads, {"Bucket": self.bucket}),
+                (user.upload_part, other | {"PartNumber": 1, "Body": b"y"}),
+                (user.upload_part_copy, other | {"PartNumber": 1, "CopySource": self.at("source")}),
+                (user.complete_multipart_upload, other | parts),
+                (user.abort_multipart_upload, other),
+            ]:
+                with self.subTest(call.__name__, state=state), self.fails("AccessDenied"):
+                    call(**arguments)
+            s3.complete_multipart_upload(**other, **parts)
+        s3.delete_object(**self.at())
+
+        own = {"UploadId": user.create_multipart_upload(**self.at("own"))["UploadId"], **self.at("own")}
+        user.upload_part(**own, PartNumber=1, Body=b"x")
+        self.assertEqual(len(user.list_parts(**own)["Parts"]), 1)
+        for _ in range(2):
+            user.complete_multipart_upload(**own, **parts)
         for sender in user, s3:
             sender.abort_multipart_upload(**self.at(), UploadId=user.create_multipart_upload(**self.at())["UploadId"])
 

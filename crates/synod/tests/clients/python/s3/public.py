@@ -80,6 +80,15 @@ class Public(BucketTest):
         with self.fails("InvalidArgument"):
             s3.put_bucket_acl(Bucket=self.bucket, ACL="public-read")
 
+    def test_creating_a_bucket_again_with_enforced_ownership_enforces_it_or_fails(self) -> None:
+        s3.put_object(**self.at(), ACL="public-read")
+        with self.fails("InvalidArgument"):
+            s3.create_bucket(Bucket=self.bucket, ObjectOwnership="BucketOwnerEnforced")
+        s3.put_object_acl(**self.at(), ACL="private")
+        s3.create_bucket(Bucket=self.bucket, ObjectOwnership="BucketOwnerEnforced")
+        with self.fails("InvalidArgument"):
+            s3.put_object_acl(**self.at(), ACL="public-read")
+
     def test_doctor_and_the_console_show_what_is_public(self) -> None:
         self.allow("GetObject", "/pub/*")
         s3.put_object(**self.at("logo"), ACL="public-read")

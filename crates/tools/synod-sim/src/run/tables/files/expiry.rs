@@ -1,6 +1,6 @@
 //! The client of expiry rules. It changes objects just when they are due, while a host's clock is wrong.
 //!
-//! - `file-lost`: an object is gone before its time, or although no rule covers it any more.
+//! - `file-lost`: an object or an upload is gone before its time, or although no rule covers it any more.
 //! - `tables-settle`: an object never expires, or its chunks stay.
 
 use std::time::Duration;
@@ -13,11 +13,12 @@ use tokio::time::Instant;
 use super::clients::Client;
 use crate::run::tables::work::pause;
 
-pub(super) const DAY_MS: u64 = 4_000;
+pub(super) const DAY_MS: u64 = 2_000;
 
 const BUCKET: &str = "expiring";
 const RULES: &str = "<LifecycleConfiguration>\
-    <Rule><Status>Enabled</Status><Prefix>aged/</Prefix>\
+    <Rule><Status>Enabled</Status><Prefix>aged/</Prefix><AbortIncompleteMultipartUpload>\
+    <DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>\
     <Expiration><Days>1</Days></Expiration></Rule>\
     <Rule><Status>Enabled</Status><Filter><Tag><Key>due</Key><Value/></Tag></Filter>\
     <Expiration><Date>1970-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
@@ -47,11 +48,19 @@ impl Client {
 
     async fn watch_aging(&mut self) -> Result<(), FileError> {
         let (path, started) = (format!("{BUCKET}/aged/{}", self.new_path()), Instant::now());
-        self.put_tagged(&path, "").await?;
+        let objects = self.files.objects();
+        let upload = match self.rng.u32(..3) {
+            0 => Some(objects.create_multipart(&path, [].into()).await?),
+            _ => self.put_tagged(&path, "").await.map(|()| None)?,
+        };
         while self.goes_on().await {
-            if self.files.find(&path).await?.is_none() {
+            let is_gone = match &upload {
+                Some(own) => matches!(objects.multipart(own).await, Err(FileError::UploadClosed)),
+                None => self.files.find(&path).await?.is_none(),
+            };
+            if is_gone {
                 let (age, is_closed) = (started.elapsed(), self.checker.open().is_closed);
-                self.checker.open().require(age > MIN_AGE || is_closed, "file-lost", || {
+                self.checker.open().require(age >= MIN_AGE || is_closed, "file-lost", || {
                     format!("{path} has expired after {age:?}")
                 });
                 self.checker.open().count("expired_objects");
@@ -107,5 +116,5 @@ pub(super) async fn finish(files: &Files) -> Result<usize, FileError> {
     Ok(left)
 }
 
-/// A day, less what the clocks of hosts may differ by.
-const MIN_AGE: Duration = Duration::from_millis(DAY_MS / 2);
+/// The rule's day, and the longest wait for midnight. No clock may shorten it.
+const MIN_AGE: Duration = Duration::from_millis(2 * DAY_MS);
