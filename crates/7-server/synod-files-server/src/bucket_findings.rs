@@ -92,7 +92,7 @@ fn of_time(name: &str, report: &BucketReport, now_ms: u64) -> Option<CheckFindin
              was stopped.",
             about(Duration::from_millis(gap_ms))
         ),
-        advice: "If the clocks are right and a rule has a Date, delete the rules and set them again.".into(),
+        advice: "For a rule with a Date, check the clocks, delete the rules and set them again.".into(),
     })
 }
 
