@@ -275,7 +275,7 @@ pub struct Ddl {
     pub statements: Vec<(ShardId, Vec<u8>)>,
     /// `TRUNCATE`, which also resets `AUTO_INCREMENT`.
     pub is_truncate: bool,
-    /// The old and new names of distributed tables.
+    /// The names of distributed tables before and after the whole statement.
     pub renames: Vec<(String, String)>,
     /// A `CREATE`, `ALTER` or `DROP INDEX` without the database's name, to try on an empty copy of the table.
     pub trial: Option<Vec<u8>>,
@@ -283,8 +283,12 @@ pub struct Ddl {
     /// before its name. `trial` is then what follows the name, and the shards get the resulting definition.
     pub derived_head: Option<Vec<u8>>,
     pub is_create: bool,
-    /// An `ALTER TABLE` that leaves its algorithm and its lock open, so that it may run on shadow tables.
+    /// An `ALTER TABLE` that may run on shadow tables.
     pub may_copy: bool,
+    /// It has an `ALGORITHM` or a `LOCK`.
+    pub names_algorithm: bool,
+    /// It renames a table more than once, so the definitions may not show whether it has run.
+    pub is_swap: bool,
     /// Whether a value that does not fit its new type is an error.
     pub is_strict: bool,
     /// The columns that it renames or drops, each with its new name.

@@ -1,5 +1,7 @@
 //! Reads a table's definition from a server.
 
+use std::collections::BTreeSet;
+
 use memchr::memmem;
 use synod_mysql_shards::Connection;
 use synod_mysql_wire::{SqlError, code};
@@ -50,6 +52,14 @@ impl Definition {
         let digits: String = digits.map(|digit| char::from(*digit)).collect();
         body.drain(start..start + COUNTER.len() + digits.len());
         Definition { body, next_id: digits.parse().unwrap_or(1) }
+    }
+
+    /// Leaves out the name and the columns, because MySQL prints a collation only if it was named.
+    pub fn lines(&self) -> BTreeSet<String> {
+        let text = String::from_utf8_lossy(&self.body);
+        let lines =
+            text.lines().map(|line| line.trim_start_matches([' ', ')']).trim_end_matches(','));
+        lines.filter(|line| !line.starts_with('`')).map(str::to_owned).collect()
     }
 
     /// The statement that creates an empty copy.

@@ -41,7 +41,9 @@ impl Job {
     /// Has no effect once the job must run to its end.
     pub fn cancel(&mut self, ending: JobState) {
         let is_decided = match &self.work {
-            Work::Ddl(change) => change.is_applied(),
+            Work::Ddl(change) => {
+                change.is_applied() || ending == JobState::Aborted && change.must_finish()
+            }
             Work::Reshard(reshard) => reshard.phase.is_decided(),
         };
         if self.is_running() && !is_decided && self.cancelled.is_none() {

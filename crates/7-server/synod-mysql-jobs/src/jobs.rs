@@ -1,6 +1,6 @@
 //! The jobs in the store: creating, listing and aborting them.
 
-use synod_base::Revision;
+use synod_base::{FormatVersion, Revision};
 use synod_client::{Consistency, Kv};
 use synod_mysql_shards::Cluster;
 use synod_mysql_wire::SqlError;
@@ -102,6 +102,11 @@ pub fn require_upgrade(cluster: &Cluster, feature: &str) -> Result<()> {
             "a node runs an older Synod, which does not support {feature}; finish the upgrade first"
         ))),
     }
+}
+
+/// Whether no node of release 9d10359 can take over a job.
+pub fn has_format_5(cluster: &Cluster) -> bool {
+    cluster.store.kv().node().summary().is_some_and(|node| node.format >= FormatVersion::V5)
 }
 
 /// Partial schema changes are counted apart, because their records are needed to finish them.

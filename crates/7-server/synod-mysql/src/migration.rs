@@ -1,9 +1,11 @@
 //! Runs DDL together with the moves of tables that it needs, so that a migration does not stop halfway.
 
+use std::sync::Arc;
+
 use synod_mysql_jobs::{Placement, find_placement, move_tables};
 use synod_mysql_shards::Row;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Context, Migration, Moves};
+use synod_sql::{Context, Migration, Moves, ShardId};
 
 use crate::client::Outcome;
 use crate::session::Session;
@@ -24,14 +26,26 @@ impl Session<'_> {
         let found =
             statement.migration(&Context { mode: self.settings.mode, ..Context::new(&catalog) })?;
         let Some(migration) = found else { return Box::pin(self.route_definition(request)).await };
+        for (name, rest) in &migration.optional {
+            if let Err(error) = Box::pin(self.definition_lines(name)).await {
+                let mut outcome = match rest {
+                    _ if error.code != code::NO_SUCH_TABLE => return Err(error),
+                    Some(rest) => self.run_rewritten(rest, request).await?,
+                    None => Outcome::default(),
+                };
+                self.add_ddl_note(error.code, error.message);
+                outcome.ok.warnings += 1;
+                return Ok(outcome);
+            }
+        }
         self.shards.release();
         let Placement { mut before, mut after, fallback, needs_stages } =
             Box::pin(find_placement(cluster, &migration, &self.settings.variables)).await?;
         if before.is_empty() {
-            return Box::pin(self.run_placed(request, &migration)).await;
+            return Box::pin(self.route_definition(request)).await;
         }
         if needs_stages {
-            return self.run_in_steps(request, &migration.stages).await;
+            return Box::pin(self.run_stages(request, &migration)).await;
         }
         let mut notes = Vec::new();
         match (self.move_for_ddl(&before, &mut notes).await, fallback) {
@@ -42,13 +56,11 @@ impl Session<'_> {
             }
             (result, _) => result?,
         }
-        let mut result = Box::pin(self.run_placed(request, &migration)).await;
+        let mut result = Box::pin(self.route_definition(request)).await;
         if let Err(error) = &result {
             after.clear();
             // Unless the statement may have had an effect, the tables go back.
-            if migration.steps.is_empty()
-                && !matches!(error.code, code::SHARD_UNAVAILABLE | code::UNKNOWN)
-            {
+            if is_rejection(error) {
                 for name in before.keys() {
                     after.insert(name.clone(), catalog.distribution(name).clone());
                 }
@@ -61,8 +73,7 @@ impl Session<'_> {
             notes.push(error.message);
         }
         for note in notes {
-            let cells = ["Note".to_owned(), code::UNKNOWN.to_string(), note];
-            self.diagnostics.warnings.push(Row(cells.map(|it| Some(it.into_bytes())).into()));
+            self.add_ddl_note(code::UNKNOWN, note);
             result.iter_mut().for_each(|outcome| outcome.ok.warnings += 1);
         }
         result
@@ -81,15 +92,70 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn run_placed(
+    fn add_ddl_note(&mut self, code: u16, note: String) {
+        let cells = ["Note".to_owned(), code.to_string(), note];
+        self.diagnostics.warnings.push(Row(cells.map(|it| Some(it.into_bytes())).into()));
+    }
+
+    /// Runs an `ALTER TABLE` in stages. If the main one is rejected, its preparation is undone.
+    async fn run_stages(
         &mut self,
         request: Request<'_>,
         migration: &Migration,
     ) -> Result<Outcome, SqlError> {
-        match migration.steps.is_empty() {
-            true => self.route_definition(request).await,
-            false => self.run_in_steps(request, &migration.steps).await,
+        let (stages, mode) = (&migration.stages, self.settings.mode);
+        let Some((table, added)) = &migration.preparation else {
+            return self.run_in_steps(request, stages).await;
+        };
+        let (name, mut undo) = (mode.quote_name(table), Vec::new());
+        for column in added {
+            let column = mode.quote_name(column);
+            // With `IF NOT EXISTS`, the column may not be new.
+            let select = [&b"SELECT "[..], &column, b" FROM ", &name, b" LIMIT 0"].concat();
+            match self.query_primary(&select).await {
+                Err(error) if error.code == UNKNOWN_COLUMN => {
+                    undo.push([b"DROP COLUMN ", &column[..]].concat());
+                }
+                result => drop(result?),
+            }
         }
+        let before = self.definition_lines(table).await?;
+        self.run_rewritten(&stages[0], request).await?;
+        let prepared = self.definition_lines(table).await?;
+        for line in before.iter().filter(|line| line.starts_with(b"CONSTRAINT ")) {
+            undo.extend((!prepared.contains(line)).then(|| [b"ADD ", &line[..]].concat()));
+        }
+        let mut error = match self.run_in_steps(request, &stages[1..]).await {
+            Err(error) if !error.message.contains(IN_STEPS) && !undo.is_empty() => error,
+            result => return result,
+        };
+        if is_rejection(&error) {
+            let undo = [&b"ALTER TABLE "[..], &name, b" ", &undo.join(&b',')].concat();
+            match self.run_rewritten(&undo, request).await {
+                Ok(_) => return Err(error),
+                Err(other) => error.message += &format!("; undoing it failed: {}", other.message),
+            }
+        }
+        Err(after_step(error, &stages[0]))
+    }
+
+    /// The lines of `SHOW CREATE TABLE`, as the session would write them.
+    async fn definition_lines(&mut self, table: &str) -> Result<Vec<Vec<u8>>, SqlError> {
+        let show = [b"SHOW CREATE TABLE ", &self.settings.mode.quote_name(table)[..]].concat();
+        let rows = self.query_primary(&show).await?;
+        let text = rows.first().and_then(|row| row.bytes(1)).unwrap_or_default();
+        let lines = text.split(|byte| *byte == b'\n');
+        Ok(lines
+            .map(|line| line.strip_suffix(b",").unwrap_or(line).trim_ascii().to_vec())
+            .collect())
+    }
+
+    /// Starts no transaction.
+    async fn query_primary(&mut self, sql: &[u8]) -> Result<Vec<Row>, SqlError> {
+        let catalog = self.router.cluster.store.catalog();
+        let mut variables = self.settings.variables.clone();
+        Arc::make_mut(&mut variables).insert("autocommit".into(), "1".into());
+        self.shards.acquire(&catalog, ShardId::PRIMARY, &variables).await?.query(sql).await
     }
 
     /// Runs statements that together have the effect of the client's.
@@ -100,12 +166,9 @@ impl Session<'_> {
     ) -> Result<Outcome, SqlError> {
         let (mut outcome, mut warnings) = (Outcome::default(), Vec::new());
         for (index, step) in steps.iter().enumerate() {
-            outcome = self.run_rewritten(step, request).await.map_err(|mut error| {
-                if index > 0 {
-                    error.message += "; the statement ran in steps, and has taken effect up to: ";
-                    error.message += &String::from_utf8_lossy(&steps[index - 1]);
-                }
-                error
+            outcome = self.run_rewritten(step, request).await.map_err(|error| match index {
+                0 => error,
+                _ => after_step(error, &steps[index - 1]),
             })?;
             warnings.append(&mut self.diagnostics.warnings);
         }
@@ -114,3 +177,16 @@ impl Session<'_> {
         Ok(outcome)
     }
 }
+
+/// Whether the statement is known to have had no effect.
+fn is_rejection(error: &SqlError) -> bool {
+    !matches!(error.code, code::SHARD_UNAVAILABLE | code::UNKNOWN)
+}
+
+fn after_step(error: SqlError, step: &[u8]) -> SqlError {
+    let message = format!("{}{IN_STEPS}{}", error.message, String::from_utf8_lossy(step));
+    SqlError { message, ..error }
+}
+
+const IN_STEPS: &str = "; the statement ran in steps, and has taken effect up to: ";
+const UNKNOWN_COLUMN: u16 = 1054;

@@ -59,8 +59,17 @@ fn a_change_runs_once_per_shard_despite_a_rejection_a_crash_and_a_shard_that_is_
     assert_eq!(client.error(narrow).code, 1264);
     assert_eq!(on_shards(&deployment, COLUMNS), ["id,n"; 3]);
     client.execute("DELETE FROM t WHERE id = 3");
-    for _ in 0..2 {
-        let error = client.error(narrow);
+    assert_eq!(client.error(narrow).code, 1264);
+    assert_eq!(on_shards(&deployment, COLUMNS), ["id,n"; 3]);
+
+    // Only a write that bypasses the routers can come between the trial and the change.
+    client.execute("DELETE FROM t");
+    let (held, mut other) = (hold(&deployment, 0, "t"), deployment.connect());
+    let altering = spawn(move || other.error(narrow));
+    wait_for_blocked(&deployment, 0, "ALTER%");
+    deployment.shard(2).execute("INSERT INTO t VALUES (2, 1000)");
+    drop(held);
+    for error in [altering.join().unwrap(), client.error(narrow)] {
         assert!(error.message.contains("on shard0, shard1 but not on shard2"), "{error}");
     }
     client.execute("DELETE FROM t WHERE id = 2");
@@ -92,6 +101,57 @@ fn a_change_runs_once_per_shard_despite_a_rejection_a_crash_and_a_shard_that_is_
     deployment.servers[1].kill();
     assert_eq!(deployment.connect().error("ALTER TABLE t ADD b INT").code, code::SHARD_UNAVAILABLE);
     assert_eq!(deployment.shard(0).text(COLUMNS), "id,small");
+}
+
+#[test]
+fn neither_a_write_nor_a_lock_timeout_nor_an_abort_leaves_a_column_dropped_on_some_shards() {
+    let Some(deployment) = Deployment::start(1, 1, 3) else { return };
+    deployment.sql(&["shard", "t", "--by", "id % 3"]);
+    let (mut client, mut writer) = (deployment.connect(), deployment.connect());
+    client.execute("CREATE TABLE t (id INT PRIMARY KEY, a INT, n INT)");
+    client.execute("SET lock_wait_timeout = 1");
+    let held = hold(&deployment, 1, "t");
+    let altering = spawn(move || client.execute("ALTER TABLE t DROP a, MODIFY n TINYINT"));
+    wait_for_blocked(&deployment, 1, "ALTER%");
+    let writing = spawn(move || writer.error("INSERT INTO t (id, n) VALUES (2, 1000)"));
+    let job = wait_for_job(&deployment, "error", "Lock wait")["id"].to_string();
+    assert!(deployment.routers.try_sql(&["abort", &job]).unwrap_err().contains("taken effect"));
+    drop(held);
+    altering.join().unwrap();
+    assert_eq!(writing.join().unwrap().code, 1264);
+    assert_eq!(on_shards(&deployment, COLUMNS), ["id,n"; 3]);
+}
+
+#[test]
+fn two_equal_tables_swap_their_names_at_once_and_despite_a_crash() {
+    const SWAP: &str = "RENAME TABLE a TO tmp, b TO a, tmp TO b";
+    let Some(mut deployment) = Deployment::start(1, 1, 3) else { return };
+    let (mut client, mut reader) = (deployment.connect(), deployment.connect());
+    for name in ["a", "b"] {
+        deployment.sql(&["shard", name, "--by", "id % 3"]);
+        client.execute(format!("CREATE TABLE {name} (id INT PRIMARY KEY)"));
+    }
+    client.execute("INSERT INTO a VALUES (1), (2), (3)");
+    let held = hold(&deployment, 1, "a");
+    let swapping = spawn(move || client.execute(SWAP));
+    wait_for_blocked(&deployment, 1, "RENAME%");
+    let reading = spawn(move || reader.number("SELECT COUNT(*) FROM b"));
+    drop(held);
+    assert_eq!(reading.join().unwrap(), 3);
+    swapping.join().unwrap();
+
+    let (held, mut client) = (hold(&deployment, 1, "a"), deployment.connect());
+    let swapping = spawn(move || client.try_execute(SWAP));
+    wait_for_blocked(&deployment, 1, "RENAME%");
+    let node = &mut deployment.routers.cluster.nodes[0];
+    node.kill();
+    drop(held);
+    assert!(swapping.join().unwrap().is_err());
+    node.start();
+    node.wait_ready();
+    wait_for_job(&deployment, "state", "done");
+    assert_eq!(on_shards(&deployment, "SELECT id FROM a"), ["3", "1", "2"]);
+    assert_cleaned_up(&deployment);
 }
 
 fn on_shards(deployment: &Deployment, sql: &str) -> [String; 3] {

@@ -1,5 +1,7 @@
 //! Sends DDL and maintenance statements to the shards that have their tables.
 
+use std::collections::BTreeMap;
+
 use synod_mysql_wire::SqlError;
 
 use super::Planner;
@@ -31,14 +33,14 @@ impl<'a> Planner<'a, '_> {
             statements: self.owned(queries)?,
             is_truncate: definition.action == Action::Truncate,
             may_copy: definition.action == Action::Alter
-                && !definition.tokens.windows(2).any(|pair| {
-                    let is_any = |at: usize, words: &str| {
-                        words.split(' ').any(|word| pair[at].is(self.sql, word))
-                    };
-                    is_any(0, "lock partition")
-                        || is_any(0, "algorithm")
-                            && is_any(1, "= default instant nocopy inplace copy")
-                }),
+                && !definition.tokens.iter().any(|token| token.is(self.sql, "partition")),
+            names_algorithm: definition.tokens.windows(2).any(|pair| {
+                let is_any = |at: usize, words: &str| {
+                    words.split(' ').any(|word| pair[at].is(self.sql, word))
+                };
+                is_any(0, "lock")
+                    || is_any(0, "algorithm") && is_any(1, "= default instant nocopy inplace copy")
+            }),
             renames: Vec::from_iter(rename),
             related: parents.map(|(name, _)| name.to_owned()).chain(self.related(name)).collect(),
             ..Ddl::default()
@@ -93,21 +95,24 @@ impl<'a> Planner<'a, '_> {
     }
 
     pub(super) fn table_list(self, list: &TableList) -> Result<Plan<'a>> {
-        let (mut tables, mut renames) = (Vec::new(), Vec::<(String, String)>::new());
-        for entry in &list.entries {
-            if renames.iter().any(|(_, new)| self.is_named(entry.table.name, new)) {
-                return refuse("it renames a distributed table twice; use two statements");
+        let (mut tables, mut renames) = (Vec::<String>::new(), Vec::new());
+        let origins = self.origins(list);
+        for (index, entry) in list.entries.iter().enumerate() {
+            let table = list.entries[origins[index]].table;
+            if !origins[index + 1..].contains(&origins[index]) {
+                renames.extend(self.rename(table, entry.new_name, &tables)?);
             }
-            let rename = self.rename(entry.table, entry.new_name, &renames)?;
-            renames.extend(rename);
-            tables
-                .extend(self.catalog.find(self.sql, entry.table).map(|(name, _)| name.to_owned()));
+            if origins[index] == index {
+                tables.extend(self.catalog.find(self.sql, table).map(|(name, _)| name.to_owned()));
+            }
         }
         if tables.is_empty() && self.statement.kind != Kind::LockTables {
             return Ok(self.on_primary());
         }
         let queries = self.catalog.shards.keys().filter_map(|&shard| {
-            let entries = list.entries.iter().filter(|entry| self.exists_on(entry.table, shard));
+            let entries = (list.entries.iter().zip(&origins))
+                .filter(|(_, origin)| self.exists_on(list.entries[**origin].table, shard))
+                .map(|(entry, _)| entry);
             entries.clone().next()?;
             let mut sql = Fragment::of(Span::new(0, list.span.start));
             sql.text(" ")
@@ -119,22 +124,36 @@ impl<'a> Planner<'a, '_> {
         }
         let statements = self.owned(queries.collect())?;
         let related = tables.iter().flat_map(|name| self.related(name)).collect();
-        Ok(Plan::Ddl(Ddl { tables, statements, renames, related, ..Ddl::default() }))
+        let is_swap = origins.iter().enumerate().any(|(index, origin)| index != *origin);
+        Ok(Plan::Ddl(Ddl { tables, statements, renames, related, is_swap, ..Ddl::default() }))
     }
 
-    /// `earlier` are the renames before it in the same statement.
+    /// For each entry, the position of the first one for the same table, which may have had another name.
+    pub(super) fn origins(self, list: &TableList) -> Vec<usize> {
+        let (mut origins, mut renamed) = (Vec::new(), BTreeMap::<String, usize>::new());
+        for (index, entry) in list.entries.iter().enumerate() {
+            let old = self.catalog_name(entry.table);
+            let origin = old.and_then(|name| renamed.remove(&name)).unwrap_or(index);
+            let new = entry.new_name.and_then(|new| self.catalog_name(new));
+            renamed.extend(new.map(|name| (name, origin)));
+            origins.push(origin);
+        }
+        origins
+    }
+
+    /// `earlier` are the tables that the same statement has renamed before.
     fn rename(
         self,
         old: TableName,
         new: Option<TableName>,
-        earlier: &[(String, String)],
+        earlier: &[String],
     ) -> Result<Option<(String, String)>> {
         let Some(new) = new else { return Ok(None) };
         let own = self.catalog.find(self.sql, old);
         if let Some((name, table)) = self.catalog.find(self.sql, new)
             && table.is_distributed()
             && own.is_none_or(|(own, _)| own != name)
-            && !earlier.iter().any(|(vacated, _)| vacated == name)
+            && !earlier.iter().any(|vacated| vacated == name)
         {
             if table.schema.is_some() {
                 let message = format!("Table '{name}' already exists");

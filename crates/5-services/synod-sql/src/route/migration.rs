@@ -17,8 +17,10 @@ pub struct Migration {
     pub ddl: Option<Ddl>,
     /// An `ALTER TABLE` as several statements, between which tables can move. Empty if it has one.
     pub stages: Vec<Vec<u8>>,
-    /// If not empty, these run in place of the statement.
-    pub steps: Vec<Vec<u8>>,
+    /// If the first stage only drops foreign keys and adds columns: the table, and these columns.
+    pub preparation: Option<(String, Vec<String>)>,
+    /// The tables that it renames only if they exist, each with the statement that remains without it.
+    pub optional: Vec<(String, Option<Vec<u8>>)>,
 }
 
 impl Statement {
@@ -68,6 +70,7 @@ impl Planner<'_, '_> {
         let own = entry(definition.table);
         if let Some(new) = definition.new_name.filter(|new| own.or(entry(*new)).is_some()) {
             found.renames.extend(self.catalog_name(new).map(|new| (name.clone(), new)));
+            found.optional.extend(self.skips_missing_tables().then(|| (name.clone(), None)));
         }
         if own.is_some_and(|table| table.is_distributed())
             || self.check_unsplit_child(definition).is_err()
@@ -77,13 +80,14 @@ impl Planner<'_, '_> {
             self.add_trial(definition, &mut ddl)?;
             found.ddl = ddl.trial.is_some().then_some(ddl);
         }
-        found.stages = self.stages(definition, found.ddl.as_ref());
+        self.add_stages(definition, &mut found);
         Ok(found)
     }
 
     /// A table can be split only by a column that it has, and only as its present keys allow.
-    /// So the first stage drops keys and adds the columns of new ones. It loses no value if the next fails.
-    fn stages(self, definition: &Definition, ddl: Option<&Ddl>) -> Vec<Vec<u8>> {
+    /// So the first stage drops keys and adds the columns of new ones. It is undone if the next fails.
+    fn add_stages(self, definition: &Definition, found: &mut Migration) {
+        let (ddl, mut added) = (found.ddl.as_ref(), Vec::new());
         let clauses = self.alter_clauses(definition);
         let is_key = |clause: &[Token]| clause.iter().any(|token| token.is(self.sql, "foreign"));
         let is_for_key = |name: &Token| {
@@ -104,16 +108,22 @@ impl Planner<'_, '_> {
             let stage = match is_key(clause) {
                 true => usize::from(!first.is(self.sql, "drop")),
                 false if definition.new_name.is_some_and(|new| new.name == last.span) => 2,
-                false if first.is(self.sql, "add") && name.is_some_and(is_for_key) => 0,
+                false if first.is(self.sql, "add") && name.is_some_and(is_for_key) => {
+                    added.extend(name.map(|name| self.string(name.span)));
+                    0
+                }
                 false => 1,
             };
             stages[stage].push(Fragment::of(Span::new(first.span.start, last.span.end)));
         }
-        let stages = Vec::from_iter(stages.into_iter().filter(|clauses| !clauses.is_empty()));
-        if stages.len() < 2 {
-            return Vec::new();
+        if !stages[0].is_empty() {
+            found.preparation = self.catalog_name(definition.table).map(|name| (name, added));
         }
-        stages.into_iter().map(|list| self.with_list(definition.table.name.end, list)).collect()
+        let stages = Vec::from_iter(stages.into_iter().filter(|clauses| !clauses.is_empty()));
+        if stages.len() > 1 {
+            let end = definition.table.name.end;
+            found.stages = stages.into_iter().map(|list| self.with_list(end, list)).collect();
+        }
     }
 
     fn new_names(self, list: &TableList) -> Migration {
@@ -121,21 +131,27 @@ impl Planner<'_, '_> {
         if self.statement.tables(self.catalog).is_empty() {
             return found;
         }
+        let origins = self.origins(list);
         for (index, entry) in list.entries.iter().enumerate() {
+            let old = self.catalog_name(list.entries[origins[index]].table);
             let new = entry.new_name.and_then(|new| self.catalog_name(new));
-            let Some((old, new)) = self.catalog_name(entry.table).zip(new) else { continue };
-            let Some((_, name)) = found.renames.iter_mut().find(|(_, name)| *name == old) else {
+            let Some((old, new)) = old.zip(new) else { continue };
+            if origins[index] == index && self.skips_missing_tables() {
+                let mut rest = Vec::from_iter(list.entries.iter().map(|it| Fragment::of(it.span)));
+                rest.remove(index);
+                let rest = (!rest.is_empty()).then(|| self.with_list(list.span.start, rest));
+                found.optional.push((old.clone(), rest));
+            }
+            if !origins[index + 1..].contains(&origins[index]) {
                 found.renames.push((old, new));
-                continue;
-            };
-            *name = new;
-            // After a crash, a job could not tell whether a shard has swapped two equal tables.
-            found.steps = Vec::from([&list.entries[..index], &list.entries[index..]].map(|part| {
-                let entries = part.iter().map(|entry| Fragment::of(entry.span));
-                self.with_list(list.span.start, entries.collect())
-            }));
+            }
         }
         found
+    }
+
+    /// MySQL has no `IF EXISTS` for a rename.
+    fn skips_missing_tables(self) -> bool {
+        self.statement.features.may_be_missing && self.catalog.is_mariadb()
     }
 
     fn new_view(self) -> Option<String> {

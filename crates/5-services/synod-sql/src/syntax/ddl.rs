@@ -15,7 +15,8 @@ impl Parser<'_> {
         self.eat("unique");
         let is_temporary = self.eat("temporary");
         let object = self.advance().word(self.sql);
-        let may_exist = !self.eat_all(&["if", "exists"]) && self.eat_all(&["if", "not", "exists"]);
+        self.features.may_be_missing = self.eat_all(&["if", "exists"]);
+        let may_exist = self.eat_all(&["if", "not", "exists"]);
         if first == b"create" && &*object == b"table" {
             let (at, mark_count) = (self.at, self.marks.len());
             self.features.table_source = self.table_source(replaces, may_exist);

@@ -47,6 +47,8 @@ pub struct Features {
     pub has_unknown_prefix: bool,
     /// The temporary table that it creates.
     pub temporary: Option<TableName>,
+    /// DDL with `IF EXISTS` before its first name.
+    pub may_be_missing: bool,
     /// It drops or replaces the database that clients see.
     pub drops_database: bool,
     /// It creates that database, with these options.

@@ -1,24 +1,24 @@
-//! Runs a schema change on one shard after another, and then stores the new schema.
+//! Runs a schema change on one shard after another. `ending` then stores the new schema.
 
-use std::collections::BTreeMap;
+mod ending;
+
 use std::sync::Arc;
 
 use synod_client::Consistency;
 use synod_mysql_wire::{SqlError, code};
-use synod_request::kv::{Change, TxnOp};
-use synod_sql::{Catalog, ColumnSchema, Distribution, JobState, Safeguards, ShardId, Table};
-use synod_sql_store::reset_ids_op;
+use synod_sql::{Catalog, Safeguards, ShardId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{SchemaChange, direct, online, row_checks, trial};
-use crate::definition::{Definition, read_schema};
-use crate::error::{JobError, Result, is_disconnect, within};
+use super::difference::Difference;
+use super::{SchemaChange, online, row_checks, swap, trial};
+use crate::definition::Definition;
+use crate::error::{JobError, Result, is_disconnect};
 use crate::job::Work;
 use crate::jobs;
-use crate::limits::{ROUTER_TIMEOUT, URGENT_STEP_TIMEOUT};
-use crate::link::{Area, Link, Links, Role};
+use crate::limits::ROUTER_TIMEOUT;
+use crate::link::{Links, Role};
 use crate::programs::check_ddl;
-use crate::reshard::{enter, release};
+use crate::reshard::{Reshard, enter};
 use crate::runner::Runner;
 
 /// Continues from the stored progress until the job has ended.
@@ -28,15 +28,15 @@ pub async fn attempt(runner: &mut Runner, change: SchemaChange) -> Result<()> {
     if let Some(ending) = attempt.runner.job.cancelled {
         return attempt.stop(ending).await;
     }
+    // Only this shard can have got the statement from an earlier attempt.
+    let in_doubt = attempt.change.next().filter(|_| !attempt.change.has_row_checks());
     if attempt.change.shards.is_empty() {
         // Nothing has changed yet, so the client is better served by an error than by a wait.
-        attempt.check().await.map_err(|error| match error {
+        let difference = Box::pin(attempt.check()).await.map_err(|error| match error {
             JobError::Temporary(error) if error.code == code::LOCK_WAIT_TIMEOUT => error.into(),
             error => JobError::Permanent(error.into()),
         })?;
-        let client = attempt.clients.get(ShardId::PRIMARY);
-        let plan = online::plan(attempt.runner, &attempt.change, &mut attempt.links, client);
-        if let Some(record) = Box::pin(plan).await? {
+        if let Some(record) = Box::pin(attempt.plan(difference)).await? {
             drop((attempt.links, attempt.clients));
             attempt.runner.job.tables = record.tables();
             attempt.runner.job.work = Work::Reshard(record.clone());
@@ -45,11 +45,13 @@ pub async fn attempt(runner: &mut Runner, change: SchemaChange) -> Result<()> {
         }
         attempt.begin().await?;
     }
-    if !attempt.change.safeguards.checks.is_empty() {
+    if attempt.change.has_row_checks() {
         attempt.check_rows().await.map_err(|error| JobError::Permanent(error.into()))?;
     }
     while let Some(index) = attempt.change.next() {
-        attempt.apply(index).await?;
+        if in_doubt != Some(index) || !attempt.has_change(index).await? {
+            attempt.apply(index).await?;
+        }
         attempt.staged().save().await?;
         attempt.links.remember_commits().await?;
         attempt.clients.remember_commits().await?;
@@ -66,7 +68,7 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    async fn check(&mut self) -> Result<()> {
+    async fn check(&mut self) -> Result<Option<Difference>> {
         let catalog = self.runner.catalog();
         let has_moved = |name: &String| {
             catalog.tables.get(name).is_some_and(|table| table.moved_at > self.change.planned_at)
@@ -74,8 +76,10 @@ impl Attempt<'_> {
         if self.runner.job.tables.iter().any(has_moved) {
             return Err(SqlError::refused("the table has just been resharded; try again").into());
         }
-        if self.change.is_swap() {
-            return Err(SqlError::refused("swap distributed tables in two statements").into());
+        if self.change.ddl.is_swap && !jobs::has_format_5(&self.runner.cluster) {
+            let reason =
+                "it renames a table twice; use two statements, or run `synod upgrade finish` first";
+            return Err(SqlError::refused(reason).into());
         }
         let mut fingerprints = Vec::new();
         for shard in self.change.shard_ids() {
@@ -98,11 +102,18 @@ impl Attempt<'_> {
         self.change.begin(&fingerprints, &earlier);
         self.open_client(ShardId::PRIMARY).await?;
         let client = self.clients.get(ShardId::PRIMARY);
-        trial::check(self.runner, &mut self.change, &mut self.links, client).await?;
+        let difference =
+            trial::check(self.runner, &mut self.change, &mut self.links, client).await?;
         let ddl = &self.change.ddl;
         self.change.safeguards.needs_pause |=
             changes_triggers || ddl.is_truncate || !ddl.renames.is_empty();
-        Ok(())
+        Ok(difference)
+    }
+
+    async fn plan(&mut self, difference: Option<Difference>) -> Result<Option<Reshard>> {
+        let Some(difference) = difference else { return Ok(None) };
+        let client = self.clients.get(ShardId::PRIMARY);
+        online::plan(self.runner, &mut self.change, difference, &mut self.links, client).await
     }
 
     /// Tells the routers what they must know before the first shard changes.
@@ -120,17 +131,33 @@ impl Attempt<'_> {
             }
         };
         let version = self.staged().save_with(Vec::new(), update).await?;
-        if safeguards.checks.is_empty() {
+        if !self.change.has_row_checks() {
             // The servers' metadata locks wait for the transactions that take longer.
             let _ = self.runner.cluster.store.wait_for_routers(version, ROUTER_TIMEOUT).await;
         }
         Ok(())
     }
 
-    /// First ends all writes that were planned without the safeguards.
     async fn check_rows(&mut self) -> Result<()> {
+        self.links.open(self.runner, &self.change.shard_ids(), Role::Writer).await?;
+        if self.change.safeguards != Safeguards::default() {
+            self.end_earlier_writes().await?;
+        }
+        if self.change.needs_row_trial {
+            for shard in self.change.later_shards() {
+                self.open_client(shard).await?;
+                let (link, client) = (self.links.get(shard), self.clients.get(shard));
+                Box::pin(trial::try_rows(&self.change.ddl, link, client)).await?;
+            }
+        }
+        row_checks::run(&self.runner.cluster, &self.change, &mut self.links).await?;
+        (self.change.safeguards.checks, self.change.needs_row_trial) = (Vec::new(), false);
+        self.staged().save().await
+    }
+
+    /// Waits for all writes that were planned without the safeguards.
+    async fn end_earlier_writes(&mut self) -> Result<()> {
         let (cluster, shards) = (self.runner.cluster.clone(), self.change.shard_ids());
-        self.links.open(self.runner, &shards, Role::Writer).await?;
         let version = self.set_paused(true).await?;
         let Ok(routers) = cluster.store.wait_for_routers(version, ROUTER_TIMEOUT).await else {
             let message =
@@ -145,9 +172,7 @@ impl Attempt<'_> {
         if !self.change.safeguards.needs_pause {
             self.set_paused(false).await?;
         }
-        row_checks::run(&cluster, &self.change, &mut self.links).await?;
-        self.change.safeguards.checks.clear();
-        self.staged().save().await
+        Ok(())
     }
 
     async fn set_paused(&mut self, is_paused: bool) -> Result<u64> {
@@ -156,10 +181,23 @@ impl Attempt<'_> {
     }
 
     async fn apply(&mut self, index: usize) -> Result<()> {
-        if self.has_change(index).await? {
-            return Ok(());
+        let (shard, mut sql) = self.change.ddl.statements[index].clone();
+        self.open_client(shard).await?;
+        let found = self.fingerprint(shard).await?;
+        if found != self.change.shards[index].before {
+            // DDL has run directly on the shard, and may have been this very change.
+            if self.change.ddl.trial.is_some()
+                && self.change.shards.iter().any(|other| other.after == Some(found))
+            {
+                self.change.shards[index].after = Some(found);
+                return Ok(());
+            }
+            self.change.shards[index].before = found;
+            self.staged().save().await?;
         }
-        let (shard, sql) = self.change.ddl.statements[index].clone();
+        if self.change.ddl.is_swap {
+            sql = swap::prepare(self.links.get(shard), &sql).await?;
+        }
         let (link, sql) = match &self.change.definition {
             Some(definition) => (self.links.get(shard), definition),
             None => (self.clients.get(shard), &sql),
@@ -176,13 +214,20 @@ impl Attempt<'_> {
             result => result,
         };
         let fingerprint = self.fingerprint(shard).await?;
+        let (ddl, is_partial) = (&self.change.ddl, self.change.is_partial());
+        let is_atomic = ddl.trial.is_some() && !ddl.is_create || !ddl.renames.is_empty();
         let progress = &mut self.change.shards[index];
         match result {
             Ok(ok) => self.change.affected_rows += ok.affected_rows,
-            Err(error) if progress.observe(fingerprint) => {
+            Err(error) if !is_atomic && progress.observe(fingerprint) => {
                 self.change.late_error.get_or_insert(error.into());
             }
-            Err(error) => return Err(JobError::Permanent(error)),
+            Err(error) => {
+                progress.before = fingerprint;
+                self.staged().save().await?;
+                // Once a shard has the change, a lock on another one only delays it.
+                return Err(if is_partial { error.into() } else { JobError::Permanent(error) });
+            }
         }
         progress.after = Some(fingerprint);
         Ok(())
@@ -193,121 +238,12 @@ impl Attempt<'_> {
         let shard = self.change.shards[index].shard;
         self.open_client(shard).await?;
         let fingerprint = self.fingerprint(shard).await?;
+        if self.change.ddl.is_swap {
+            let has_run = swap::has_run(self.links.get(shard)).await?;
+            self.change.shards[index].after = has_run.then_some(fingerprint);
+            return Ok(has_run);
+        }
         Ok(self.change.shards[index].observe(fingerprint))
-    }
-
-    async fn publish(&mut self) -> Result<()> {
-        let (shards, before) = (self.change.shard_ids(), self.runner.catalog());
-        self.links.open(self.runner, &shards, Role::Writer).await?;
-        let (tables, renames) = (self.runner.job.tables.clone(), self.change.ddl.renames.clone());
-        let (own, name) = (self.change.tables(), self.change.ddl.tables[0].clone());
-        let shard_key = self.change.safeguards.shard_key.clone();
-        let (mut schemas, mut writes) = (BTreeMap::new(), self.forget_earlier());
-        for name in &tables {
-            let schema = read_schema(self.links.get(ShardId::PRIMARY), name).await?;
-            if direct::is_outdated(&self.change.ddl, schema.as_ref()) {
-                // This definition has passed no check, so it needs a job of its own.
-                continue;
-            }
-            if own.contains(name)
-                && schema
-                    .iter()
-                    .flat_map(|schema| &schema.columns)
-                    .any(ColumnSchema::is_auto_increment)
-            {
-                let found = self.links.each(&shards, |link| Definition::read(link, name)).await?;
-                let mut next_id =
-                    found.iter().flatten().map(|table| table.next_id).max().unwrap_or(1);
-                // After a resharding, only the store's counter is above the IDs of deleted rows.
-                if let Some((old, _)) = renames.iter().find(|(_, new)| new == name) {
-                    let counter = self.runner.cluster.store.next_id(old).await;
-                    next_id = next_id.max(counter.map_err(JobError::Temporary)?);
-                }
-                let is_new = before.tables.get(name).is_none_or(|table| table.schema.is_none());
-                if is_new || self.change.ddl.is_truncate {
-                    writes.push(reset_ids_op(name, next_id));
-                } else {
-                    let store = &self.runner.cluster.store;
-                    store.raise_ids(name, next_id).await.map_err(JobError::Temporary)?;
-                }
-            }
-            schemas.insert(name, schema);
-        }
-        self.runner.job.error = self.change.late_error.take();
-        let state = if self.runner.job.error.is_some() { JobState::Failed } else { JobState::Done };
-        let update = |catalog: &mut Catalog| {
-            if let Some(key) = &shard_key
-                && let Distribution::Sharded { column, .. } =
-                    &mut enter(catalog, &name).distribution
-            {
-                column.clone_from(key);
-            }
-            for (old, new) in &renames {
-                if let Some(table) = catalog.tables.remove(old) {
-                    // Like a dropped table's, the rule applies to the next table of this name.
-                    if table.is_distributed() && schemas.get(old).is_some_and(Option::is_none) {
-                        catalog.tables.insert(old.clone(), table.clone());
-                    }
-                    catalog
-                        .tables
-                        .insert(new.clone(), Table { moved_at: catalog.version, ..table });
-                }
-            }
-            for (name, schema) in &schemas {
-                enter(catalog, name).set_schema(schema.clone());
-            }
-            release(catalog, &tables);
-        };
-        self.ended(state).save_with(writes, update).await.map(drop)
-    }
-
-    /// Ends a job that has failed or was aborted. Shards that have the change keep it.
-    async fn stop(&mut self, ending: JobState) -> Result<()> {
-        if self.change.shards.is_empty() {
-            // At worst, empty tables stay behind.
-            let _ = within(URGENT_STEP_TIMEOUT, self.drop_trial()).await;
-            return self.ended(ending).save().await;
-        }
-        if let Some(index) = self.change.next()
-            && let Err(error) = within(URGENT_STEP_TIMEOUT, self.has_change(index)).await
-        {
-            self.runner.job.add_note(&format!("the outcome on one shard is unknown ({error})"));
-        }
-        if self.change.is_applied() {
-            return self.publish().await;
-        }
-        let (tables, mut renames) = (self.runner.job.tables.clone(), Vec::new());
-        if self.change.is_partial() {
-            self.runner.job.add_note(&format!(
-                "the change was applied on {} but not on {}: remove the cause and repeat the statement",
-                self.shard_names(true),
-                self.shard_names(false)
-            ));
-            renames.clone_from(&self.change.ddl.renames);
-        }
-        let (name, early_keys) =
-            (self.change.ddl.tables[0].clone(), self.change.safeguards.early_keys.clone());
-        let update = |catalog: &mut Catalog| {
-            if let Some(schema) = &mut enter(catalog, &name).schema {
-                schema.unique_keys.retain(|key| !early_keys.contains(key));
-            }
-            // Otherwise the primary shard's rows would pass for the whole table.
-            for (old, new) in &renames {
-                let distribution = enter(catalog, old).distribution.clone();
-                let table = enter(catalog, new);
-                if table.distribution == Distribution::Unsharded {
-                    table.distribution = distribution;
-                }
-            }
-            release(catalog, &tables);
-        };
-        let writes = self.forget_earlier();
-        self.ended(ending).save_with(writes, update).await.map(drop)
-    }
-
-    async fn drop_trial(&self) -> Result<()> {
-        let mut link = Link::exclusive(self.runner, ShardId::PRIMARY, Role::Writer).await?;
-        Ok(link.drop_area(Area::New).await?)
     }
 
     async fn open_client(&mut self, shard: ShardId) -> Result<()> {
@@ -328,28 +264,6 @@ impl Attempt<'_> {
             }
         }
         Ok(hash)
-    }
-
-    fn shard_names(&self, has_change: bool) -> String {
-        let catalog = self.runner.catalog();
-        let names: Vec<&str> = (self.change.shards.iter())
-            .filter(|progress| progress.after.is_some() == has_change)
-            .filter_map(|progress| Some(&*catalog.shards.get(&progress.shard)?.name))
-            .collect();
-        names.join(", ")
-    }
-
-    /// This job has taken over the earlier one's progress.
-    fn forget_earlier(&self) -> Vec<TxnOp> {
-        let keys = self.change.continues.map(jobs::record_key).into_iter();
-        keys.fold(Change::new(), Change::delete).into_txn().success
-    }
-
-    fn ended(&mut self, state: JobState) -> &mut Runner {
-        self.change.ddl.statements.clear();
-        (self.change.ddl.trial, self.change.definition) = (None, None);
-        self.runner.job.state = state;
-        self.staged()
     }
 
     /// The runner, ready to save the progress.

@@ -156,8 +156,36 @@ async fn follow(cluster: &Arc<Cluster>, name: &str, readers: &mut Readers) -> Re
 
 /// Whether `ddl` records another definition than `found`, because the table has been altered again.
 pub fn is_outdated(ddl: &Ddl, found: Option<&Schema>) -> bool {
+    is_recording(ddl) && ddl.trial != found.map(statement_for)
+}
+
+pub fn is_recording(ddl: &Ddl) -> bool {
     ddl.trial.as_ref().is_some_and(|sql| sql.starts_with(NO_EFFECT.as_bytes()))
-        && ddl.trial != found.map(statement_for)
+}
+
+/// Removes from `found` what direct DDL has added to the job's change. That has passed no check, so it is
+/// left to a job of its own. `before` is the catalog without the change.
+pub fn keep_checked(change: &SchemaChange, before: &Catalog, name: &str, found: &mut Schema) {
+    let ddl = &change.ddl;
+    let name =
+        ddl.renames.iter().find(|(_, new)| new == name).map_or(name, |(old, _)| old.as_str());
+    let checked = match before.tables.get(name) {
+        _ if ddl.trial.is_some() && ddl.tables[0] == name => change.checked.as_ref(),
+        Some(table) if table.is_distributed() => table.schema.as_ref(),
+        _ => None,
+    };
+    let Some(checked) = checked.filter(|checked| !checked.matches(found)) else { return };
+    found.columns.clone_from(&checked.columns);
+    found.unique_keys.clone_from(&checked.unique_keys);
+    // A foreign key follows the new names of its tables and of its parent's columns.
+    found.foreign_keys.retain(|key| {
+        let is_renamed = ddl.renames.iter().any(|(_, new)| *new == key.parent);
+        checked.foreign_keys.iter().any(|old| {
+            (&old.columns, old.on_delete, old.on_update)
+                == (&key.columns, key.on_delete, key.on_update)
+                && (is_renamed || old.parent == key.parent)
+        })
+    });
 }
 
 /// Its number identifies the definition, so that one that was rejected is not tried again.
@@ -222,23 +250,18 @@ impl Readers {
             };
             let (schema, definition) =
                 (read_schema(link, name).await?, Definition::read(link, name).await?);
-            let (body, next_id) = definition.map_or((Vec::new(), 1), |it| (it.body, it.next_id));
+            let (lines, next_id) =
+                definition.map_or((BTreeSet::new(), 1), |it| (it.lines(), it.next_id));
             copies.push(TableCopy {
                 shard: link.name.clone(),
                 version: link.connection.greeting().version.clone(),
                 schema,
-                lines: String::from_utf8_lossy(&body).lines().filter_map(comparable).collect(),
+                lines,
                 next_id,
             });
         }
         Ok(copies)
     }
-}
-
-/// Leaves out the columns, because MySQL prints a collation only if it was named.
-fn comparable(line: &str) -> Option<String> {
-    let line = line.trim_start_matches([' ', ')']).trim_end_matches(',');
-    (!line.starts_with('`')).then(|| line.to_owned())
 }
 
 fn describe(name: &str, first: &TableCopy, other: &TableCopy) -> String {

@@ -1,6 +1,7 @@
 //! Schema changes of distributed tables.
 
 mod attempt;
+mod difference;
 mod direct;
 mod moves;
 mod online;
@@ -8,6 +9,7 @@ mod placement;
 mod record;
 mod request;
 mod row_checks;
+mod swap;
 mod trial;
 
 pub use attempt::attempt;

@@ -2,92 +2,114 @@
 //!
 //! Such a change is a resharding to the same distribution, whose shadow tables have the new definition. All
 //! shards then change in one switch. It is not worth it for a small table, or if the servers block nothing.
+//! If the servers run a statement that a row can fail, it needs a trial on the rows instead.
 
-use synod_base::FormatVersion;
 use synod_mysql_wire::code;
-use synod_sql::{ColumnSchema, Safeguards, Schema, ShardId, quote_name};
+use synod_sql::{ColumnSchema, Distribution, Safeguards, Schema, ShardId, quote_name};
 
 use super::SchemaChange;
-use crate::definition::{Definition, read_schema, read_schema_in};
+use super::difference::Difference;
 use crate::error::{JobError, Result};
+use crate::jobs::has_format_5;
 use crate::limits::MIN_ONLINE_ROWS;
 use crate::link::{Area, Link, Links};
 use crate::reshard::{Alteration, Reshard, plan_alteration};
 use crate::runner::Runner;
 
-/// `None` if each server runs the statement itself. It has passed its trial.
+/// `None` if each server runs the statement itself. `change` then says what must come first.
 pub async fn plan(
     runner: &Runner,
-    change: &SchemaChange,
+    change: &mut SchemaChange,
+    difference: Difference,
     links: &mut Links,
     client: &mut Link,
 ) -> Result<Option<Reshard>> {
     let (ddl, needs_pause) = (&change.ddl, change.safeguards.needs_pause);
     let (Some(sql), [name]) = (&ddl.trial, &ddl.tables[..]) else { return Ok(None) };
-    // An older node that took over the job would ignore the new definition.
-    let is_upgraded = runner
-        .cluster
-        .store
-        .kv()
-        .node()
-        .summary()
-        .is_some_and(|node| node.format >= FormatVersion::V5);
-    if !ddl.may_copy
-        || !is_upgraded
-        || !ddl.renames.is_empty()
-        || change.is_partial()
-        || change.safeguards != (Safeguards { needs_pause, ..Safeguards::default() })
-    {
-        return Ok(None);
-    }
-    let primary = links.get(ShardId::PRIMARY);
-    let (Some(old), Some(copy)) =
-        (read_schema(primary, name).await?, Definition::read(primary, name).await?)
-    else {
-        return Ok(None);
-    };
-    let late_row = format!("SELECT 1 FROM {} LIMIT {MIN_ONLINE_ROWS}, 1", quote_name(name));
-    if !links.each(&change.shard_ids(), |link| link.number(late_row.clone())).await?.contains(&1) {
-        return Ok(None);
-    }
     let primary = links.get(ShardId::PRIMARY);
     let area = primary.area(Area::New);
     let collation = primary.connection.query_row("SELECT @@collation_database").await?.text(0);
     primary.execute(format!("CREATE DATABASE {area} COLLATE `{collation}`")).await?;
-    primary.execute(copy.create_in(&area)).await?;
+    primary.execute(difference.old_definition.create_in(&area)).await?;
     let option = cheapest_option(client, &area, sql).await?;
-    let new = read_schema_in(area.clone(), primary, name).await?;
-    let definition = Definition::read_in(area, primary, name).await?;
     primary.drop_area(Area::New).await?;
-    let Some((new, definition)) = new.zip(definition) else { return Ok(None) };
+
+    let is_decided_by_first = match runner.catalog().distribution(name) {
+        Distribution::Copied(shards) => shards.contains(&ShardId::PRIMARY),
+        _ => change.later_shards().is_empty(),
+    };
+    let can_fail = !is_decided_by_first && reads_rows(change, &difference, option);
+    let can_lose_values = can_fail && difference.loses_values(ddl);
     // While the shards have different columns, the routers hold back the writes that rewrite rows.
-    if option == INSTANT || option == UNLOCKED && !needs_pause && keeps_columns(&old, &new) {
+    let blocks_writes = option == Some(COPYING)
+        || option == Some(UNLOCKED)
+            && (needs_pause || !keeps_columns(&difference.old, &difference.new));
+    if !can_fail && !blocks_writes {
         return Ok(None);
     }
-    let planned = match Alteration::new(ddl, &old, new, definition) {
-        Ok(alteration) => plan_alteration(&runner.cluster, name, old, alteration).await,
-        Err(error) => Err(error),
-    };
-    match planned {
-        Err(JobError::Permanent(error)) => {
-            tracing::warn!("altering `{name}` may block its writes: {}", error.message);
-            Ok(None)
+    let late_row = format!("SELECT 1 FROM {} LIMIT {MIN_ONLINE_ROWS}, 1", quote_name(name));
+    let is_large =
+        links.each(&change.shard_ids(), |link| link.number(late_row.clone())).await?.contains(&1);
+    if is_large
+        && may_copy(runner, change)
+        && (can_lose_values || blocks_writes && !ddl.names_algorithm)
+    {
+        let Difference { old, new, new_definition, .. } = difference;
+        let planned = match Alteration::new(ddl, &old, new, new_definition) {
+            Ok(alteration) => plan_alteration(&runner.cluster, name, old, alteration).await,
+            Err(error) => Err(error),
+        };
+        match planned {
+            Err(JobError::Permanent(error)) => {
+                tracing::warn!("altering `{name}` may block its statements: {}", error.message);
+            }
+            planned => return planned.map(Some),
         }
-        planned => planned.map(Some),
+    }
+    change.needs_row_trial = can_fail;
+    // A later write could still fail a shard. Only the risk of losing values justifies a long pause.
+    change.safeguards.needs_pause |= can_lose_values || can_fail && !is_large;
+    Ok(None)
+}
+
+/// Whether the outcome depends on the rows, beyond what the other checks cover.
+fn reads_rows(change: &SchemaChange, difference: &Difference, option: Option<&str>) -> bool {
+    let ddl = &change.ddl;
+    let changes_columns =
+        !ddl.columns.is_empty() || difference.old.columns != difference.new.columns;
+    match option {
+        _ if changes_columns && !difference.new_foreign_keys(ddl).is_empty() => true,
+        Some(INSTANT) => false,
+        Some(COPYING) => true,
+        None if changes_columns => true,
+        _ => difference.adds_constraint(ddl, &change.safeguards.checks),
     }
 }
 
-/// Runs the statement on the empty copy, with the first option that the server accepts.
-async fn cheapest_option(client: &mut Link, area: &str, sql: &[u8]) -> Result<&'static str> {
+fn may_copy(runner: &Runner, change: &SchemaChange) -> bool {
+    let needs_pause = change.safeguards.needs_pause;
+    change.ddl.may_copy
+        // An older node that took over the job would ignore the new definition.
+        && has_format_5(&runner.cluster)
+        && change.ddl.renames.is_empty()
+        && !change.is_partial()
+        && change.safeguards == Safeguards { needs_pause, ..Safeguards::default() }
+}
+
+/// Runs the statement on the empty copy, with the first option that the server accepts. `None` if it takes
+/// none after a comma, as for `CREATE INDEX` and partitions.
+async fn cheapest_option(
+    client: &mut Link,
+    area: &str,
+    sql: &[u8],
+) -> Result<Option<&'static str>> {
     client.execute("SET @checks = @@foreign_key_checks, foreign_key_checks = 0").await?;
     client.execute(format!("USE {area}")).await?;
-    let mut accepted = INSTANT;
-    for option in [INSTANT, UNLOCKED, ""] {
+    let mut accepted = Some(COPYING);
+    for option in [INSTANT, UNLOCKED] {
         match client.execute([sql, option.as_bytes()].concat()).await {
-            Ok(()) => accepted = option,
-            // A statement that takes no option, such as a bare `ALTER TABLE t`, is left to the servers.
-            Err(error) if error.code == code::PARSE => {}
-            Err(error) if option.is_empty() => return Err(error.into()),
+            Ok(()) => accepted = Some(option),
+            Err(error) if error.code == code::PARSE => accepted = None,
             Err(_) => continue,
         }
         break;
@@ -109,3 +131,4 @@ fn keeps_columns(old: &Schema, new: &Schema) -> bool {
 /// The line break ends a comment.
 const INSTANT: &str = "\n, ALGORITHM=INSTANT";
 const UNLOCKED: &str = "\n, ALGORITHM=INPLACE, LOCK=NONE";
+const COPYING: &str = "";

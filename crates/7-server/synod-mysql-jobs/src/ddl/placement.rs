@@ -42,14 +42,14 @@ pub async fn find_placement(
     let catalog = cluster.store.catalog();
     let primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
     let mut search = Search { cluster, catalog: &catalog, primary };
-    if !migration.steps.is_empty() {
-        search.check_names(&migration.renames).await?;
-    }
     let mut found = Box::pin(search.for_renames(&migration.renames)).await?;
     let is_staged = !migration.stages.is_empty();
     found.needs_stages = is_staged && !found.before.is_empty();
     if let Some(ddl) = migration.ddl.as_ref().filter(|_| found.before.is_empty()) {
         found = Box::pin(search.for_definition(ddl, is_staged, variables)).await?;
+    }
+    if found.needs_stages {
+        search.check_names(&migration.renames).await?;
     }
     found.before.extend(migration.view.clone().map(|name| (name, Distribution::Unsharded)));
     // A move to where the table is removes the key that an interrupted one has left.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use synod_mysql_shards::Variables;
-use synod_sql::{Ddl, Safeguards, ShardId};
+use synod_sql::{Ddl, Safeguards, Schema, ShardId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::job::StoredError;
@@ -33,6 +33,11 @@ pub struct SchemaChange {
     pub safeguards: Safeguards,
     /// Replaces the statements of a table that takes its columns from others.
     pub definition: Option<Vec<u8>>,
+    /// The statement has yet to be tried on the rows of the later shards.
+    #[serde(default)]
+    pub needs_row_trial: bool,
+    /// The table's new definition, as it has passed the checks.
+    pub checked: Option<Schema>,
 }
 
 /// A shard's fingerprints.
@@ -57,14 +62,19 @@ impl SchemaChange {
             late_error: None,
             safeguards: Safeguards::default(),
             definition: None,
+            needs_row_trial: false,
+            checked: None,
         }
     }
 
     /// Notes the fingerprints. A shard is skipped if it is still as an `earlier`, partial run left it.
     pub fn begin(&mut self, fingerprints: &[u64], earlier: &[Progress]) {
         let progress = |(shard, &now): (ShardId, &u64)| {
-            let has_change =
-                |old: &&Progress| old.shard == shard && old.after == Some(now) && old.before != now;
+            let has_change = |old: &&Progress| {
+                old.shard == shard
+                    && old.after == Some(now)
+                    && (old.before != now || self.ddl.is_swap)
+            };
             *earlier.iter().find(has_change).unwrap_or(&Progress {
                 shard,
                 before: now,
@@ -97,16 +107,19 @@ impl SchemaChange {
         self.applied_count() > 0 && !self.is_applied()
     }
 
-    /// Whether tables only exchange their names, which fingerprints may not show.
-    pub fn is_swap(&self) -> bool {
-        let (mut removed, mut added) = (BTreeSet::new(), BTreeSet::new());
-        for (old, new) in &self.ddl.renames {
-            if !added.remove(old) {
-                removed.insert(old);
-            }
-            added.insert(new);
-        }
-        removed.len() > 1 && removed == added
+    /// Whether some shards have lost values or names that the others still have.
+    pub fn must_finish(&self) -> bool {
+        let only_adds = self.ddl.renames.is_empty() && self.ddl.columns.is_empty();
+        self.is_partial() && (self.ddl.is_truncate || !only_adds)
+    }
+
+    /// The shards that get the statement after the next one. If that one rejects it, nothing changes.
+    pub fn later_shards(&self) -> Vec<ShardId> {
+        self.shards.iter().filter(|it| it.after.is_none()).skip(1).map(|it| it.shard).collect()
+    }
+
+    pub fn has_row_checks(&self) -> bool {
+        self.needs_row_trial || !self.safeguards.checks.is_empty()
     }
 
     pub fn phase(&self) -> String {
@@ -184,8 +197,11 @@ mod tests {
     }
 
     #[test]
-    fn replacing_a_table_is_not_a_swap() {
-        assert!(change(&[("a", "x"), ("b", "a"), ("x", "b")]).is_swap());
-        assert!(!change(&[("a", "old"), ("new", "a")]).is_swap());
+    fn a_rename_must_finish_once_a_shard_has_it() {
+        let (mut rename, mut shards) = (change(&[("a", "b")]), [0; 3]);
+        rename.begin(&shards, &[]);
+        assert!(!rename.must_finish());
+        run(&mut rename, &mut shards, 2);
+        assert!(rename.must_finish());
     }
 }

@@ -12,7 +12,7 @@ use synod_sql::{
 use super::SchemaChange;
 use crate::error::Result;
 use crate::limits::BATCH_BYTES;
-use crate::link::{Link, Links, Role};
+use crate::link::{Area, Link, Links, Role};
 
 pub async fn run(cluster: &Cluster, change: &SchemaChange, links: &mut Links) -> Result<()> {
     let table = quote_name(&change.ddl.tables[0]);
@@ -42,16 +42,23 @@ pub async fn run(cluster: &Cluster, change: &SchemaChange, links: &mut Links) ->
     Ok(())
 }
 
-/// The shard would reject the new key too, but only after the shards before it have got it.
-pub async fn check_orphans(link: &mut Link, key: &ForeignKey) -> Result<(), SqlError> {
+/// The shard would reject the new key too, but only after the shards before it have got it. The child is in
+/// `area`.
+pub async fn check_orphans(
+    link: &mut Link,
+    area: Option<Area>,
+    key: &ForeignKey,
+) -> Result<(), SqlError> {
     let (mut has_value, mut matches) = (String::new(), String::new());
     for (column, referenced) in key.columns.iter().zip(&key.parent_columns) {
         has_value += &format!("c.{} IS NOT NULL AND ", quote_name(column));
         matches += &format!("c.{} = p.{} AND ", quote_name(column), quote_name(referenced));
     }
     let [name, child, parent] = [&key.name, &key.child, &key.parent].map(|name| quote_name(name));
+    let rows = link.table_in(area, &key.child);
+    let parents = if child == parent { &rows } else { &parent };
     let orphan = format!(
-        "SELECT 1 FROM {child} c WHERE {has_value}NOT EXISTS (SELECT 1 FROM {parent} p WHERE {matches}TRUE) LIMIT 1"
+        "SELECT 1 FROM {rows} c WHERE {has_value}NOT EXISTS (SELECT 1 FROM {parents} p WHERE {matches}TRUE) LIMIT 1"
     );
     // A key on a new column, or an invalid one, is left to the statement.
     if link.number(orphan).await != Ok(1) {

@@ -1,4 +1,7 @@
 //! Tries a statement on an empty copy, to see whether the table can keep its distribution.
+//!
+//! If a row can fail the statement, it is also tried on a full copy of each later shard's rows. A shard that
+//! rejected it only in its turn would leave the earlier ones changed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,6 +12,7 @@ use synod_sql::{
     Ddl, Distribution, ForeignKey, Safeguards, Schema, ShardId, quote_name, quote_text,
 };
 
+use super::difference::Difference;
 use super::placement::with_old_names;
 use super::{SchemaChange, direct, row_checks};
 use crate::definition::{Definition, read_schema, read_schema_in};
@@ -19,30 +23,24 @@ use crate::link::{Area, Link, Links, OWN_STATEMENT, Role, qualified};
 use crate::programs::check_programs;
 use crate::runner::Runner;
 
-/// Notes in `change` what the statement needs, or refuses it.
+/// Notes in `change` what the statement needs, or refuses it. `None` unless it alters a table.
 pub async fn check(
     runner: &Runner,
     change: &mut SchemaChange,
     links: &mut Links,
     client: &mut Link,
-) -> Result<()> {
+) -> Result<Option<Difference>> {
     let (catalog, shards, ddl) = (runner.catalog(), change.shard_ids(), &change.ddl);
     let (Some(sql), Some(next), [name]) = (&ddl.trial, change.next(), &ddl.tables[..]) else {
-        return Ok(());
+        return Ok(None);
     };
-    let new_name = ddl.renames.first().map_or(name, |(_, new)| new);
-    let trial =
-        Trial { ddl, sql, copy: Definition::read(links.get(shards[next]), name).await?, new_name };
+    let trial = Trial::new(links.get(shards[next]), ddl, sql).await?;
     let defaults = links.each(&shards, |link| link.query("SELECT @@collation_database")).await?;
     let collations: BTreeSet<String> = defaults.iter().flatten().map(|row| row.text(0)).collect();
     let mut results = Vec::new();
     for collation in &collations {
         let primary = links.get(ShardId::PRIMARY);
-        // The parents are not copied. The first shard checks the keys against them.
-        client.execute("SET @checks = @@foreign_key_checks, foreign_key_checks = 0").await?;
-        let result = trial.run(primary, client, collation).await;
-        client.execute("SET foreign_key_checks = @checks").await?;
-        client.execute(format!("USE {}", quote_name(&client.database))).await?;
+        let result = trial.run(primary, client, collation, false).await;
         primary.drop_area(Area::New).await?;
         results.extend(result?);
     }
@@ -56,7 +54,7 @@ pub async fn check(
     }
     let (Some((schema, definition)), Some(table)) = (results.pop(), catalog.tables.get(name))
     else {
-        return Ok(());
+        return Ok(None);
     };
     let (safeguards, mut distribution) = (
         direct::safeguards(links.get(shards[next]), ddl, table, &schema).await?,
@@ -87,11 +85,37 @@ pub async fn check(
         if let Some(key) = known.and_then(|old| key_to_check(ddl, old, key))
             && client.number("SELECT @checks").await? == 1
         {
-            links.each(&shards[next + 1..], |link| row_checks::check_orphans(link, &key)).await?;
+            links
+                .each(&shards[next + 1..], |link| row_checks::check_orphans(link, None, &key))
+                .await?;
         }
     }
     change.safeguards = safeguards;
-    Ok(())
+    if direct::is_recording(ddl) {
+        return Ok(None);
+    }
+    // `CREATE TABLE IF NOT EXISTS` checks nothing of a table that it leaves as it is.
+    let is_skipped = ddl.is_create && trial.old.as_ref() == Some(&schema);
+    change.checked = if is_skipped { table.schema.clone() } else { Some(schema.clone()) };
+    Ok(trial.difference((schema, definition)))
+}
+
+/// Fails as the statement would on the shard of the two connections. Changes nothing.
+pub async fn try_rows(ddl: &Ddl, link: &mut Link, client: &mut Link) -> Result<()> {
+    let (Some(sql), [name]) = (&ddl.trial, &ddl.tables[..]) else { return Ok(()) };
+    if link.number(format!("SELECT 1 FROM {} LIMIT 1", quote_name(name))).await? == 1 {
+        let trial = Trial::new(link, ddl, sql).await?;
+        let collation = link.connection.query_row("SELECT @@collation_database").await?.text(0);
+        let result = trial.run(link, client, &collation, true).await?;
+        if let Some(difference) = result.and_then(|result| trial.difference(result))
+            && client.number("SELECT @checks").await? == 1
+        {
+            for key in difference.new_foreign_keys(ddl) {
+                row_checks::check_orphans(link, Some(Area::New), key).await?;
+            }
+        }
+    }
+    Ok(link.drop_area(Area::New).await?)
 }
 
 /// A foreign key with the names from before the statement. `None` if the table has it already, or if one of
@@ -117,10 +141,9 @@ pub async fn preview(
     ddl: &Ddl,
     variables: &Arc<Variables>,
 ) -> Result<[Option<Schema>; 2]> {
-    let (Some(sql), [name]) = (&ddl.trial, &ddl.tables[..]) else { return Ok([None, None]) };
+    let (Some(sql), [_]) = (&ddl.trial, &ddl.tables[..]) else { return Ok([None, None]) };
     let mut client = Link::open(cluster, ShardId::PRIMARY, Role::Client).await?;
     client.connection.set_variables(variables).await?;
-    client.execute("SET foreign_key_checks = 0").await?;
     let mut link = Link::open(cluster, ShardId::PRIMARY, Role::Writer).await?;
     // A frozen node loses the lock with its connection.
     let seconds = DDL_QUEUE_TIMEOUT.as_secs();
@@ -129,29 +152,53 @@ pub async fn preview(
         let message = "other schema changes are being tried; try again";
         return Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, message).into());
     }
-    let old = read_schema(&mut link, name).await?;
-    let new_name = ddl.renames.first().map_or(name, |(_, new)| new);
-    let trial = Trial { ddl, sql, copy: Definition::read(&mut link, name).await?, new_name };
+    let trial = Trial::new(&mut link, ddl, sql).await?;
     let collation = link.connection.query_row("SELECT @@collation_database").await?.text(0);
-    let result = trial.run(&mut link, &mut client, &collation).await;
+    let result = trial.run(&mut link, &mut client, &collation, false).await;
     link.drop_area(Area::New).await?;
-    Ok([old, result?.map(|(schema, _)| schema)])
+    Ok([trial.old, result?.map(|(schema, _)| schema)])
 }
 
 struct Trial<'a> {
     ddl: &'a Ddl,
     sql: &'a [u8],
+    old: Option<Schema>,
     copy: Option<Definition>,
     new_name: &'a str,
 }
 
-impl Trial<'_> {
+impl<'a> Trial<'a> {
+    async fn new(link: &mut Link, ddl: &'a Ddl, sql: &'a [u8]) -> Result<Trial<'a>> {
+        let name = &ddl.tables[0];
+        let (old, copy) = (read_schema(link, name).await?, Definition::read(link, name).await?);
+        let new_name = ddl.renames.first().map_or(name, |(_, new)| new);
+        Ok(Trial { ddl, sql, old, copy, new_name })
+    }
+
+    fn difference(self, (new, new_definition): (Schema, Definition)) -> Option<Difference> {
+        let found = Difference { old: self.old?, old_definition: self.copy?, new, new_definition };
+        (!self.ddl.is_create).then_some(found)
+    }
+
+    async fn copy_rows(&self, link: &mut Link) -> Result<(), SqlError> {
+        let Some(old) = &self.old else { return Ok(()) };
+        let stored = Vec::from_iter(old.columns.iter().filter(|column| !column.is_generated()));
+        let list = Vec::from_iter(stored.iter().map(|column| quote_name(&column.name))).join(", ");
+        let [from, to] = [None, Some(Area::New)].map(|it| link.table_in(it, &self.ddl.tables[0]));
+        // At this level the copy locks no row, but it cannot be logged as a statement.
+        if link.number("SELECT @@log_bin AND @@binlog_format = 'STATEMENT'").await? == 0 {
+            link.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED").await?;
+        }
+        link.execute(format!("INSERT INTO {to} ({list}) SELECT {list} FROM {from}")).await
+    }
+
     /// `None` if there is no table afterwards.
     async fn run(
         &self,
         link: &mut Link,
         client: &mut Link,
         collation: &str,
+        has_rows: bool,
     ) -> Result<Option<(Schema, Definition)>> {
         let area = link.area(Area::New);
         link.drop_area(Area::New).await?;
@@ -159,13 +206,21 @@ impl Trial<'_> {
         if let Some(copy) = &self.copy {
             link.execute(copy.create_in(&area)).await?;
         }
+        if has_rows {
+            self.copy_rows(link).await?;
+        }
         let sql = match &self.ddl.derived_head {
             Some(head) => [head, qualified(&area, self.new_name).as_bytes(), self.sql].concat(),
             None => client.execute(format!("USE {area}")).await.map(|()| self.sql.to_vec())?,
         };
         // A job that is moving the table must not take this for a change of it.
         let sql = [OWN_STATEMENT.as_bytes(), &sql[..]].concat();
-        if let Err(error) = client.connection.execute(sql).await {
+        // The parents are not copied. The first shard checks the keys against them.
+        client.execute("SET @checks = @@foreign_key_checks, foreign_key_checks = 0").await?;
+        let result = client.connection.execute(sql).await;
+        client.execute("SET foreign_key_checks = @checks").await?;
+        client.execute(format!("USE {}", quote_name(&client.database))).await?;
+        if let Err(error) = result {
             let message = error.message.replace(&area, &link.database);
             return Err(SqlError { message, ..error }.into());
         }

@@ -143,7 +143,7 @@ pub fn has_same_type(old: &ColumnSchema, new: &ColumnSchema) -> bool {
 }
 
 /// Whether the new column stores each value as it is, or else warns.
-fn keeps_values(old: &ColumnSchema, new: &ColumnSchema) -> bool {
+pub fn keeps_values(old: &ColumnSchema, new: &ColumnSchema) -> bool {
     let is_timestamp = new.data_type == "timestamp";
     if old.is_generated() || new.is_generated() {
         return old.is_generated() == new.is_generated();

@@ -19,7 +19,7 @@ mod transfer;
 mod triggers;
 mod watch;
 
-pub use alteration::{Alteration, plan_alteration};
+pub use alteration::{Alteration, has_same_type, keeps_values, plan_alteration};
 pub use attempt::attempt;
 pub use key::{Key, KeyColumn, KeyType};
 pub use layout::Layout;

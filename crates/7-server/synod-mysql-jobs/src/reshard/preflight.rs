@@ -1,6 +1,5 @@
 //! Checks that tables can be moved, and says why not.
 
-use synod_base::FormatVersion;
 use synod_mysql_shards::Cluster;
 use synod_sql::{ColumnSchema, Distribution, Schema, ShardId, quote_name, quote_text};
 
@@ -9,7 +8,7 @@ use super::{Layout, Reshard, relations, triggers, watch};
 use crate::binlog::binlog_status;
 use crate::definition::{is_table, read_schema};
 use crate::error::{JobError, Result};
-use crate::jobs::require_upgrade;
+use crate::jobs::{has_format_5, require_upgrade};
 use crate::link::{Link, Role};
 use crate::programs::with_current_programs;
 
@@ -35,7 +34,7 @@ pub async fn obstacles(cluster: &Cluster, record: &mut Reshard) -> Result<Vec<St
     if obstacles.is_empty() {
         obstacles.extend(watch::watches(record).err());
     }
-    if cluster.store.kv().node().summary().is_none_or(|node| node.format < FormatVersion::V5) {
+    if !has_format_5(cluster) {
         let new =
             record.moves.iter().filter(|table| table.schema.as_ref().is_some_and(has_new_key_type));
         obstacles.extend(new.map(|Move { name, .. }| {

@@ -3,6 +3,7 @@
 mod deletions;
 mod joining;
 mod rollback;
+mod sql;
 mod versions;
 
 use serde_json::{Value, json};

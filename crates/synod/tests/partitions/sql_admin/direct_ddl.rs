@@ -9,6 +9,8 @@ use super::{assert_contains, doctor};
 use crate::sql_resharding::jobs::{hold, start, wait_for_blocked, wait_for_job};
 use crate::sql_support::{Client, Deployment};
 
+const DUPLICATE: &str =
+    "`t` was altered directly in a way that Synod cannot follow (Duplicate entry";
 const MOVE: &str = "UPDATE t SET team = 2 WHERE id = 1";
 
 #[test]
@@ -58,6 +60,36 @@ fn ddl_that_overtakes_the_move_of_a_row_or_a_table_loses_no_value() {
     drop(held);
     wait_for_job(&deployment, "state", "failed");
     assert_eq!(direct.number("SELECT credit FROM t"), 55);
+}
+
+#[test]
+fn ddl_that_overtakes_a_schema_change_neither_replaces_it_nor_escapes_the_checks() {
+    let Some((deployment, mut client)) = split_table() else { return };
+    let (held, unique) = (hold(&deployment, 0, "t"), "ALTER TABLE t ADD UNIQUE n (n)");
+    let altering = spawn(move || client.execute("ALTER TABLE t ADD credit INT"));
+    wait_for_blocked(&deployment, 0, "ALTER%");
+    deployment.shard(1).execute(unique);
+    let second = hold(&deployment, 1, "t");
+    drop(held);
+    wait_for_blocked(&deployment, 1, "ALTER%");
+    deployment.shard(0).execute(unique);
+    drop(second);
+    altering.join().unwrap();
+    deployment.connect().execute("CREATE TABLE IF NOT EXISTS t (team INT)");
+    wait_for_problem(&deployment, DUPLICATE);
+}
+
+#[test]
+fn a_duplicate_that_is_written_before_a_direct_unique_key_is_recorded_is_reported() {
+    let Some((deployment, mut client)) = split_table() else { return };
+    client.execute("UPDATE t SET n = id");
+    deployment.shard(0).execute("ALTER TABLE t ADD UNIQUE n (n)");
+    client.execute("UPDATE t SET n = 1 WHERE team = 2");
+    deployment.shard(1).execute("ALTER TABLE t ADD UNIQUE n (n)");
+    wait_for_problem(&deployment, DUPLICATE);
+    client.execute("UPDATE t SET n = 2 WHERE team = 2");
+    client.execute("ALTER TABLE t");
+    assert_eq!(client.error("UPDATE t SET n = 1 WHERE team = 2").code, code::DUPLICATE_ENTRY);
 }
 
 #[test]

@@ -47,6 +47,9 @@ fn statements_between_random_schema_changes_give_the_result_of_one_server() {
         let mut random = fastrand::Rng::with_seed(seed);
         for _ in 0..CHANGES_PER_SEED {
             sides.change(&mut random);
+            if random.u8(..3) == 0 {
+                sides.change_if_rows_allow();
+            }
             if random.u8(..20) == 0 {
                 let rule = sides.generator.choose("rule");
                 sides.history.push(format!("shard by {rule}"));
@@ -87,6 +90,30 @@ impl Sides<'_> {
         // A plain write learns of a unique key within 0.1 s, and a gathered query at once.
         if sql.contains("UNIQUE") || sql.contains("INDEX code") {
             self.compare("join", false);
+        }
+    }
+
+    /// If several rows fail the statement, the error depends on which one is read first.
+    fn change_if_rows_allow(&mut self) {
+        let sql = self.generator.any("restriction").remove(0).sql;
+        for part in sql.split(" && ") {
+            self.history.push(part.to_owned());
+            let (actual, expected) =
+                (self.router.try_execute(part), self.reference.try_execute(part));
+            let report = format!(
+                "{}\n  router: {actual:?}\n  server: {expected:?}",
+                self.history.join("\n")
+            );
+            assert_eq!(actual.is_ok(), expected.is_ok(), "{report}");
+            let columns = self.reference.rows("SHOW COLUMNS FROM members");
+            for shard in 0..3 {
+                let found = self.deployment.shard(shard).rows("SHOW COLUMNS FROM members");
+                assert_eq!(found, columns, "{report}");
+            }
+            self.compare("contents", false);
+            if expected.is_err() {
+                break;
+            }
         }
     }
 

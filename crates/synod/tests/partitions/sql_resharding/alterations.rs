@@ -65,6 +65,14 @@ fn a_late_value_that_does_not_fit_fails_an_alteration_on_all_shards() {
     assert_eq!(altering.join().unwrap().code, reference.error(narrow).code);
     assert_same(&mut client, &mut reference);
 
+    // Only the second shard has NULL. The first statement runs on shadow tables, and the others cannot.
+    for more in ["DROP n, LOCK = NONE", "MODIFY price INT", "RENAME TO u"] {
+        let sql = format!("ALTER TABLE t MODIFY unused INT NOT NULL, {more}");
+        let error = client.error(&sql);
+        assert!(matches!(error.code, 1048 | 1138 | 1265), "{sql}: {error}");
+        assert_eq!(client.rows("SHOW COLUMNS FROM t"), reference.rows("SHOW COLUMNS FROM t"));
+    }
+
     for side in [&mut client, &mut reference] {
         side.execute("SET sql_mode = ''");
         side.execute(narrow);

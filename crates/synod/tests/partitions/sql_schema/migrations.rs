@@ -1,11 +1,11 @@
 //! The steps that frameworks send to change a schema.
 
-use std::thread::scope;
+use std::thread::{scope, spawn};
 
 use synod_mysql_wire::code;
 
 use super::script::Pair;
-use crate::sql_resharding::jobs::{assert_cleaned_up, hold, wait_for_blocked};
+use crate::sql_resharding::jobs::{assert_cleaned_up, hold, wait_for_blocked, wait_for_job};
 use crate::sql_support::Deployment;
 
 #[test]
@@ -39,6 +39,60 @@ fn tables_move_to_where_a_migration_needs_them() {
         "ALTER TABLE roles_users ADD _synod_move BIGINT AUTO_INCREMENT PRIMARY KEY INVISIBLE",
     );
     pair.run(&deployment, "ALTER TABLE roles_users ADD PRIMARY KEY (user, role)");
+    pair.compare_tables();
+    assert_cleaned_up(&deployment);
+}
+
+#[test]
+fn a_statement_that_one_shard_rejects_changes_none() {
+    let Some(deployment) = Deployment::start(1, 1, 3) else { return };
+    let mut pair = Pair::new(&deployment);
+    pair.run(&deployment, include_str!("rejections.txt"));
+    // The two kinds of server have different errors for these.
+    for sql in [
+        "ALTER TABLE t DROP a, ADD CHECK (n < 100)",
+        "ALTER TABLE t DROP a, ADD INDEX ((n * 10000000000000000))",
+    ] {
+        assert!(pair.compare(sql).is_some(), "{sql}");
+    }
+    pair.compare_tables();
+    let is_mariadb = pair.plain.text("SELECT VERSION()").contains("MariaDB");
+    for sql in [
+        "RENAME TABLE IF EXISTS missing TO gone",
+        "RENAME TABLE IF EXISTS missing TO t, gone TO whole",
+        "ALTER TABLE IF EXISTS gone RENAME TO whole",
+        "RENAME TABLE IF EXISTS missing TO other, t TO u",
+    ] {
+        for side in [&mut pair.split, &mut pair.plain] {
+            assert_eq!(side.try_execute(sql).is_ok(), is_mariadb, "{sql}");
+        }
+        pair.compare_tables();
+    }
+    assert_cleaned_up(&deployment);
+}
+
+#[test]
+fn a_migration_can_be_repeated_after_a_kill_during_its_move() {
+    const ALTER: &str = "ALTER TABLE b ADD FOREIGN KEY (id) REFERENCES a (id)";
+    let Some(mut deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut pair = Pair::new(&deployment);
+    for name in ["a", "b"] {
+        pair.run(&deployment, &format!("CREATE TABLE {name} (id INT PRIMARY KEY)"));
+        pair.run(&deployment, &format!("INSERT INTO {name} VALUES (1), (2), (3)"));
+    }
+    deployment.sql(&["shard", "a", "--by", "id % 2"]);
+    let (held, mut client) = (hold(&deployment, 0, "b"), deployment.connect());
+    let altering = spawn(move || client.try_execute(ALTER));
+    wait_for_blocked(&deployment, 0, "%");
+    let node = &mut deployment.routers.cluster.nodes[0];
+    node.kill();
+    drop(held);
+    assert!(altering.join().unwrap().is_err());
+    node.start();
+    node.wait_ready();
+    wait_for_job(&deployment, "state", "done");
+    pair.split = deployment.connect();
+    pair.run(&deployment, &format!("? b: id % 2\n{ALTER}\nINSERT INTO b VALUES (5) => 1452"));
     pair.compare_tables();
     assert_cleaned_up(&deployment);
 }
