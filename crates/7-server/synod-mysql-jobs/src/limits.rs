@@ -23,6 +23,8 @@ pub const DDL_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 pub const MAX_REJOINED_ROWS: u64 = 1_000_000;
 /// Long enough for the registration of a dead router to expire.
 pub const ROUTER_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a trial on the rows waits for open transactions, unless the session says. MariaDB's default.
+pub const LOCK_WAIT_TIMEOUT: Duration = Duration::from_secs(86_400);
 /// How long a switch waits for open transactions while it holds new ones.
 pub const PAUSE_TIMEOUT: Duration = Duration::from_millis(600);
 /// The wait between attempts to switch grows to this.

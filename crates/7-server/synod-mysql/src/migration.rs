@@ -79,7 +79,7 @@ impl Session<'_> {
         result
     }
 
-    async fn move_for_ddl(
+    pub async fn move_for_ddl(
         &mut self,
         moves: &Moves,
         notes: &mut Vec<String>,
@@ -92,7 +92,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn add_ddl_note(&mut self, code: u16, note: String) {
+    pub fn add_ddl_note(&mut self, code: u16, note: String) {
         let cells = ["Note".to_owned(), code.to_string(), note];
         self.diagnostics.warnings.push(Row(cells.map(|it| Some(it.into_bytes())).into()));
     }
@@ -140,7 +140,7 @@ impl Session<'_> {
     }
 
     /// The lines of `SHOW CREATE TABLE`, as the session would write them.
-    async fn definition_lines(&mut self, table: &str) -> Result<Vec<Vec<u8>>, SqlError> {
+    pub async fn definition_lines(&mut self, table: &str) -> Result<Vec<Vec<u8>>, SqlError> {
         let show = [b"SHOW CREATE TABLE ", &self.settings.mode.quote_name(table)[..]].concat();
         let rows = self.query_primary(&show).await?;
         let text = rows.first().and_then(|row| row.bytes(1)).unwrap_or_default();

@@ -154,6 +154,27 @@ fn two_equal_tables_swap_their_names_at_once_and_despite_a_crash() {
     assert_cleaned_up(&deployment);
 }
 
+#[test]
+fn a_table_from_a_query_gets_its_name_only_with_its_rows() {
+    let Some(deployment) = Deployment::start(1, 1, 3) else { return };
+    deployment.sql(&["shard", "t", "--by", "id % 3", "--with", "split.id"]);
+    let (mut client, mut direct) = (deployment.connect(), deployment.shard(1));
+    client.execute(CREATE);
+    client.execute("INSERT INTO t (n) VALUES (1), (2), (3)");
+    for (name, on_primary) in [("whole", 3), ("split", 1)] {
+        direct.execute("LOCK TABLES t WRITE");
+        let mut other = deployment.connect();
+        let creating = spawn(move || other.execute(format!("CREATE TABLE {name} SELECT * FROM t")));
+        wait_for_blocked(&deployment, 1, "%SELECT%");
+        let count = format!("SELECT COUNT(*) FROM {name}");
+        assert_eq!(client.error(&count).code, code::NO_SUCH_TABLE);
+        direct.execute("UNLOCK TABLES");
+        assert_eq!(creating.join().unwrap().affected_rows, 3);
+        assert_eq!((client.number(&count), deployment.shard(0).number(&count)), (3, on_primary));
+    }
+    assert!(!deployment.routers.status()["tables"].to_string().contains("_synod"));
+}
+
 fn on_shards(deployment: &Deployment, sql: &str) -> [String; 3] {
     [0, 1, 2].map(|shard| deployment.shard(shard).text(sql))
 }

@@ -5,7 +5,7 @@
 use super::Planner;
 use super::planner::{Result, refuse};
 use super::rewrite::Fragment;
-use crate::syntax::{Body, Span, TableSource};
+use crate::syntax::{Body, Span, TableName, TableSource};
 use crate::{Catalog, Plan, ShardId, Statement};
 
 /// The steps of a `CREATE TABLE ... SELECT`. All but `drop` take the statement's parameters.
@@ -19,11 +19,29 @@ pub struct CreateSelect {
     pub columns: Statement,
     /// Undoes `create`.
     pub drop: Vec<u8>,
+    /// `OR REPLACE`.
+    pub replaces: bool,
+    /// The new table, if it can be filled under another name and then renamed.
+    pub table: Option<String>,
+    /// Of the table's name in the client's statement.
+    name: Span,
     /// What precedes and follows the list of columns.
     insert: [Vec<u8>; 2],
 }
 
 impl CreateSelect {
+    /// The client's statement for a table of another name.
+    pub fn renamed(
+        &self,
+        original: &Statement,
+        name: &str,
+        catalog: &Catalog,
+    ) -> Result<Statement> {
+        let (sql, name) = (original.sql(), original.mode.quote_name(name));
+        let parts = [&sql[..self.name.start as usize], &name[..], &sql[self.name.end as usize..]];
+        Ok(Statement::parse(&parts.concat(), catalog, original.mode)?.0)
+    }
+
     /// The statement that fills the columns with these names.
     pub fn insert(&self, names: &[&[u8]], catalog: &Catalog) -> Result<Statement> {
         let escaped =
@@ -85,9 +103,16 @@ impl<'a> Planner<'a, '_> {
         create.features.table_source = Some(TableSource::Columns);
         let mut columns = Statement { body: Body::Primary, mentions: Vec::new(), ..parse(&empty)? };
         columns.features.session.pins_connection = false;
+        // A foreign key may refer to the table's name, or have the name of a key of the replaced table.
+        let needs_name = |parent: &TableName| replaces || self.same_table(parent.name, table.name);
+        let can_rename = statement.features.temporary.is_none()
+            && !matches!(&statement.body, Body::Definition(it) if it.parents.iter().any(needs_name));
         Ok(Some(Plan::CreateSelect(Box::new(CreateSelect {
             create,
             may_exist,
+            replaces,
+            table: self.catalog_name(table).filter(|_| can_rename),
+            name: table.name,
             columns,
             drop: text(Fragment::new("DROP ").text(object).expr(name)),
             insert: [text(Fragment::new(verb).text(" INTO ").expr(name)), text(&query)],

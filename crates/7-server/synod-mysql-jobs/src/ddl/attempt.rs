@@ -3,6 +3,7 @@
 mod ending;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_client::Consistency;
 use synod_mysql_wire::{SqlError, code};
@@ -15,7 +16,7 @@ use crate::definition::Definition;
 use crate::error::{JobError, Result, is_disconnect};
 use crate::job::Work;
 use crate::jobs;
-use crate::limits::ROUTER_TIMEOUT;
+use crate::limits::{LOCK_WAIT_TIMEOUT, ROUTER_TIMEOUT};
 use crate::link::{Links, Role};
 use crate::programs::check_ddl;
 use crate::reshard::{Reshard, enter};
@@ -159,7 +160,14 @@ impl Attempt<'_> {
     async fn end_earlier_writes(&mut self) -> Result<()> {
         let (cluster, shards) = (self.runner.cluster.clone(), self.change.shard_ids());
         let version = self.set_paused(true).await?;
-        let Ok(routers) = cluster.store.wait_for_routers(version, ROUTER_TIMEOUT).await else {
+        let mut limit = ROUTER_TIMEOUT;
+        if self.change.safeguards.checks.is_empty() {
+            // As long as a server would wait for its metadata lock.
+            let seconds = self.change.variables.get("lock_wait_timeout");
+            let seconds = seconds.and_then(|value| value.parse::<u64>().ok());
+            limit = limit.max(seconds.map_or(LOCK_WAIT_TIMEOUT, Duration::from_secs));
+        }
+        let Ok(routers) = cluster.store.wait_for_routers(version, limit).await else {
             let message =
                 "a long transaction is using the table, so nothing has changed; try again";
             return Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, message).into());
