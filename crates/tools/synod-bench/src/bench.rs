@@ -12,10 +12,10 @@ use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value};
 
 use crate::one_client::{instructions, latency};
-use crate::partitions::{backup, incremental_backup, threads};
+use crate::partitions::{backup, incremental_backup};
 use crate::{
-    apart, consensus, coordination, files, gateway, isolation, kafka, kills, kv, large_cluster,
-    mapreduce, partitions, redis, report, services, sites, sql, storage, work_dir,
+    files, gateway, kafka, kv, large_cluster, mapreduce, partitions, redis, report, services,
+    sites, sql, storage, work_dir,
 };
 
 /// What to compare, and how.
@@ -23,13 +23,12 @@ use crate::{
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:\n  \
     cargo xtask bench                                everything, at full length\n  \
-    cargo xtask bench report                         rewrite the manual's figures, 50 minutes\n  \
+    cargo xtask bench report                         rewrite the manual's figures, two hours\n  \
     cargo xtask bench etcd --nodes 1 --seconds 60    beside one etcd, a minute per load\n  \
     cargo xtask bench etcd --loads put --rounds 1    puts, held for the whole time\n  \
     cargo xtask bench etcd --tls                     with clients and nodes that speak TLS\n  \
     cargo xtask bench etcd --only synod --json FILE  Synod alone, figures to a file\n  \
     cargo xtask bench pressure --keys 1000000 --value-bytes 64 --seconds 10\n  \
-    cargo xtask bench coordination                   counters, locks, ids and tasks\n  \
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench large-cluster                  100 nodes: idle, then without a zone\n  \
@@ -44,13 +43,8 @@ use crate::{
     cargo xtask bench files                          beside SeaweedFS; needs 12 GB of disk\n  \
     cargo xtask bench storage                        gigabytes of data; needs 50 GB of disk\n  \
     cargo xtask bench gateway                        beside nginx, HAProxy and Envoy\n  \
-    cargo xtask bench isolation                      coordination during slow Redis commands\n  \
-    cargo xtask bench threads                        puts with one and two partition threads\n  \
-    cargo xtask bench consensus                      Raft beside Paxos, about 8 minutes\n  \
     cargo xtask bench backup --megabytes 1000        backup and restore of a table\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
-    cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
-    cargo xtask bench apart                          a network between workers, as root\n  \
     cargo xtask bench mapreduce --works sort --input-mb 1000 --runs 5 --python venv/bin/python")]
 pub struct Arguments {
     /// Which part; all if left out.
@@ -60,17 +54,11 @@ pub struct Arguments {
     #[command(flatten)]
     kv: kv::LoadOptions,
     #[command(flatten)]
-    coordination: coordination::CoordinationOptions,
-    #[command(flatten)]
     services: services::ServiceOptions,
     #[command(flatten)]
     partitions: partitions::PartitionOptions,
     #[command(flatten)]
     mapreduce: mapreduce::JobOptions,
-    #[command(flatten)]
-    kills: kills::KillOptions,
-    #[command(flatten)]
-    apart: apart::ApartOptions,
     /// This program instead of building `synod` for release.
     #[arg(long, global = true, value_name = "PATH")]
     synod_bin: Option<PathBuf>,
@@ -85,7 +73,7 @@ pub struct Arguments {
 /// A part with flags of its own, whose names mean something else to the others.
 #[derive(clap::Subcommand)]
 enum Part {
-    /// Short runs of all benchmarks on one binary, which write the figures of docs/BENCHMARKS.md.
+    /// The comparisons of docs/BENCHMARKS.md, whose table and chart it rewrites.
     Report(report::ReportOptions),
     /// Redis's protocol beside Valkey, or Redis if Valkey is not installed.
     Redis(redis::RedisOptions),
@@ -107,16 +95,8 @@ enum Part {
     Orders(crate::orders::OrderOptions),
     /// The gateway beside nginx, HAProxy and Envoy.
     Gateway(gateway::GatewayOptions),
-    /// Latency of etcd puts and lease renewals, and leader changes, during slow Redis commands.
-    Isolation(isolation::IsolationOptions),
-    /// Table puts with one and with two partition threads, and their CPU time by thread.
-    Threads(threads::ThreadOptions),
     /// A hundred nodes: their idle cost, and the loss of a zone under light load.
     LargeCluster(large_cluster::LargeClusterOptions),
-    /// Raft beside Paxos: throughput, outages after faults, and changes of the protocol under load.
-    Consensus(consensus::ConsensusOptions),
-    /// Self-tuning beside fixed timeouts: outages, and elections on an overloaded machine.
-    Tuning(consensus::tuning::TuningOptions),
     /// Backup and restore of a large table, and the latency of puts meanwhile.
     Backup(backup::BackupOptions),
     /// What an incremental backup writes after 1 % was added to topics and files, and its restore.
@@ -164,11 +144,7 @@ impl Part {
         }
         parts.push(Part::Ceilings(Parser::parse_from(["ceilings"])));
         parts.push(Part::Orders(Parser::parse_from(["orders", "--parts=events,orders"])));
-        parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
-        parts.push(Part::Threads(Parser::parse_from(["threads"])));
         parts.push(Part::LargeCluster(Parser::parse_from(["large-cluster"])));
-        parts.push(Part::Consensus(Parser::parse_from(["consensus"])));
-        parts.push(Part::Tuning(Parser::parse_from(["tuning"])));
         parts.push(Part::Backup(Parser::parse_from(["backup"])));
         parts.push(Part::Incremental(Parser::parse_from(["incremental"])));
         parts
@@ -200,14 +176,10 @@ impl Part {
             Part::Sql(options) => ("sql", sql::run(options, synod, work)?),
             Part::Orders(options) => ("orders", crate::orders::run(options, synod, work)?),
             Part::Gateway(options) => ("gateway", gateway::run(options, synod, work)?),
-            Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
-            Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
-            Part::Tuning(options) => ("tuning", consensus::tuning::run(options, synod, work)?),
             Part::Backup(options) => ("backup", backup::run(options, synod, work)?),
             Part::Incremental(options) => {
                 ("incremental", incremental_backup::run(options, synod, work)?)
             }
-            Part::Consensus(options) => ("consensus", consensus::run(options, synod, work)?),
         })
     }
 }
@@ -221,16 +193,10 @@ enum What {
     Pressure,
     /// Jobs beside programs written by hand.
     Mapreduce,
-    /// Jobs of which a worker or the coordinator is killed, beside themselves.
-    Kills,
-    /// Counters, locks, ids and tasks, beside the recipes of etcd's Go client.
-    Coordination,
     /// The registry at rest, and how soon a change is seen.
     Services,
     /// Tables over many groups: nodes that come and go, rest, puts, a split and a merge.
     Partitions,
-    /// A sort by workers with a network between them; needs the right to make network namespaces.
-    Apart,
 }
 
 /// Measures, and prints the tables.
@@ -241,11 +207,6 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
         );
     }
     let work = work_dir::WorkDir::new(arguments.data.as_deref())?;
-    if let Some(Part::Report(options)) = &arguments.part
-        && options.reformat
-    {
-        return report::reformat(options, &work);
-    }
     let synod = match &arguments.synod_bin {
         None => work_dir::build_synod()?,
         Some(path) if path.is_file() => path.clone(),
@@ -260,10 +221,6 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
     if wanted(What::Pressure) {
         figures.insert("pressure".into(), kv::pressure::run(&arguments.kv, &synod, &work)?);
     }
-    if wanted(What::Coordination) {
-        let measured = coordination::run(&arguments.coordination, &synod, &work)?;
-        figures.insert("coordination".into(), measured);
-    }
     if wanted(What::Services) {
         figures.insert("services".into(), services::run(&arguments.services, &synod, &work)?);
     }
@@ -277,18 +234,6 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
     }
     if wanted(What::Mapreduce) {
         figures.insert("mapreduce".into(), mapreduce::run(&arguments.mapreduce, &synod, &work)?);
-    }
-    if wanted(What::Kills) {
-        figures.insert("kills".into(), kills::run(&arguments.kills, &synod, &work)?);
-    }
-    if wanted(What::Apart) {
-        match apart::missing_prerequisite() {
-            None => {
-                figures.insert("apart".into(), apart::run(&arguments.apart, &synod, &work)?);
-            }
-            Some(why) if arguments.what.is_some() => bail!("machines apart: {why}"),
-            Some(why) => println!("bench: machines apart are not measured: {why}"),
-        }
     }
     if let Some(path) = &arguments.json {
         let text = serde_json::to_string_pretty(&Value::Object(figures))?;

@@ -5,16 +5,11 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-mod apart;
 mod bench;
 mod ceilings;
-mod consensus;
-mod coordination;
 mod files;
 mod gateway;
-mod isolation;
 mod kafka;
-mod kills;
 mod kv;
 mod large_cluster;
 mod mapreduce;
@@ -43,9 +38,6 @@ enum Command {
     /// Run a hand-written job, the baseline of the built-in jobs.
     #[command(hide = true)]
     ByHand(mapreduce::handwritten::Arguments),
-    /// Run a gRPC server that stores nothing, the upper bound for the key-value store.
-    #[command(hide = true)]
-    NoStore(kv::no_store::Arguments),
     /// Run Valkey's test suite against `synod`. Needs Tcl and the source of Valkey.
     RedisSuite(redis_suite::Arguments),
 }
@@ -54,7 +46,6 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Bench(arguments) => bench::bench(&arguments),
         Command::ByHand(arguments) => mapreduce::handwritten::run(&arguments),
-        Command::NoStore(arguments) => kv::no_store::run(&arguments),
         Command::RedisSuite(arguments) => redis_suite::redis_suite(&arguments),
     };
     match result {

@@ -11,18 +11,12 @@ use crate::work_dir::{installed, target};
 pub enum Peer {
     Etcd,
     Valkey,
-    Redis,
     Kafka,
-    SeaweedFs,
+    Minio,
     Nginx,
     Haproxy,
     MariaDb,
-    Celery,
     DuckDb,
-    Polars,
-    PySpark,
-    Mawk,
-    GnuSort,
 }
 
 impl Peer {
@@ -30,18 +24,12 @@ impl Peer {
         match self {
             Peer::Etcd => "etcd",
             Peer::Valkey => "Valkey",
-            Peer::Redis => "Redis",
-            Peer::Kafka => "Apache Kafka",
-            Peer::SeaweedFs => "SeaweedFS",
+            Peer::Kafka => "Kafka",
+            Peer::Minio => "MinIO",
             Peer::Nginx => "nginx",
             Peer::Haproxy => "HAProxy",
             Peer::MariaDb => "MariaDB",
-            Peer::Celery => "Celery",
             Peer::DuckDb => "DuckDB",
-            Peer::Polars => "polars",
-            Peer::PySpark => "PySpark",
-            Peer::Mawk => "mawk",
-            Peer::GnuSort => "GNU sort",
         }
     }
 
@@ -50,19 +38,17 @@ impl Peer {
         let text = match self {
             Peer::Etcd => printed(etcd()?, &["--version"]),
             Peer::Valkey => printed(valkey()?, &["--version"]),
-            Peer::Redis => printed("redis-server", &["--version"]),
             Peer::Kafka => fs::read_dir(kafka_jars()).ok()?.flatten().find_map(|jar| {
                 Some(jar.file_name().to_str()?.strip_prefix("kafka-clients-")?.to_owned())
             }),
-            Peer::SeaweedFs => printed(weed(), &["version"]),
+            Peer::Minio => {
+                let text = printed(minio(), &["--version"])?;
+                return text.split_whitespace().nth(2).map(str::to_owned);
+            }
             Peer::Nginx => printed(nginx(), &["-v"]),
             Peer::Haproxy => printed("haproxy", &["-v"]),
             Peer::MariaDb => printed("mariadbd", &["--version"]),
-            Peer::Celery | Peer::DuckDb | Peer::Polars | Peer::PySpark => {
-                printed(python(), &["-c", PRINT_PACKAGE_VERSION, self.name()])
-            }
-            Peer::Mawk => printed("mawk", &["-W", "version"]),
-            Peer::GnuSort => printed("sort", &["--version"]),
+            Peer::DuckDb => printed(python(), &["-c", PRINT_PACKAGE_VERSION, self.name()]),
         };
         first_version(&text?).map(str::to_owned)
     }
@@ -86,6 +72,11 @@ pub fn etcd() -> Option<PathBuf> {
 /// SeaweedFS, from `.ci/install bench`.
 pub fn weed() -> PathBuf {
     target().join("clients/seaweedfs/bin/weed")
+}
+
+/// MinIO, from `.ci/install bench`.
+pub fn minio() -> PathBuf {
+    target().join("clients/minio/bin/minio")
 }
 
 /// The Python of `.ci/install bench`.

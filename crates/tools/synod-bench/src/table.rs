@@ -3,9 +3,6 @@
 use std::fmt;
 use std::time::Duration;
 
-/// If this environment variable is set, tables are printed as Markdown.
-pub const MARKDOWN_VARIABLE: &str = "SYNOD_BENCH_MARKDOWN";
-
 /// Rows of cells.
 pub struct Table {
     /// The first columns, this many, hold words.
@@ -23,26 +20,10 @@ impl Table {
     pub fn row(&mut self, cells: Vec<String>) {
         self.rows.push(cells);
     }
-
-    /// Without the columns that are empty below their heading.
-    fn markdown(&self) -> String {
-        let cell = |row: &[String], at: usize| row.get(at).cloned().unwrap_or_default();
-        let is_used = |at: &usize| self.rows[1..].iter().any(|row| !cell(row, *at).is_empty());
-        let count = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let line = |cell: &dyn Fn(usize) -> String| {
-            format!("| {} |\n", Vec::from_iter((0..count).filter(is_used).map(cell)).join(" | "))
-        };
-        let mut lines = Vec::from_iter(self.rows.iter().map(|row| line(&|at| cell(row, at))));
-        lines.insert(1, line(&|at| if at < self.words { "---" } else { "--:" }.to_owned()));
-        lines.concat()
-    }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if std::env::var_os(MARKDOWN_VARIABLE).is_some() {
-            return writeln!(f, "\n{}", self.markdown());
-        }
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let cell = |row: &[String], at: usize| row.get(at).map_or(0, |cell| cell.chars().count());
         let width = |at| self.rows.iter().map(|row| cell(row, at)).max().unwrap_or(0);
@@ -83,12 +64,5 @@ mod tests {
         table.row(vec!["ratio".into()]);
         let want = "load          ops/s\ndurable put       9\nget          123456\nratio\n";
         assert_eq!(table.to_string(), want);
-    }
-
-    #[test]
-    fn markdown_has_every_column_with_a_value() {
-        let mut table = Table::new(1, &["load", "peer"]);
-        table.row(vec!["put".into(), String::new(), "met".into()]);
-        assert_eq!(table.markdown(), "| load |  |\n| --- | --: |\n| put | met |\n");
     }
 }

@@ -187,8 +187,6 @@ pub enum Ratio {
     P99,
     /// Processor time of all nodes per operation, over etcd's.
     Cpu,
-    /// Operations per second, over those of a server that stores nothing.
-    OfNoStore,
 }
 
 /// What a ratio of the key-value store has to reach.
@@ -202,7 +200,6 @@ pub fn of_store(ratio: Ratio, load: Load, nodes: u8) -> Option<Target> {
         Ratio::Cpu => {
             matches!(load, Load::Put | Load::Get | Load::Range).then_some(Target::AtMost(0.333))
         }
-        Ratio::OfNoStore => Some(Target::AtLeast(0.6)),
     }
 }
 

@@ -81,7 +81,7 @@ impl Load {
 /// Requests, requests per second, and the p99 in milliseconds.
 type Figures = (f64, f64, f64);
 
-fn wrk(arguments: &str, folder: &Path) -> Result<Figures> {
+pub fn wrk(arguments: &str, folder: &Path) -> Result<Figures> {
     let report = generate(&format!("wrk --latency --timeout 30s {arguments}"), folder)?;
     ensure!(!report.contains("Non-2xx") && !report.contains("Socket errors"), "{report}");
     let after = |label| report.split_whitespace().skip_while(|word| *word != label).nth(1);

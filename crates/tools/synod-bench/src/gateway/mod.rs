@@ -1,7 +1,7 @@
 //! The gateway beside nginx, HAProxy and Envoy. Each proxy has one thread on the first core; the load
 //! generator and the services share the other cores. The proxies take turns in each round.
 
-mod loads;
+pub mod loads;
 mod mesh;
 pub mod servers;
 

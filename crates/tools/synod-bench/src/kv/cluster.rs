@@ -22,9 +22,6 @@ pub enum System {
     Synod,
     /// The etcd that is installed.
     Etcd,
-    /// A gRPC server that stores nothing; its nodes do not know of each other.
-    #[value(skip)]
-    NoStore,
 }
 
 impl System {
@@ -33,7 +30,6 @@ impl System {
         match self {
             System::Synod => "synod",
             System::Etcd => "etcd",
-            System::NoStore => "no-store",
         }
     }
 }
@@ -92,13 +88,11 @@ impl Cluster {
             let mut arguments = match system {
                 System::Synod => synod_arguments(number, &folder, clients, peers),
                 System::Etcd => etcd_arguments(number, &folder, clients, peers, transport),
-                System::NoStore => strings(&["no-store", &clients[number].to_string()]),
             };
             if transport == Transport::Tls {
                 let flags = match system {
                     System::Synod => ["--cert", "--key"],
                     System::Etcd => ["--cert-file", "--key-file"],
-                    System::NoStore => bail!("the server that stores nothing speaks no TLS"),
                 };
                 arguments.extend(Certificate::make(&folder)?.flags(flags));
                 arguments.push("--peer-auto-tls".to_owned());

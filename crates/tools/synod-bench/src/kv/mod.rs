@@ -1,7 +1,7 @@
 //! The key-value store beside a real etcd: the same generator, load, disk and number of nodes, in turns.
 //!
 //! A round is: a cluster of one system on fresh folders, filled with every key, then each load in turn;
-//! then the same with the others, of which one stores nothing. The order alternates. Ratios are of rounds, so
+//! then the same with the other. The order alternates. Ratios are of rounds, so
 //! that a slow minute of the machine hits all.
 
 mod certificate;
@@ -9,7 +9,6 @@ pub mod cluster;
 mod coalescing;
 pub mod generator;
 pub mod grpc;
-pub mod no_store;
 pub mod pressure;
 mod report;
 pub mod requests;
@@ -104,11 +103,7 @@ impl LoadOptions {
 
 /// Measures, prints tables, and returns the figures.
 pub fn run(options: &LoadOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
-    let mut systems = systems(options, synod)?;
-    if options.only.is_none() && options.is_target_load() && !options.tls {
-        // First, so that Synod's turn is next to both that it is compared with.
-        systems.insert(0, (System::NoStore, std::env::current_exe()?));
-    }
+    let systems = systems(options, synod)?;
     let mut start_up = None;
     if options.only != Some(System::Etcd) {
         let spread = start_up::measure(synod, work)?;
@@ -169,8 +164,7 @@ struct Turn<'a> {
 impl Turn<'_> {
     async fn measure(&self, mut cluster: Cluster, report: &mut Report) -> Result<()> {
         cluster.serves(self.requests).await?;
-        let stores = self.system != System::NoStore;
-        if self.round == 0 && stores {
+        if self.round == 0 {
             tokio::time::sleep(IDLE).await;
             report.idle(self.system, cluster.resident_bytes());
         }
@@ -180,12 +174,7 @@ impl Turn<'_> {
             connections: self.options.connections as usize,
         };
         let held = Duration::from_secs(self.options.seconds) / self.options.rounds;
-        for &load in self
-            .options
-            .loads
-            .iter()
-            .filter(|&&load| stores || !matches!(load, Load::Watched | Load::Range))
-        {
+        for &load in &self.options.loads {
             let before = cluster.cpu();
             let times = (WARM_UP, held);
             let run = generator::run(&cluster.endpoints, concurrency, self.requests, load, times);

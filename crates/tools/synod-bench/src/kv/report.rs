@@ -109,13 +109,12 @@ impl Report {
 
     /// Round by round.
     fn ratio(&self, ratio: Ratio, load: Load) -> Option<Spread> {
-        let other = if ratio == Ratio::OfNoStore { System::NoStore } else { System::Etcd };
         let figure = |one: &Measured| match ratio {
-            Ratio::Rate | Ratio::OfNoStore => one.outcome.rate(),
+            Ratio::Rate => one.outcome.rate(),
             Ratio::P99 => one.outcome.latency.value_at_quantile(0.99) as f64,
             Ratio::Cpu => one.cpu_per_operation(),
         };
-        let pairs = self.of(System::Synod, load).zip(self.of(other, load));
+        let pairs = self.of(System::Synod, load).zip(self.of(System::Etcd, load));
         Spread::of(pairs.map(|(ours, theirs)| figure(ours) / figure(theirs)))
     }
 }
@@ -152,14 +151,13 @@ impl fmt::Display for Report {
     }
 }
 
-const SYSTEMS: [System; 3] = [System::Synod, System::Etcd, System::NoStore];
+const SYSTEMS: [System; 2] = [System::Synod, System::Etcd];
 
 /// With their names in JSON and in the table.
-const RATIOS: [(Ratio, &str, &str); 4] = [
+const RATIOS: [(Ratio, &str, &str); 3] = [
     (Ratio::Rate, "ratio", "ops/s over etcd's"),
     (Ratio::P99, "p99_ratio", "p99 over etcd's"),
     (Ratio::Cpu, "cpu_ratio", "CPU/op over etcd's"),
-    (Ratio::OfNoStore, "no_store_ratio", "ops/s over no-store's"),
 ];
 
 const HEADINGS: [&str; 10] = [
@@ -273,7 +271,6 @@ mod tests {
         for (load, ours, theirs) in [(Load::Put, 190, 100), (Load::Get, 300, 100)] {
             report.add(measured(System::Synod, load, ours));
             report.add(measured(System::Etcd, load, theirs));
-            report.add(measured(System::NoStore, load, 400));
         }
         report
     }
@@ -291,7 +288,6 @@ mod tests {
         assert!(text.contains("3.00 (3.00..3.00), target >= 3: met"), "{text}");
         assert!(text.contains("1.00 (1.00..1.00), target <= 0.5: NOT MET"), "{text}");
         assert!(text.contains("0.53 (0.53..0.53), target <= 0.333: NOT MET"), "{text}");
-        assert!(text.contains("0.75 (0.75..0.75), target >= 0.6: met"), "{text}");
         let figures = report(true).json();
         assert_eq!(figures["loads"]["put"]["ratio"]["target"]["met"], json!(false));
         assert_eq!(figures["loads"]["get"]["ratio"]["target"]["bound"], json!(">= 3"));

@@ -44,7 +44,7 @@ pub(super) fn requests(protocol: Protocol) -> &'static [(Access, &'static str)] 
 }
 
 /// Returns once the value is written. A server that has just started may refuse that at first.
-pub(super) fn connect(protocol: Protocol, address: SocketAddr) -> Result<Client> {
+pub fn connect(protocol: Protocol, address: SocketAddr) -> Result<Client> {
     let started_at = Instant::now();
     loop {
         let client = match protocol {

@@ -1,13 +1,13 @@
 //! One client that waits for each reply, so that no batch hides what a request costs.
 
-mod clients;
+pub mod clients;
 pub mod instructions;
 pub mod latency;
 mod mysql;
 mod subjects;
 
 #[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
-enum Protocol {
+pub enum Protocol {
     Redis,
     Etcd,
     Kafka,

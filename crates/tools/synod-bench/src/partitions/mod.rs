@@ -9,7 +9,6 @@ mod load;
 mod moving;
 mod puts;
 mod splits;
-pub mod threads;
 
 use std::path::Path;
 use std::time::{Duration, Instant};

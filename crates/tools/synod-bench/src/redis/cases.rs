@@ -46,7 +46,7 @@ pub struct Figures {
     pub per_second: f64,
     pub p99_milliseconds: f64,
     /// Of all nodes, for one request.
-    pub cpu_microseconds: Option<f64>,
+    pub cpu_microseconds: f64,
 }
 
 impl Case {
@@ -83,21 +83,21 @@ impl Case {
         if servers.port_of_leader()? != port {
             println!("bench: {}: another node came to lead during this run", self.name());
         }
-        let cpu_microseconds = Some(cpu.as_secs_f64() * 1e6 / requests as f64);
+        let cpu_microseconds = cpu.as_secs_f64() * 1e6 / requests as f64;
         Ok(Figures { per_second, p99_milliseconds, cpu_microseconds })
     }
 
     /// The command, once what it needs is there.
     fn prepare(self, client: &mut Client) -> Result<String> {
         Ok(match self {
-            Case::Set => set(),
+            Case::Set => format!("SET set:__rand_int__ {VALUE}"),
             Case::SetPipelined => format!("SET pip:__rand_int__ {VALUE}"),
             Case::Get => {
                 fill(client, "key", 0..KEYS)?;
                 GET.to_owned()
             }
             Case::Incr => "INCR counter:__rand_int__".to_owned(),
-            Case::Lpush => lpush(),
+            Case::Lpush => format!("LPUSH list {VALUE}"),
             Case::Zadd => "ZADD board __rand_int__ member:__rand_int__".to_owned(),
             Case::Lock => match client.call(&["SCRIPT", "LOAD", LOCK])? {
                 Reply::Bulk(sha) => {
@@ -130,33 +130,22 @@ impl Case {
     }
 }
 
-/// [`Case::Get`], [`Case::Lpush`], or else [`Case::Set`], for a server that keeps nothing.
-pub fn unchecked(case: Case, port: u16, seconds: f64) -> Result<Figures> {
-    let command = match case {
-        Case::Get => GET.to_owned(),
-        Case::Lpush => lpush(),
-        _ => set(),
-    };
-    let send = |requests| benchmark(port, &command, 1, requests, KEYS);
-    let (guess, _) = send(WARM_UP_ROUNDS * CONNECTIONS)?;
-    let (per_second, p99_milliseconds) = send((guess * seconds) as u64)?;
-    Ok(Figures { per_second, p99_milliseconds, cpu_microseconds: None })
-}
-
-fn set() -> String {
-    format!("SET set:__rand_int__ {VALUE}")
-}
-
-fn lpush() -> String {
-    format!("LPUSH list {VALUE}")
-}
-
 /// Writes the keys of these numbers, with values of 3 bytes. A prefix of 3 gives keys of 16 bytes.
 pub fn fill(client: &mut Client, prefix: &str, numbers: Range<u64>) -> Result<()> {
+    fill_with(client, prefix, numbers, VALUE)
+}
+
+/// The same with this value.
+pub fn fill_with(
+    client: &mut Client,
+    prefix: &str,
+    numbers: Range<u64>,
+    value: &str,
+) -> Result<()> {
     for first in numbers.clone().step_by(KEYS_PER_COMMAND) {
         let mut words = vec!["MSET".to_owned()];
         for number in (first..numbers.end).take(KEYS_PER_COMMAND) {
-            words.extend([key(prefix, number), VALUE.to_owned()]);
+            words.extend([key(prefix, number), value.to_owned()]);
         }
         client.call(&words)?;
     }
@@ -186,8 +175,12 @@ pub fn benchmark(
     requests: u64,
     keys: u64,
 ) -> Result<(f64, f64)> {
-    let flags =
-        format!("-h 127.0.0.1 -p {port} -c {CONNECTIONS} -r {keys} -P {depth} -n {requests} --csv");
+    benchmark_with(port, &format!("-c {CONNECTIONS} -r {keys} -P {depth} -n {requests}"), command)
+}
+
+/// The same with any flags of `redis-benchmark`.
+pub fn benchmark_with(port: u16, flags: &str, command: &str) -> Result<(f64, f64)> {
+    let flags = format!("-h 127.0.0.1 -p {port} {flags} --csv");
     let mut benchmark = Command::new("redis-benchmark");
     benchmark.args(flags.split(' ')).args(command.split(' ')).stdin(Stdio::null());
     let output = benchmark.output().context("cannot start redis-benchmark")?;

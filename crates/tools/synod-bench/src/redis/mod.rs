@@ -4,7 +4,6 @@
 //! pays for what another does in the background. The order alternates. Ratios are of runs, and are to the
 //! Redis with as many servers.
 
-mod bare;
 pub mod cases;
 pub mod client;
 mod memory;
@@ -14,7 +13,7 @@ pub mod servers;
 use std::fmt;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
@@ -45,9 +44,6 @@ pub struct RedisOptions {
     /// Only memory and disk per key.
     #[arg(long, conflicts_with = "only")]
     only_memory: bool,
-    /// Also measure a server that only syncs what it receives.
-    #[arg(long)]
-    bare: bool,
 }
 
 /// Who is measured, and with how many nodes.
@@ -55,7 +51,6 @@ pub struct RedisOptions {
 enum System {
     Redis(u8),
     Synod(u8),
-    Bare(u8),
 }
 
 impl System {
@@ -63,17 +58,12 @@ impl System {
         match self {
             System::Redis(nodes) => Servers::redis(nodes.into(), work),
             System::Synod(nodes) => Servers::synod(synod, nodes.into(), work),
-            System::Bare(_) => bail!("a bare server has no processes"),
         }
     }
 
     fn peer(self) -> System {
-        let (System::Redis(nodes) | System::Synod(nodes) | System::Bare(nodes)) = self;
+        let (System::Redis(nodes) | System::Synod(nodes)) = self;
         System::Redis(nodes)
-    }
-
-    fn takes(self, case: Case) -> bool {
-        matches!(case, Case::Set | Case::Get | Case::Lpush) || !matches!(self, System::Bare(_))
     }
 
     /// One run.
@@ -84,12 +74,6 @@ impl System {
         synod: &Path,
         work: &WorkDir,
     ) -> Result<Vec<(Case, System, Figures)>> {
-        if let System::Bare(nodes) = self {
-            return bare::serve(nodes, &work.fresh("servers")?, |port| {
-                let measure = |&case| Ok((case, self, cases::unchecked(case, port, seconds)?));
-                cases.iter().filter(|case| self.takes(**case)).map(measure).collect()
-            });
-        }
         let mut servers = self.start(synod, work)?;
         let measure = |&case: &Case| {
             let figures = case.measure(&servers, seconds);
@@ -105,8 +89,6 @@ impl fmt::Display for System {
         match self {
             System::Redis(1) => f.write_str(redis_server().0),
             System::Redis(nodes) => write!(f, "{}, {} replicas", redis_server().0, nodes - 1),
-            System::Bare(1) => write!(f, "bare"),
-            System::Bare(nodes) => write!(f, "bare, {} of {nodes}", nodes / 2 + 1),
             System::Synod(1) => write!(f, "synod"),
             System::Synod(nodes) => write!(f, "synod, {nodes} nodes"),
         }
@@ -133,10 +115,8 @@ fn speed(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value> 
     // The machine's speed drifts, so the systems that are compared run next to each other.
     let mut systems = Vec::new();
     for &nodes in &options.nodes {
-        systems.extend(options.bare.then_some(System::Bare(nodes)));
         systems.extend([System::Redis(nodes), System::Synod(nodes)]);
     }
-    systems.retain(|system| cases.iter().any(|case| system.takes(*case)));
     let (mut order, mut measured) = (systems.clone(), Vec::new());
     for run in 1..=options.runs {
         for &system in &order {
@@ -150,9 +130,6 @@ fn speed(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value> 
         "{} has appendfsync always, and does not wait for its replicas; CPU is of all nodes",
         redis_server().0
     );
-    if options.bare {
-        println!("bare stores nothing: it syncs writes on a majority, and asks one before a read");
-    }
     report(&cases, &systems, &measured).context("nothing was measured")
 }
 
@@ -167,10 +144,10 @@ fn report(
         let runs = |system| {
             measured.iter().filter(move |run| (run.0, run.1) == (case, system)).map(|run| &run.2)
         };
-        for &system in systems.iter().filter(|system| system.takes(case)) {
+        for &system in systems {
             let rate = Spread::of(runs(system).map(|run| run.per_second))?;
             let p99 = Spread::of(runs(system).map(|run| run.p99_milliseconds))?;
-            let cpu = Spread::of(runs(system).filter_map(|run| run.cpu_microseconds));
+            let cpu = Spread::of(runs(system).map(|run| run.cpu_microseconds))?;
             let pairs = runs(system).zip(runs(system.peer()));
             let ratio = Spread::of(pairs.map(|(run, redis)| run.per_second / redis.per_second))?;
             let mut row = vec![
@@ -178,11 +155,10 @@ fn report(
                 system.to_string(),
                 format!("{:.0}", rate.median),
                 format!("{:.2} ms", p99.median),
-                cpu.as_ref().map_or_else(String::new, |cpu| format!("{:.1} µs", cpu.median)),
+                format!("{:.1} µs", cpu.median),
             ];
             match system {
                 System::Redis(_) => {}
-                System::Bare(_) => row.push(ratio.to_string()),
                 System::Synod(_) => {
                     row.extend([ratio.to_string(), OVER_REDIS.verdict(ratio.median)])
                 }
@@ -191,7 +167,7 @@ fn report(
             figures.push(json!({
                 "case": case.name(), "system": system.to_string(), "per_second": rate.json(),
                 "p99_milliseconds": p99.json(), "ratio": ratio.json(),
-                "cpu_microseconds": cpu.map(|cpu| cpu.json()),
+                "cpu_microseconds": cpu.json(),
             }));
         }
     }

@@ -76,6 +76,15 @@ impl Servers {
 
     /// A Valkey or Redis and `count - 1` replicas. Each syncs what it writes; the first waits for no other.
     pub fn redis(count: usize, work: &WorkDir) -> Result<Servers> {
+        Servers::redis_with(
+            count,
+            work,
+            &["--appendonly", "yes", "--appendfsync", "always", "--save", ""],
+        )
+    }
+
+    /// The same with these flags for persistence.
+    pub fn redis_with(count: usize, work: &WorkDir, persistence: &[&str]) -> Result<Servers> {
         let folder = work.fresh("servers")?;
         let ports: Vec<u16> = free_addresses(count)?.iter().map(SocketAddr::port).collect();
         let mut nodes = Vec::new();
@@ -83,14 +92,14 @@ impl Servers {
             let data = folder.join(port.to_string());
             fs::create_dir(&data)?;
             let mut flags = format!("--bind 127.0.0.1 --port {port} --repl-diskless-sync-delay 0");
-            flags += " --appendonly yes --appendfsync always";
             let mut is_ready = "Ready to accept connections";
             if port != ports[0] {
                 flags += &format!(" --replicaof 127.0.0.1 {}", ports[0]);
                 is_ready = "REPLICA sync: Finished with success";
             }
             let mut arguments: Vec<String> = flags.split(' ').map(str::to_owned).collect();
-            arguments.extend(["--save", "", "--dir", &data.to_string_lossy()].map(str::to_owned));
+            arguments.extend(persistence.iter().map(|flag| flag.to_string()));
+            arguments.extend(["--dir", &data.to_string_lossy()].map(str::to_owned));
             let (program, log) = (redis_server().1, data.with_extension("log"));
             let mut node = Process::start(&program, &arguments, log, Stdio::piped())?;
             node.wait_for_output(is_ready)?;

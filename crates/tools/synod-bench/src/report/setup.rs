@@ -7,10 +7,10 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::plan::PLAN;
+use super::comparisons::COMPARISONS;
+use crate::peers::Peer;
 use crate::work_dir::{output, root};
 
-#[derive(Default, serde::Serialize, serde::Deserialize)]
 pub struct Setup {
     pub digest: String,
     pub commit: String,
@@ -22,7 +22,8 @@ pub struct Setup {
 
 impl Setup {
     pub fn detect(synod: &Path, commit: &str) -> Result<Setup> {
-        let peers = BTreeSet::from_iter(PLAN.iter().flat_map(|section| section.peers));
+        let peers =
+            BTreeSet::from_iter(COMPARISONS.iter().map(|own| own.peer).chain([Peer::MariaDb]));
         let peers = peers.iter().filter_map(|peer| Some((peer.name().to_owned(), peer.version()?)));
         Ok(Setup {
             digest: digest(synod)?,

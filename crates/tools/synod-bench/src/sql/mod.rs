@@ -7,7 +7,7 @@ mod join;
 mod list;
 mod resharding;
 mod speed;
-mod sysbench;
+pub mod sysbench;
 
 use std::path::{Path, PathBuf};
 

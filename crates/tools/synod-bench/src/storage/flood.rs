@@ -6,15 +6,16 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use hdrhistogram::Histogram;
 use synod_client::{Kv, Remote, RemoteOptions};
 use synod_request::kv::PutRequest;
 use tokio::task::spawn_blocking;
 
 use super::report::{Report, Row};
 use super::{Bench, bulk};
-use crate::isolation::samples::Samples;
 use crate::kafka::generator::Action;
 use crate::kv::cluster::{Cluster, System};
+use crate::kv::generator::new_histogram;
 use crate::kv::grpc::Transport;
 use crate::partitions::retry;
 use crate::redis::servers::Servers;
@@ -47,7 +48,9 @@ async fn flood(bench: &Bench<'_>, servers: &Servers, etcd: SocketAddr) -> Result
     let mut rows = vec![Row::new("flood, MB/s", bulk::megabytes_per_second(flood.await??), None)];
     for (request, synod, etcd) in [("put", puts, etcd_puts), ("get", gets, etcd_gets)] {
         let row = |name, percent| {
-            let ms = |samples: &Samples| samples.percentile(percent).as_secs_f64() * 1e3;
+            let ms = |samples: &Histogram<u64>| {
+                samples.value_at_percentile(f64::from(percent)) as f64 / 1e6
+            };
             Row::new(&format!("{request} {name}, ms"), ms(&synod), Some(ms(&etcd)))
         };
         let p99 = row("p99", 99).ratio_target(P99_DURING_FLOOD);
@@ -63,12 +66,15 @@ async fn connect(address: SocketAddr) -> Result<Remote> {
     Ok(client)
 }
 
-async fn probe(send: impl AsyncFn() -> Result<()>, is_over: impl Fn() -> bool) -> Result<Samples> {
-    let mut samples = Samples::default();
+async fn probe(
+    send: impl AsyncFn() -> Result<()>,
+    is_over: impl Fn() -> bool,
+) -> Result<Histogram<u64>> {
+    let mut samples = new_histogram()?;
     while !is_over() {
         let sent = Instant::now();
         Box::pin(send()).await?;
-        samples.record(sent.elapsed(), Ok(()));
+        samples.saturating_record(sent.elapsed().as_nanos() as u64);
         tokio::time::sleep(PROBE_PAUSE).await;
     }
     Ok(samples)

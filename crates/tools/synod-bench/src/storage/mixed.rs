@@ -8,9 +8,9 @@ use anyhow::{Context, Result};
 use synod_client::{Remote, RemoteOptions};
 use tokio::sync::oneshot;
 
+use super::held_lock::{HeldLock, LOCK_TTL_SECONDS};
 use super::report::{Report, Row};
 use super::{Bench, bulk};
-use crate::isolation::probes::{HeldLock, LOCK_TTL_SECONDS};
 use crate::kafka::generator::Action;
 use crate::partitions::{retry, settled};
 use crate::redis::servers::Servers;

@@ -5,6 +5,7 @@
 
 mod bulk;
 mod flood;
+mod held_lock;
 mod import;
 mod mixed;
 mod report;
