@@ -1,9 +1,7 @@
 //! `cargo xtask bench`: Synod beside what its users run today, under the same load on the same disk.
 //!
-//! `etcd` puts one generator's load on Synod and on a real etcd, in turns; `mapreduce` runs the built-in jobs
-//! beside programs written by hand, `mawk`, `sort`, DuckDB, polars and PySpark. Both compare pairs that ran
-//! one after the other, because a machine's speed drifts; what is compared and how durable each side is,
-//! docs/BENCHMARKS.md says.
+//! `report` has the published comparisons. The other parts measure one feature in detail, for sizing and to
+//! find regressions.
 
 use std::path::{Path, PathBuf};
 
@@ -22,8 +20,8 @@ use crate::{
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:\n  \
-    cargo xtask bench                                everything, at full length\n  \
-    cargo xtask bench report                         rewrite the manual's figures, two hours\n  \
+    cargo xtask bench                                most parts, at full length\n  \
+    cargo xtask bench report                         twelve comparisons, about two hours\n  \
     cargo xtask bench etcd --nodes 1 --seconds 60    beside one etcd, a minute per load\n  \
     cargo xtask bench etcd --loads put --rounds 1    puts, held for the whole time\n  \
     cargo xtask bench etcd --tls                     with clients and nodes that speak TLS\n  \
@@ -73,7 +71,7 @@ pub struct Arguments {
 /// A part with flags of its own, whose names mean something else to the others.
 #[derive(clap::Subcommand)]
 enum Part {
-    /// The comparisons of docs/BENCHMARKS.md, whose table and chart it rewrites.
+    /// Twelve comparisons with peers, as one table and one chart.
     Report(report::ReportOptions),
     /// Redis's protocol beside Valkey, or Redis if Valkey is not installed.
     Redis(redis::RedisOptions),
@@ -191,7 +189,7 @@ enum What {
     Etcd,
     /// What small reads and writes take while others lean on the store.
     Pressure,
-    /// Jobs beside programs written by hand.
+    /// Jobs beside other engines.
     Mapreduce,
     /// The registry at rest, and how soon a change is seen.
     Services,

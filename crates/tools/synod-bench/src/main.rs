@@ -35,9 +35,6 @@ mod work_dir;
 enum Command {
     /// Benchmark Synod beside etcd, Redis and other engines under the same load.
     Bench(Box<bench::Arguments>),
-    /// Run a hand-written job, the baseline of the built-in jobs.
-    #[command(hide = true)]
-    ByHand(mapreduce::handwritten::Arguments),
     /// Run Valkey's test suite against `synod`. Needs Tcl and the source of Valkey.
     RedisSuite(redis_suite::Arguments),
 }
@@ -45,7 +42,6 @@ enum Command {
 fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Bench(arguments) => bench::bench(&arguments),
-        Command::ByHand(arguments) => mapreduce::handwritten::run(&arguments),
         Command::RedisSuite(arguments) => redis_suite::redis_suite(&arguments),
     };
     match result {

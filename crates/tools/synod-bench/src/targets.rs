@@ -8,7 +8,7 @@ use std::fmt;
 use serde_json::{Value, json};
 
 use super::kv::requests::Load;
-use super::mapreduce::peers::{BY_HAND, DUCKDB, GNU_SORT, MAWK, POLARS, PYSPARK, SHELL};
+use super::mapreduce::peers::{DUCKDB, GNU_SORT, MAWK, POLARS, PYSPARK, SHELL};
 use super::mapreduce::workloads::{EVEN_INPUT, ONE_PROCESS};
 
 /// A bound on one figure.
@@ -142,18 +142,6 @@ pub const MESH_OVER_HAPROXY: Target = Target::AtLeast(1.0);
 /// The peak resident memory of a mesh proxy under load.
 pub const MESH_PROXY_MEGABYTES: Target = Target::Below(30.0);
 
-/// Paxos's puts per second over Raft's, with three nodes.
-pub const PAXOS_PUTS: Target = Target::AtLeast(0.95);
-
-/// Paxos's linearizable gets per second over Raft's, with three nodes.
-pub const PAXOS_GETS: Target = Target::AtLeast(0.9);
-
-/// Seconds until five Paxos voters take writes when only the links of a hub with an outdated log work.
-pub const PAXOS_HUB_BEHIND_SECONDS: Target = Target::AtMost(5.0);
-
-/// The longest gap between acknowledged writes while the consensus protocol changes, in seconds.
-pub const PROTOCOL_CHANGE_GAP_SECONDS: Target = Target::AtMost(0.5);
-
 /// GETs per second of merging keys over those of plain keys.
 pub const MERGING_GETS: Target = Target::AtLeast(0.95);
 
@@ -209,12 +197,6 @@ pub const EMPTY_JOB_MILLISECONDS: Target = Target::Below(50.0);
 /// The most memory of a job's process over the budget it was given.
 pub const MEMORY_OVER_BUDGET: Target = Target::AtMost(1.1);
 
-/// Time of a job of which one worker of three was killed at half time, over that without.
-pub const AFTER_WORKER: Target = Target::AtMost(1.35);
-
-/// What a kill of the coordinator's node may cost, in seconds: an election (2 s) and 5 s.
-pub const AFTER_COORDINATOR_SECONDS: Target = Target::AtMost(7.0);
-
 /// The least input, in millions of bytes, with which the work of a job is judged.
 pub const JUDGED_INPUT_MB: u64 = 1000;
 
@@ -222,11 +204,9 @@ pub const JUDGED_INPUT_MB: u64 = 1000;
 /// three workers.
 pub fn over_peer(work: &str, peer: &str) -> Option<Target> {
     Some(match (work, peer) {
-        ("wordcount", BY_HAND) => Target::AtLeast(0.85),
         ("wordcount", DUCKDB | POLARS) => Target::AtLeast(1.5),
         ("wordcount", MAWK) => Target::AtLeast(5.0),
         ("wordcount", PYSPARK) => Target::AtLeast(6.0),
-        ("fieldcount", BY_HAND) => Target::AtLeast(0.6),
         ("fieldcount", DUCKDB | POLARS) => Target::AtLeast(1.3),
         ("sort", GNU_SORT) => Target::AtLeast(2.0),
         ("sort", DUCKDB) => Target::AtLeast(1.5),

@@ -1,4 +1,4 @@
-//! The built-in jobs beside programs that one would write or take for one machine.
+//! The built-in jobs beside other engines on one machine.
 //!
 //! Each work runs Synod and its peers on the same warm file, in turns, two threads each on the same two
 //! cores; all must give the same answer, and nobody syncs what it writes. What Synod's own sync adds is
@@ -6,7 +6,6 @@
 
 pub mod answers;
 mod cores;
-pub mod handwritten;
 pub mod input;
 mod measure;
 pub mod peers;

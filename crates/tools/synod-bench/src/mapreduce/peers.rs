@@ -6,7 +6,6 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, bail};
 
-use super::handwritten::ByHand;
 use super::measure::{Cpu, Program};
 use crate::work_dir;
 use crate::work_dir::installed;
@@ -113,17 +112,6 @@ fn folder() -> PathBuf {
     work_dir::root().join("crates/tools/synod-bench/src/mapreduce/peers")
 }
 
-/// A program written by hand: this binary, called anew.
-pub fn by_hand(work: ByHand, input: &Path) -> Program {
-    let input = input.to_owned();
-    let command = move |output: &Path| {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args(["by-hand", work.name()]).arg(&input).arg(output).stdout(Stdio::null());
-        Ok(command)
-    };
-    Program { name: BY_HAND, command: Box::new(command), cpu: Cpu::Own, may_fail: false }
-}
-
 /// A script of mawk, if that is installed.
 pub fn mawk(script: &'static str, input: &Path) -> Option<Program> {
     let (mawk, input) = (installed("mawk")?, input.to_owned());
@@ -159,7 +147,6 @@ pub fn shell(script: &'static str, input: &Path) -> Program {
 }
 
 /// Names in tables, figures and targets.
-pub const BY_HAND: &str = "by hand, two threads";
 pub const MAWK: &str = "mawk";
 pub const GNU_SORT: &str = "GNU sort";
 pub const SHELL: &str = "shell pipeline";

@@ -10,10 +10,9 @@ use clap::ValueEnum;
 use super::JobOptions;
 use super::answers::Form;
 use super::cores::CORES;
-use super::handwritten::ByHand;
 use super::input::Input;
 use super::measure::{Cpu, Program};
-use super::peers::{Engine, Python, by_hand, gnu_sort, mawk, shell};
+use super::peers::{Engine, Python, gnu_sort, mawk, shell};
 use super::workers::Workers;
 use crate::work_dir::WorkDir;
 
@@ -121,14 +120,12 @@ impl WorkloadBuilder<'_> {
         work.programs = match name {
             Name::Wordcount => {
                 let mut programs = self.synod_run("wordcount", &input, &[]);
-                programs.push(by_hand(ByHand::Wordcount, &input));
                 programs.extend(mawk(WORDS_AWK, &input));
                 programs.extend(self.engines(&Engine::ALL, "wordcount", &input));
                 programs
             }
             Name::Fieldcount => {
                 let mut programs = self.synod_run("fieldcount", &input, &[]);
-                programs.push(by_hand(ByHand::Fieldcount, &input));
                 programs.extend(mawk(FIELD_AWK, &input));
                 programs.extend(self.engines(&Engine::ALL, "fieldcount", &input));
                 programs

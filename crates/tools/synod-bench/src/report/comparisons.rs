@@ -20,7 +20,7 @@ pub struct Comparison {
 
 pub const COMPARISONS: &[Comparison] = &[
     compare("etcd-put", "etcd put", Etcd, &[1, 64], |bench| bench.etcd(Load::Put, 1)),
-    compare("etcd-get", "etcd get", Etcd, &[1, 64], |bench| bench.etcd(Load::Get, 1)),
+    compare("etcd-get", "etcd get", Etcd, &[64], |bench| bench.etcd(Load::Get, 1)),
     compare("etcd-cluster", "etcd put on 3 nodes", Etcd, &[64], |bench| bench.etcd(Load::Put, 3)),
     compare("redis-set", "Redis SET", Valkey, &[1, 50], |bench| bench.redis(Write)),
     compare("redis-get", "Redis GET", Valkey, &[1, 50], |bench| bench.redis(Read)),

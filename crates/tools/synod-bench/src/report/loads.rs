@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 
 use super::minio;
-use super::runs::{Rates, Side, THREE_SIDES, TWO_SIDES, alternate};
+use super::runs::{Rates, Side, THREE_SIDES, TWO_SIDES, alternate, save};
 use crate::files::http::Connection;
 use crate::files::store::{self, Programs, Store};
 use crate::gateway::servers::{Proxy, Services};
@@ -34,6 +34,8 @@ use crate::{gateway, kv, mapreduce, peers, redis};
 pub struct Bench<'a> {
     pub synod: &'a Path,
     pub work: &'a WorkDir,
+    /// The file with the finished rounds.
+    pub saved: &'a Path,
     pub clients: u32,
     pub seconds: u32,
     pub runs: u32,
@@ -83,11 +85,13 @@ impl Bench<'_> {
                 let flags = format!("-c {} -r {keys} -n {requests:.0}", self.clients);
                 redis::cases::benchmark_with(port, &flags, &command).map(|(rate, _)| rate)
             };
-            // redis-benchmark has no time limit, so a run has about ten parts.
-            let part = send(1000.0 * f64::from(self.clients))? * f64::from(self.seconds) / 10.0;
+            // redis-benchmark has no time limit, so each call gets about half of the remaining time.
+            let mut rate = send(200.0 * f64::from(self.clients))?;
             let (mut requests, mut seconds) = (0.0, 0.0);
             while seconds < f64::from(self.seconds) {
-                seconds += part / send(part)?;
+                let part = (rate * (f64::from(self.seconds) - seconds + 1.0) / 2.0).ceil();
+                rate = send(part)?;
+                seconds += part / rate;
                 requests += part;
             }
             Ok(requests / seconds)
@@ -113,16 +117,16 @@ impl Bench<'_> {
             broker.rest(Duration::from_secs(2))?;
             Ok(produced.per_second())
         };
-        let mut brokers = Vec::new();
-        for system in [KafkaSync, Synod, Kafka] {
+        let warmed_up = |system| {
             let broker = Broker::start_in(system, self.synod, self.work)?;
-            if system != Synod {
-                // For the JIT compiler.
-                run(&broker)?;
-            }
-            brokers.push(broker);
-        }
-        self.alternate(THREE_SIDES, &mut |side, _| run(&brokers[side as usize]))
+            run(&broker).map(|_| broker)
+        };
+        let (syncing, default) = (warmed_up(KafkaSync)?, warmed_up(Kafka)?);
+        self.alternate(THREE_SIDES, &mut |side, work| match side {
+            Side::Peer => run(&syncing),
+            Side::Synod => run(&Broker::start_in(Synod, self.synod, work)?),
+            Side::DefaultPeer => run(&default),
+        })
     }
 
     pub fn s3(&self, access: Access) -> Result<Rates> {
@@ -189,7 +193,9 @@ impl Bench<'_> {
     pub fn job(&self, name: Name) -> Result<Rates> {
         let [synod, peer] =
             mapreduce::beside_duckdb(name, self.input_mb.into(), self.runs, self.synod, self.work)?;
-        Ok([peer, synod, Vec::new()])
+        let rates = [peer, synod, Vec::new()];
+        save(self.saved, &rates)?;
+        Ok(rates)
     }
 
     /// Each run gets an empty directory, and a disk without pending writes.
@@ -198,7 +204,7 @@ impl Bench<'_> {
         sides: &[Side],
         run: &mut dyn FnMut(Side, &WorkDir) -> Result<f64>,
     ) -> Result<Rates> {
-        alternate(sides, self.runs, &mut |side| {
+        alternate(sides, self.runs, self.saved, &mut |side| {
             rustix::fs::syncfs(File::open(&self.work.kept)?)?;
             run(side, &WorkDir::new(Some(&self.work.kept))?)
         })

@@ -25,7 +25,7 @@ use setup::Setup;
 
 #[derive(clap::Parser)]
 pub struct ReportOptions {
-    /// Print only these comparisons, and leave the page as it is.
+    /// Run only these comparisons.
     #[arg(long, value_delimiter = ',', value_name = "NAME,..")]
     #[arg(value_parser = PossibleValuesParser::new(COMPARISONS.iter().map(|own| own.name)))]
     only: Vec<String>,
@@ -44,42 +44,39 @@ pub struct ReportOptions {
     /// The commit that `--synod-bin` was built from.
     #[arg(long, default_value = "HEAD")]
     commit: String,
-    /// Write to this copy of docs/BENCHMARKS.md.
-    #[arg(long, value_name = "FILE")]
+    /// Fill the blocks `setup` and `comparisons` of this page, and write its chart.
+    #[arg(long, conflicts_with = "only", value_name = "FILE")]
     page: Option<PathBuf>,
 }
 
 /// A failed comparison fails the command after the others ran, and the page stays as it is.
 pub fn run(options: &ReportOptions, synod: &Path, work: &WorkDir) -> Result<()> {
     let ReportOptions { seconds, runs, input_mb, ref only, .. } = *options;
-    let synod = synod.canonicalize()?;
-    let setup = Setup::detect(&synod, &options.commit)?;
+    // A build meanwhile must not change what is measured.
+    let copy = work.absent("synod")?;
+    fs::copy(synod, &copy)?;
+    let setup = Setup::detect(&copy, &options.commit)?;
     let saved = work.kept.join(format!("report-{}-{runs}-{seconds}-{input_mb}", setup.digest));
     fs::create_dir_all(&saved)?;
-    let (mut rows, mut has_failed) = (Vec::new(), false);
+    let (mut rows, mut failed) = (Vec::new(), Vec::new());
     let is_wanted = |own: &&Comparison| only.is_empty() || only.iter().any(|name| name == own.name);
     for comparison in COMPARISONS.iter().filter(is_wanted) {
         for &clients in comparison.clients {
             let name = format!("{}-{clients}", comparison.name);
-            let file = saved.join(&name).with_extension("json");
+            let file = &saved.join(&name).with_extension("json");
             eprintln!("bench: {name}");
-            if !(options.resume && file.exists()) {
-                let work = &WorkDir::new(Some(&work.kept))?;
-                let bench = Bench { synod: &synod, work, clients, seconds, runs, input_mb };
-                match (comparison.measure)(&bench) {
-                    Ok(rates) => {
-                        ensure!(setup::digest(&synod)? == setup.digest, "the binary has changed");
-                        fs::write(&file, serde_json::to_vec(&rates)?)?;
-                    }
-                    Err(error) => {
-                        eprintln!("bench: {name} FAILED: {error:#}");
-                        has_failed = true;
-                        continue;
-                    }
+            if !options.resume {
+                runs::save(file, &Rates::default())?;
+            }
+            let work = &WorkDir::new(Some(&work.kept))?;
+            let bench = Bench { synod: &copy, work, saved: file, clients, seconds, runs, input_mb };
+            match complete(comparison, &bench) {
+                Ok(row) => rows.push(row),
+                Err(error) => {
+                    eprintln!("bench: {name} FAILED: {error:#}");
+                    failed.push(name);
                 }
             }
-            let rates: Rates = serde_json::from_slice(&fs::read(&file)?)?;
-            rows.push(Row::new(comparison, clients, &rates).context("a system has no run")?);
         }
     }
     let method = format!(
@@ -88,12 +85,21 @@ pub fn run(options: &ReportOptions, synod: &Path, work: &WorkDir) -> Result<()> 
     );
     println!("{method}\n\n{}", page::table(&rows));
     ensure!(
-        !has_failed,
-        "a comparison failed. `.ci/install bench` installs the peers; --resume continues"
+        failed.is_empty(),
+        "{} failed. `.ci/install bench` installs the peers; --resume runs only the missing rounds",
+        failed.join(", ")
     );
-    if only.is_empty() {
-        let path = options.page.clone().unwrap_or_else(|| root().join("docs/BENCHMARKS.md"));
-        page::write(&path, &method, &rows).with_context(|| path.display().to_string())?;
+    if let Some(path) = &options.page {
+        page::write(path, &method, &rows).with_context(|| path.display().to_string())?;
     }
     Ok(())
+}
+
+/// Starts no server if all rounds are saved.
+fn complete(comparison: &Comparison, bench: &Bench<'_>) -> Result<Row> {
+    let mut rates = runs::load(bench.saved)?;
+    if runs::finished_rounds(&rates) < bench.runs {
+        rates = (comparison.measure)(bench)?;
+    }
+    Row::new(comparison, bench.clients, &rates).context("a system has no run")
 }

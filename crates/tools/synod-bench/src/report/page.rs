@@ -117,7 +117,7 @@ const END: &str = "<!-- end -->";
 mod tests {
     use super::super::comparisons::COMPARISONS;
     use super::*;
-    use crate::work_dir::{WorkDir, root};
+    use crate::work_dir::WorkDir;
 
     #[test]
     fn rates_have_three_digits() {
@@ -129,7 +129,9 @@ mod tests {
     fn the_page_gets_ratios_of_the_same_round_and_keeps_its_text() {
         let work = WorkDir::new(Some(&std::env::temp_dir())).unwrap();
         let path = work.absent("page.md").unwrap();
-        fs::copy(root().join("docs/BENCHMARKS.md"), &path).unwrap();
+        let page =
+            format!("# Benchmarks\n<!-- bench comparisons -->{END}<!-- bench setup -->{END}");
+        fs::write(&path, page).unwrap();
         let rates = [vec![10.0, 100.0], vec![20.0, 400.0], vec![40.0, 800.0]];
         write(&path, "a method", &[Row::new(&COMPARISONS[0], 1, &rates).unwrap()]).unwrap();
         let text = fs::read_to_string(&path).unwrap();

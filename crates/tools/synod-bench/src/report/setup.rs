@@ -49,7 +49,7 @@ impl Setup {
 }
 
 /// Identifies a binary by its contents.
-pub fn digest(program: &Path) -> Result<String> {
+fn digest(program: &Path) -> Result<String> {
     let bytes = fs::read(program).with_context(|| program.display().to_string())?;
     Ok(format!("{:016x}", xxhash_rust::xxh3::xxh3_64(&bytes)))
 }
