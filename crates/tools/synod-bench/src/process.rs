@@ -17,14 +17,6 @@ pub struct Process {
     log: PathBuf,
 }
 
-/// A thread of a [`Process`].
-pub struct Thread {
-    /// Linux keeps the first 15 bytes.
-    pub name: String,
-    /// User and system time since the thread started.
-    pub cpu: Duration,
-}
-
 impl Process {
     /// Starts `program`; what it says goes to the file `log`, its standard output where `stdout` says.
     pub fn start(
@@ -108,17 +100,6 @@ impl Process {
         cpu(&self.child.id().to_string())
     }
 
-    /// The running threads, with their IDs.
-    pub fn threads(&self) -> impl Iterator<Item = (u32, Thread)> {
-        let process = self.child.id();
-        let tasks = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
-        tasks.filter_map(move |task| {
-            let id = task.file_name().to_str()?.parse().ok()?;
-            let name = fs::read_to_string(task.path().join("comm")).ok()?.trim_end().to_owned();
-            Some((id, Thread { name, cpu: cpu(&format!("{process}/task/{id}")) }))
-        })
-    }
-
     /// The number of its open sockets.
     pub fn socket_count(&self) -> usize {
         let open = fs::read_dir(format!("/proc/{}/fd", self.child.id())).into_iter().flatten();
@@ -174,7 +155,7 @@ pub fn own_cpu() -> Duration {
     cpu("self")
 }
 
-/// Processor time of the process or thread with this path under `/proc`.
+/// Processor time of the process with this path under `/proc`.
 pub fn cpu(process: &str) -> Duration {
     let text = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
     Duration::from_millis(stat_ticks(&text) * (1000 / TICKS_PER_SECOND))
@@ -229,7 +210,6 @@ mod tests {
         assert!(!process.has_ended());
         let own = PathBuf::from(format!("/proc/{}", process.child().id()));
         assert!(own.exists());
-        assert_eq!(process.threads().count(), 1);
         drop(process);
         assert!(!own.exists());
         fs::remove_file(log).unwrap();

@@ -1,6 +1,5 @@
 //! A cluster of one system: processes of this machine, on fresh folders, until dropped.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -12,7 +11,7 @@ use super::certificate::Certificate;
 use super::generator::probe;
 use super::grpc::{Endpoint, Transport};
 use super::requests::Requests;
-use crate::process::{Process, Thread};
+use crate::process::Process;
 use crate::work_dir::WorkDir;
 
 /// Who is compared.
@@ -101,37 +100,6 @@ impl Cluster {
             let log = folder.join(format!("{}.log", name(number)));
             starts.push(Start { program: program.to_owned(), arguments, log });
         }
-        Cluster::launch(system, folder, starts, clients, peers, transport)
-    }
-
-    /// Starts Synods without TLS that listen on `peers` but reach each other through `proxies`, which must
-    /// already forward to those addresses. Every node also gets `flags`.
-    pub fn start_behind_proxies(
-        program: &Path,
-        [clients, peers, proxies]: [&[SocketAddr]; 3],
-        work: &WorkDir,
-        flags: &[String],
-    ) -> Result<Self> {
-        let folder = work.fresh(System::Synod.name())?;
-        let start = |number: usize| {
-            let mut arguments =
-                synod_arguments_listening_on(peers[number], number, &folder, clients, proxies);
-            arguments.extend_from_slice(flags);
-            let log = folder.join(format!("{}.log", name(number)));
-            Start { program: program.to_owned(), arguments, log }
-        };
-        let starts = (0..clients.len()).map(start).collect();
-        Cluster::launch(System::Synod, folder, starts, clients, proxies, Transport::Plain)
-    }
-
-    fn launch(
-        system: System,
-        folder: PathBuf,
-        starts: Vec<Start>,
-        clients: &[SocketAddr],
-        peers: &[SocketAddr],
-        transport: Transport,
-    ) -> Result<Self> {
         let mut nodes =
             starts.iter().map(|start| start.start(system)).collect::<Result<Vec<_>>>()?;
         // etcd does not say so; see `serves`.
@@ -215,11 +183,6 @@ impl Cluster {
         self.nodes.iter().map(Process::cpu).collect()
     }
 
-    /// The running threads of all nodes, by thread ID.
-    pub fn threads(&self) -> BTreeMap<u32, Thread> {
-        self.nodes.iter().flat_map(Process::threads).collect()
-    }
-
     /// Memory of each node now.
     pub fn resident_bytes(&self) -> Vec<u64> {
         self.nodes.iter().map(Process::resident_bytes).collect()
@@ -256,17 +219,6 @@ pub fn synod_arguments(
     clients: &[SocketAddr],
     peers: &[SocketAddr],
 ) -> Vec<String> {
-    synod_arguments_listening_on(peers[number], number, folder, clients, peers)
-}
-
-/// The other nodes connect to `peers[number]`, which need not be `listen_peer`.
-fn synod_arguments_listening_on(
-    listen_peer: SocketAddr,
-    number: usize,
-    folder: &Path,
-    clients: &[SocketAddr],
-    peers: &[SocketAddr],
-) -> Vec<String> {
     let cluster = peers.iter().enumerate().map(|(at, peer)| format!("{}={peer}", name(at)));
     strings(&[
         "server",
@@ -277,7 +229,7 @@ fn synod_arguments_listening_on(
         "--listen-client",
         &clients[number].to_string(),
         "--listen-peer",
-        &listen_peer.to_string(),
+        &peers[number].to_string(),
         "--initial-cluster",
         &cluster.collect::<Vec<_>>().join(","),
     ])

@@ -141,11 +141,6 @@ impl Phase {
         })
     }
 
-    /// Failed attempts, all of which were retried.
-    pub fn error_count(&self) -> usize {
-        self.errors.len()
-    }
-
     /// Puts per second.
     pub fn rate(&self) -> f64 {
         self.puts() / self.took.as_secs_f64()

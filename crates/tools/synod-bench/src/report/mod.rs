@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use clap::builder::PossibleValuesParser;
 use clap::value_parser;
 
-use crate::work_dir::{WorkDir, root};
+use crate::work_dir::WorkDir;
 use comparisons::{COMPARISONS, Comparison};
 use loads::Bench;
 use page::Row;
