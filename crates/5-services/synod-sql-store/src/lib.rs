@@ -31,7 +31,9 @@ mod usage;
 mod verdict;
 
 pub use commit::{Branch, Transaction};
-pub use deadlocks::{LockWait, Participant, WaitReports, deadlock_victims};
+pub use deadlocks::{
+    DeadlockDetector, Participant, RunningQuery, ServerWaits, Victim, WaitReports,
+};
 pub use failover::{Servers, ShardMemory, observe_servers};
 pub use gtid_set::GtidSet;
 pub use ids::reset_ids_op;

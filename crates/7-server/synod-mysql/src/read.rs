@@ -50,12 +50,13 @@ impl Session<'_> {
         if !self.programs.needs.is_empty() && query.shard == ShardId::PRIMARY {
             Box::pin(self.enter_programs(request, query)).await?;
         }
+        let may_lock = request.statement.may_lock_rows()
+            || self.writes.unit_depth > 0
+            || self.shards.transaction.is_some() && self.isolation() == Some("SERIALIZABLE");
         let connection = self.shards.get(query.shard);
         connection.check_settings_for(&query.sql)?;
         connection.count_statement();
-        let (id, may_lock) =
-            (connection.greeting().connection_id, request.statement.may_lock_rows());
-        let may_lock = may_lock || self.writes.unit_depth > 0;
+        let id = connection.greeting().connection_id;
         lock(&self.handle.activity).on_query(query.shard, id, may_lock);
         match (request.format, &query.parameters) {
             (Format::Text, _) => {

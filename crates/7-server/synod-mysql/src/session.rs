@@ -139,6 +139,12 @@ impl<'a> Session<'a> {
         lock(&self.handle.activity).is_victim = false;
     }
 
+    /// Precedes the router's own queries on an acquired connection, if they may wait for a table's lock.
+    pub fn register_query(&mut self, shard: ShardId) {
+        let id = self.shards.get(shard).greeting().connection_id;
+        lock(&self.handle.activity).on_query(shard, id, false);
+    }
+
     /// Tells the search for deadlocks which connections can still have locks. No query may be running.
     pub fn forget_idle_connections(&self) {
         lock(&self.handle.activity).keep_connections(|connection| {

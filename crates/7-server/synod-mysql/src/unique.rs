@@ -117,6 +117,7 @@ impl Session<'_> {
             };
         }
         if !has_branch {
+            self.register_query(query.shard);
             return probe_alone(self.shards.get(query.shard), request, &query).await;
         }
         // The connection may have to wait for this transaction: at `max_connections`, or behind DDL.

@@ -19,7 +19,7 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
     wait_for("the table", TIMEOUT, || deployment.routers.connect(1).try_rows(COUNT).ok());
     a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(&deployment);
     statements_that_wait_for_a_moving_row_find_it(&deployment);
-    deadlocks_end_and_other_waits_go_on(&deployment);
+    deadlocks_end_and_other_waits_go_on(&deployment, 2.5);
     a_write_in_steps_can_start_a_transaction(&mut client);
 
     // Only new connections lose a global privilege.
@@ -34,7 +34,7 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
         let sql = "UPDATE tickets SET minutes = minutes + 1";
         wait_for("a commit", TIMEOUT, || deployment.routers.connect(node).try_execute(sql).ok());
     }
-    deadlocks_end_and_other_waits_go_on(&deployment);
+    deadlocks_end_and_other_waits_go_on(&deployment, 0.5);
 
     let mut client = deployment.connect();
     deployment.routers.cluster.nodes[1].kill();
@@ -110,7 +110,7 @@ fn statements_that_wait_for_a_moving_row_find_it(deployment: &Deployment) {
     assert_eq!(mover.number("SELECT minutes FROM tickets WHERE id = 9"), 30);
 }
 
-fn deadlocks_end_and_other_waits_go_on(deployment: &Deployment) {
+fn deadlocks_end_and_other_waits_go_on(deployment: &Deployment, wait_seconds: f64) {
     let add = |id: u32| {
         format!("UPDATE tickets SET minutes = minutes + 1 WHERE id = {id} AND team = {id}")
     };
@@ -127,11 +127,23 @@ fn deadlocks_end_and_other_waits_go_on(deployment: &Deployment) {
         assert_eq!(Vec::from_iter(errors.map(|error| error.code)), [code::DEADLOCK]);
         assert_eq!(total(), before + 2);
     }
+    // An idle transaction could be the holder too.
+    let [first, second, mut idle] = [(0, 0..1), (1, 1..2), (1, 2..4)].map(|(node, ids)| {
+        let mut client = begin(deployment, node);
+        for id in ids {
+            client.execute(format!("{COUNT} WHERE id = {id} AND team = {id} LOCK IN SHARE MODE"));
+        }
+        client
+    });
+    let results = [finish(first, &add(1)), finish(second, &add(0))];
+    let errors = results.into_iter().filter_map(|it| it.join().unwrap().err());
+    assert_eq!(Vec::from_iter(errors.map(|error| error.code)), [code::DEADLOCK]);
+    idle.execute("COMMIT");
     // Each waits on a shard on which the other has a lock, but for a third transaction.
     let (first, second, mut third) = (locking(0, 0), locking(0, 1), locking(1, 3));
     let results = [finish(first, &add(3)), finish(second, &add(0))];
     wait_for_blocked(deployment, 2);
-    deployment.shard(0).execute("DO SLEEP(1)");
+    deployment.shard(0).execute(format!("DO SLEEP({wait_seconds})"));
     third.execute("COMMIT");
     assert_eq!(results.map(|it| it.join().unwrap()), [Ok(0), Ok(0)]);
 }

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod commit;
+mod deadlocks;
 mod ids;
 mod node;
 mod shards;

@@ -189,6 +189,7 @@ impl Run<'_, '_> {
             || self.session.settings.variables.keys().any(|name| name.ends_with("_read_only"))
         {
             self.shard_for_router(shard).await.ok()?;
+            self.session.handle.end_statement().await;
         }
         self.session.shards.get(shard).execute(sql).await.ok().map(drop)
     }

@@ -135,7 +135,8 @@ impl<'a> Run<'_, 'a> {
         let Session { shards, settings, .. } = &mut *self.session;
         shards.acquire(self.catalog, shard, &settings.variables).await?;
         shards.join(shard).await?;
-        Ok(shards.get(shard))
+        self.session.register_query(shard);
+        Ok(self.session.shards.get(shard))
     }
 
     /// The same with the variables for the router's own statements.

@@ -80,6 +80,7 @@ impl Session<'_> {
         self.acquire_fenced(catalog, ShardId::PRIMARY, version).await?;
         // Without `autocommit`, MySQL starts a transaction to describe a table, and then refuses `XA START`.
         self.shards.join(ShardId::PRIMARY).await?;
+        self.register_query(ShardId::PRIMARY);
         let plan = self.plan_rows(request, context).await?;
         let unit = self.begin_unit().await?;
         if is_alone && !self.shards.has_table_locks && !plan.reads_tables() {

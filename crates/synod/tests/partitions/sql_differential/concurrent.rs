@@ -73,6 +73,7 @@ fn run_workload(grammar: &str, urls: &[String], workload: &str, level: &str, see
     let session = |number: u64| {
         let mut client = Client::open(&urls[number as usize % urls.len()]).unwrap();
         client.execute(format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}"));
+        client.execute(format!("SET innodb_lock_wait_timeout = {}", lock_wait_seconds()));
         let mut generator = Generator::new(grammar, "", seed.wrapping_mul(SESSIONS) + number);
         let mut history = History::default();
         for _ in 0..TRANSACTIONS_PER_SESSION {
@@ -101,6 +102,14 @@ fn run_workload(grammar: &str, urls: &[String], workload: &str, level: &str, see
             .push(format!("{workload}: {stored} of {} additions are stored", total.added));
     }
     total
+}
+
+/// The routers' default, times the processes per core. A deadlock that they miss outlasts any timeout.
+fn lock_wait_seconds() -> u64 {
+    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let load = load.split(' ').next().and_then(|it| it.parse::<f64>().ok()).unwrap_or(0.0);
+    let cores = thread::available_parallelism().unwrap().get() as f64;
+    (5.0 * (load / cores).clamp(1.0, 10.0)) as u64
 }
 
 impl History {

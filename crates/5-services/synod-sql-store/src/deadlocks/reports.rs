@@ -1,10 +1,6 @@
-//! Finds deadlocks across shards, among the sessions of all routers.
-//!
-//! Routers publish which connections belong to one transaction, and the shards tell which connections wait.
-//! Each router derives the same victims, and ends only its own. A late or lost report can delay that, or
-//! roll back a transaction needlessly, but cannot change a result.
+//! The transactions that routers tell each other about, through the store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -33,50 +29,8 @@ pub struct Participant {
 
 impl Participant {
     /// A deadlock that no server sees includes at least two of these.
-    pub fn waits_across_shards(&self) -> bool {
+    pub(super) fn waits_across_shards(&self) -> bool {
         self.waiting_ms.is_some() && self.connections.len() > 1
-    }
-}
-
-/// A participant waits for at least one of the `holders`. All are positions in a list of participants.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LockWait {
-    pub waiter: usize,
-    pub holders: Vec<usize>,
-}
-
-/// The youngest participant of each cycle, among those that use several shards.
-pub fn deadlock_victims(participants: &[Participant], mut waits: Vec<LockWait>) -> Vec<usize> {
-    let mut victims = Vec::new();
-    waits.retain(|wait| !wait.holders.is_empty());
-    loop {
-        let (waiters, count) = (BTreeSet::from_iter(waits.iter().map(|it| it.waiter)), waits.len());
-        // A wait can end if one of its possible holders can go on.
-        waits.retain(|wait| wait.holders.iter().all(|holder| waiters.contains(holder)));
-        if waits.len() < count {
-            continue;
-        }
-        let victim = (waiters.into_iter())
-            .filter(|at| participants[*at].waits_across_shards() && is_on_cycle(*at, &waits))
-            .max_by_key(|at| (participants[*at].started_ms, participants[*at].session));
-        let Some(victim) = victim else { return victims };
-        waits.retain(|wait| wait.waiter != victim);
-        victims.push(victim);
-    }
-}
-
-fn is_on_cycle(start: usize, waits: &[LockWait]) -> bool {
-    let mut reached = BTreeSet::<usize>::new();
-    loop {
-        let count = reached.len();
-        for wait in waits {
-            if wait.waiter == start || reached.contains(&wait.waiter) {
-                reached.extend(&wait.holders);
-            }
-        }
-        if reached.len() == count {
-            return reached.contains(&start);
-        }
     }
 }
 
@@ -137,36 +91,5 @@ impl Records for Reports {
                 Err(error) => tracing::warn!("cannot read a router's report of waits: {error}"),
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Participant 0 is the oldest.
-    fn victims(waits: &[(usize, &[usize])]) -> Vec<usize> {
-        let participants = Vec::from_iter((0..5).map(|age| Participant {
-            started_ms: Some(age),
-            waiting_ms: Some(9),
-            connections: vec![(ShardId(0), 1), (ShardId(1), 1)],
-            ..Participant::default()
-        }));
-        let waits = waits.iter().map(|wait| LockWait { waiter: wait.0, holders: wait.1.to_vec() });
-        deadlock_victims(&participants, waits.collect())
-    }
-
-    #[test]
-    fn each_cycle_loses_its_youngest_and_those_that_wait_behind_it_go_on() {
-        assert_eq!(victims(&[(0, &[1]), (1, &[2]), (2, &[0]), (4, &[0])]), [2]);
-        assert_eq!(victims(&[(0, &[1]), (1, &[0]), (2, &[3]), (3, &[2])]), [3, 1]);
-        assert!(victims(&[(0, &[1]), (1, &[2])]).is_empty());
-    }
-
-    #[test]
-    fn an_uncertain_wait_counts_only_if_all_possible_holders_are_blocked() {
-        assert!(victims(&[(0, &[1, 2]), (1, &[0])]).is_empty());
-        assert_eq!(victims(&[(0, &[1]), (0, &[2]), (1, &[0])]), [1]);
-        assert_eq!(victims(&[(0, &[1, 2]), (1, &[0]), (2, &[0])]), [2]);
     }
 }

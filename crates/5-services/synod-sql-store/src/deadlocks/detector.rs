@@ -1,0 +1,140 @@
+//! Decides what a router publishes, when it asks the servers, and which statements it interrupts.
+//!
+//! The victim of a cycle is the participant that has waited longest. The youngest would not do: once it is
+//! repeated, it gets its gap locks ahead of a waiting `INSERT`, and closes the same cycle again. It may also
+//! be only one of several possible holders. Either way, the others would wait until their timeout.
+//!
+//! The weaker the evidence for a cycle, the more rounds in a row must find it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{replace, take};
+
+use synod_sql::ShardId;
+
+use super::waits::{Evidence, LockWait, lock_waits};
+use super::{Participant, ServerWaits};
+
+/// One router's search.
+#[derive(Debug, Default)]
+pub struct DeadlockDetector {
+    last_period: u64,
+    /// For how many rounds each wait has been on or behind a cycle, by its session and its start.
+    suspects: BTreeMap<(Evidence, u32, Option<u64>), u32>,
+}
+
+/// A statement to interrupt.
+#[derive(Debug)]
+pub struct Victim {
+    /// Among the participants.
+    pub position: usize,
+    /// Those on which it waits.
+    pub connections: BTreeSet<(ShardId, u32)>,
+}
+
+impl DeadlockDetector {
+    /// The time between two calls of [`Self::on_tick`].
+    pub const TICK_MS: u64 = 40;
+
+    /// Returns what to publish, and whether to ask the servers and call [`Self::on_waits`].
+    pub fn on_tick(
+        &mut self,
+        now_ms: u64,
+        own: &[Participant],
+        others: &[Participant],
+    ) -> (Vec<Participant>, bool) {
+        let waiting = Vec::from_iter(own.iter().filter(|it| it.waits_across_shards()).cloned());
+        let period = now_ms / PERIOD_MS;
+        let is_new = replace(&mut self.last_period, period) != period;
+        if waiting.len() + others.iter().filter(|it| it.waits_across_shards()).count() < 2 {
+            self.suspects.clear();
+            return (waiting, false);
+        }
+        (own.to_vec(), is_new && !period.is_multiple_of(PERIODS_PER_PAUSE) && !waiting.is_empty())
+    }
+
+    /// The victims among the participants of all routers.
+    pub fn on_waits(
+        &mut self,
+        now_ms: u64,
+        all: &[Participant],
+        servers: &[ServerWaits],
+    ) -> Vec<Victim> {
+        let (waits, earlier) = (lock_waits(all, servers), take(&mut self.suspects));
+        let (mut chosen, mut victims) = (BTreeSet::<usize>::new(), Vec::new());
+        for (evidence, min_wait_ms, min_rounds) in THRESHOLDS {
+            let mut open = Vec::from_iter(waits.iter().filter(|wait| {
+                let since_ms = all[wait.waiter].waiting_ms.unwrap_or(now_ms);
+                wait.evidence <= evidence && now_ms.saturating_sub(since_ms) >= min_wait_ms
+            }));
+            loop {
+                open.retain(|wait| !wait.holders.iter().any(|at| chosen.contains(at)));
+                let Some(position) = next_victim(all, &mut open, evidence) else { break };
+                chosen.insert(position);
+                let key = |at: usize| (evidence, all[at].session, all[at].waiting_ms);
+                let rounds = |at: usize| earlier.get(&key(at)).map_or(1, |rounds| rounds + 1);
+                self.suspects
+                    .extend(open.iter().map(|wait| (key(wait.waiter), rounds(wait.waiter))));
+                if rounds(position) >= min_rounds {
+                    let own = waits.iter().filter(|wait| wait.waiter == position);
+                    let connections = own.map(|wait| wait.connection).collect();
+                    victims.push(Victim { position, connections });
+                }
+            }
+        }
+        victims
+    }
+}
+
+/// Also removes the waits that can end.
+fn next_victim(all: &[Participant], waits: &mut Vec<&LockWait>, level: Evidence) -> Option<usize> {
+    let mut by_waiter: Vec<Vec<&LockWait>> = vec![Vec::new(); all.len()];
+    loop {
+        by_waiter.iter_mut().for_each(Vec::clear);
+        waits.iter().for_each(|wait| by_waiter[wait.waiter].push(*wait));
+        let (count, is_blocked) = (waits.len(), |at: &usize| !by_waiter[*at].is_empty());
+        waits.retain(|wait| match level {
+            Evidence::Possible => wait.holders.iter().any(is_blocked),
+            _ => wait.holders.iter().all(is_blocked),
+        });
+        if waits.len() == count {
+            break;
+        }
+    }
+    // Without names, a queue for one row looks like a cycle. Its server would have ended a real one.
+    let must_cross = level != Evidence::Named;
+    if must_cross && waits.iter().all(|wait| wait.connection.0 == waits[0].connection.0) {
+        return None;
+    }
+    let mut candidates = Vec::from_iter((0..all.len()).filter(|at| all[*at].waits_across_shards()));
+    candidates
+        .sort_by_key(|at| (all[*at].waiting_ms, Reverse(all[*at].started_ms), all[*at].session));
+    candidates.into_iter().find(|at| is_on_cycle(*at, &by_waiter, must_cross))
+}
+
+/// With `must_cross`, the cycle has waits on several shards.
+fn is_on_cycle(start: usize, by_waiter: &[Vec<&LockWait>], must_cross: bool) -> bool {
+    let Some(first) = by_waiter[start].first() else { return false };
+    let (mut reached, mut pending) =
+        (vec![[false; 2]; by_waiter.len()], vec![(start, !must_cross)]);
+    while let Some((at, has_crossed)) = pending.pop() {
+        for wait in &by_waiter[at] {
+            let has_crossed = has_crossed || wait.connection.0 != first.connection.0;
+            for &holder in &wait.holders {
+                if !replace(&mut reached[holder][usize::from(has_crossed)], true) {
+                    pending.push((holder, has_crossed));
+                }
+            }
+        }
+    }
+    reached[start][1]
+}
+
+/// InnoDB renews its list of locks only after 100 ms without a reader, so routers read together.
+const PERIOD_MS: u64 = 160;
+/// They leave out one period of this many, so that the list is also renewed while some of them are late.
+const PERIODS_PER_PAUSE: u64 = 4;
+/// How many milliseconds each wait of a cycle must have lasted, and how many rounds must find it. By the
+/// third round, all routers have reported their idle transactions.
+const THRESHOLDS: [(Evidence, u64, u32); 3] =
+    [(Evidence::Named, 0, 1), (Evidence::Inferred, 0, 3), (Evidence::Possible, 1_200, 4)];

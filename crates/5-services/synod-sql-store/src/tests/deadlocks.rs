@@ -1,0 +1,178 @@
+//! Two routers exchange reports about random waits through the store, which loses and delays some.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fastrand::Rng;
+use synod_sql::ShardId;
+
+use super::Cluster;
+use super::node::Fault;
+use crate::{DeadlockDetector, Participant, RunningQuery, ServerWaits, WaitReports};
+
+/// What the servers tell about the holders of locks.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Names {
+    Exact,
+    /// All have the transaction ID 0.
+    Shared,
+    Outdated,
+    Denied,
+}
+
+/// Each has locks on all shards, and its number is the ID of its connections.
+#[derive(Clone, Copy, Debug)]
+struct Session {
+    router: usize,
+    since_ms: u64,
+    /// On which shard, and for which session.
+    wait: Option<(u32, u32)>,
+}
+
+#[derive(Debug)]
+struct Sessions(BTreeMap<u32, Session>);
+
+#[tokio::test(start_paused = true)]
+async fn every_cycle_gets_a_victim_and_other_waits_get_none() {
+    let (cluster, mut victim_count) = (Cluster::start().await, 0);
+    for seed in synod_features::seeds(40) {
+        for names in [Names::Exact, Names::Shared, Names::Outdated, Names::Denied] {
+            victim_count += run(&cluster, seed, names).await;
+        }
+    }
+    assert!(victim_count > 0);
+}
+
+/// A session that does not wait stays idle with its locks. Returns the number of victims.
+async fn run(cluster: &Cluster, seed: u64, names: Names) -> usize {
+    let mut rng = Rng::with_seed(seed);
+    let (mut sessions, mut victim_count) = (Sessions::random(&mut rng), 0);
+    let mut routers = [&cluster.first, &cluster.second]
+        .map(|store| (WaitReports::follow(store), DeadlockDetector::default(), rng.u64(..100)));
+    let case = format!("seed {seed}, {names:?}, {sessions:?}");
+    let has_cycle = sessions.has_cycle();
+    let end_ms = if names == Names::Exact { 1_000 } else { 5_000 };
+    cluster.node.inject(&[Fault::Delay, Fault::LoseResponse, Fault::Delay][rng.usize(..=3)..]);
+    for now_ms in (200..end_ms).step_by(DeadlockDetector::TICK_MS as usize) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        if now_ms == 400 {
+            cluster.node.apply_delayed();
+        }
+        for (router, (reports, detector, skew_ms)) in routers.iter_mut().enumerate() {
+            let (own, others) = (sessions.participants(router), reports.others());
+            let (report, asks) = detector.on_tick(now_ms + *skew_ms, &own, &others);
+            // The next tick repeats one that fails.
+            drop(reports.publish(&report).await);
+            if !asks {
+                continue;
+            }
+            let servers = [0, 1, 2].map(|shard| sessions.server(shard, names));
+            let all = [own.clone(), others].concat();
+            for victim in detector.on_waits(now_ms + *skew_ms, &all, &servers) {
+                let Some(id) = own.get(victim.position).map(|it| it.session) else { continue };
+                let is_justified = match names {
+                    Names::Exact => sessions.cycle_of(id).is_some(),
+                    _ => has_cycle || now_ms > 1_500 && sessions.waits_on_several_shards(),
+                };
+                assert!(is_justified, "{id} is a victim at {now_ms} ms: {case}");
+                sessions.roll_back(id);
+                victim_count += 1;
+            }
+        }
+    }
+    assert!(!sessions.has_cycle(), "a cycle remains: {case}");
+    cluster.node.inject(&[]);
+    cluster.node.apply_delayed();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    for (reports, ..) in &routers {
+        reports.publish(&[]).await.unwrap();
+    }
+    assert!(cluster.node.list(crate::keys::WAITS).is_empty());
+    victim_count
+}
+
+#[test]
+fn the_longest_wait_ends_even_if_the_cycle_includes_a_connection_of_no_router() {
+    let sessions = Sessions(BTreeMap::from([
+        (0, Session { router: 0, since_ms: 90, wait: Some((0, 1)) }),
+        (1, Session { router: 0, since_ms: 10, wait: Some((1, 2)) }),
+        (2, Session { router: 9, since_ms: 0, wait: Some((1, 0)) }),
+    ]));
+    let servers = [0, 1].map(|shard| sessions.server(shard, Names::Exact));
+    let victims = DeadlockDetector::default().on_waits(100, &sessions.participants(0), &servers);
+    assert_eq!(Vec::from_iter(victims.iter().map(|it| it.position)), [1]);
+}
+
+impl Sessions {
+    fn random(rng: &mut Rng) -> Sessions {
+        let (count, mut sessions) = (rng.u32(2..=5), Sessions(BTreeMap::new()));
+        for id in 0..count {
+            let wait = Some((rng.u32(..3), rng.u32(..count)));
+            let session = Session { router: rng.usize(..2), since_ms: rng.u64(..200), wait };
+            sessions.0.insert(id, session);
+            // A server ends the cycles that it sees.
+            if sessions.cycle_of(id).is_some_and(|shards| shards.iter().all(|it| *it == shards[0]))
+            {
+                sessions.0.insert(id, Session { wait: None, ..session });
+            }
+        }
+        sessions
+    }
+
+    fn roll_back(&mut self, id: u32) {
+        self.0.remove(&id);
+        for session in self.0.values_mut() {
+            session.wait.take_if(|wait| wait.1 == id);
+        }
+    }
+
+    /// The shards of its waits.
+    fn cycle_of(&self, id: u32) -> Option<Vec<u32>> {
+        let (mut at, mut shards) = (id, Vec::new());
+        for _ in 0..self.0.len() {
+            let (shard, holder) = self.0.get(&at)?.wait?;
+            shards.push(shard);
+            if holder == id {
+                return Some(shards);
+            }
+            at = holder;
+        }
+        None
+    }
+
+    fn has_cycle(&self) -> bool {
+        self.0.keys().any(|id| self.cycle_of(*id).is_some())
+    }
+
+    fn waits_on_several_shards(&self) -> bool {
+        let shards = Vec::from_iter(self.0.values().filter_map(|it| it.wait).map(|wait| wait.0));
+        shards.iter().any(|shard| *shard != shards[0])
+    }
+
+    fn participants(&self, router: usize) -> Vec<Participant> {
+        let own = self.0.iter().filter(|(_, session)| session.router == router);
+        Vec::from_iter(own.map(|(id, session)| Participant {
+            session: *id,
+            started_ms: Some(0),
+            waiting_ms: session.wait.map(|_| session.since_ms),
+            connections: (0..3).map(|shard| (ShardId(shard), *id)).collect(),
+            locked: (0..3).map(ShardId).collect(),
+        }))
+    }
+
+    fn server(&self, shard: u32, names: Names) -> ServerWaits {
+        let (mut running, mut listed) = (BTreeMap::new(), BTreeMap::new());
+        for (&id, session) in &self.0 {
+            let Some((_, holder)) = session.wait.filter(|wait| wait.0 == shard) else { continue };
+            running.insert(id, RunningQuery::Executes);
+            let holders = match names {
+                Names::Exact => vec![holder],
+                Names::Shared => self.0.keys().copied().filter(|other| *other != id).collect(),
+                Names::Outdated | Names::Denied => continue,
+            };
+            listed.insert(id, BTreeMap::from([(0, holders)]));
+        }
+        let listed = (names != Names::Denied).then_some(listed);
+        ServerWaits { shards: vec![ShardId(shard)], blocked_count: running.len(), running, listed }
+    }
+}
