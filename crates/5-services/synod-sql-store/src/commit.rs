@@ -78,6 +78,7 @@ impl<K: Kv> Store<K> {
         };
         prepare(branches).await?;
         self.wait_for_holds().await;
+        let _turn = self.turn_to_commit().await;
         let decision = self.decision(branches.iter().map(B::shard).collect(), changes);
         let request = decision.request(&commit.id, self.router_id(), incarnation);
         if let Err(error) = self.decide(&mut commit, request).await {

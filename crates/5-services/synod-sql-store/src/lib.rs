@@ -27,6 +27,7 @@ mod snapshot;
 mod store;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod usage;
 mod verdict;
 
@@ -44,5 +45,6 @@ pub use restore::ShardData;
 pub use shard_record::{ShardRecord, ShardServer};
 pub use snapshot::{PLAIN_COMMIT, ReadViews};
 pub use store::Store;
+pub use turns::Turn;
 pub use usage::Usage;
 pub use verdict::{Identity, Observation, Refusal, choose_server};

@@ -29,8 +29,8 @@ pub struct Mark {
     pub taken_at: Instant,
     /// Of the earlier decisions that were still stored, which are those of the last few seconds.
     pub recent: Changes,
-    /// The same without those that this router has carried out itself.
-    pub unconfirmed: Changes,
+    /// The same without those of this router.
+    pub of_other_routers: Changes,
 }
 
 impl Mark {
@@ -55,6 +55,11 @@ impl Mark {
         Ok(others)
     }
 
+    /// Of a transaction whose decision this router has seen, and none for any other.
+    pub fn changes_of(&self, id: &str) -> Changes {
+        self.decisions.read(|decisions| decisions.changes_of(id))
+    }
+
     /// Of the later decisions that this router has seen so far.
     pub fn known_changes(&self) -> Changes {
         self.decisions.read(|decisions| {
@@ -69,20 +74,17 @@ impl<K: Kv> Store<K> {
     pub async fn mark(&self) -> Result<Mark, SqlError> {
         let decisions = self.follow_decisions();
         decisions.loaded().await.map_err(store_error)?;
-        let (mut recent, mut unconfirmed) = (Changes::NONE, Changes::NONE);
+        let (mut recent, mut of_other_routers) = (Changes::NONE, Changes::NONE);
         let revision = decisions.read(|decisions| {
             for (owner, changes) in decisions.counts.keys() {
                 recent = recent | *changes;
                 if *owner != Some(self.router_id()) {
-                    unconfirmed = unconfirmed | *changes;
+                    of_other_routers = of_other_routers | *changes;
                 }
-            }
-            for id in &self.shared.commits.lock().active {
-                unconfirmed = unconfirmed | decisions.changes_of(id);
             }
             decisions.latest.last().map_or(Revision(0), |(revision, _)| *revision)
         });
-        Ok(Mark { decisions, revision, taken_at: Instant::now(), recent, unconfirmed })
+        Ok(Mark { decisions, revision, taken_at: Instant::now(), recent, of_other_routers })
     }
 
     /// Of all decisions between the mark and this call.

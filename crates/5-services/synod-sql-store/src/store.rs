@@ -24,6 +24,7 @@ use crate::monitor::Monitor;
 use crate::recovery::Recovery;
 use crate::registration::Registration;
 use crate::requests::{STORE_TIMEOUT, execute, find, get, store_error};
+use crate::turns::Turns;
 use crate::usage::{Usage, View};
 
 /// One router's handle on the catalog, the ID counters and the commit decisions. Cheap to clone.
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) commits: Monitor<Commits>,
     pub(crate) counters: Monitor<KnownCounters>,
     pub(crate) holds: Monitor<Holds>,
+    pub(crate) turns: Monitor<Turns>,
     pub(crate) decisions: Monitor<FollowedDecisions>,
     /// Keeps `view` up to date.
     follower: JoinHandle<()>,
@@ -62,6 +64,7 @@ impl<K: Kv> Store<K> {
             commits: Monitor::default(),
             counters: Monitor::default(),
             holds: Monitor::default(),
+            turns: Monitor::default(),
             decisions: Monitor::default(),
         };
         Store { kv, shared: Arc::new(shared) }

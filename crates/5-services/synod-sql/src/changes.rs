@@ -93,9 +93,18 @@ impl Statement {
 
     /// Whether one of its queries or programs may read a table without a locking clause.
     pub fn has_plain_read(&self, catalog: &Catalog) -> bool {
+        self.has_own_plain_read() || !self.calls.is_empty() && self.names_program(catalog)
+    }
+
+    /// The same without its programs.
+    pub fn has_own_plain_read(&self) -> bool {
         self.features.from_count > self.features.locking_count
             || !self.is_parsed() && *self.kind() == crate::Kind::Read
-            || !self.calls.is_empty() && self.names_program(catalog)
+    }
+
+    /// A hash of its text without the values.
+    pub fn shape(&self) -> u64 {
+        self.features.shape
     }
 
     /// Whether it has `SKIP LOCKED`.

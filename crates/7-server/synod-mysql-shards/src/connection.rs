@@ -112,6 +112,11 @@ impl Connection {
         &self.greeting
     }
 
+    /// The session variables that it has been given.
+    pub fn variables(&self) -> &Variables {
+        &self.variables
+    }
+
     /// The OK or EOF packet that was read last.
     pub fn last_ok(&self) -> &OkPacket {
         &self.last_ok

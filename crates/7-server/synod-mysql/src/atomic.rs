@@ -17,7 +17,7 @@ pub(crate) struct Unit {
 
 impl Session<'_> {
     pub async fn begin_unit(&mut self) -> Result<Unit, SqlError> {
-        let name = || format!("_synod_statement{}", self.writes.unit_depth);
+        let name = || format!("{UNIT_SAVEPOINT}{}", self.writes.unit_depth);
         let savepoint = self.shards.transaction.is_some().then(name);
         match &savepoint {
             Some(name) => self.shards.set_savepoint(name).await?,
@@ -77,3 +77,5 @@ impl Session<'_> {
         variables
     }
 }
+
+pub(crate) const UNIT_SAVEPOINT: &str = "_synod_statement";

@@ -1,13 +1,16 @@
 //! The connections that a session holds: for a statement, for a transaction, or for its own state.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use synod_base::memory::MemoryBudget;
 use synod_mysql_jobs::Lookup;
-use synod_mysql_shards::{Borrower, Pooled, Variables};
-use synod_mysql_wire::{SqlError, code};
+use synod_mysql_shards::{Borrower, Pooled, Row, Variables};
+use synod_mysql_wire::{Format, SqlError, code, command};
 use synod_sql::{Catalog, Characteristics, Query, ShardId};
 use synod_sql_store::Usage;
+use tokio::time::timeout;
 
 use crate::Router;
 use crate::transaction::{Branch, Transaction};
@@ -20,6 +23,8 @@ pub(crate) struct Connections<'a> {
     pub account: MemoryBudget,
     /// At most one per shard.
     pub held: Vec<Held>,
+    /// For other shards. Their branches have only a read view, and no statement has asked for them yet.
+    pub spares: Vec<Held>,
     pub transaction: Option<Transaction>,
     /// What the client has stated for the next transaction.
     pub next_characteristics: Characteristics,
@@ -43,11 +48,43 @@ pub(crate) struct Held {
     pub is_pinned: bool,
     /// Its state is unknown, so it must be closed.
     pub is_invalid: bool,
+    /// For a spare: how long the session waits for it before it goes on without it.
+    pub spare_timeout: Option<Duration>,
 }
+
+/// The rows of each statement of a script.
+pub(crate) type Results = Vec<Vec<Row>>;
 
 impl Held {
     pub fn is_lost(&mut self) -> bool {
         self.is_invalid || !self.connection.is_usable()
+    }
+
+    /// Runs all statements in one round trip, even after one has failed.
+    pub async fn run_script(&mut self, script: &[String]) -> Result<Results, SqlError> {
+        let Some((last, others)) = script.split_last() else { return Ok(Vec::new()) };
+        for sql in others {
+            self.connection.queue(&[&[command::QUERY][..], sql.as_bytes()].concat());
+        }
+        self.connection.send_query(last).await?;
+        let mut results = Vec::new();
+        for _ in script {
+            match self.connection.read_result(Format::Text).await {
+                Err(error) if error.code == code::SHARD_UNAVAILABLE => return Err(error),
+                result => results.push(result.map(|(_, rows)| rows)),
+            }
+        }
+        results.into_iter().collect()
+    }
+
+    /// `None` for a spare that has failed.
+    async fn try_script(&mut self, script: Vec<String>) -> Result<Option<Results>, SqlError> {
+        let Some(limit) = self.spare_timeout else {
+            return self.run_script(&script).await.map(Some);
+        };
+        let results = timeout(limit, self.run_script(&script)).await.ok().and_then(Result::ok);
+        self.is_invalid |= results.is_none();
+        Ok(results)
     }
 }
 
@@ -59,6 +96,7 @@ impl<'a> Connections<'a> {
             borrower: Borrower::new(account.clone()),
             account,
             held: Vec::new(),
+            spares: Vec::new(),
             transaction: None,
             next_characteristics: Characteristics::default(),
             next_savepoints: Vec::new(),
@@ -82,6 +120,9 @@ impl<'a> Connections<'a> {
         shard: ShardId,
         variables: &Arc<Variables>,
     ) -> Result<&mut Pooled, SqlError> {
+        if let Some(position) = self.spares.iter().position(|spare| spare.shard == shard) {
+            Box::pin(self.use_spare(position)).await?;
+        }
         if !self.holds(shard) {
             let mut connection = self
                 .router
@@ -96,6 +137,7 @@ impl<'a> Connections<'a> {
                 branch: None,
                 is_pinned: false,
                 is_invalid: false,
+                spare_timeout: None,
             });
         }
         if !self.deferred_lookups.is_empty() {
@@ -127,7 +169,9 @@ impl<'a> Connections<'a> {
     ) -> Result<Query<'q>, SqlError> {
         let (cluster, mut failure) = (&self.router.cluster, None);
         queries.sort_by_cached_key(|query| {
-            (!self.holds(query.shard), !cluster.is_healthy(catalog, query.shard))
+            let open = self.transaction.as_ref();
+            let is_read = open.is_some_and(|open| open.views.read_shards.contains(&query.shard));
+            (!is_read, !self.holds(query.shard), !cluster.is_healthy(catalog, query.shard))
         });
         for query in queries {
             match self.acquire(catalog, query.shard, variables).await {
@@ -170,6 +214,24 @@ impl<'a> Connections<'a> {
             result = result.and(held.connection.read_ok().await.map(drop));
         }
         result
+    }
+
+    /// Runs one script on each held connection, at the same time. Closes the spares that fail.
+    pub async fn run_scripts(
+        &mut self,
+        scripts: Vec<Vec<String>>,
+    ) -> Result<Vec<(ShardId, Results)>, SqlError> {
+        let (mut shards, mut runs, mut all) = (Vec::new(), Vec::new(), Vec::new());
+        for (held, script) in self.held.iter_mut().zip(scripts) {
+            shards.push(held.shard);
+            runs.push(held.try_script(script));
+        }
+        let results = join_all(runs).await;
+        self.held.retain(|held| held.spare_timeout.is_none() || !held.is_invalid);
+        for (shard, result) in shards.into_iter().zip(results) {
+            all.extend(result?.map(|results| (shard, results)));
+        }
+        Ok(all)
     }
 
     /// Follows a write, which has committed on the connections that have no branch.
@@ -221,3 +283,5 @@ impl<'a> Connections<'a> {
 pub(crate) fn no_shard() -> SqlError {
     SqlError::new(code::SHARD_UNAVAILABLE, "all shards have been removed")
 }
+
+pub(crate) const SPARE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -33,6 +33,13 @@ impl Session<'_> {
         }
         if self.shards.transaction.is_some() {
             self.shards.join(query.shard).await?;
+        } else if (*request.statement.kind() == Kind::Write || self.may_run_stored_program)
+            && !self.router.windows.is_empty()
+        {
+            let (statement, catalog) = (request.statement, self.router.cluster.store.catalog());
+            if *statement.kind() == Kind::Write || statement.has_writing_program(&catalog) {
+                Box::pin(self.router.windows.wait(statement.table_bits(&catalog))).await;
+            }
         }
         let needs = self.session_use(request, query.shard);
         let held = self.shards.held(query.shard);

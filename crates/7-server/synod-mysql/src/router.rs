@@ -19,7 +19,7 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::time::timeout;
 
 use crate::ephemeral_tls::EphemeralTls;
-use crate::isolation::Leaderless;
+use crate::isolation::{Histories, Leaderless, Windows};
 use crate::login::{Host, KeyPair, accept};
 use crate::programs::PlainNames;
 use crate::schemas::SeenSchemas;
@@ -36,9 +36,9 @@ pub struct Router {
     pub(crate) has_consistent_reads: bool,
     /// What one statement may copy into temporary tables.
     pub max_gather_bytes: u64,
-    /// The bits of the tables that a `REPEATABLE READ` transaction has read across shards.
-    pub(crate) tables_read_across_shards: AtomicU64,
-    pub(crate) leaderless: Mutex<Leaderless>,
+    pub(crate) histories: Mutex<Histories>,
+    pub(crate) windows: Windows,
+    pub(crate) leaderless: Arc<Leaderless>,
     pub(crate) defaults: Defaults,
     pub(crate) definitions: Definitions,
     pub(crate) schemas: SeenSchemas,
@@ -112,8 +112,9 @@ impl Router {
             memory,
             has_consistent_reads,
             max_gather_bytes,
-            tables_read_across_shards: AtomicU64::new(0),
-            leaderless: Mutex::default(),
+            histories: Mutex::default(),
+            windows: Windows::default(),
+            leaderless: Arc::default(),
             defaults: Defaults::default(),
             definitions: Definitions::default(),
             schemas: SeenSchemas::default(),

@@ -181,8 +181,13 @@ impl Session<'_> {
             };
             if self.connect(&catalog, version, &[slice::from_ref(&query)]).await? {
                 self.begin_if_needed(request, 1);
-                if self.opens_first_view(request.statement, &catalog) {
-                    Box::pin(self.before_first_view(&catalog)).await?;
+                if self.reads_view(request.statement, &catalog) {
+                    if self.opens_view_itself(request.statement, &catalog) {
+                        self.shards.begin().views.pending = Some(query.shard);
+                    } else {
+                        Box::pin(self.use_views(request.statement, &catalog, &[query.shard]))
+                            .await?;
+                    }
                 }
                 return self.run_single(request, &catalog, &query).await;
             }

@@ -220,8 +220,10 @@ impl Session<'_> {
         }
         self.use_plain_variables(shard).await?;
         let database = &catalog.shards[&shard].database;
-        let found =
-            Box::pin(query_schema(self.shards.get(shard), database, name)).await?.map(Arc::new);
+        let quoted = synod_sql::quote_name(name);
+        let mut second = Box::pin(self.connection_to_describe(shard, quoted.as_bytes())).await?;
+        let connection = second.as_mut().unwrap_or(self.shards.get(shard));
+        let found = Box::pin(query_schema(connection, database, name)).await?.map(Arc::new);
         if self.hash_on(catalog, name, shard).await? == hash
             && let Some(schema) = &found
         {

@@ -3,13 +3,13 @@
 //! InnoDB opens a branch's read view at its first read, and cannot replace it. An attempt that
 //! `synod-sql-store` rejects restarts the branches, so a snapshot must precede a transaction's work.
 
-use futures_util::future::join_all;
 use synod_mysql_shards::Row;
-use synod_mysql_wire::{Format, SqlError, command};
+use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Characteristics, Kind, ShardId};
-use synod_sql_store::{Branch as _, PLAIN_COMMIT, ReadViews};
+use synod_sql_store::{PLAIN_COMMIT, ReadViews};
 
 use crate::connections::{Connections, Held};
+use crate::isolation::MAX_DELAY;
 use crate::session::Session;
 use crate::statement::Request;
 use crate::transaction::rolled_back;
@@ -103,21 +103,20 @@ pub(crate) struct Branches<'s, 'a> {
 
 impl ReadViews for Branches<'_, '_> {
     async fn prepared(&mut self) -> Result<Vec<String>, SqlError> {
-        let mut listings = Vec::new();
-        for held in &mut self.connections.held {
-            listings.push(unfinished_commits(held));
-        }
-        let listings: Vec<_> = join_all(listings).await.into_iter().collect::<Result<_, _>>()?;
-        Ok(listings.concat())
+        let scripts = Vec::from_iter(self.connections.held.iter().map(list_unfinished));
+        let listings = self.connections.run_scripts(scripts).await?;
+        Ok(listings.iter().flat_map(|(shard, results)| unfinished_in(*shard, results)).collect())
     }
 
     async fn open(&mut self) -> Result<(), SqlError> {
-        self.connections.execute_on(|held| held.branch.is_some(), OPEN_VIEW).await
+        let window = self.connections.router.windows.open(None, MAX_DELAY);
+        self.connections.execute_on(|held| held.branch.is_some(), OPEN_VIEW).await?;
+        let message = "a shard was too slow for a consistent snapshot";
+        if window.close() { Ok(()) } else { Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, message)) }
     }
 
     async fn discard(&mut self) -> Result<(), SqlError> {
-        let rollbacks = join_all(self.connections.held.iter_mut().map(Held::rollback)).await;
-        rollbacks.into_iter().collect::<Result<(), _>>()?;
+        self.connections.end_branches().await?;
         for shard in self.shards {
             self.connections.join(*shard).await?;
         }
@@ -125,17 +124,17 @@ impl ReadViews for Branches<'_, '_> {
     }
 }
 
-/// Takes one round trip.
-async fn unfinished_commits(held: &mut Held) -> Result<Vec<String>, SqlError> {
-    let Held { shard, connection, .. } = held;
-    let select = format!("SELECT IS_USED_LOCK({}) LIMIT 1", connection.commit_lock());
-    connection.queue(&[&[command::QUERY][..], b"XA RECOVER"].concat());
-    connection.send_query(select).await?;
-    let (_, prepared) = connection.read_result(Format::Text).await?;
-    let (_, holder) = connection.read_result(Format::Text).await?;
+pub(crate) fn list_unfinished(held: &Held) -> Vec<String> {
+    let select = format!("SELECT IS_USED_LOCK({}) LIMIT 1", held.connection.commit_lock());
+    vec!["XA RECOVER".into(), select]
+}
+
+/// The results end with those of [`list_unfinished`].
+pub(crate) fn unfinished_in(shard: ShardId, results: &[Vec<Row>]) -> Vec<String> {
+    let [prepared, holder] = results.last_chunk::<2>().expect("each statement has a result");
     let holder = holder.first().and_then(|row| row.number(0));
     let plain = holder.map(|holder| format!("{PLAIN_COMMIT}{holder} on {}", shard.0));
-    Ok(prepared.iter().filter_map(transaction_id).chain(plain).collect())
+    prepared.iter().filter_map(transaction_id).chain(plain).collect()
 }
 
 /// The `gtrid` in a row of `XA RECOVER`.

@@ -122,6 +122,11 @@ impl Session<'_> {
             let adopted = Box::pin(self.adopt_variables(before)).await;
             result = result.and_then(|outcome| adopted.map(|()| outcome));
         }
+        if self.shards.transaction.as_ref().is_some_and(|open| open.views.pending.is_some())
+            && !result.as_ref().is_err_and(|error| error.code == code::DEADLOCK)
+        {
+            Box::pin(self.open_pending_views(statement)).await?;
+        }
         let outcome = result?;
         if matches!(kind, Kind::Write | Kind::ImplicitCommit) {
             self.shards.remember_autocommits().await?;

@@ -7,16 +7,19 @@
 //! The primary shard's branch is also plain while no table is distributed, and for a procedure that ends
 //! transactions. It must then be the only one that writes.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::mem::take;
 use std::sync::atomic::Ordering::Relaxed;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use synod_mysql_wire::{SqlError, code, command};
 use synod_sql::{Changes, Characteristics, ShardId, quote_name};
 use synod_sql_store::Branch as _;
+use tokio::time::timeout;
 
-use crate::connections::{Connections, Held};
+use crate::atomic::UNIT_SAVEPOINT;
+use crate::connections::{Connections, Held, Results, SPARE_TIMEOUT};
 use crate::isolation::Views;
 use crate::locked_commit::commit_under_locks;
 
@@ -26,6 +29,8 @@ pub(crate) struct Transaction {
     pub characteristics: Characteristics,
     /// The oldest first. A new branch starts with all of them.
     pub savepoints: Vec<String>,
+    /// Those, in lower case, to which a rollback keeps the read views.
+    later_savepoints: BTreeSet<String>,
     /// The primary shard's branch does not use XA.
     pub is_plain: bool,
     /// One of its statements may have locked or changed a row.
@@ -62,6 +67,7 @@ impl Connections<'_> {
             global: self.router.cluster.store.begin(),
             characteristics: take(&mut self.next_characteristics),
             savepoints: take(&mut self.next_savepoints),
+            later_savepoints: BTreeSet::new(),
             is_plain: false,
             may_have_locks: false,
             is_started: false,
@@ -94,25 +100,79 @@ impl Connections<'_> {
 
     /// Starts the open transaction's branch on an acquired shard, unless there is one.
     pub async fn join(&mut self, shard: ShardId) -> Result<(), SqlError> {
-        let uses_xa = self.uses_xa(shard);
-        let held = self.held.iter_mut().find(|held| held.shard == shard && held.branch.is_none());
-        let (Some(transaction), Some(held)) = (&self.transaction, held) else { return Ok(()) };
-        let connection = &mut held.connection;
-        let xid = uses_xa.then(|| connection.xid(transaction.global.id()));
+        let Some((branch, script)) = self.new_branch(shard) else { return Ok(()) };
+        let held = self.held(shard);
         held.is_invalid = true;
-        if let Some(sql) = transaction.characteristics.statement() {
-            connection.execute(sql).await?;
+        held.run_script(&script).await?;
+        (held.branch, held.is_invalid) = (Some(branch), false);
+        Ok(())
+    }
+
+    /// The same for all acquired shards, in one round trip with further statements.
+    pub async fn join_all_and_run(
+        &mut self,
+        statements: impl Fn(&Held) -> Vec<String>,
+    ) -> Result<Vec<(ShardId, Results)>, SqlError> {
+        let mut scripts = Vec::new();
+        for shard in Vec::from_iter(self.held.iter().map(|held| held.shard)) {
+            let (branch, start) = self.new_branch(shard).unzip();
+            let held = self.held(shard);
+            held.branch = held.branch.take().or(branch);
+            scripts.push([start.unwrap_or_default(), statements(held)].concat());
         }
+        self.run_scripts(scripts).await
+    }
+
+    /// With the statements that start it.
+    fn new_branch(&self, shard: ShardId) -> Option<(Branch, Vec<String>)> {
+        let open = self.transaction.as_ref()?;
+        let held = self.held.iter().find(|held| held.shard == shard && held.branch.is_none())?;
+        let xid = self.uses_xa(shard).then(|| held.connection.xid(open.global.id()));
+        let mut script = Vec::from_iter(open.characteristics.statement());
         if let Some(xid) = &xid {
-            connection.execute(format!("XA START {xid}")).await?;
+            script.push(format!("XA START {xid}"));
         } else if !self.has_table_locks && !self.defers_start {
-            connection.execute("BEGIN").await?;
+            script.push("BEGIN".into());
         }
-        for name in &transaction.savepoints {
-            connection.execute(format!("SAVEPOINT {}", quote_name(name))).await?;
+        for name in &open.savepoints {
+            let is_later = open.later_savepoints.contains(&name.to_ascii_lowercase());
+            script.extend(savepoint_script(name, is_later && xid.is_some()));
         }
-        held.is_invalid = false;
-        held.branch = Some(Branch { xid, ..Branch::default() });
+        Some((Branch { xid, ..Branch::default() }, script))
+    }
+
+    /// Rolls the branches back, but keeps the transaction.
+    pub async fn end_branches(&mut self) -> Result<(), SqlError> {
+        let script = |held: &Held| match held.branch.as_ref().map(|branch| &branch.xid) {
+            Some(Some(xid)) => vec![format!("XA END {xid}"), format!("XA ROLLBACK {xid}")],
+            Some(None) => vec!["ROLLBACK".into()],
+            None => Vec::new(),
+        };
+        let scripts = Vec::from_iter(self.held.iter().map(script));
+        self.run_scripts(scripts).await?;
+        self.held.iter_mut().for_each(|held| held.branch = None);
+        Ok(())
+    }
+
+    pub fn set_spares_aside(&mut self) {
+        (self.spares, self.held) =
+            take(&mut self.held).into_iter().partition(|held| held.spare_timeout.is_some());
+    }
+
+    /// Makes it an ordinary branch, unless its connection is lost.
+    pub async fn use_spare(&mut self, position: usize) -> Result<(), SqlError> {
+        let (mut spare, open) = (self.spares.swap_remove(position), self.begin());
+        if spare.is_lost() {
+            open.views.shards.retain(|shard| *shard != spare.shard);
+            return Ok(());
+        }
+        if has_branch(&spare) {
+            let script =
+                Vec::from_iter(open.savepoints.iter().flat_map(|it| savepoint_script(it, false)));
+            spare.run_script(&script).await.map_err(|error| rolled_back(error.message))?;
+        }
+        spare.spare_timeout = None;
+        self.held.push(spare);
         Ok(())
     }
 
@@ -128,8 +188,17 @@ impl Connections<'_> {
     }
 
     pub async fn set_savepoint(&mut self, name: &str) -> Result<(), SqlError> {
-        self.execute_on_branches(&format!("SAVEPOINT {}", quote_name(name))).await?;
+        let has_views = self.transaction.as_ref().is_some_and(|open| open.views.are_open());
+        let is_later =
+            has_views || self.held.iter().any(has_branch) && !name.starts_with(UNIT_SAVEPOINT);
+        let scripts = Vec::from_iter(self.held.iter().map(|held| match &held.branch {
+            Some(it) => savepoint_script(name, is_later && !has_views && it.xid.is_some()),
+            None => Vec::new(),
+        }));
+        self.run_scripts(scripts).await.map_err(|error| rolled_back(error.message))?;
         let transaction = self.begin();
+        transaction.later_savepoints.remove(&name.to_ascii_lowercase());
+        transaction.later_savepoints.extend(is_later.then(|| name.to_ascii_lowercase()));
         transaction.savepoints.retain(|earlier| !earlier.eq_ignore_ascii_case(name));
         transaction.savepoints.push(name.to_owned());
         Ok(())
@@ -147,11 +216,22 @@ impl Connections<'_> {
     pub async fn end_savepoint(&mut self, name: &str, roll_back: bool) -> Result<(), SqlError> {
         let missing =
             || SqlError::new(code::DOES_NOT_EXIST, format!("SAVEPOINT {name} does not exist"));
-        let savepoints = &mut self.transaction.as_mut().ok_or_else(missing)?.savepoints;
-        let position = savepoints.iter().rposition(|set| set.eq_ignore_ascii_case(name));
-        savepoints.truncate(position.ok_or_else(missing)? + usize::from(roll_back));
-        if roll_back {
-            self.begin().views.on_rollback_to_savepoint();
+        let open = self.transaction.as_mut().ok_or_else(missing)?;
+        let position = open.savepoints.iter().rposition(|set| set.eq_ignore_ascii_case(name));
+        for ended in
+            open.savepoints.split_off(position.ok_or_else(missing)? + usize::from(roll_back))
+        {
+            open.later_savepoints.remove(&ended.to_ascii_lowercase());
+        }
+        let is_later = open.later_savepoints.contains(&name.to_ascii_lowercase());
+        if roll_back && !is_later && open.views.are_open() {
+            open.views.shards.clear();
+            if !name.starts_with(UNIT_SAVEPOINT) {
+                // It precedes all work. As on one server, the next read takes a new snapshot.
+                open.views = Views::default();
+                release_spares(take(&mut self.spares)).await;
+                return self.end_branches().await.map_err(|error| rolled_back(error.message));
+            }
         }
         let verb = if roll_back { "ROLLBACK TO" } else { "RELEASE" };
         self.execute_on_branches(&format!("{verb} SAVEPOINT {}", quote_name(name))).await
@@ -176,6 +256,10 @@ impl Connections<'_> {
     }
 
     pub async fn commit(&mut self) -> Result<(), SqlError> {
+        join(release_spares(take(&mut self.spares)), Box::pin(self.commit_branches())).await.1
+    }
+
+    async fn commit_branches(&mut self) -> Result<(), SqlError> {
         self.next_savepoints.clear();
         if self.has_lost_branch() {
             self.rollback().await;
@@ -196,7 +280,11 @@ impl Connections<'_> {
                  began before the first table was distributed",
             ));
         }
-        transaction.global.changes = Some(changes_of(writers));
+        let changes = changes_of(writers);
+        transaction.global.changes = Some(changes);
+        if !writers.is_empty() && !self.router.windows.is_empty() {
+            self.router.windows.wait(changes.written).await;
+        }
         let mut result = if writers.len() > 1 && !self.has_table_locks {
             let result =
                 Box::pin(self.router.cluster.store.commit(transaction.global, writers)).await;
@@ -218,7 +306,8 @@ impl Connections<'_> {
     }
 
     pub async fn rollback(&mut self) {
-        join_all(self.held.iter_mut().map(Held::rollback)).await;
+        let branches = join_all(self.held.iter_mut().map(Held::rollback));
+        join(release_spares(take(&mut self.spares)), branches).await;
         self.invalidate_unfinished();
         self.transaction = None;
         self.next_savepoints.clear();
@@ -231,6 +320,18 @@ impl Connections<'_> {
             held.connection.close();
         }
     }
+}
+
+/// A rollback to a savepoint from before InnoDB's first use closes the read view. The query uses InnoDB, and
+/// opens no view.
+fn savepoint_script(name: &str, starts_innodb: bool) -> Vec<String> {
+    let start = starts_innodb.then(|| "SELECT 1 FROM _synod.fence LIMIT 0".to_owned());
+    start.into_iter().chain([format!("SAVEPOINT {}", quote_name(name))]).collect()
+}
+
+/// Those that fail are closed.
+async fn release_spares(spares: Vec<Held>) {
+    join_all(spares.into_iter().map(Held::release_spare)).await;
 }
 
 fn changes_of(writers: &[Held]) -> Changes {
@@ -252,6 +353,11 @@ async fn commit_separately(held: &mut [Held]) -> Result<(), SqlError> {
 }
 
 impl Held {
+    async fn release_spare(mut self) {
+        let ended = timeout(SPARE_TIMEOUT, self.rollback()).await;
+        self.connection.is_private = !matches!(ended, Ok(Ok(())));
+    }
+
     async fn finish(&mut self, verb: &str, option: &str) -> Result<(), SqlError> {
         self.run_xa(verb, option).await?;
         self.branch = None;

@@ -17,7 +17,7 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
         "INSERT INTO tickets VALUES (0, 0, 0), (1, 1, 0), (2, 2, 0), (3, 3, 0), (9, 1, 0)",
     );
     wait_for("the table", TIMEOUT, || deployment.routers.connect(1).try_rows(COUNT).ok());
-    a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(&deployment);
+    a_transaction_counts_a_moving_row_once(&deployment);
     statements_that_wait_for_a_moving_row_find_it(&deployment);
     deadlocks_end_and_other_waits_go_on(&deployment, 2.5);
     a_write_in_steps_can_start_a_transaction(&mut client);
@@ -42,20 +42,80 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
 }
 
 #[test]
-fn a_merged_read_in_a_transaction_never_sees_half_of_a_commit() {
-    let Some(deployment) = Deployment::start(2, 2, 2) else { return };
-    deployment.sql(&["shard", "accounts", "--by", "id % 2"]);
+fn a_transaction_reads_all_shards_as_of_its_first_plain_read() {
+    let Some(mut deployment) = Deployment::start(2, 2, 2) else { return };
+    deployment.sql(&["shard", "counters", "--by", "id % 2"]);
+    let (mut reader, mut writer) = (deployment.connect(), deployment.routers.connect(1));
+    writer.execute("CREATE TABLE counters (id INT PRIMARY KEY, n INT)");
+    writer.execute("INSERT INTO counters VALUES (0, 0), (1, 0), (2, 0)");
+    writer.execute("CREATE TABLE ids AS SELECT 8 AS id");
+    wait_for("the table", TIMEOUT, || reader.try_rows(SPREAD).ok());
+    for start in [
+        "DO 0",
+        "UPDATE counters SET n = 1 WHERE id = 2",
+        "UPDATE counters SET id = id + 3 WHERE id = 2",
+        "INSERT INTO counters SELECT id, 0 FROM ids",
+    ] {
+        for sql in ["BEGIN", start, "SAVEPOINT s", "INSERT INTO counters VALUES (7, 0)"] {
+            reader.execute(sql);
+        }
+        count_up(&mut writer);
+        let first = reader.number(counter(0));
+        assert_eq!(first, writer.number(counter(0)), "{start}");
+        reader.execute("ROLLBACK TO s");
+        count_up(&mut writer);
+        assert_eq!([reader.number(counter(1)), reader.number(SPREAD)], [first, 0], "{start}");
+        reader.execute("ROLLBACK");
+    }
+    commits_of_the_readers_node_stay_in_order(&deployment);
+    an_unexpected_second_shard_fails_once(&deployment, &mut writer);
+
+    reader.execute("BEGIN");
+    reader.execute(counter(0));
+    deployment.servers[1].kill();
+    for sql in ["SAVEPOINT s", "UPDATE counters SET n = 0 WHERE id = 0", "COMMIT"] {
+        reader.execute(sql);
+    }
+}
+
+fn commits_of_the_readers_node_stay_in_order(deployment: &Deployment) {
     let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
-    writer.execute("CREATE TABLE accounts (id INT PRIMARY KEY, balance INT)");
-    writer.execute("INSERT INTO accounts VALUES (0, 5), (1, 5)");
-    let sums = [(); 2].map(|()| {
-        reader.execute("BEGIN");
-        reader.execute("SELECT * FROM accounts WHERE id = 0");
-        writer.execute("UPDATE accounts SET balance = balance + 1 - 2 * id");
-        let sum = reader.try_rows("SELECT SUM(balance) FROM accounts");
-        sum.map(|rows| rows[0][0].clone()).map_err(|error| error.code)
+    let writes = thread::spawn(move || (0..300).for_each(|_| count_up(&mut writer)));
+    while !writes.is_finished() {
+        for start in ["BEGIN", "START TRANSACTION WITH CONSISTENT SNAPSHOT", "COMMIT"] {
+            reader.execute(start);
+            let spread = reader.number(SPREAD);
+            assert!(matches!(spread, 0 | 1), "{start}: {spread}");
+        }
+    }
+    writes.join().unwrap();
+}
+
+fn an_unexpected_second_shard_fails_once(deployment: &Deployment, writer: &mut Client) {
+    let (mut reader, mut concurrent) = (deployment.connect(), deployment.connect());
+    let start = |client: &mut Client| {
+        client.execute("BEGIN");
+        client.number("SELECT n AS alone FROM counters WHERE id = 0")
+    };
+    for _ in 0..1_000 {
+        start(&mut concurrent);
+    }
+    let results = [(); 2].map(|()| {
+        let first = start(&mut reader).to_string();
+        count_up(writer);
+        reader.try_rows(counter(1)).map(|rows| rows[0][0] == first).map_err(|error| error.code)
     });
-    assert_eq!(sums, [Err(code::DEADLOCK), Ok("10".to_owned())]);
+    assert_eq!(results, [Err(code::DEADLOCK), Ok(true)]);
+}
+
+fn counter(id: u32) -> String {
+    format!("SELECT n FROM counters WHERE id = {id}")
+}
+
+fn count_up(client: &mut Client) {
+    for id in [0, 1] {
+        client.execute(format!("UPDATE counters SET n = n + 1 WHERE id = {id}"));
+    }
 }
 
 fn a_write_in_steps_can_start_a_transaction(client: &mut Client) {
@@ -68,25 +128,47 @@ fn a_write_in_steps_can_start_a_transaction(client: &mut Client) {
 
 fn reads_need_no_majority(deployment: &Deployment, client: &mut Client) {
     let join = "SELECT COUNT(*) FROM tickets a JOIN tickets b ON a.id = b.id";
-    for start in ["DO 0", "BEGIN"] {
+    let write = "UPDATE tickets SET minutes = minutes + 1 WHERE id = 0 AND team = 0";
+    let mut transaction = |level: &str, start: &str| {
+        client.execute(format!("SET TRANSACTION ISOLATION LEVEL {level}"));
+        client.execute("BEGIN");
         client.execute(start);
         assert_eq!([client.number(COUNT), client.number(join)], [5, 5]);
-    }
-    client.execute("COMMIT");
-    // The shards then look as if the majority were committing to other tables.
+        client.execute("COMMIT");
+    };
+    transaction("REPEATABLE READ", write);
+    transaction("READ COMMITTED", "SELECT * FROM tickets FOR UPDATE");
+    transaction("READ COMMITTED", "UPDATE tickets SET minutes = minutes + 1 WHERE id = 0");
+    // What a node leaves that dies between its prepares.
     let mut other = deployment.shard(1);
+    let xid =
+        format!("'synod-00000000000000ff-1','{}'", other.text("SELECT shard FROM _synod.fence"));
+    other.execute(format!("XA START {xid}"));
+    other.execute("DELETE FROM tickets WHERE id = 1");
+    other.execute(format!("XA END {xid}"));
+    other.execute(format!("XA PREPARE {xid}"));
+    for level in ["REPEATABLE READ", "READ COMMITTED"] {
+        transaction(level, "SELECT * FROM tickets WHERE team = 0");
+        transaction(level, write);
+    }
+    other.execute(format!("XA ROLLBACK {xid}"));
+    // The shards then look as if the majority were committing to other tables.
     thread::scope(|scope| {
-        let reads = scope.spawn(|| assert_eq!([client.number(COUNT), client.number(join)], [5, 5]));
+        let reads = scope.spawn(|| {
+            for start in ["DO 0", "BEGIN"] {
+                client.execute(start);
+                assert_eq!([client.number(COUNT), client.number(join)], [5, 5]);
+            }
+        });
         while !reads.is_finished() {
             for step in ["START", "END", "PREPARE", "COMMIT"] {
                 other.execute(format!("XA {step} 'other'"));
             }
-            other.execute("DO SLEEP(0.02)");
         }
     });
 }
 
-fn a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(deployment: &Deployment) {
+fn a_transaction_counts_a_moving_row_once(deployment: &Deployment) {
     let (mut reader, mut mover) = (deployment.connect(), deployment.routers.connect(1));
     let results = [0, 1].map(|team| {
         reader.execute("BEGIN");
@@ -94,7 +176,7 @@ fn a_transaction_whose_views_disagree_on_a_move_succeeds_when_repeated(deploymen
         mover.execute(format!("UPDATE tickets SET team = {team} WHERE id = 9"));
         reader.try_rows(COUNT).map(|rows| rows[0][0].clone()).map_err(|error| error.code)
     });
-    assert_eq!(results, [Err(code::DEADLOCK), Ok("5".to_owned())]);
+    assert_eq!(results, [Ok("5".to_owned()), Ok("5".to_owned())]);
 }
 
 fn statements_that_wait_for_a_moving_row_find_it(deployment: &Deployment) {
@@ -174,4 +256,5 @@ fn wait_for_blocked(deployment: &Deployment, count: u32) {
     wait_for("the lock waits", TIMEOUT, || (blocked(0) + blocked(1) >= count).then_some(()));
 }
 
+const SPREAD: &str = "SELECT SUM(n * (1 - 2 * id)) FROM counters WHERE id < 2";
 const COUNT: &str = "SELECT COUNT(*) FROM tickets";

@@ -196,6 +196,14 @@ impl Statement {
         })
     }
 
+    /// Whether its routines read a table, and neither lock nor change one.
+    pub fn has_reading_program(&self, catalog: &Catalog) -> bool {
+        let reach = self.reach(catalog);
+        let routines = reach.programs.iter().filter(|it| it.is_routine());
+        let accesses = routines.flat_map(|routine| &routine.effects.uses).map(|it| it.0);
+        accesses.filter(|access| access.is_to_rows()).max() == Some(Access::Read)
+    }
+
     /// A table or view that one of its routines uses on the primary shard, without a temporary copy.
     pub fn uncopied_routine_table<'c>(&self, catalog: &'c Catalog) -> Option<&'c ObjectName> {
         let copied = self.partial_tables(catalog);

@@ -21,9 +21,13 @@ impl Run<'_, '_> {
             return Ok(schemas);
         }
         let database = quote_name(self.catalog.database());
-        let connection = self.shard_for_router(ShardId::PRIMARY).await?;
+        self.shard_for_router(ShardId::PRIMARY).await?;
         for name in names {
             let table = format!("{database}.{}", quote_name(&name));
+            let mut second =
+                Box::pin(self.session.connection_to_describe(ShardId::PRIMARY, table.as_bytes()))
+                    .await?;
+            let connection = second.as_mut().unwrap_or(self.session.shards.get(ShardId::PRIMARY));
             let columns: Vec<_> =
                 match connection.query(format!("SHOW FULL COLUMNS FROM {table}")).await {
                     // It is defined by `WITH`, or the statement itself will fail.

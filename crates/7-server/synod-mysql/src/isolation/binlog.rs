@@ -1,5 +1,8 @@
-//! Tells from the shards' binlogs whether some tables may have been written during a statement.
+//! Tells from the shards' binlogs whether some tables may have been written, or a branch committed.
 
+use std::collections::BTreeSet;
+
+use synod_base::readable::hex;
 use synod_mysql_shards::{Cluster, Row};
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Changes, ShardId};
@@ -38,12 +41,76 @@ impl Position {
             Some(current) if current.file == *file => {}
             _ => return Ok(true),
         }
-        let file = file.replace('\'', "''");
-        let sql = format!("SHOW BINLOG EVENTS IN '{file}' FROM {offset} LIMIT {MAX_EVENTS}");
-        let events = query(cluster, *shard, &sql).await?;
+        let events = events(cluster, *shard, file, *offset).await?;
         Ok(!(1..MAX_EVENTS).contains(&events.len())
             || events.iter().any(|event| may_write(&event.text(2), &event.text(5), tables)))
     }
+}
+
+/// The two-phase commits in a shard's binlog, from a position or else from its start.
+#[derive(Default)]
+pub(super) struct LoggedCommits {
+    read_to: Option<Position>,
+    read_bytes: u64,
+    /// In hexadecimal.
+    ids: BTreeSet<String>,
+}
+
+impl LoggedCommits {
+    pub fn after(position: Position) -> Self {
+        LoggedCommits { read_to: Some(position), ..LoggedCommits::default() }
+    }
+
+    /// True also if the binlog cannot be read, or is too long.
+    pub async fn may_have(
+        &mut self,
+        cluster: &Cluster,
+        shard: ShardId,
+        id: &str,
+    ) -> Result<bool, SqlError> {
+        let files = query(cluster, shard, "SHOW BINARY LOGS").await?;
+        let mut unread = Vec::new();
+        for row in files {
+            let (file, size) = (row.text(0), row.number(1).ok_or_else(SqlError::malformed)?);
+            match &self.read_to {
+                Some(known) if known.file == file => unread.push((file, known.offset, size)),
+                Some(_) if unread.is_empty() => {}
+                _ => unread.push((file, FIRST_OFFSET, size)),
+            }
+        }
+        let bytes: Option<u64> = unread.iter().map(|(_, at, size)| size.checked_sub(*at)).sum();
+        if unread.is_empty() || bytes.is_none_or(|it| self.read_bytes + it > MAX_READ_BYTES) {
+            return Ok(true);
+        }
+        for (file, mut offset, size) in unread {
+            while offset < size {
+                let events = events(cluster, shard, &file, offset).await?;
+                let end = events.last().and_then(|event| event.number(4));
+                let Some(end) = end.filter(|end| *end > offset) else { return Ok(true) };
+                self.ids.extend(events.iter().filter_map(|event| committed_id(&event.text(5))));
+                self.read_bytes += end - offset;
+                offset = end;
+                self.read_to = Some(Position { shard, file: file.clone(), offset });
+            }
+        }
+        Ok(self.ids.contains(&hex(id.as_bytes())))
+    }
+}
+
+fn committed_id(description: &str) -> Option<String> {
+    let (id, rest) = description.split_once("XA COMMIT X'")?.1.split_once('\'')?;
+    (!rest.ends_with("ONE PHASE")).then(|| id.to_ascii_lowercase())
+}
+
+async fn events(
+    cluster: &Cluster,
+    shard: ShardId,
+    file: &str,
+    offset: u64,
+) -> Result<Vec<Row>, SqlError> {
+    let file = file.replace('\'', "''");
+    let sql = format!("SHOW BINLOG EVENTS IN '{file}' FROM {offset} LIMIT {MAX_EVENTS}");
+    query(cluster, shard, &sql).await
 }
 
 fn may_write(kind: &str, description: &str, tables: u64) -> bool {
@@ -60,14 +127,17 @@ fn may_write(kind: &str, description: &str, tables: u64) -> bool {
 
 async fn query(cluster: &Cluster, shard: ShardId, sql: &str) -> Result<Vec<Row>, SqlError> {
     match Box::pin(cluster.query(shard, sql)).await {
-        Err(error) if error.code == PRIVILEGE_MISSING => Ok(Vec::new()),
+        Err(error) if UNREADABLE.contains(&error.code) => Ok(Vec::new()),
         rows => rows,
     }
 }
 
 const CONTROL_STATEMENTS: [&str; 5] = ["BEGIN", "COMMIT", "ROLLBACK", "SAVEPOINT ", "XA "];
 const MAX_EVENTS: usize = 2_000;
-const PRIVILEGE_MISSING: u16 = 1227;
+const MAX_READ_BYTES: u64 = 128 << 20;
+const FIRST_OFFSET: u64 = 4;
+/// The position is of another server, a privilege is missing, or there is no binlog.
+const UNREADABLE: [u16; 3] = [1220, 1227, 1381];
 
 #[cfg(test)]
 mod tests {

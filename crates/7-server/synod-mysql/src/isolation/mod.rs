@@ -4,15 +4,20 @@
 //! repeated if a commit has come between its shards (`overlap.rs`) or between its steps (`rereads.rs`).
 
 mod binlog;
+mod history;
 mod leaderless;
+mod opening;
 mod overlap;
 mod reads;
 mod rereads;
 mod views;
+mod windows;
 mod writes;
 
+pub(crate) use history::Histories;
 pub(crate) use leaderless::Leaderless;
 pub(crate) use overlap::{Attempts, Check, OVERLAPPED};
 pub(crate) use reads::{Read, ReadState};
 pub(crate) use views::Views;
+pub(crate) use windows::{MAX_DELAY, Windows};
 pub(crate) use writes::WriteCheck;

@@ -8,40 +8,57 @@ use synod_sql_store::Mark;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::leaderless::Baseline;
+use super::windows::Window;
 use crate::Router;
 use crate::session::Session;
 use crate::snapshot::Branches;
 use crate::transaction::rolled_back;
 
-/// No commit after the mark may have `relevant` changes.
+/// No commit after the baseline may have `relevant` changes.
 pub(crate) struct Check {
-    mark: Mark,
+    baseline: Baseline,
     relevant: Changes,
+    /// For a merge, whose queries open their own views.
+    pub(super) window: Option<Window>,
 }
 
 impl Session<'_> {
-    /// Precedes the statement, whose shards are acquired.
-    pub async fn start_check(&mut self, relevant: Changes) -> Result<Check, SqlError> {
-        let mark = self.router.cluster.store.mark().await?;
-        self.wait_for_commits(&mark, relevant).await?;
-        Ok(Check { mark, relevant })
+    /// Precedes the statement, whose shards are acquired. With `is_final`, it cannot be repeated.
+    pub async fn start_check(
+        &mut self,
+        relevant: Changes,
+        is_final: bool,
+    ) -> Result<Check, SqlError> {
+        let baseline = self.baseline(is_final).await?;
+        self.wait_for_commits(&baseline.mark, relevant).await?;
+        Ok(Check { baseline, relevant, window: None })
     }
 
     /// Fails with [`OVERLAPPED`] unless what the shards have read so far is valid.
     pub async fn finish_check(&mut self, check: &Check) -> Result<(), SqlError> {
-        let is_overlapped = check.relevant != Changes::NONE
-            && (check.mark.known_changes().intersects(check.relevant)
-                || self.changes_since(&check.mark).await?.intersects(check.relevant));
+        let Check { baseline, relevant, window } = check;
+        if window.as_ref().is_some_and(|window| !window.close())
+            || baseline.mark.known_changes().intersects(*relevant)
+        {
+            return Err(overlapped());
+        }
+        let is_overlapped = *relevant != Changes::NONE
+            && self.router.changes_since(baseline).await?.is_none_or(|it| it.intersects(*relevant));
         if is_overlapped { Err(overlapped()) } else { Ok(()) }
     }
 
     /// Waits until every relevant commit that is decided by now has reached the session's shards.
     pub async fn wait_for_decided(&mut self, check: &Check) -> Result<(), SqlError> {
-        self.changes_since(&check.mark).await?;
-        self.start_check(check.relevant).await.map(drop)
+        self.router.changes_since(&check.baseline).await?.ok_or_else(overlapped)?;
+        self.start_check(check.relevant, false).await.map(drop)
     }
 
-    async fn wait_for_commits(&mut self, mark: &Mark, relevant: Changes) -> Result<(), SqlError> {
+    pub(super) async fn wait_for_commits(
+        &mut self,
+        mark: &Mark,
+        relevant: Changes,
+    ) -> Result<(), SqlError> {
         if mark.recent.intersects(relevant) {
             let mut branches = Branches { connections: &mut self.shards, shards: &[] };
             Box::pin(mark.wait_for_unfinished(&mut branches, relevant)).await?;
@@ -70,13 +87,15 @@ impl Attempts {
         }
         let now = Instant::now();
         if self.failure_count > 1 && self.hold.as_ref().is_none_or(|(_, end)| *end <= now) {
-            self.hold_duration = (2 * self.hold_duration).max(FIRST_HOLD);
-            let (store, duration) = (router.cluster.store.clone(), self.hold_duration);
-            let mut task = JoinSet::new();
-            task.spawn(async move { store.hold_commits_for(duration).await });
-            self.hold = Some((task, now + duration));
+            self.hold(router, (2 * self.hold_duration).max(FIRST_HOLD));
         }
         Ok(())
+    }
+
+    pub fn hold(&mut self, router: &Router, duration: Duration) {
+        let (store, mut task) = (router.cluster.store.clone(), JoinSet::new());
+        task.spawn(async move { store.hold_commits_for(duration).await });
+        (self.hold, self.hold_duration) = (Some((task, Instant::now() + duration)), duration);
     }
 
     /// The statement's own commit would wait for it too.

@@ -3,16 +3,16 @@
 use std::mem::replace;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Query, ShardId};
 use tokio::time::timeout;
 
-use super::leaderless::no_leader;
 use super::overlap::not_isolated;
 use super::rereads::Rereads;
-use super::{Attempts, Check, OVERLAPPED};
+use super::{Attempts, Check, MAX_DELAY, OVERLAPPED};
 use crate::client::Outcome;
 use crate::cursor::CursorWriter;
 use crate::session::Session;
@@ -91,18 +91,12 @@ impl Run<'_, '_> {
             return self.execute().await;
         }
         let needs_views = !locks && (is_alone || !session.locks_gaps());
-        if needs_views && matches!(self.read, Read::Scatter(..)) && self.is_repeatable() {
-            // Each shard has one view for its one query, and usually no commit comes between them.
-            let check = self.session.start_check(Changes::writes(self.tables)).await?;
-            self.session.reads.check = Some(Box::new(check));
-            let result = self.execute().await;
-            self.session.reads.check = None;
-            if !result
-                .as_ref()
-                .is_err_and(|error| error.code == OVERLAPPED || *error == no_leader())
-            {
-                return result;
-            }
+        if needs_views
+            && matches!(self.read, Read::Scatter(..))
+            && self.is_repeatable()
+            && let Some(answer) = self.without_views().await?
+        {
+            return Ok(answer);
         }
         // Its program would notice a transaction.
         if is_alone && self.session.programs.needs.contains(&ProgramNeed::InTransaction) {
@@ -122,19 +116,29 @@ impl Run<'_, '_> {
         Box::pin(self.in_transaction()).await
     }
 
+    /// Each shard has one view for its one query. `None` if a commit comes between them, or is likely to.
+    async fn without_views(&mut self) -> Result<Option<Answer>, SqlError> {
+        let router = self.session.router;
+        let history = router.history(self.request.statement);
+        if let Some(count) = history.merges_with_views.load(Relaxed).checked_sub(1) {
+            history.merges_with_views.store(count, Relaxed);
+            return Ok(None);
+        }
+        let mut check = self.session.start_check(Changes::writes(self.tables), false).await?;
+        check.window = Some(router.windows.open(Some(self.tables), MERGE_DELAY));
+        self.session.reads.check = Some(Box::new(check));
+        let result = self.execute().await;
+        self.session.reads.check = None;
+        if result.as_ref().is_err_and(|error| error.code == OVERLAPPED) {
+            history.merges_with_views.store(MERGES_WITH_VIEWS, Relaxed);
+            return Ok(None);
+        }
+        result.map(Some)
+    }
+
     /// Its views or its locks then last until all steps are done.
     async fn in_own_transaction(&mut self) -> Result<Answer, SqlError> {
         let level = (!self.request.statement.has_locking_read()).then_some(REPEATABLE_READ);
-        match self.at_level(level).await {
-            // Locks on all that it reads need no check.
-            Err(error) if error == no_leader() && self.is_repeatable() => {
-                self.at_level(Some("SERIALIZABLE")).await
-            }
-            result => result,
-        }
-    }
-
-    async fn at_level(&mut self, level: Option<&'static str>) -> Result<Answer, SqlError> {
         let (statement, is_repeatable) = (self.request.statement, self.is_repeatable());
         let session = &mut *self.session;
         session.shards.begin().may_take_snapshot = false;
@@ -199,15 +203,7 @@ impl Run<'_, '_> {
         if self.request.statement.has_plain_read(self.catalog)
             && session.isolation() == Some(REPEATABLE_READ)
         {
-            let writes = Changes::writes(self.tables);
-            if !session.reads.has_own_transaction {
-                session.router.tables_read_across_shards.fetch_or(self.tables, Relaxed);
-            }
-            let disputed =
-                Box::pin(session.open_views(self.catalog, shards.clone(), writes)).await?;
-            if disputed.intersects(writes) {
-                return Err(not_isolated());
-            }
+            Box::pin(session.use_views(self.request.statement, self.catalog, &shards)).await?;
         }
         self.execute_on(&shards).await
     }
@@ -224,7 +220,15 @@ impl Run<'_, '_> {
         };
         let warning_count = self.session.diagnostics.warnings.len();
         loop {
-            let check = self.session.start_check(relevant).await?;
+            let is_final = !self.is_repeatable();
+            let mut check = self.session.start_check(relevant, is_final).await?;
+            // With locks or writes, it could wait for a commit that waits for its window.
+            if matches!(self.read, Read::Scatter(..))
+                && !statement.has_locking_read()
+                && !statement.has_writing_program(self.catalog)
+            {
+                check.window = Some(self.session.router.windows.open(Some(self.tables), MAX_DELAY));
+            }
             if has_plain_read && matches!(self.read, Read::Gather(_)) {
                 let is_last_resort =
                     !self.is_repeatable() || attempts.failure_count >= ATTEMPTS_WITHOUT_LOCKS;
@@ -316,6 +320,9 @@ impl Run<'_, '_> {
     }
 }
 
+/// How long a merge without views may delay the router's commits to its tables.
+const MERGE_DELAY: Duration = Duration::from_millis(5);
+const MERGES_WITH_VIEWS: u32 = 8;
 const ATTEMPTS_WITHOUT_LOCKS: u32 = 3;
 /// A subquery may have seen a moving row on two shards.
 const SEVERAL_ROWS: u16 = 1242;

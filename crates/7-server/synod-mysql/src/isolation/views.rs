@@ -1,168 +1,154 @@
-//! The read views of a `REPEATABLE READ` transaction, and the commits on which they may disagree.
+//! The read views of a `REPEATABLE READ` transaction, and whether they agree on what it reads.
 //!
-//! A transaction that reads one shard pays for no other, so its views can open at different times. A later
-//! read across shards fails if a relevant commit has come between them. While such commits are frequent,
-//! a transaction opens all its views at its first read, so that it succeeds when it is repeated.
+//! InnoDB cannot open a view of the past, so the first plain read opens those of all shards (`opening.rs`).
+//! Reads of one shard are always valid. Reads of several fail unless their views opened together.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use synod_mysql_shards::Pooled;
 use synod_mysql_wire::{SqlError, code};
-use synod_sql::{Catalog, Changes, Kind, ShardId, Statement, quote_name};
-use synod_sql_store::{Mark, ReadViews};
+use synod_sql::{Catalog, Changes, Kind, ShardId, Statement};
+use tokio::time::timeout;
 
-use super::Attempts;
-use super::leaderless::no_leader;
-use super::overlap::not_isolated;
+use super::history::{Forecast, History};
+use super::leaderless::Baseline;
 use crate::session::Session;
-use crate::snapshot::{Branches, OPEN_VIEW, REPEATABLE_READ};
+use crate::snapshot::REPEATABLE_READ;
+use crate::transaction::rolled_back;
+use crate::unique::SECOND_CONNECTION_TIMEOUT;
 
 #[derive(Default)]
 pub(crate) struct Views {
     /// They are a snapshot of all shards.
     pub is_snapshot: bool,
-    /// From before the first view.
-    mark: Option<Box<Mark>>,
-    /// Their views are open, and agree on all commits but those with `disputed` changes.
-    shards: Vec<ShardId>,
-    disputed: Option<Changes>,
-    /// A view may be younger than a savepoint.
-    follows_savepoint: bool,
+    /// Their views agree on all commits but those to the `disputed` tables.
+    pub shards: Vec<ShardId>,
+    pub(super) disputed: u64,
+    /// From before the views, if the commits since then have yet to be added to `disputed`.
+    pub(super) unchecked: Option<Box<Baseline>>,
+    pub read_shards: BTreeSet<ShardId>,
+    read_tables: u64,
+    /// The current statement opens the first view there.
+    pub pending: Option<ShardId>,
+    history: Option<Arc<History>>,
 }
 
 impl Views {
-    /// A rollback to a savepoint from before InnoDB's first read closes the view.
-    pub fn on_rollback_to_savepoint(&mut self) {
-        if self.follows_savepoint {
-            self.shards.clear();
-        }
-    }
-
-    fn dispute(&mut self, changes: Changes) -> Changes {
-        *self.disputed.insert(self.disputed.unwrap_or(Changes::NONE) | changes)
+    pub fn are_open(&self) -> bool {
+        self.is_snapshot || !self.read_shards.is_empty()
     }
 }
 
 impl Session<'_> {
-    /// Whether this statement, which runs on one shard, may open the transaction's first view.
-    pub fn opens_first_view(&self, statement: &Statement, catalog: &Catalog) -> bool {
-        let Some(open) = &self.shards.transaction else { return false };
-        open.views.mark.is_none()
-            && !open.views.is_snapshot
+    /// Whether this statement, which runs on one shard, reads from a view of the open transaction.
+    pub fn reads_view(&self, statement: &Statement, catalog: &Catalog) -> bool {
+        self.shards.transaction.is_some()
+            && self.reads.shards.is_none()
             && !catalog.tables.is_empty()
             && !self.shards.has_table_locks
             && !self.shards.defers_start
-            && matches!(statement.kind(), Kind::Read | Kind::Set(_))
-            && !statement.is_description()
-            && statement.has_plain_read(catalog)
+            && (matches!(statement.kind(), Kind::Read | Kind::Set(_))
+                && statement.has_own_plain_read()
+                || self.may_run_stored_program && statement.has_reading_program(catalog))
+            && statement.needs_transaction(catalog, &self.programs.needs)
             && self.isolation() == Some(REPEATABLE_READ)
     }
 
-    /// Precedes such a statement.
-    pub async fn before_first_view(&mut self, catalog: &Catalog) -> Result<(), SqlError> {
-        let mark = self.router.cluster.store.mark().await?;
-        if mark.recent.intersects(self.changes_to_avoid()) && !self.router.lacks_leader() {
-            match Box::pin(self.open_views(catalog, Vec::new(), Changes::NONE)).await {
-                // Only a later read across shards needs them to agree.
-                Err(error) if error == no_leader() || error == not_isolated() => {}
-                result => return result.map(drop),
-            }
-        }
-        let views = &mut self.shards.begin().views;
-        views.dispute(mark.unconfirmed);
-        views.mark = Some(Box::new(mark));
-        Ok(())
+    /// Whether it may wait for a lock before it opens the first view. That view must have the commit of the
+    /// lock's holder, so the others open after the statement.
+    pub fn opens_view_itself(&self, statement: &Statement, catalog: &Catalog) -> bool {
+        let is_call = statement.session_use().is_program && !statement.sql().contains(&b';');
+        self.shards.transaction.as_ref().is_some_and(|open| !open.views.are_open())
+            && (*statement.kind() == Kind::Write && !is_call
+                || statement.has_locking_read()
+                || statement.has_writing_program(catalog))
     }
 
-    /// Those that would fail a later statement of the client's transaction.
-    fn changes_to_avoid(&self) -> Changes {
-        match self.reads.has_own_transaction {
-            true => Changes::NONE,
-            false => Changes {
-                written: self.router.tables_read_across_shards.load(Relaxed),
-                moved: u64::MAX,
-            },
-        }
+    /// Follows such a statement, even if it has failed.
+    pub async fn open_pending_views(&mut self, statement: &Statement) -> Result<(), SqlError> {
+        let Some(shard) = self.shards.begin().views.pending.take() else { return Ok(()) };
+        self.use_views(statement, &self.router.cluster.store.catalog(), &[shard]).await
     }
 
-    /// Opens the missing views, if possible so that they agree on the `wanted` changes. Returns the changes
-    /// on which they may disagree.
-    pub(super) async fn open_views(
+    /// MySQL opens a read view to describe a table. This gives a second connection with the same variables,
+    /// if the session's own would thereby take its snapshot too early.
+    pub async fn connection_to_describe(
         &mut self,
-        catalog: &Catalog,
-        mut shards: Vec<ShardId>,
-        mut wanted: Changes,
-    ) -> Result<Changes, SqlError> {
-        let (router, views) = (self.router, &mut self.shards.begin().views);
-        let first = views.mark.clone();
-        if views.is_snapshot || first.is_some() && shards.iter().all(|it| views.shards.contains(it))
+        shard: ShardId,
+        quoted_table: &[u8],
+    ) -> Result<Option<Pooled>, SqlError> {
+        let catalog = self.router.cluster.store.catalog();
+        if catalog.is_mariadb()
+            || self.shards.has_table_locks
+            || !self.diagnostics.in_transaction
+            || self.isolation() != Some(REPEATABLE_READ)
+            || self.shards.transaction.as_ref().is_none_or(|open| open.views.are_open())
+            || self.shards.held(shard).branch.is_none()
         {
-            return Ok(views.dispute(Changes::NONE));
+            return Ok(None);
         }
-        let mut mark = router.cluster.store.mark().await?;
-        if first.is_none() && mark.recent.intersects(self.changes_to_avoid()) {
-            shards = catalog.shards.keys().copied().collect();
+        let own = self.shards.get(shard);
+        match own.query_row([b"SHOW CREATE TABLE ", quoted_table].concat()).await {
+            Ok(row) if row.text(1).starts_with("CREATE TEMPORARY") => return Ok(None),
+            Err(error) if error.code != code::NO_SUCH_TABLE => return Err(error),
+            _ => {}
         }
-        wanted = wanted | self.changes_to_avoid();
-        let shards = self.acquire_available(catalog, &shards).await?;
-        let branches = self.shards.held.iter().filter(|held| held.branch.is_some());
-        let used = Vec::from_iter(branches.map(|held| held.shard));
-        for shard in &shards {
-            self.shards.join(*shard).await?;
-        }
-        let mut attempts = Attempts::default();
-        let disputed = loop {
-            let mut changes = Changes::NONE;
-            if mark.recent != Changes::NONE {
-                let mut branches = Branches { connections: &mut self.shards, shards: &shards };
-                changes = mark.wait_for_unfinished(&mut branches, wanted).await?;
-            }
-            // A branch that has done work cannot restart, so its view must open in a gap between commits.
-            let must_wait = first.is_none()
-                && !used.is_empty()
-                && mark.recent.intersects(wanted)
-                && self.changes_since(&mark).await?.intersects(wanted);
-            if !must_wait {
-                self.shards.execute_on(|held| shards.contains(&held.shard), OPEN_VIEW).await?;
-                changes = changes | self.changes_since(first.as_deref().unwrap_or(&mark)).await?;
-                if first.is_some() || !used.is_empty() || !changes.intersects(wanted) {
-                    break changes;
-                }
-                Branches { connections: &mut self.shards, shards: &shards }.discard().await?;
-            }
-            attempts.repeat(router)?;
-            mark = router.cluster.store.mark().await?;
-        };
-        let savepoints = self.shards.begin().savepoints.clone();
-        for name in &savepoints {
-            let sql = format!("SAVEPOINT {}", quote_name(name));
-            self.shards
-                .execute_on(|it| it.branch.is_some() && !used.contains(&it.shard), &sql)
-                .await?;
-        }
-        let views = &mut self.shards.begin().views;
-        views.follows_savepoint |= !savepoints.is_empty() && !used.is_empty();
-        views.mark = first.or(Some(Box::new(mark)));
-        views.shards.retain(|shard| !shards.contains(shard));
-        views.shards.extend(shards);
-        Ok(views.dispute(disputed))
+        let mut variables = own.variables().clone();
+        variables.insert("autocommit".into(), "1".into());
+        let acquire = Box::pin(self.shards.acquire_second(&catalog, shard));
+        let mut second = timeout(SECOND_CONNECTION_TIMEOUT, acquire)
+            .await
+            .map_err(|_| rolled_back("a shard has no connection left to describe a table"))??;
+        second.set_variables(&Arc::new(variables)).await?;
+        Ok(Some(second))
     }
 
-    /// Leaves out the shards that are down, because the statement may not need them.
-    pub(super) async fn acquire_available(
+    /// Records a plain read of these acquired shards. Fails if it could disagree with the earlier ones.
+    pub async fn use_views(
         &mut self,
+        statement: &Statement,
         catalog: &Catalog,
         shards: &[ShardId],
-    ) -> Result<Vec<ShardId>, SqlError> {
-        let mut available = Vec::new();
-        for shard in shards {
-            if self.shards.holds(*shard) || self.router.cluster.is_healthy(catalog, *shard) {
-                match self.shards.acquire(catalog, *shard, &self.settings.variables).await {
-                    Ok(_) => available.push(*shard),
-                    Err(error) if error.code == code::SHARD_UNAVAILABLE => {}
-                    Err(error) => return Err(error),
+    ) -> Result<(), SqlError> {
+        let (tables, views) = (statement.table_bits(catalog), &self.shards.begin().views);
+        if views.is_snapshot {
+            return Ok(());
+        }
+        if !views.are_open() && catalog.shards.len() > 1 {
+            let (mut forecast, mut needed) = (Forecast::Likely, tables);
+            if !self.reads.has_own_transaction {
+                let history = self.router.history(statement);
+                if shards.len() == 1 {
+                    (forecast, needed) = (history.forecast(), 0);
                 }
+                needed |= history.tables_across_shards.load(Relaxed);
+                self.shards.begin().views.history = Some(history);
+            }
+            if forecast != Forecast::No {
+                Box::pin(self.open_views(catalog, forecast, Changes::writes(needed))).await?;
             }
         }
-        Ok(available)
+        let views = &mut self.shards.begin().views;
+        views.read_shards.extend(shards);
+        views.read_tables |= tables;
+        if views.read_shards.len() < 2 {
+            return Ok(());
+        }
+        if let Some(history) = &views.history {
+            history.tables_across_shards.fetch_or(views.read_tables, Relaxed);
+        }
+        if let Some(baseline) = views.unchecked.take() {
+            let changes = Box::pin(self.router.changes_since(&baseline)).await?;
+            self.shards.begin().views.disputed |= changes.unwrap_or(Changes::ALL).written;
+        }
+        let views = &self.shards.begin().views;
+        if views.disputed & views.read_tables != 0
+            || !views.read_shards.iter().all(|shard| views.shards.contains(shard))
+        {
+            return Err(rolled_back("the transaction has no snapshot of all shards that it reads"));
+        }
+        Ok(())
     }
 }

@@ -37,7 +37,7 @@ impl Session<'_> {
             true => Changes::writes(statement.table_bits(catalog)),
             false => Changes::moves(statement.table_bits(catalog)),
         };
-        let check = Box::pin(self.start_check(relevant)).await?;
+        let check = Box::pin(self.start_check(relevant, false)).await?;
         Ok(Some(WriteCheck { check, compares_copies: write.is_copied && !reads_tables }))
     }
 }

@@ -98,7 +98,7 @@ impl Steps<'_, '_> {
         })?;
         self.session.diagnostics.last_insert_id = last_insert_id;
         self.totals.warnings = self.totals.warnings.saturating_add(filled.ok.warnings);
-        self.select(&[&staged.read]).await
+        self.select(&[&staged.read, WITHOUT_VIEW]).await
     }
 
     /// The rows that these lists of values become.
@@ -216,7 +216,8 @@ impl Steps<'_, '_> {
         numbers: Range<usize>,
     ) -> Result<Computed, SqlError> {
         let rest = format!(",{ROW_NUMBER} FROM {}{}", scratch.name, in_order(numbers.clone()));
-        let rows = self.select(&[b"SELECT ", &scratch.columns, rest.as_bytes()]).await?;
+        let rows =
+            self.select(&[b"SELECT ", &scratch.columns, rest.as_bytes(), WITHOUT_VIEW]).await?;
         Ok(Computed { rows, first_number: numbers.start })
     }
 }
@@ -246,3 +247,6 @@ pub fn content(names: &[u8], tuples: &[Sql], is_selected: bool) -> Sql {
 fn in_order(Range { start, end }: Range<usize>) -> String {
     format!(" WHERE {ROW_NUMBER} >= {start} AND {ROW_NUMBER} < {end} ORDER BY {ROW_NUMBER}")
 }
+
+/// A plain read, even of a temporary table, would take the transaction's snapshot before the client reads.
+const WITHOUT_VIEW: &[u8] = b" LOCK IN SHARE MODE";

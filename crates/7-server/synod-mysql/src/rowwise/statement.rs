@@ -178,12 +178,9 @@ impl Session<'_> {
     async fn describe_target(&mut self, table: &[u8]) -> Result<Schema, SqlError> {
         let mut schema = Schema::default();
         let mut key = UniqueKey { name: "PRIMARY".into(), ..UniqueKey::default() };
-        for row in self
-            .shards
-            .get(ShardId::PRIMARY)
-            .query([b"SHOW FULL COLUMNS FROM ", table].concat())
-            .await?
-        {
+        let mut second = Box::pin(self.connection_to_describe(ShardId::PRIMARY, table)).await?;
+        let connection = second.as_mut().unwrap_or(self.shards.get(ShardId::PRIMARY));
+        for row in connection.query([b"SHOW FULL COLUMNS FROM ", table].concat()).await? {
             let name = row.text(0);
             key.columns.extend((row.text(4) == "PRI").then(|| name.clone()));
             schema.columns.push(ColumnSchema {
