@@ -20,6 +20,7 @@ fn statements_across_shards_are_isolated_and_their_deadlocks_end() {
     a_transaction_counts_a_moving_row_once(&deployment);
     statements_that_wait_for_a_moving_row_find_it(&deployment);
     deadlocks_end_and_other_waits_go_on(&deployment, 2.5);
+    repeated_victims_do_not_keep_a_cycle_closed(&deployment);
     a_write_in_steps_can_start_a_transaction(&mut client);
 
     // Only new connections lose a global privilege.
@@ -228,6 +229,22 @@ fn deadlocks_end_and_other_waits_go_on(deployment: &Deployment, wait_seconds: f6
     deployment.shard(0).execute(format!("DO SLEEP({wait_seconds})"));
     third.execute("COMMIT");
     assert_eq!(results.map(|it| it.join().unwrap()), [Ok(0), Ok(0)]);
+}
+
+fn repeated_victims_do_not_keep_a_cycle_closed(deployment: &Deployment) {
+    let mut writer = begin(deployment, 0);
+    deployment.connect().execute("CREATE TABLE sums (minutes INT)");
+    writer.execute("UPDATE tickets SET minutes = 1 WHERE team = 1");
+    let readers = [0, 1, 0].map(|node| {
+        finish(
+            deployment.routers.connect(node),
+            "INSERT INTO sums SELECT SUM(minutes) FROM tickets",
+        )
+    });
+    wait_for_blocked(deployment, 3);
+    let written = finish(writer, "UPDATE tickets SET minutes = 1 WHERE team = 0").join().unwrap();
+    assert!(matches!(written, Ok(0) | Err(SqlError { code: code::DEADLOCK, .. })), "{written:?}");
+    assert_eq!(readers.map(|it| it.join().unwrap()), [Ok(0), Ok(0), Ok(0)]);
 }
 
 fn begin(deployment: &Deployment, node: usize) -> Client {
