@@ -115,14 +115,18 @@ func baseURL(endpoint string, hasTLS bool) (string, error) {
 }
 
 func (c *Config) readEnvironment() error {
-	c.Endpoints = strings.Split(cmp.Or(strings.Trim(os.Getenv("SYNOD_ENDPOINTS"), ", "), "127.0.0.1:2379"), ",")
+	settings, err := readSettings(c.Password != "")
+	if err != nil {
+		return err
+	}
+	c.Endpoints = strings.Split(cmp.Or(strings.Trim(settings["endpoints"], ", "), "127.0.0.1:2379"), ",")
 	if c.User == "" {
-		c.User, c.Password = os.Getenv("SYNOD_USER"), cmp.Or(c.Password, os.Getenv("SYNOD_PASSWORD"))
+		c.User, c.Password = settings["user"], cmp.Or(c.Password, settings["password"])
 		if c.Password == "" {
 			c.User, c.Password, _ = strings.Cut(c.User, ":")
 		}
 	}
-	ca, cert := os.Getenv("SYNOD_CACERT"), os.Getenv("SYNOD_CERT")
+	ca, cert := settings["cacert"], settings["cert"]
 	if c.TLS != nil || ca == "" && cert == "" {
 		return nil
 	}
@@ -138,7 +142,7 @@ func (c *Config) readEnvironment() error {
 		}
 	}
 	if cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, os.Getenv("SYNOD_KEY"))
+		pair, err := tls.LoadX509KeyPair(cert, settings["key"])
 		if err != nil {
 			return fmt.Errorf("SYNOD_CERT and SYNOD_KEY: %w", err)
 		}

@@ -244,3 +244,13 @@ func TestTLSAndUsersAreVerified(t *testing.T) {
 	is(t, must(client.Lock(ctx, "l", synod.LockOptions{})).Unlock(), nil)
 	equal(t, must(client.Counter("c").Add(ctx, 1)), 1)
 }
+
+func TestTheClientConfigurationOfASecureNodeIsRead(t *testing.T) {
+	node := synodtest.Start(t, 1, "--secure").Nodes[0]
+	t.Setenv("SYNOD_CLIENT_CONFIG", node.Dir+"/pki/client/config.toml")
+	equal(t, must(connect(t, synod.Config{}).Counter("c").Add(ctx, 1)), 1)
+	t.Setenv("SYNOD_USER", "root:wrong")
+	is(t, errOf(connect(t, synod.Config{}).Counter("c").Add(ctx, 1)), synod.ErrAccessDenied)
+	t.Setenv("SYNOD_CLIENT_CONFIG", node.Dir+"/missing.toml")
+	is(t, errOf(synod.New(synod.Config{})), os.ErrNotExist)
+}

@@ -129,7 +129,9 @@ def test_a_failing_task_is_retried_and_keeps_its_error(synod_client: Client) -> 
     queue.submit(0, id="bad", attempts=2, backoff_seconds=0.01)
     with working(queue, lambda task: 1 / task.payload if task.attempt == 2 else next(iter([]))):
         eventually(lambda: queue.tasks("dead"))
-    assert "ZeroDivisionError" in str(queue.get("bad").error)
+    error = str(queue.get("bad").error)
+    assert "ZeroDivisionError" in error
+    assert "test_client.py" in error.splitlines()[1]
     queue.retry("bad")
     with working(queue, lambda _: None):
         eventually(lambda: queue.get("bad").state == "succeeded")
@@ -200,3 +202,27 @@ def test_tls_and_users_are_verified(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv("SYNOD_USER", "root:sé:cret")
         with Client() as client, client.lock("l"):
             assert client.counter("c").add() == 1
+
+
+def test_a_secure_node_is_reached_or_the_error_says_what_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(flags=["--secure"]) as cluster:
+        address, files = cluster.endpoints[0], cluster.nodes[0].directory / "pki/client"
+        for client, advice in [
+            (Client(address), "the node uses TLS"),
+            (Client(f"https://{address}", timeout=3), "SYNOD_CACERT"),
+            (Client(address, tls=files / "ca.pem"), "SYNOD_USER"),
+        ]:
+            with client, pytest.raises(synod.Error, match=advice):
+                client.counter("c").add()
+        with pytest.raises(FileNotFoundError, match="missing-ca"):
+            Client(address, tls="missing-ca")
+
+        monkeypatch.setenv("SYNOD_CLIENT_CONFIG", str(files / "config.toml"))
+        with Client() as client:
+            assert client.counter("c").add() == 1
+        monkeypatch.setenv("SYNOD_USER", "root:wrong")
+        with Client() as client, pytest.raises(synod.AccessDenied):
+            client.counter("c").add()
+        monkeypatch.setenv("SYNOD_CLIENT_CONFIG", str(files / "missing.toml"))
+        with pytest.raises(ValueError, match="SYNOD_CLIENT_CONFIG"):
+            Client()

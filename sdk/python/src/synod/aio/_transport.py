@@ -13,6 +13,7 @@ from enum import Enum, auto
 from typing import TypedDict
 
 from .._encoding import Fields, to_json
+from .._environment import load_tls, read_settings
 from .._errors import Error, Invalid, OutcomeUnknown, Unavailable, from_response
 from .._trace import current_traceparent
 from ._compatibility import for_older_node
@@ -23,6 +24,10 @@ CONNECT_SECONDS = 3
 POLL_SECONDS = 10
 MAX_PAUSE_SECONDS = 0.5
 MAX_BODY_BYTES = 5 << 20
+# How a TLS server's answer to plain text starts.
+TLS_ALERT = b"\x15\x03"
+# OpenSSL's codes for a self-signed certificate, a self-signed chain and an unknown issuer.
+UNKNOWN_CA_CODES = (18, 19, 20)
 
 log = logging.getLogger("synod")
 
@@ -30,7 +35,7 @@ log = logging.getLogger("synod")
 class ClientOptions(TypedDict, total=False):
     user: str
     password: str
-    tls: ssl.SSLContext
+    tls: ssl.SSLContext | str | os.PathLike[str]  # A path names the CA's certificate.
     timeout: float  # Seconds for a call with all its attempts. Each node gets a third. The default is 30.
 
 
@@ -45,10 +50,14 @@ class Transport:
         if unknown := options.keys() - ClientOptions.__annotations__.keys():
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
         if endpoints is None:
-            endpoints = os.environ.get("SYNOD_ENDPOINTS") or "127.0.0.1:2379"
-            options = _environment() | options
+            settings = read_settings()
+            endpoints = settings.get("endpoints", "127.0.0.1:2379")
+            options = _to_options(settings) | options
+        tls = options.get("tls")
+        if isinstance(tls, str | os.PathLike):
+            tls = load_tls(os.fspath(tls))
         listed = endpoints.split(",") if isinstance(endpoints, str) else endpoints
-        self._endpoints = [Endpoint(text.strip(), options.get("tls")) for text in listed if text.strip()]
+        self._endpoints = [Endpoint(text.strip(), tls) for text in listed if text.strip()]
         if not self._endpoints:
             raise ValueError("at least one endpoint is required")
         self._current = 0
@@ -118,11 +127,15 @@ class Transport:
                 if not limit.expired():
                     limit.reschedule(started + seconds)
                 status, body = await node.exchange(connection, request)
+            if status == 401 and "authorization:" not in self._headers:
+                refusal = from_response(status, body)
+                refusal.add_note("pass user= and password=, or set SYNOD_USER and pass no endpoints")
+                raise refusal
             if status != 200:
                 raise from_response(status, body)
             return dict(json.loads(body))
         except (OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
-            cause = "the connection closed" if isinstance(error, EOFError) else str(error) or "timed out"
+            cause = _describe(error)
             raise (OutcomeUnknown if connection else Unavailable)(f"{node.authority}: {cause}") from error
 
 
@@ -135,16 +148,20 @@ def polls(timeout: float | None) -> Iterator[float]:
             return
 
 
-def _environment() -> ClientOptions:
-    """The variables of the `synod` command."""
+def _describe(error: Exception) -> str:
+    if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in UNKNOWN_CA_CODES:
+        return f'{error.verify_message}; pass tls="ca.pem", or set SYNOD_CACERT and pass no endpoints'
+    if isinstance(error, asyncio.IncompleteReadError) and error.partial.startswith(TLS_ALERT):
+        return 'the node uses TLS; use https://, and pass its CA as tls="ca.pem"'
+    return "the connection closed" if isinstance(error, EOFError) else str(error) or "timed out"
+
+
+def _to_options(settings: dict[str, str]) -> ClientOptions:
     options: ClientOptions = {}
-    variable = os.environ.get
-    if user := variable("SYNOD_USER"):
-        if not (password := variable("SYNOD_PASSWORD")):
+    if user := settings.get("user"):
+        if not (password := settings.get("password")):
             user, _, password = user.partition(":")
         options = {"user": user, "password": password}
-    if variable("SYNOD_CACERT") or variable("SYNOD_CERT"):
-        options["tls"] = ssl.create_default_context(cafile=variable("SYNOD_CACERT"))
-        if certificate := variable("SYNOD_CERT"):
-            options["tls"].load_cert_chain(certificate, variable("SYNOD_KEY"))
+    if "cacert" in settings or "cert" in settings:
+        options["tls"] = load_tls(settings.get("cacert"), settings.get("cert"), settings.get("key"))
     return options

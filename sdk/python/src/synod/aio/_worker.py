@@ -142,7 +142,8 @@ class Worker:
             current = asyncio.current_task()
             if isinstance(error, asyncio.CancelledError) and current and current.cancelling():
                 raise
-            log.exception("task %s failed in attempt %d", task.id, task.attempt)
+            _drop_worker_frames(error)
+            log.error("task %s failed in attempt %d", task.id, task.attempt, exc_info=error)
             outcome = {"error": _describe(error)}
         self._outcomes.append((task, {"error": task._stop_reason} if task._stop_reason else outcome))
         self._has_room.set()
@@ -237,6 +238,14 @@ def _encode_result(result: object) -> str:
     if not isinstance(encoded, str) or len(encoded.encode()) > MAX_RESULT_BYTES:
         raise ValueError(f"a result must be UTF-8 of at most {MAX_RESULT_BYTES} bytes")
     return encoded
+
+
+def _drop_worker_frames(error: BaseException) -> None:
+    """Starts the traceback at the handler, because a task keeps only 1,000 characters of it."""
+    entry, own = error.__traceback__, ("synod.", "concurrent.futures.")
+    while entry and entry.tb_frame.f_globals.get("__name__", "").startswith(own):
+        entry = entry.tb_next
+    error.__traceback__ = entry
 
 
 def _describe(error: BaseException) -> str:
