@@ -178,11 +178,12 @@ async fn check_binlog(link: &mut Link) -> Result<()> {
     let names = BINLOG_SETTINGS.map(|(name, _)| quote_text(name)).join(", ");
     let show = format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})");
     let rows = link.query(show).await?;
-    for (name, needed) in BINLOG_SETTINGS {
-        if let Some(value) = rows.iter().find(|row| row.text(0) == name).map(|row| row.text(1)) {
-            require(value == needed, format!("{shard} needs {name}={needed}, not {value}"))?;
-        }
-    }
+    // All are named at once, because a change may need a restart of the server.
+    let wrong = Vec::from_iter(BINLOG_SETTINGS.into_iter().filter_map(|(name, needed)| {
+        let value = rows.iter().find(|row| row.text(0) == name)?.text(1);
+        (value != needed).then(|| format!("{name}={needed}, not {value}"))
+    }));
+    require(wrong.is_empty(), format!("{shard} needs {}", wrong.join(", and ")))?;
     let status = binlog_status(link).await?;
     let is_ignored = status.text(3).split(',').any(|name| name == link.database);
     let reason = format!("{shard} filters its binlog with binlog_do_db or binlog_ignore_db");

@@ -19,6 +19,7 @@ fn a_table_that_cannot_move_is_refused_with_the_reason() {
         ("CREATE TABLE c (p INT, CONSTRAINT f FOREIGN KEY (p) REFERENCES $ (id))", "key `f`"),
         ("CREATE TABLE app1.$ (id INT)", "shard1 already has another table"),
         ("SET GLOBAL binlog_format = MIXED", "binlog_format=ROW"),
+        ("SET GLOBAL binlog_row_image = MINIMAL", "not MIXED, and binlog_row_image=FULL"),
     ];
     for (number, (sql, reason)) in cases.into_iter().enumerate() {
         let table = format!("t{number}");
