@@ -206,11 +206,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
     // A node may be about to create that file.
     let is_node =
         |name: &OsString| matches!(name.to_str(), Some("server" | "up" | "etcd" | "minio"));
-    if !arguments.get(1).is_some_and(is_node)
-        && let Err(failure) = client_config::apply()
-    {
-        return failure.report();
-    }
+    let configured = if arguments.get(1).is_some_and(is_node) { Ok(()) } else { client_config::apply() };
     // A proxy runs beside every instance. Parsing its flags would already touch several huge pages.
     if arguments.get(1).is_some_and(|name| name == "mesh") {
         allocator::avoid_huge_pages();
@@ -220,6 +216,12 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return failure::wrong_use(&error),
     };
+    // The file may have been lost with the data directory that is being restored.
+    if let Err(failure) = configured
+        && !cli.command.is_offline_recovery()
+    {
+        return failure.report();
+    }
     if cli.command.only_runs_jobs() {
         allocator::give_back_at_once();
     }
@@ -297,6 +299,12 @@ impl Command {
     fn only_runs_jobs(&self) -> bool {
         use Command::{Hadoop, Pipeline, Run, Streaming, Worker};
         matches!(self, Run(_) | Streaming(_) | Hadoop(_) | Pipeline(_) | Worker(_))
+    }
+
+    /// Whether it works on backups or data directories, and connects to no node.
+    fn is_offline_recovery(&self) -> bool {
+        matches!(self, Command::Restore(_) | Command::Recover(_))
+            || matches!(self, Command::Backup(backup) if backup.is_offline())
     }
 
     /// Whether it serves, or runs tasks.

@@ -21,7 +21,7 @@ use super::archive_restore::{BackupRestore, BackupRestoreError, restore_into};
 use super::archive_writer::ArchiveWriter;
 use super::catalog::catalog_records;
 use super::offline_node::OfflineNode;
-use crate::data_folder::{DataFolder, FormerMember, Identity, Rebuild, store_peer_urls};
+use crate::data_folder::{DataFolder, FormerMember, Identity, Rebuild};
 use crate::error::{FolderError, OptionsError, ServerError};
 use crate::options::{ServerOptions, check_url};
 
@@ -113,7 +113,6 @@ pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, Re
         BackupRestore::new(member, synod_client::system_time_ms() / 1000),
         &mut |_| {},
     )?;
-    store_peer_urls(data, &[])?;
     Rebuild::Repair.end(data)?;
     Rebuild::Recovery.end(data)?;
     fs::remove_file(&copy)?;

@@ -22,7 +22,7 @@ use super::file::{SnapshotError, SnapshotFile};
 use super::users;
 use crate::bootstrap::{Origin, bootstrap_cluster};
 use crate::cluster_naming::restored_cluster_id;
-use crate::data_folder::{DataFolder, Identity, Stage};
+use crate::data_folder::{DataFolder, Identity, Stage, store_peer_urls};
 use crate::error::{FolderError, OptionsError};
 use crate::options::ServerOptions;
 
@@ -155,6 +155,10 @@ pub(super) fn fill<T, E: From<RestoreFailure>>(
     write_replicas(rest)?;
     engine.persist().map_err(RestoreFailure::from)?;
     drop(engine);
+    // Otherwise a start with `--secure` would take this for the only member, and create an authority.
+    let others = known.iter().filter(|other| other.id != identity.node);
+    let urls = Vec::from_iter(others.filter_map(|other| other.peer_urls.first().cloned()));
+    store_peer_urls(folder.path(), &urls).map_err(RestoreFailure::from)?;
     folder.store(&Identity { stage: Stage::Started, ..identity }).map_err(RestoreFailure::from)?;
     Ok(Restored {
         revision: state.revision,

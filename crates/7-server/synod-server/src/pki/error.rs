@@ -14,10 +14,15 @@ pub(crate) enum PkiError {
     #[error("{0} is not a P-256 private key in PEM; copy the authority's key from another member")]
     BadKey(PathBuf),
     #[error(
-        "this node lacks the key of its cluster's authority; start it with --join and \
-         --join-token, or give all members the same --authority-key"
+        "this node lacks the key of its cluster's authority; give all members the same \
+         --authority-key, which after a restore is your copy of pki/authority.key"
     )]
     NoKey,
+    #[error(
+        "to join, this node needs --join and a token in --join-token or SYNOD_JOIN_TOKEN; take it \
+         from the first node's pki/join-token or `synod join-tokens create`, or give --authority-key"
+    )]
+    NoToken,
     #[error(
         "{0} is missing, but this node has used an authority's key; copy it from another member, \
          or give --authority-key"

@@ -14,7 +14,7 @@ use super::authority::Ca;
 use super::directory::{CLIENT_CONFIG, Directory, KEY, PEER_CA, SERVER};
 use super::renewal::Renewal;
 use super::{Authority, JoinToken, PkiError, is_secure};
-use crate::data_folder::load_peer_urls;
+use crate::data_folder::{DataFolder, load_peer_urls};
 use crate::peer::fetch_authority;
 use crate::settings::{AUTHORITY_KEY, CERT_HOSTS, CERT_LIFETIME, JOIN, JOIN_TOKEN, S3_DOMAINS};
 use crate::{ExtraOptions, InitialState, ServerOptions};
@@ -76,6 +76,8 @@ async fn find_authority(
         }
         return Ok(stored);
     }
+    // The boot reports an identity that cannot be read.
+    let is_new = matches!(DataFolder::stored_identity(&options.data), Ok(None));
     let authority = match token {
         Some(token) => {
             let peers = given.value(&JOIN).unwrap_or_default();
@@ -83,7 +85,16 @@ async fn find_authority(
         }
         // Clients trust the previous key.
         None if files.path(PEER_CA).exists() => return Err(PkiError::LostKey(files.path(KEY))),
-        None if is_only_member(options) => Authority::generate()?,
+        None if is_only_member(options) => {
+            if !is_new {
+                tracing::warn!(
+                    "creating a new authority for existing data: clients need the new ca.pem, and \
+                     users keep their passwords; to keep an earlier one, give --authority-key"
+                );
+            }
+            Authority::generate()?
+        }
+        None if is_new && options.initial_state != InitialState::New => return Err(PkiError::NoToken),
         None => return Err(PkiError::NoKey),
     };
     files.write(KEY, &authority.key_pem)?;

@@ -117,6 +117,14 @@ impl KeyFile {
 }
 
 impl Backup {
+    pub fn is_offline(&self) -> bool {
+        match &self.command {
+            Command::Create { .. } => false,
+            Command::List { .. } | Command::Verify { .. } | Command::Prune { .. } => true,
+            Command::Restore(restore) => restore.is_of_member(),
+        }
+    }
+
     pub fn run(self) -> Outcome {
         match self.command {
             Command::Create { location, stale, incremental, key_file, cluster } => {

@@ -111,6 +111,11 @@ pub struct Restore {
 }
 
 impl Restore {
+    pub fn is_of_member(&self) -> bool {
+        let parts = [&self.table, &self.topic, &self.directory, &self.redis];
+        !self.etcd && parts.into_iter().all(Option::is_none)
+    }
+
     pub fn run(self) -> Outcome {
         let new_name = self.new_name.as_deref();
         let copy = || PartCopy::open(&self.backup, self.key_file.read()?, &self.cluster);

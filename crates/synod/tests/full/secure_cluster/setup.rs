@@ -75,6 +75,30 @@ fn clients_keep_their_configuration_after_a_restore_with_the_saved_key() {
 }
 
 #[test]
+fn a_restore_needs_no_lost_file_and_its_members_ask_for_the_saved_key() {
+    let folder = TempDir::new().unwrap();
+    let (mut old, root) = (ready("n1", folder.path(), "--secure"), folder.path().display());
+    succeed(&old, &format!("backups create {root}/backups"));
+    old.kill();
+    std::fs::remove_dir_all(old.data()).unwrap();
+    succeed(&old, &format!("backups verify {root}/backups"));
+    let restore = format!("backups restore {root}/backups");
+    let keys = format!("{restore} --etcd --endpoints {}", old.client());
+    assert_refused(&run(&old, &keys), "SYNOD_CLIENT_CONFIG");
+
+    let mut new = Node::new("new", folder.path());
+    let members = format!("--initial-cluster new={},n1={}", new.peer(), old.peer());
+    succeed(&old, &format!("{restore} --data {root}/new --name new {members}"));
+    new.arguments = vec!["--secure".into()];
+    new.start();
+    let joining = start("n2", folder.path(), &format!("--join {}", old.peer()));
+    for (mut node, advice) in [(new, "after a restore"), (joining, "SYNOD_JOIN_TOKEN")] {
+        assert!(!node.process().wait(TIMEOUT).success());
+        assert!(node.process().stderr().contains(advice), "{advice}");
+    }
+}
+
+#[test]
 fn jobs_read_no_local_file() {
     let folder = TempDir::new().unwrap();
     let node = ready("n1", folder.path(), "--secure");
