@@ -206,7 +206,8 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
     // A node may be about to create that file.
     let is_node =
         |name: &OsString| matches!(name.to_str(), Some("server" | "up" | "etcd" | "minio"));
-    let configured = if arguments.get(1).is_some_and(is_node) { Ok(()) } else { client_config::apply() };
+    let configured =
+        if arguments.get(1).is_some_and(is_node) { Ok(()) } else { client_config::apply() };
     // A proxy runs beside every instance. Parsing its flags would already touch several huge pages.
     if arguments.get(1).is_some_and(|name| name == "mesh") {
         allocator::avoid_huge_pages();

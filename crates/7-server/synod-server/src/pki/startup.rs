@@ -94,7 +94,9 @@ async fn find_authority(
             }
             Authority::generate()?
         }
-        None if is_new && options.initial_state != InitialState::New => return Err(PkiError::NoToken),
+        None if is_new && options.initial_state != InitialState::New => {
+            return Err(PkiError::NoToken);
+        }
         None => return Err(PkiError::NoKey),
     };
     files.write(KEY, &authority.key_pem)?;

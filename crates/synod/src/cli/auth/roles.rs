@@ -280,11 +280,14 @@ pub fn print_rights(rights: &[Right]) -> Outcome {
     let mut lines = heading("ROLE ACCESS ON");
     for Right { role, access, resource, range } in rights {
         // The end of such a range encodes a Redis user's rules and password hashes.
-        lines.push(if range.key.starts_with(b"synod/redis-acl/") && range.range_end.starts_with(&range.key) {
-            vec![plain(role), "-".into(), "Redis ACL rules; see `redis-cli acl list`".into()]
-        } else {
-            vec![plain(role), word(access), resource.to_string()]
-        });
+        lines.push(
+            if range.key.starts_with(b"synod/redis-acl/") && range.range_end.starts_with(&range.key)
+            {
+                vec![plain(role), "-".into(), "Redis ACL rules; see `redis-cli acl list`".into()]
+            } else {
+                vec![plain(role), word(access), resource.to_string()]
+            },
+        );
     }
     Ok(print_table(&mut stdout(), &lines)?)
 }
