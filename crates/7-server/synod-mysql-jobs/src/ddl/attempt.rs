@@ -164,7 +164,7 @@ impl Attempt<'_> {
         if self.change.safeguards.checks.is_empty() {
             // As long as a server would wait for its metadata lock.
             let seconds = self.change.variables.get("lock_wait_timeout");
-            let seconds = seconds.and_then(|value| value.parse::<u64>().ok());
+            let seconds = seconds.and_then(|value| value.parse::<u32>().ok()).map(u64::from);
             limit = limit.max(seconds.map_or(LOCK_WAIT_TIMEOUT, Duration::from_secs));
         }
         let Ok(routers) = cluster.store.wait_for_routers(version, limit).await else {
