@@ -24,6 +24,8 @@ fn an_acl_file_moves_as_it_is_or_not_at_all() {
     talk(early, "ACL USERS -> default");
     std::fs::write(&file, users).unwrap();
     assert_eq!(succeed(&import).trim(), "imported 3 users");
+    let rights = succeed(&["users", "describe", "app", "--endpoints", &nodes.endpoints()]);
+    assert!(rights.contains("Redis ACL rules") && !rights.contains(HASH), "{rights}");
     talk(early, "MSET price 3 other 4 -> OK");
     nodes.kill(0);
     nodes.restart(0);
