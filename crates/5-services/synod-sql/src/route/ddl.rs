@@ -96,7 +96,7 @@ impl<'a> Planner<'a, '_> {
 
     pub(super) fn table_list(self, list: &TableList) -> Result<Plan<'a>> {
         let (mut tables, mut renames) = (Vec::<String>::new(), Vec::new());
-        let origins = self.origins(list);
+        let origins = self.first_entries(list);
         for (index, entry) in list.entries.iter().enumerate() {
             let table = list.entries[origins[index]].table;
             if !origins[index + 1..].contains(&origins[index]) {
@@ -129,7 +129,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     /// For each entry, the position of the first one for the same table, which may have had another name.
-    pub(super) fn origins(self, list: &TableList) -> Vec<usize> {
+    pub(super) fn first_entries(self, list: &TableList) -> Vec<usize> {
         let (mut origins, mut renamed) = (Vec::new(), BTreeMap::<String, usize>::new());
         for (index, entry) in list.entries.iter().enumerate() {
             let old = self.catalog_name(entry.table);

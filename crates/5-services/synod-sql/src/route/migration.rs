@@ -131,7 +131,7 @@ impl Planner<'_, '_> {
         if self.statement.tables(self.catalog).is_empty() {
             return found;
         }
-        let origins = self.origins(list);
+        let origins = self.first_entries(list);
         for (index, entry) in list.entries.iter().enumerate() {
             let old = self.catalog_name(list.entries[origins[index]].table);
             let new = entry.new_name.and_then(|new| self.catalog_name(new));
