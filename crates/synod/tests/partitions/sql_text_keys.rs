@@ -34,9 +34,12 @@ fn equal_text_keys_share_a_shard_whoever_places_them() {
     both.succeed("UPDATE utf8mb4_general_ci SET k = CONCAT(k, 'ж') WHERE n < 20");
     both.succeed("INSERT INTO utf8mb4_general_ci SELECT n + 5000, k FROM latin1_swedish_ci");
     both.succeed("INSERT INTO utf8mb4_general_ci VALUES (9000, N'É'), (9001, _cp1251 X'e9')");
-    // The key would get the table's default collation, and with it other hashes.
-    let refusal = both.0[0].error("ALTER TABLE utf8mb3_unicode_ci MODIFY k VARCHAR(20)");
-    assert!(refusal.message.contains("shard key"), "{refusal}");
+    // The key gets the table's default collation, and with it other hashes, so the rows move.
+    both.succeed("ALTER TABLE utf8mb3_unicode_ci MODIFY k VARCHAR(20)");
+    assert!(deployment.shard(2).number("SELECT COUNT(*) FROM utf8mb3_unicode_ci") > 0);
+    for key in keys("utf8mb3") {
+        both.succeed(format!("SELECT n FROM utf8mb3_unicode_ci WHERE k = '{key}'"));
+    }
     for table in &tables {
         both.succeed(format!("SELECT MIN(n), COUNT(*) FROM {table} GROUP BY k ORDER BY 1"));
     }
