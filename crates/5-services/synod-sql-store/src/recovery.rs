@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod_base::Revision;
-use synod_client::Kv;
 use synod_client::background::LoopStatus;
 use synod_client::mirror::Mirror;
+use synod_client::{Consistency, Kv};
 use synod_mysql_wire::{SqlError, code};
-use synod_request::kv::Change;
+use synod_request::kv::{Change, KeyRange, RangeRequest};
 use synod_sql::ShardId;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -102,10 +102,18 @@ impl<K: Kv> Store<K> {
     ) -> Result<bool, SqlError> {
         track(branches, list_prepared(shards, shard).await?, self.router_id());
         let (mut has_work, mut idle) = (false, Ok(false));
-        let mut holders = BTreeSet::new();
+        let (mut holders, mut has_store_failed) = (BTreeSet::new(), false);
         for (id, branch) in branches {
             let Some(commit) = branch.commit else {
-                branch.commit = self.outcome(id, branch).await?;
+                if !has_store_failed {
+                    match self.outcome(id, branch).await {
+                        Ok(outcome) => branch.commit = outcome,
+                        Err(error) => (idle, has_store_failed) = (Err(error), true),
+                    }
+                }
+                if has_store_failed && self.is_decided_locally(id).await? {
+                    branch.commit = Some(true);
+                }
                 has_work |= branch.commit.is_some();
                 continue;
             };
@@ -132,6 +140,16 @@ impl<K: Kv> Store<K> {
             disconnected.map_err(|_| timed_out())??;
         }
         if has_work || !holders.is_empty() { Ok(true) } else { idle }
+    }
+
+    /// A decision is final, so this node's copy of it suffices. Readers wait for its branches, and must not
+    /// have to wait for a leader too.
+    async fn is_decided_locally(&self, id: &str) -> Result<bool, SqlError> {
+        let range = KeyRange::one(keys::decision(id));
+        let request = RangeRequest { range, ..RangeRequest::default() };
+        let read = self.kv.range(request, Consistency::Serializable).await;
+        let (_, found) = read.map_err(store_error)?;
+        Ok(!found.kvs.is_empty() && !self.shared.commits.lock().active.contains(id))
     }
 
     /// Whether a listed branch must be committed or rolled back; `None` if it is still up to its owner.

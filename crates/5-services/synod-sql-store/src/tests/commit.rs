@@ -57,6 +57,17 @@ async fn a_commit_is_one_write_and_a_down_shard_keeps_only_its_own_decisions() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_decided_commit_is_finished_without_a_leader() {
+    let (cluster, commit) = prepared().await;
+    cluster.shards.lock().cut.extend([(1, ShardId(1)), (2, ShardId(1))]);
+    assert_eq!(commit.await.unwrap(), Ok(()));
+    cluster.node.lose_leader();
+    cluster.shards.lock().cut.clear();
+    advance(30).await;
+    assert_eq!(cluster.shards.states(), [Committed; 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_decision_is_repeated_until_it_is_answered_and_a_late_copy_is_deleted() {
     let (cluster, commit) = prepared().await;
     cluster.node.inject(&[Fault::Delay, Fault::LoseResponse]);

@@ -37,6 +37,7 @@ struct State {
     faults: VecDeque<Fault>,
     delayed: Vec<Command>,
     requests: i64,
+    has_leader: bool,
 }
 
 impl Node {
@@ -49,6 +50,7 @@ impl Node {
             faults: VecDeque::new(),
             delayed: Vec::new(),
             requests: 0,
+            has_leader: true,
         }));
         let serving = state.clone();
         tokio::spawn(async move {
@@ -66,6 +68,11 @@ impl Node {
     /// Sets the faults of the next writes.
     pub fn inject(&self, faults: &[Fault]) {
         self.state.lock().unwrap().faults = faults.iter().copied().collect();
+    }
+
+    /// Transactions that only read fail from now on.
+    pub fn lose_leader(&self) {
+        self.state.lock().unwrap().has_leader = false;
     }
 
     pub fn apply_delayed(&self) {
@@ -116,6 +123,7 @@ impl State {
         self.requests += 1;
         Ok(match request {
             Request::Range { request, .. } => Response::Range(self.kv.range(&request).unwrap()?),
+            Request::ReadTxn { .. } if !self.has_leader => return Err(RequestError::ReadTimedOut),
             Request::ReadTxn { request, .. } => match self.apply(&Command::Txn(request))? {
                 CommandResult::Txn(result) => Response::Txn(result),
                 other => panic!("{other:?}"),

@@ -205,7 +205,10 @@ fn freeze_a_server_with_prepared_branches(Deployment { routers, servers }: &Depl
     replica.execute("STOP REPLICA");
     assert_eq!(replica.rows("XA RECOVER").len(), 2);
     let [mut frozen, mut slow] = [0, 1].map(|node| routers.connect(node));
-    frozen.execute("SELECT id FROM t");
+    // A read across shards would wait for the decided branch.
+    for id in [1, 2] {
+        frozen.execute(format!("SELECT id FROM t WHERE id = {id}"));
+    }
     signal(&servers[2], Signal::STOP);
     scope(|threads| {
         // The other server stalls until it has missed one health check.
