@@ -30,7 +30,7 @@ impl Difference {
         let needs_value = |new: &ColumnSchema| match self.origin(ddl, &new.name) {
             Some(old) => old.is_nullable,
             // The implicit value of a date may be invalid.
-            None => new.default.is_none() && new.collation.is_none() && !new.is_integer(),
+            None => new.default.is_none() && new.collation.is_none(),
         };
         let is_checked = |new: &UniqueKey| {
             checks.iter().any(|it| matches!(it, RowCheck::Distinct { key, .. } if *key == new.name))
