@@ -67,12 +67,17 @@ impl DeadlockDetector {
                 let since_ms = all[wait.waiter].waiting_ms.unwrap_or(now_ms);
                 wait.evidence <= evidence && now_ms.saturating_sub(since_ms) >= min_wait_ms
             }));
+            let key = |at: usize| (evidence, all[at].session, all[at].waiting_ms);
+            let rounds = |at: usize| earlier.get(&key(at)).map_or(1, |rounds| rounds + 1);
             loop {
-                open.retain(|wait| !wait.holders.iter().any(|at| chosen.contains(at)));
-                let Some(position) = next_victim(all, &mut open, evidence) else { break };
+                open.retain(|wait| {
+                    let lost_count = wait.holders.iter().filter(|at| chosen.contains(*at)).count();
+                    let is_overdue = rounds(wait.waiter) >= min_rounds + SINGLE_VICTIM_ROUNDS;
+                    !chosen.contains(&wait.waiter)
+                        && lost_count < if is_overdue { wait.holders.len() } else { 1 }
+                });
+                let Some(position) = next_victim(all, &mut open, &chosen, evidence) else { break };
                 chosen.insert(position);
-                let key = |at: usize| (evidence, all[at].session, all[at].waiting_ms);
-                let rounds = |at: usize| earlier.get(&key(at)).map_or(1, |rounds| rounds + 1);
                 self.suspects
                     .extend(open.iter().map(|wait| (key(wait.waiter), rounds(wait.waiter))));
                 if rounds(position) >= min_rounds {
@@ -87,12 +92,18 @@ impl DeadlockDetector {
 }
 
 /// Also removes the waits that can end.
-fn next_victim(all: &[Participant], waits: &mut Vec<&LockWait>, level: Evidence) -> Option<usize> {
+fn next_victim(
+    all: &[Participant],
+    waits: &mut Vec<&LockWait>,
+    chosen: &BTreeSet<usize>,
+    level: Evidence,
+) -> Option<usize> {
     let mut by_waiter: Vec<Vec<&LockWait>> = vec![Vec::new(); all.len()];
     loop {
         by_waiter.iter_mut().for_each(Vec::clear);
         waits.iter().for_each(|wait| by_waiter[wait.waiter].push(*wait));
-        let (count, is_blocked) = (waits.len(), |at: &usize| !by_waiter[*at].is_empty());
+        let count = waits.len();
+        let is_blocked = |at: &usize| !by_waiter[*at].is_empty() || chosen.contains(at);
         waits.retain(|wait| match level {
             Evidence::Possible => wait.holders.iter().any(is_blocked),
             _ => wait.holders.iter().all(is_blocked),
@@ -134,6 +145,8 @@ fn is_on_cycle(start: usize, by_waiter: &[Vec<&LockWait>], must_cross: bool) -> 
 const PERIOD_MS: u64 = 160;
 /// They leave out one period of this many, so that the list is also renewed while some of them are late.
 const PERIODS_PER_PAUSE: u64 = 4;
+/// A wait with several possible holders loses one in each of this many rounds, and then all on its cycles.
+const SINGLE_VICTIM_ROUNDS: u32 = 3;
 /// How many milliseconds each wait of a cycle must have lasted, and how many rounds must find it. By the
 /// third round, all routers have reported their idle transactions.
 const THRESHOLDS: [(Evidence, u64, u32); 3] =

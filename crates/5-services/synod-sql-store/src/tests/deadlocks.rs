@@ -103,6 +103,21 @@ fn the_longest_wait_ends_even_if_the_cycle_includes_a_connection_of_no_router() 
     assert_eq!(Vec::from_iter(victims.iter().map(|it| it.position)), [1]);
 }
 
+#[test]
+fn a_cycle_behind_many_possible_holders_ends_within_a_few_rounds() {
+    let readers = (1..=50).map(|id| (id, Session { router: 0, since_ms: 0, wait: Some((1, 0)) }));
+    let (mut sessions, mut detector) = (Sessions(readers.collect()), DeadlockDetector::default());
+    sessions.0.insert(0, Session { router: 0, since_ms: 90, wait: Some((0, 50)) });
+    for _ in 0..6 {
+        let servers = [0, 1].map(|shard| sessions.server(shard, Names::Shared));
+        let all = sessions.participants(0);
+        for victim in detector.on_waits(100, &all, &servers) {
+            sessions.roll_back(all[victim.position].session);
+        }
+    }
+    assert!(!sessions.has_cycle());
+}
+
 impl Sessions {
     fn random(rng: &mut Rng) -> Sessions {
         let (count, mut sessions) = (rng.u32(2..=5), Sessions(BTreeMap::new()));
