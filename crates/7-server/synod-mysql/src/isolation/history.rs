@@ -16,7 +16,7 @@ use crate::Router;
 #[derive(Default)]
 pub(crate) struct Histories {
     by_shape: BTreeMap<u64, Arc<History>>,
-    /// When each shard last gave no spare connection in time.
+    /// When a spare of each shard last timed out.
     pub(super) timed_out_at: BTreeMap<ShardId, Instant>,
 }
 

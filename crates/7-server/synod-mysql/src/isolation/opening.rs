@@ -29,7 +29,14 @@ impl Session<'_> {
         if !self.reads.has_own_transaction {
             self.acquire_spares(catalog, forecast).await;
         }
+        let acquired = Vec::from_iter(self.shards.held.iter().map(|held| held.shard));
+        let started = Instant::now();
         let result = Box::pin(self.open_until_agreed(forecast, needed)).await;
+        for shard in acquired {
+            if !self.shards.holds(shard) && started.elapsed() >= SPARE_TIMEOUT {
+                lock(&self.router.histories).timed_out_at.insert(shard, Instant::now());
+            }
+        }
         self.shards.set_spares_aside();
         match result {
             // Some of its views may be open.
