@@ -106,6 +106,23 @@ impl Statement {
         is(1, "table") && is(2, "status") && (!(is(3, "from") || is(3, "in")) || is_database(4))
     }
 
+    /// Whether it is a `SHOW` or `DESCRIBE` that reads MySQL's data dictionary, which is in InnoDB tables.
+    pub fn shows_dictionary(&self, catalog: &Catalog) -> bool {
+        const SUBJECTS: &str = "tables table columns fields index indexes keys databases schemas \
+            triggers events procedure function collation character charset";
+        if !self.is_description() || catalog.is_mariadb() {
+            return false;
+        }
+        let Ok((lexed, _)) = tokenize(&self.sql, catalog, self.mode) else { return false };
+        let is = |at: usize, words: &str| {
+            let token = lexed.tokens.get(at);
+            words.split(' ').any(|word| token.is_some_and(|it| it.is(&self.sql, word)))
+        };
+        let subject = (1..4).find(|at| !is(*at, "extended full"));
+        is(0, "show") && subject.is_some_and(|at| is(at, SUBJECTS))
+            || is(0, "describe desc") && !is(1, "select insert update delete replace with")
+    }
+
     /// Whether it is an `INSERT` or `REPLACE` without a list of columns.
     pub fn inserts_by_position(&self) -> bool {
         matches!(&self.body, Body::Insert(insert) if insert.columns.is_empty())

@@ -60,6 +60,8 @@ impl Session<'_> {
         // Without `autocommit`, the query could otherwise start a transaction of its own.
         self.shards.begin();
         self.shards.join(ShardId::PRIMARY).await?;
+        let mut second = Box::pin(self.connection_to_describe(ShardId::PRIMARY, None)).await?;
+        let connection = second.as_mut().unwrap_or(self.shards.get(ShardId::PRIMARY));
         while let Some(name) = control.calls.pop().filter(|_| !control.may_end) {
             let query = format!(
                 "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'PROCEDURE' \
@@ -68,7 +70,7 @@ impl Session<'_> {
                 quote_text(&name)
             );
             if seen.insert(name)
-                && let Some(row) = self.shards.get(ShardId::PRIMARY).query(query).await?.pop()
+                && let Some(row) = connection.query(query).await?.pop()
             {
                 let called =
                     TransactionControl::of(row.bytes(0).unwrap_or_default(), &catalog, mode);

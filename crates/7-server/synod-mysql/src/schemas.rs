@@ -159,7 +159,9 @@ impl Session<'_> {
             quote_text(name)
         );
         self.use_plain_variables(shard).await?;
-        let count = self.shards.get(shard).query_row(select).await?.number(0);
+        let mut second = Box::pin(self.connection_to_describe(shard, None)).await?;
+        let connection = second.as_mut().unwrap_or(self.shards.get(shard));
+        let count = connection.query_row(select).await?.number(0);
         if count > Some(catalog.references(name).count() as u64) {
             return Err(rolled_back(format!(
                 "a foreign key to `{name}` is not recorded yet (see `synod doctor`)"
@@ -220,8 +222,7 @@ impl Session<'_> {
         }
         self.use_plain_variables(shard).await?;
         let database = &catalog.shards[&shard].database;
-        let quoted = synod_sql::quote_name(name);
-        let mut second = Box::pin(self.connection_to_describe(shard, quoted.as_bytes())).await?;
+        let mut second = Box::pin(self.connection_to_describe(shard, None)).await?;
         let connection = second.as_mut().unwrap_or(self.shards.get(shard));
         let found = Box::pin(query_schema(connection, database, name)).await?.map(Arc::new);
         if self.hash_on(catalog, name, shard).await? == hash

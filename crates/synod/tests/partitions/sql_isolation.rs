@@ -56,6 +56,7 @@ fn a_transaction_reads_all_shards_as_of_its_first_plain_read() {
         "UPDATE counters SET n = 1 WHERE id = 2",
         "UPDATE counters SET id = id + 3 WHERE id = 2",
         "INSERT INTO counters SELECT id, 0 FROM ids",
+        "SELECT * FROM counters JOIN ids ON ids.id > n WHERE counters.id = 2 FOR UPDATE",
     ] {
         for sql in ["BEGIN", start, "SAVEPOINT s", "INSERT INTO counters VALUES (7, 0)"] {
             reader.execute(sql);

@@ -24,9 +24,10 @@ impl Run<'_, '_> {
         self.shard_for_router(ShardId::PRIMARY).await?;
         for name in names {
             let table = format!("{database}.{}", quote_name(&name));
-            let mut second =
-                Box::pin(self.session.connection_to_describe(ShardId::PRIMARY, table.as_bytes()))
-                    .await?;
+            let mut second = Box::pin(
+                self.session.connection_to_describe(ShardId::PRIMARY, Some(table.as_bytes())),
+            )
+            .await?;
             let connection = second.as_mut().unwrap_or(self.session.shards.get(ShardId::PRIMARY));
             let columns: Vec<_> =
                 match connection.query(format!("SHOW FULL COLUMNS FROM {table}")).await {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use synod_mysql_wire::SqlError;
 use synod_sql::{Fetch, Gathering};
 
-use super::run::Run;
+use super::run::{Run, optional};
 use crate::capture::Captured;
 use crate::cursor::{CursorWriter, FULL, ROW_BYTES};
 use crate::memory::BufferMemory;
@@ -140,7 +140,7 @@ impl Run<'_, '_> {
 
     async fn estimate(&mut self, gathering: &mut Gathering<'_>, at: usize) -> Result<(), SqlError> {
         let Some(fetch) = gathering.estimate_query(at) else { return Ok(()) };
-        let mut plans = self.fetch(&fetch, u64::MAX).await?;
+        let mut plans = self.explain(&fetch).await?;
         let column =
             plans.columns.iter().cloned().enumerate().find(|(_, column)| column.name == b"rows");
         // MySQL has other formats, which a session may choose.
@@ -158,6 +158,19 @@ impl Run<'_, '_> {
         }
         gathering.set_estimate(at, row_count, sorts);
         Ok(())
+    }
+
+    async fn explain(&mut self, fetch: &Fetch) -> Result<Captured, SqlError> {
+        if self.session.describing_opens_view() {
+            let suspended = Box::new(self.leave_transaction(None));
+            let plans = self.fetch(fetch, u64::MAX).await;
+            Box::pin(self.resume(Some(*suspended))).await;
+            // It fails for a temporary table.
+            if let Some(plans) = optional(plans)? {
+                return Ok(plans);
+            }
+        }
+        self.fetch(fetch, u64::MAX).await
     }
 
     pub async fn fetch(&mut self, fetch: &Fetch, max_bytes: u64) -> Result<Captured, SqlError> {

@@ -49,10 +49,11 @@ impl Session<'_> {
             && !catalog.tables.is_empty()
             && !self.shards.has_table_locks
             && !self.shards.defers_start
-            && (matches!(statement.kind(), Kind::Read | Kind::Set(_))
-                && statement.has_own_plain_read()
-                || self.may_run_stored_program && statement.has_reading_program(catalog))
-            && statement.needs_transaction(catalog, &self.programs.needs)
+            && (statement.shows_dictionary(catalog)
+                || (matches!(statement.kind(), Kind::Read | Kind::Set(_))
+                    && statement.has_own_plain_read()
+                    || self.may_run_stored_program && statement.has_reading_program(catalog))
+                    && statement.needs_transaction(catalog, &self.programs.needs))
             && self.isolation() == Some(REPEATABLE_READ)
     }
 
@@ -72,35 +73,41 @@ impl Session<'_> {
         self.use_views(statement, &self.router.cluster.store.catalog(), &[shard]).await
     }
 
-    /// MySQL opens a read view to describe a table. This gives a second connection with the same variables,
-    /// if the session's own would thereby take its snapshot too early.
+    /// Whether a query of `information_schema`, a `SHOW` or an `EXPLAIN` by the router would take the
+    /// transaction's snapshot before its client reads. Only MySQL opens a view for them.
+    pub fn describing_opens_view(&self) -> bool {
+        self.shards.transaction.as_ref().is_some_and(|open| !open.views.are_open())
+            && (self.diagnostics.in_transaction || !self.settings.autocommit)
+            && !self.shards.has_table_locks
+            && !self.router.cluster.store.catalog().is_mariadb()
+            && self.isolation() == Some(REPEATABLE_READ)
+    }
+
+    /// In that case, a second connection with the same variables, unless the table is a temporary one.
     pub async fn connection_to_describe(
         &mut self,
         shard: ShardId,
-        quoted_table: &[u8],
+        quoted_table: Option<&[u8]>,
     ) -> Result<Option<Pooled>, SqlError> {
-        let catalog = self.router.cluster.store.catalog();
-        if catalog.is_mariadb()
-            || self.shards.has_table_locks
-            || !self.diagnostics.in_transaction
-            || self.isolation() != Some(REPEATABLE_READ)
-            || self.shards.transaction.as_ref().is_none_or(|open| open.views.are_open())
-            || self.shards.held(shard).branch.is_none()
-        {
+        if !self.describing_opens_view() || self.shards.held(shard).branch.is_none() {
             return Ok(None);
         }
-        let own = self.shards.get(shard);
-        match own.query_row([b"SHOW CREATE TABLE ", quoted_table].concat()).await {
-            Ok(row) if row.text(1).starts_with("CREATE TEMPORARY") => return Ok(None),
-            Err(error) if error.code != code::NO_SUCH_TABLE => return Err(error),
-            _ => {}
+        let (catalog, own) = (self.router.cluster.store.catalog(), self.shards.get(shard));
+        if let Some(table) = quoted_table {
+            match own.query_row([b"SHOW CREATE TABLE ", table].concat()).await {
+                Ok(row) if row.text(1).starts_with("CREATE TEMPORARY") => return Ok(None),
+                Err(error) if error.code != code::NO_SUCH_TABLE => return Err(error),
+                _ => {}
+            }
         }
         let mut variables = own.variables().clone();
         variables.insert("autocommit".into(), "1".into());
+        // It may queue behind a schema change that waits for the transaction.
+        variables.insert("lock_wait_timeout".into(), "2".into());
         let acquire = Box::pin(self.shards.acquire_second(&catalog, shard));
         let mut second = timeout(SECOND_CONNECTION_TIMEOUT, acquire)
             .await
-            .map_err(|_| rolled_back("a shard has no connection left to describe a table"))??;
+            .map_err(|_| rolled_back("a shard has no second connection for the statement"))??;
         second.set_variables(&Arc::new(variables)).await?;
         Ok(Some(second))
     }

@@ -76,12 +76,15 @@ impl Steps<'_, '_> {
     }
 
     async fn character_set(&mut self, collation: u16) -> Result<String, SqlError> {
+        let mut second =
+            Box::pin(self.session.connection_to_describe(ShardId::PRIMARY, None)).await?;
+        let connection = second.as_mut().unwrap_or(self.session.shards.get(ShardId::PRIMARY));
         // MariaDB numbers its newer collations only in the second table.
         for table in ["COLLATIONS", "COLLATION_CHARACTER_SET_APPLICABILITY"] {
             let sql = format!(
                 "SELECT CHARACTER_SET_NAME FROM information_schema.{table} WHERE ID = {collation}"
             );
-            if let Some(row) = self.session.shards.get(ShardId::PRIMARY).query(sql).await?.first() {
+            if let Some(row) = connection.query(sql).await?.first() {
                 return Ok(row.text(0));
             }
         }

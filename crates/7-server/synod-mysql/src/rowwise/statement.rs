@@ -178,7 +178,8 @@ impl Session<'_> {
     async fn describe_target(&mut self, table: &[u8]) -> Result<Schema, SqlError> {
         let mut schema = Schema::default();
         let mut key = UniqueKey { name: "PRIMARY".into(), ..UniqueKey::default() };
-        let mut second = Box::pin(self.connection_to_describe(ShardId::PRIMARY, table)).await?;
+        let mut second =
+            Box::pin(self.connection_to_describe(ShardId::PRIMARY, Some(table))).await?;
         let connection = second.as_mut().unwrap_or(self.shards.get(ShardId::PRIMARY));
         for row in connection.query([b"SHOW FULL COLUMNS FROM ", table].concat()).await? {
             let name = row.text(0);
@@ -199,11 +200,17 @@ impl Session<'_> {
     /// `sql_safe_updates` demands a `LIMIT`, or an index for each table that changes.
     async fn check_safe_update(&mut self, sql: &[u8], plan: &RowWrite) -> Result<(), SqlError> {
         let RowWrite::Change(changes) = plan else { return Ok(()) };
-        let (columns, rows) = self
-            .shards
-            .get(ShardId::PRIMARY)
-            .query_with_columns([b"EXPLAIN ", sql].concat())
-            .await?;
+        let (explain, mut shown) = ([b"EXPLAIN ", sql].concat(), None);
+        if let Some(mut second) =
+            Box::pin(self.connection_to_describe(ShardId::PRIMARY, None)).await?
+        {
+            // It fails for a temporary table. Any other error comes again below.
+            shown = second.query_with_columns(&explain).await.ok();
+        }
+        let (columns, rows) = match shown {
+            Some(shown) => shown,
+            None => self.shards.get(ShardId::PRIMARY).query_with_columns(explain).await?,
+        };
         let [table, keys] = [&b"table"[..], b"possible_keys"]
             .map(|name| columns.iter().position(|column| column.name == name).unwrap_or(0));
         let is_unsafe = |alias: &[u8]| {
