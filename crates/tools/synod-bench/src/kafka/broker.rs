@@ -105,11 +105,8 @@ pub fn kafka_jars() -> PathBuf {
 
 fn launch(system: System, program: &Path, arguments: &[String], folder: &Path) -> Result<Process> {
     let mut process = Process::start(program, arguments, folder.join("stderr"), Stdio::piped())?;
-    process.wait_for_output(if system == System::Synod {
-        "ready"
-    } else {
-        "Kafka Server started"
-    })?;
+    let words = if system == System::Synod { "ready" } else { "Kafka Server started" };
+    process.wait_for_output_within(words, START_TIMEOUT)?;
     Ok(process)
 }
 
@@ -153,6 +150,9 @@ fn prepare_kafka(
     let own = ["-Dorg.slf4j.simpleLogger.logFile=System.out", "-cp", &jars, "kafka.Kafka", &file];
     Ok(STOCK_JVM_FLAGS.split(' ').chain(own).map(str::to_owned).collect())
 }
+
+/// Kafka takes more than half a minute on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_mins(3);
 
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAg";
 
