@@ -15,7 +15,7 @@ pub fn reason(error: &Error) -> String {
             "the peer presented no certificate, but one is required".into()
         }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "the peer does not use TLS (check for http:// instead of https://)".into()
+            "the peer does not use TLS (check its TLS option, or the scheme of the URL)".into()
         }
         Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
             "the peer supports none of the allowed cipher suites".into()

@@ -112,7 +112,7 @@ pub(super) enum HelloRefusal {
     /// Members of two clusters were pointed at each other.
     #[error(
         "the peer belongs to cluster {0}: the two nodes were started with different initial \
-         clusters or tokens"
+         clusters or tokens, or restored from different backups or with different --restore-time"
     )]
     OtherCluster(ClusterId),
     /// The address leads to another node than the dialler thinks.
