@@ -47,6 +47,9 @@ fn needed_right(matches: &ArgMatches) -> Option<String> {
         ("tables", "put") => on("write", "table"),
         ("tables", "del") => on("readwrite", "table"),
         ("tables", "list") => Some("read on the key prefix synod/tables/".into()),
+        ("tasks", "status") if text("queue").is_none() => {
+            Some("the name of a queue, or read on the key prefix synod/tasks/".into())
+        }
         ("tasks", "list" | "describe" | "status") => on("read", "queue"),
         ("tasks", "submit" | "cancel" | "retry") | ("work", _) => on("readwrite", "queue"),
         ("counters", "get") => Some(format!("read on key {}", text("name")?)),
@@ -83,6 +86,7 @@ mod tests {
             ("synod tables scan t", "needs read on table t;"),
             ("synod tables rm t", "needs the root role;"),
             ("synod tasks submit q x", "needs readwrite on queue q;"),
+            ("synod tasks status", "needs the name of a queue"),
             ("synod counters get c", "needs read on key c;"),
             ("synod lock l", "needs readwrite on the key prefix l/;"),
             ("synod del a", "needs write on every key"),
