@@ -1,4 +1,4 @@
-//! Opens a transaction's read views on all shards at once, usually in the round trip that starts its branches.
+//! Opens a transaction's read views on all shards, usually in the round trip that starts its branches.
 //!
 //! A shard that the transaction has not asked for gets a *spare* branch, whose failure does not concern it.
 
