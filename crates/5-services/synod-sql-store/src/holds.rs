@@ -22,6 +22,8 @@ use crate::registration::Routers;
 pub(crate) struct Holds {
     own: BTreeSet<u64>,
     next_number: u64,
+    /// The same in this router's registration, as its watch has delivered it.
+    published_number: u64,
     /// The routers that have open holds, including this one.
     open: BTreeMap<u64, OpenHolds>,
     /// Whether a registered router publishes no holds, which means that it is of release 761868b.
@@ -70,6 +72,18 @@ impl<K: Kv> Store<K> {
         sleep(duration.min(MAX_HOLD)).await;
     }
 
+    /// Waits until this router's newest hold is published, and as long again for the decisions under way.
+    pub async fn wait_for_hold_to_spread(&self) {
+        let (holds, started) = (&self.shared.holds, Instant::now());
+        let published = async {
+            let number = holds.wait_for(|all| all.own.last().copied()).await;
+            holds.wait_until(|all| all.published_number > number).await;
+        };
+        if timeout_at(started + MAX_HOLD / 4, published).await.is_ok() {
+            sleep(started.elapsed()).await;
+        }
+    }
+
     /// Waits until the holds that are open now have ended or expired.
     pub(crate) async fn wait_for_holds(&self) {
         let found = self.shared.holds.lock().open.clone();
@@ -87,7 +101,8 @@ impl<K: Kv> Store<K> {
             let mut published = routers.holds();
             self.shared.holds.modify(|holds| {
                 holds.has_older_router = published.len() < routers.ids().len();
-                published.insert(self.router_id(), holds.own_numbers());
+                let own = published.insert(self.router_id(), holds.own_numbers());
+                holds.published_number = own.map_or(0, |numbers| numbers.end);
                 holds.open.retain(|router, _| published.contains_key(router));
                 published.into_iter().for_each(|(router, numbers)| holds.record(router, numbers));
             });

@@ -9,7 +9,7 @@ use synod_base::lock;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Changes, ShardId};
 use synod_sql_store::Mark;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::Attempts;
 use super::history::Forecast;
@@ -62,7 +62,7 @@ impl Session<'_> {
             let is_contended = is_checked && !router.lacks_leader();
             if is_contended && is_final && mark.of_other_routers.intersects(wanted) {
                 attempts.hold(router, FINAL_HOLD);
-                sleep(HOLD_DELIVERY).await;
+                router.cluster.store.wait_for_hold_to_spread().await;
             }
             let _turn = match is_contended && (is_final || mark.recent.intersects(wanted)) {
                 true => Some(router.cluster.store.turn_to_read().await),
@@ -177,9 +177,7 @@ impl Session<'_> {
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const LATER_DELAY: Duration = Duration::from_secs(2);
 const FEW_ATTEMPTS: u32 = 8;
-const FINAL_HOLD: Duration = Duration::from_millis(250);
-/// Usually enough for the other routers to see a hold, and to finish the commits that they have begun.
-const HOLD_DELIVERY: Duration = Duration::from_millis(10);
+const FINAL_HOLD: Duration = Duration::from_secs(2);
 /// From the time at which a shard has listed a branch of its transaction.
 const MIN_DECISION_LIFETIME: Duration = Duration::from_secs(1);
 /// As long as a statement waits at a server's connection limit.
