@@ -105,8 +105,10 @@ impl<'a> Planner<'a, '_> {
         columns.features.session.pins_connection = false;
         // A foreign key may refer to the table's name, or have the name of a key of the replaced table.
         let needs_name = |parent: &TableName| replaces || self.same_table(parent.name, table.name);
-        let can_rename = statement.features.temporary.is_none()
-            && !matches!(&statement.body, Body::Definition(it) if it.parents.iter().any(needs_name));
+        let can_rename = match &statement.body {
+            Body::Definition(definition) => !definition.parents.iter().any(needs_name),
+            _ => statement.features.temporary.is_none(),
+        };
         Ok(Some(Plan::CreateSelect(Box::new(CreateSelect {
             create,
             may_exist,
