@@ -24,7 +24,8 @@ pub fn svg(title: &str, bars: &[Bar]) -> String {
         let ratio = 2_f64.powi(power);
         let (x, color) = (axis.x(ratio), if power == 0 { "black" } else { "lightgray" });
         parts.push(format!(r#"<path d="M{x} {TOP}V{bottom}" stroke="{color}"/>"#));
-        parts.push(text(x, bottom + 16.0, "middle", &format!("{ratio}×")));
+        let label = if power < 0 { format!("1/{}", ratio.recip()) } else { ratio.to_string() };
+        parts.push(text(x, bottom + 16.0, "middle", &label));
     }
     for (row, Bar { label, ratio }) in bars.iter().enumerate() {
         let y = TOP + ROW_HEIGHT * (row as f64 + 0.5);
@@ -84,6 +85,6 @@ mod tests {
         let svg = svg("title", &[bar(4.0), bar(0.25)]);
         assert!(svg.contains(&format!(r#""M550 51H720" stroke="{FASTER}""#)), "{svg}");
         assert!(svg.contains(&format!(r#""M550 73H380" stroke="{SLOWER}""#)), "{svg}");
-        assert!(svg.contains("a &lt; b"));
+        assert!(svg.contains("a &lt; b") && svg.contains(">1/4<"));
     }
 }
