@@ -8,5 +8,3 @@ pub const TAGS: &str = "x-amz-tagging";
 pub const POLICY: &str = "policy";
 /// A bucket's expiry rules, as XML.
 pub const LIFECYCLE: &str = "lifecycle";
-/// `TIME EPOCH`: the bucket's own time at which an object got its path, unless that is its modification time.
-pub const ARRIVAL: &str = "arrival";
