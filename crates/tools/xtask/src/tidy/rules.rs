@@ -246,6 +246,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-file-service/src/collector.rs", &["clock"], "pauses between rounds"),
     ("synod-file-service/src/expiry.rs", &["clock"], "pauses, and the time between steps"),
     ("synod-file-service/src/objects.rs", &["clock"], "a timeout, and pauses between retries"),
+    ("synod-file-service/src/uptime.rs", &["clock"], "the monotonic time by which files age"),
     ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     ("src/cli/child.rs", &["thread::sleep"], "no event marks the end of a process group"),
