@@ -41,8 +41,10 @@ impl Service {
             (context.port_options.dispatcher.background(), context.stop.clone());
         let until_stopped = async move {
             tokio::select! {
-                () = essential(name, task) => {}
+                // Otherwise the loop could report what has already stopped as a failure.
+                biased;
                 _ = stop.wait_for(|stop| *stop) => {}
+                () = essential(name, task) => {}
             }
         };
         // The supervisor already knows of a panic.
