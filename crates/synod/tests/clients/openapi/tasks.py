@@ -205,7 +205,7 @@ def test_a_command_is_stopped_or_gives_a_result(api: Api) -> None:
         try:
             wait_for(lambda: "unwanted" in run("list commands --state running"))
             assert "--force" in run("cancel commands unwanted")
-            assert run("cancel commands unwanted --force") == ""
+            assert run("cancel commands unwanted --force") == "task unwanted canceled\n"
             wait_for(lambda: "rested" in run("describe commands quick"))
         finally:
             worker.terminate()
