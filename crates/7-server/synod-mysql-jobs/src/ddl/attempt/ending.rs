@@ -89,8 +89,9 @@ impl Attempt<'_> {
     /// Ends a job that has failed or was aborted. Shards that have the change keep it.
     pub(super) async fn stop(&mut self, ending: JobState) -> Result<()> {
         if self.change.shards.is_empty() {
-            // At worst, empty tables stay behind.
-            let _ = within(URGENT_STEP_TIMEOUT, self.drop_trial()).await;
+            if let Err(error) = within(URGENT_STEP_TIMEOUT, self.drop_trial()).await {
+                tracing::warn!("cannot drop the empty tables of a schema change's trial: {error}");
+            }
             return self.ended(ending).save().await;
         }
         if let Some(index) = self.change.next().filter(|_| !self.change.has_row_checks())
