@@ -83,6 +83,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let service = Service::new(api::routes(server.clone()))
         .with_loop(context, "sql", server.clone().maintain())
         .with_loop(context, "sql-deadlocks", server.clone().end_deadlocks())
+        .with_loop(context, "sql-read-locks", server.clone().lock_windows())
         .with_named_task("sql-shutdown", server.clone().close_when_stopped());
     // With one thread, all sessions wait whenever it is preempted, and other cores stay idle.
     let min_threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(2));
@@ -124,6 +125,11 @@ impl SqlServer {
     async fn end_deadlocks(self: Arc<Self>) {
         let status = LoopStatus::new("sql-deadlocks");
         self.router.end_deadlocks(|result| _ = status.record(result)).await;
+    }
+
+    async fn lock_windows(self: Arc<Self>) {
+        let status = LoopStatus::new("sql-read-locks");
+        self.router.lock_windows(|result| _ = status.record(result)).await;
     }
 
     async fn close_when_stopped(self: Arc<Self>) {

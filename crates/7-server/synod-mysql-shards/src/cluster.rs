@@ -122,6 +122,11 @@ impl Cluster {
         self.pool(&self.store.catalog(), shard)?.connect(0).await
     }
 
+    /// The named lock that delays the shard's commits while a router opens read views, as a literal.
+    pub fn window_lock(&self, shard: ShardId) -> Result<String, SqlError> {
+        Ok(self.pool(&self.store.catalog(), shard)?.window_lock())
+    }
+
     /// Runs a short query outside of any session.
     pub async fn query(&self, shard: ShardId, sql: &str) -> Result<Vec<crate::Row>, SqlError> {
         self.pool(&self.store.catalog(), shard)?.control(sql).await

@@ -326,6 +326,10 @@ impl Pool {
         }
     }
 
+    pub fn window_lock(&self) -> String {
+        format!("'synod-window-{}'", self.tag)
+    }
+
     pub fn idle_count(&self) -> u64 {
         lock(&self.idle).len() as u64
     }
@@ -360,6 +364,11 @@ impl Pooled {
     /// The named lock of a commit without XA on this shard, as a literal.
     pub fn commit_lock(&self) -> String {
         format!("'synod-commit-{}'", self.pool.tag)
+    }
+
+    /// See [`Cluster::window_lock`].
+    pub fn window_lock(&self) -> String {
+        self.pool.window_lock()
     }
 
     /// Counts a client's statement in the shard's metrics.

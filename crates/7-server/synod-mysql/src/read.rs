@@ -12,6 +12,7 @@ use synod_sql::{
 use crate::client::Outcome;
 use crate::cursor::{CursorWriter, FULL};
 use crate::isolation::OVERLAPPED;
+use crate::isolation::wait_for_window_lock;
 use crate::memory::BufferMemory;
 use crate::program_counts::restore_counts;
 use crate::session::Session;
@@ -34,11 +35,14 @@ impl Session<'_> {
         if self.shards.transaction.is_some() {
             self.shards.join(query.shard).await?;
         } else if (*request.statement.kind() == Kind::Write || self.may_run_stored_program)
-            && !self.router.windows.is_empty()
+            && (!self.router.windows.is_empty() || self.router.shares_windows())
         {
             let (statement, catalog) = (request.statement, self.router.cluster.store.catalog());
             if *statement.kind() == Kind::Write || statement.has_writing_program(&catalog) {
                 Box::pin(self.router.windows.wait(statement.table_bits(&catalog))).await;
+                if self.router.shares_windows() {
+                    Box::pin(wait_for_window_lock(self.shards.get(query.shard))).await?;
+                }
             }
         }
         let needs = self.session_use(request, query.shard);

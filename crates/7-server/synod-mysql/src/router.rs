@@ -19,7 +19,7 @@ use tokio::sync::{Notify, OnceCell};
 use tokio::time::timeout;
 
 use crate::ephemeral_tls::EphemeralTls;
-use crate::isolation::{Histories, Leaderless, Windows};
+use crate::isolation::{Histories, Leaderless, LockQueue, Windows};
 use crate::login::{Host, KeyPair, accept};
 use crate::programs::PlainNames;
 use crate::schemas::SeenSchemas;
@@ -38,6 +38,7 @@ pub struct Router {
     pub max_gather_bytes: u64,
     pub(crate) histories: Mutex<Histories>,
     pub(crate) windows: Windows,
+    pub(crate) window_locks: LockQueue,
     pub(crate) leaderless: Arc<Leaderless>,
     pub(crate) defaults: Defaults,
     pub(crate) definitions: Definitions,
@@ -114,6 +115,7 @@ impl Router {
             max_gather_bytes,
             histories: Mutex::default(),
             windows: Windows::default(),
+            window_locks: LockQueue::default(),
             leaderless: Arc::default(),
             defaults: Defaults::default(),
             definitions: Definitions::default(),

@@ -109,10 +109,14 @@ impl ReadViews for Branches<'_, '_> {
     }
 
     async fn open(&mut self) -> Result<(), SqlError> {
-        let window = self.connections.router.windows.open(None, MAX_DELAY);
+        let window = self.connections.router.open_window(self.shards, None, MAX_DELAY).await;
         self.connections.execute_on(|held| held.branch.is_some(), OPEN_VIEW).await?;
         let message = "a shard was too slow for a consistent snapshot";
-        if window.close() { Ok(()) } else { Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, message)) }
+        if window.close(self.shards).await {
+            Ok(())
+        } else {
+            Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, message))
+        }
     }
 
     async fn discard(&mut self) -> Result<(), SqlError> {

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use crate::atomic::UNIT_SAVEPOINT;
 use crate::connections::{Connections, Held, Results, SPARE_TIMEOUT};
-use crate::isolation::Views;
+use crate::isolation::{Views, wait_for_window_lock};
 use crate::locked_commit::commit_under_locks;
 
 pub(crate) struct Transaction {
@@ -284,6 +284,13 @@ impl Connections<'_> {
         transaction.global.changes = Some(changes);
         if !writers.is_empty() && !self.router.windows.is_empty() {
             self.router.windows.wait(changes.written).await;
+        }
+        if let [writer] = writers
+            && self.router.shares_windows()
+            && let Err(error) = Box::pin(wait_for_window_lock(&mut writer.connection)).await
+        {
+            self.rollback().await;
+            return Err(rolled_back(error.message));
         }
         let mut result = if writers.len() > 1 && !self.has_table_locks {
             let result =

@@ -28,6 +28,7 @@ mod shop;
 mod sites;
 mod sql_admin;
 mod sql_clients;
+mod sql_commit_order;
 mod sql_ddl;
 mod sql_differential;
 mod sql_gathering;

@@ -69,7 +69,6 @@ fn a_transaction_reads_all_shards_as_of_its_first_plain_read() {
         assert_eq!([reader.number(counter(1)), reader.number(SPREAD)], [first, 0], "{start}");
         reader.execute("ROLLBACK");
     }
-    commits_of_the_readers_node_stay_in_order(&deployment);
     an_unexpected_second_shard_fails_once(&deployment, &mut writer);
 
     reader.execute("BEGIN");
@@ -78,19 +77,6 @@ fn a_transaction_reads_all_shards_as_of_its_first_plain_read() {
     for sql in ["SAVEPOINT s", "UPDATE counters SET n = 0 WHERE id = 0", "COMMIT"] {
         reader.execute(sql);
     }
-}
-
-fn commits_of_the_readers_node_stay_in_order(deployment: &Deployment) {
-    let (mut reader, mut writer) = (deployment.connect(), deployment.connect());
-    let writes = thread::spawn(move || (0..300).for_each(|_| count_up(&mut writer)));
-    while !writes.is_finished() {
-        for start in ["BEGIN", "START TRANSACTION WITH CONSISTENT SNAPSHOT", "COMMIT"] {
-            reader.execute(start);
-            let spread = reader.number(SPREAD);
-            assert!(matches!(spread, 0 | 1), "{start}: {spread}");
-        }
-    }
-    writes.join().unwrap();
 }
 
 fn an_unexpected_second_shard_fails_once(deployment: &Deployment, writer: &mut Client) {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
 use synod_base::lock;
 use synod_sql::{ShardId, Statement};
@@ -28,6 +28,8 @@ pub(super) struct History {
     pub tables_across_shards: AtomicU64,
     /// A commit has overlapped it, so this many further merges open their views first.
     pub merges_with_views: AtomicU32,
+    /// Its last merge in a `READ COMMITTED` transaction outlasted a short window.
+    pub is_slow: AtomicBool,
 }
 
 /// Whether a transaction will read a second shard.

@@ -11,6 +11,7 @@ mod overlap;
 mod reads;
 mod rereads;
 mod views;
+mod window_locks;
 mod windows;
 mod writes;
 
@@ -19,5 +20,6 @@ pub(crate) use leaderless::Leaderless;
 pub(crate) use overlap::{Attempts, Check, OVERLAPPED};
 pub(crate) use reads::{Read, ReadState};
 pub(crate) use views::Views;
+pub(crate) use window_locks::{LockQueue, wait_for_window_lock};
 pub(crate) use windows::{MAX_DELAY, Windows};
 pub(crate) use writes::WriteCheck;

@@ -68,23 +68,30 @@ impl Session<'_> {
                 true => Some(router.cluster.store.turn_to_read().await),
                 false => None,
             };
-            let baseline = self.baseline(is_final && is_checked).await?;
+            let mut baseline = self.baseline(is_final && is_checked).await?;
             if is_final || attempts.failure_count > 0 {
                 self.wait_for_commits(&baseline.mark, needed).await?;
             }
             let is_first = !is_final && attempts.failure_count == 0;
-            let window =
-                router.windows.open(None, if is_first { FIRST_DELAY } else { LATER_DELAY });
+            let max_delay = if is_first { FIRST_DELAY } else { LATER_DELAY };
+            let mut shards = Vec::from_iter(self.shards.held.iter().map(|held| held.shard));
+            let window = router.open_window(&shards, None, max_delay).await;
+            if router.shares_windows() {
+                // Commits that have finished during the wait for the window do not overlap it.
+                baseline.mark = router.cluster.store.mark().await?;
+            }
             let mut disputed = self.open_once(&baseline.mark).await?;
-            if !window.close() {
-                disputed = Changes::ALL;
-            } else if !is_checked {
+            shards.retain(|shard| self.shards.holds(*shard));
+            let is_in_order = window.close(&shards);
+            if !is_checked {
                 self.shards.begin().views.unchecked = Some(Box::new(baseline));
             } else {
                 disputed =
                     disputed | router.changes_since(&baseline).await?.unwrap_or(Changes::ALL);
             }
-            let shards = Vec::from_iter(self.shards.held.iter().map(|held| held.shard));
+            if !is_in_order.await {
+                disputed = Changes::ALL;
+            }
             let views = &mut self.shards.begin().views;
             (views.shards, views.disputed) = (shards, disputed.written);
             if is_final || !is_checked || !disputed.intersects(wanted) {

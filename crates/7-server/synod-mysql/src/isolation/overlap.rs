@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use synod_mysql_wire::SqlError;
-use synod_sql::Changes;
+use synod_sql::{Changes, ShardId};
 use synod_sql_store::Mark;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::binlog::Position;
 use super::leaderless::Baseline;
 use super::windows::Window;
 use crate::Router;
@@ -20,7 +21,9 @@ pub(crate) struct Check {
     baseline: Baseline,
     relevant: Changes,
     /// For a merge, whose queries open their own views.
-    pub(super) window: Option<Window>,
+    pub(super) window: Option<(Window, Vec<ShardId>)>,
+    /// For a merge that is too slow for a window: no write to its tables may follow them.
+    pub(super) positions: Vec<Position>,
 }
 
 impl Session<'_> {
@@ -32,19 +35,25 @@ impl Session<'_> {
     ) -> Result<Check, SqlError> {
         let baseline = self.baseline(is_final).await?;
         self.wait_for_commits(&baseline.mark, relevant).await?;
-        Ok(Check { baseline, relevant, window: None })
+        Ok(Check { baseline, relevant, window: None, positions: Vec::new() })
     }
 
     /// Fails with [`OVERLAPPED`] unless what the shards have read so far is valid.
     pub async fn finish_check(&mut self, check: &Check) -> Result<(), SqlError> {
-        let Check { baseline, relevant, window } = check;
-        if window.as_ref().is_some_and(|window| !window.close())
-            || baseline.mark.known_changes().intersects(*relevant)
-        {
+        let Check { baseline, relevant, window, positions } = check;
+        let is_in_order = window.as_ref().map(|(window, shards)| window.close(shards));
+        if baseline.mark.known_changes().intersects(*relevant) {
             return Err(overlapped());
         }
-        let is_overlapped = *relevant != Changes::NONE
+        let mut is_overlapped = *relevant != Changes::NONE
             && self.router.changes_since(baseline).await?.is_none_or(|it| it.intersects(*relevant));
+        if let Some(is_in_order) = is_in_order {
+            is_overlapped = is_overlapped || !is_in_order.await;
+        }
+        for position in positions {
+            let is_written = position.may_precede_write(&self.router.cluster, relevant.written);
+            is_overlapped = is_overlapped || Box::pin(is_written).await?;
+        }
         if is_overlapped { Err(overlapped()) } else { Ok(()) }
     }
 

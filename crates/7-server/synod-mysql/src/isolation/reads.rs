@@ -8,8 +8,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Changes, Context, Gather, Kind, Merge, ProgramNeed, Query, ShardId};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::binlog::Position;
 use super::overlap::not_isolated;
 use super::rereads::Rereads;
 use super::{Attempts, Check, MAX_DELAY, OVERLAPPED};
@@ -125,7 +126,9 @@ impl Run<'_, '_> {
             return Ok(None);
         }
         let mut check = self.session.start_check(Changes::writes(self.tables), false).await?;
-        check.window = Some(router.windows.open(Some(self.tables), MERGE_DELAY));
+        let shards = self.shards();
+        check.window =
+            Some((router.open_window(&shards, Some(self.tables), MERGE_DELAY).await, shards));
         self.session.reads.check = Some(Box::new(check));
         let result = self.execute().await;
         self.session.reads.check = None;
@@ -219,6 +222,7 @@ impl Run<'_, '_> {
             (false, true) => return self.execute_on(shards).await,
         };
         let warning_count = self.session.diagnostics.warnings.len();
+        let history = self.session.router.history(statement);
         loop {
             let is_final = !self.is_repeatable();
             let mut check = self.session.start_check(relevant, is_final).await?;
@@ -227,8 +231,10 @@ impl Run<'_, '_> {
                 && !statement.has_locking_read()
                 && !statement.has_writing_program(self.catalog)
             {
-                check.window = Some(self.session.router.windows.open(Some(self.tables), MAX_DELAY));
+                let is_slow = history.is_slow.load(Relaxed);
+                self.order_commits(&mut check, shards, is_slow, attempts.failure_count).await?;
             }
+            let started = Instant::now();
             if has_plain_read && matches!(self.read, Read::Gather(_)) {
                 let is_last_resort =
                     !self.is_repeatable() || attempts.failure_count >= ATTEMPTS_WITHOUT_LOCKS;
@@ -250,6 +256,7 @@ impl Run<'_, '_> {
             .await;
             self.session.reads.shards = None;
             self.session.reads.rereads = Rereads::default();
+            history.is_slow.store(started.elapsed() >= SHORT_DELAY, Relaxed);
             let held = replace(&mut self.session.client.cursor, outer);
             match (result, held) {
                 (Err(error), _) if error.code == OVERLAPPED => {}
@@ -266,6 +273,29 @@ impl Run<'_, '_> {
             self.session.diagnostics.warnings.truncate(warning_count);
             attempts.repeat(self.session.router)?;
         }
+    }
+
+    /// A shared window delays the commits to all tables, so a slow merge first tries to do without one.
+    async fn order_commits(
+        &mut self,
+        check: &mut Check,
+        shards: &[ShardId],
+        is_slow: bool,
+        failure_count: u32,
+    ) -> Result<(), SqlError> {
+        let router = self.session.router;
+        let is_optimistic = router.shares_windows() && self.is_repeatable() && failure_count < 2;
+        if is_optimistic && is_slow {
+            for shard in shards {
+                check.positions.extend(Position::current(&router.cluster, *shard).await?);
+            }
+        }
+        if check.positions.len() < shards.len() {
+            let max_delay = if is_optimistic && !is_slow { SHORT_DELAY } else { MAX_DELAY };
+            let window = router.open_window(shards, Some(self.tables), max_delay).await;
+            (check.window, check.positions) = (Some((window, shards.to_vec())), Vec::new());
+        }
+        Ok(())
     }
 
     async fn execute_on(&mut self, shards: &[ShardId]) -> Result<Answer, SqlError> {
@@ -320,8 +350,10 @@ impl Run<'_, '_> {
     }
 }
 
-/// How long a merge without views may delay the router's commits to its tables.
+/// How long a merge without views may delay commits.
 const MERGE_DELAY: Duration = Duration::from_millis(5);
+/// The same for one that cannot open views instead.
+const SHORT_DELAY: Duration = Duration::from_millis(100);
 const MERGES_WITH_VIEWS: u32 = 8;
 const ATTEMPTS_WITHOUT_LOCKS: u32 = 3;
 /// A subquery may have seen a moving row on two shards.

@@ -1,14 +1,18 @@
-//! Keeps this router's commits in order for a reader whose views open at slightly different times.
+//! Keeps commits in order for a reader whose views open at slightly different times.
 //!
 //! A commit waits for the *windows* that it finds open. So if a view has the commit, then it began before the
 //! window did, and everything that preceded it is in all views. A commit that waits too long invalidates the
-//! window instead.
+//! window instead. `window_locks.rs` extends this to the commits of other routers.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_sql::ShardId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+
+use super::window_locks::SharedWindow;
+use crate::Router;
 
 #[derive(Clone)]
 pub(crate) struct Windows(watch::Sender<Vec<Arc<Entry>>>);
@@ -23,6 +27,7 @@ struct Entry {
 pub(crate) struct Window {
     windows: Windows,
     entry: Arc<Entry>,
+    shared: Option<SharedWindow>,
 }
 
 impl Default for Windows {
@@ -31,13 +36,24 @@ impl Default for Windows {
     }
 }
 
-impl Windows {
-    pub fn open(&self, tables: Option<u64>, max_delay: Duration) -> Window {
+impl Router {
+    pub(crate) async fn open_window(
+        &self,
+        shards: &[ShardId],
+        tables: Option<u64>,
+        max_delay: Duration,
+    ) -> Window {
+        let shared = match shards.len() > 1 && self.shares_windows() {
+            true => Some(Box::pin(self.window_locks.open(shards, max_delay)).await),
+            false => None,
+        };
         let entry = Arc::new(Entry { tables, deadline: Instant::now() + max_delay });
-        self.0.send_modify(|all| all.push(entry.clone()));
-        Window { windows: self.clone(), entry }
+        self.windows.0.send_modify(|all| all.push(entry.clone()));
+        Window { windows: self.windows.clone(), entry, shared }
     }
+}
 
+impl Windows {
     pub fn is_empty(&self) -> bool {
         self.0.borrow().is_empty()
     }
@@ -64,15 +80,22 @@ impl Windows {
 }
 
 impl Window {
-    /// False if a commit has not waited for it.
-    pub fn close(&self) -> bool {
-        self.windows.remove(&self.entry)
+    /// Closes it at once. The result is false if a commit on these shards may not have waited for it.
+    pub fn close(&self, shards: &[ShardId]) -> impl Future<Output = bool> {
+        let is_valid = self.windows.remove(&self.entry);
+        self.shared.iter().for_each(SharedWindow::close);
+        async move {
+            match &self.shared {
+                Some(shared) if is_valid && shards.len() > 1 => shared.has_covered(shards).await,
+                _ => is_valid,
+            }
+        }
     }
 }
 
 impl Drop for Window {
     fn drop(&mut self) {
-        self.close();
+        self.windows.remove(&self.entry);
     }
 }
 
