@@ -86,10 +86,14 @@ impl Session<'_> {
         let may_start = is_routed && !is_open && !self.settings.autocommit;
         let uses_rows = !may_start || self.prepare_implicit_start(statement);
         self.diagnostics.in_transaction = is_open || may_start && uses_rows && !needs.is_program;
-        let snapshot = match self.router.has_consistent_reads && uses_rows {
+        let mut snapshot = match self.router.has_consistent_reads && uses_rows {
             true => Box::pin(self.snapshot_at_first_use(request)).await,
             false => Ok(()),
         };
+        let mut sample = None;
+        if is_routed && snapshot.is_ok() && self.may_need_sample(statement) {
+            snapshot = Box::pin(self.sample_before(statement)).await.map(|taken| sample = taken);
+        }
         let mut result = match kind {
             _ if snapshot.is_err() => snapshot.map(|()| Outcome::default()),
             _ if needs.is_program => Box::pin(self.run_program(request)).await,
@@ -121,6 +125,9 @@ impl Session<'_> {
             }
             let adopted = Box::pin(self.adopt_variables(before)).await;
             result = result.and_then(|outcome| adopted.map(|()| outcome));
+        }
+        if let Some(sample) = sample {
+            self.record_early_view(sample);
         }
         if self.shards.transaction.as_ref().is_some_and(|open| open.views.pending.is_some())
             && !result.as_ref().is_err_and(|error| error.code == code::DEADLOCK)

@@ -33,6 +33,7 @@ mod sql_ddl;
 mod sql_differential;
 mod sql_gathering;
 mod sql_isolation;
+mod sql_isolation_programs;
 mod sql_pools;
 mod sql_programs;
 mod sql_resharding;

@@ -29,6 +29,25 @@ impl Position {
             .and_then(|row| Some(Position { shard, file: row.text(0), offset: row.number(1)? })))
     }
 
+    /// The bits of the tables that the events up to `end` change. All if they cannot be read.
+    pub async fn written_until(&self, cluster: &Cluster, end: &Position) -> Result<u64, SqlError> {
+        let bytes = end.offset.checked_sub(self.offset);
+        if self.file != end.file || bytes.is_none_or(|bytes| bytes > MAX_READ_BYTES) {
+            return Ok(u64::MAX);
+        }
+        let (mut offset, mut written) = (self.offset, 0);
+        while offset < end.offset {
+            let events = events(cluster, self.shard, &self.file, offset).await?;
+            let next = events.last().and_then(|event| event.number(4));
+            let Some(next) = next.filter(|next| *next > offset) else { return Ok(u64::MAX) };
+            for event in events.iter().filter(|event| event.number(1) < Some(end.offset)) {
+                written |= written_by(&event.text(2), &event.text(5)).unwrap_or(u64::MAX);
+            }
+            offset = next;
+        }
+        Ok(written)
+    }
+
     /// False only if no later event changes a table with one of these bits.
     pub async fn may_precede_write(
         &self,
@@ -114,15 +133,21 @@ async fn events(
 }
 
 fn may_write(kind: &str, description: &str, tables: u64) -> bool {
+    written_by(kind, description).is_none_or(|written| written & tables != 0)
+}
+
+/// The bits of an event's tables, or `None` if it may change any.
+fn written_by(kind: &str, description: &str) -> Option<u64> {
     if kind.to_ascii_lowercase().starts_with("query") || kind == "Execute_load_query" {
-        return !CONTROL_STATEMENTS.iter().any(|start| description.starts_with(start));
+        return CONTROL_STATEMENTS.iter().any(|start| description.starts_with(start)).then_some(0);
+    }
+    if kind != "Table_map" {
+        return Some(0);
     }
     // It ends with `(DATABASE.TABLE)`, and both names may have dots.
     let names = description.strip_suffix(')').unwrap_or(description);
-    kind == "Table_map"
-        && names
-            .match_indices('.')
-            .any(|(at, _)| Changes::bit(&names.as_bytes()[at + 1..]) & tables != 0)
+    let dots = names.match_indices('.');
+    Some(dots.fold(0, |all, (at, _)| all | Changes::bit(&names.as_bytes()[at + 1..])))
 }
 
 async fn query(cluster: &Cluster, shard: ShardId, sql: &str) -> Result<Vec<Row>, SqlError> {

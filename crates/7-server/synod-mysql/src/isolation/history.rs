@@ -11,6 +11,8 @@ use synod_base::lock;
 use synod_sql::{ShardId, Statement};
 use tokio::time::Instant;
 
+use super::early_view::LastSample;
+use super::program_reads::KnownReads;
 use crate::Router;
 
 #[derive(Default)]
@@ -18,6 +20,8 @@ pub(crate) struct Histories {
     by_shape: BTreeMap<u64, Arc<History>>,
     /// When a spare of each shard last timed out.
     pub(super) timed_out_at: BTreeMap<ShardId, Instant>,
+    pub(super) program_reads: KnownReads,
+    pub(super) last_sample: LastSample,
 }
 
 #[derive(Default)]

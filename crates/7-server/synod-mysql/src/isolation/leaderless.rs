@@ -65,6 +65,16 @@ impl Session<'_> {
 }
 
 impl Router {
+    /// For shards that need not be acquired.
+    pub(super) async fn baseline_of(&self, shards: Vec<ShardId>) -> Result<Baseline, SqlError> {
+        let mark = self.cluster.store.mark().await?;
+        let shards = match self.lacks_leader() {
+            true => Some(Box::pin(prepares(&self.cluster, shards)).await?),
+            false => None,
+        };
+        Ok(Baseline { mark, shards, is_final: false })
+    }
+
     pub(super) fn lacks_leader(&self) -> bool {
         lock(&self.leaderless.failing_since).is_some()
     }

@@ -4,10 +4,12 @@
 //! repeated if a commit has come between its shards (`overlap.rs`) or between its steps (`rereads.rs`).
 
 mod binlog;
+mod early_view;
 mod history;
 mod leaderless;
 mod opening;
 mod overlap;
+mod program_reads;
 mod reads;
 mod rereads;
 mod views;

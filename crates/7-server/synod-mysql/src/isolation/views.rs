@@ -12,6 +12,7 @@ use synod_mysql_wire::{SqlError, code};
 use synod_sql::{Catalog, Changes, Kind, ShardId, Statement};
 use tokio::time::timeout;
 
+use super::early_view::EarlyView;
 use super::history::{Forecast, History};
 use super::leaderless::Baseline;
 use crate::session::Session;
@@ -32,6 +33,7 @@ pub(crate) struct Views {
     read_tables: u64,
     /// The current statement opens the first view there.
     pub pending: Option<ShardId>,
+    pub(super) early: Option<Box<EarlyView>>,
     history: Option<Arc<History>>,
 }
 
@@ -50,8 +52,7 @@ impl Session<'_> {
             && !self.shards.has_table_locks
             && !self.shards.defers_start
             && (statement.shows_dictionary(catalog)
-                || (matches!(statement.kind(), Kind::Read | Kind::Set(_))
-                    && statement.has_own_plain_read()
+                || (is_plain_query(statement)
                     || self.may_run_stored_program && statement.has_reading_program(catalog))
                     && statement.needs_transaction(catalog, &self.programs.needs))
             && self.isolation() == Some(REPEATABLE_READ)
@@ -60,11 +61,8 @@ impl Session<'_> {
     /// Whether it may wait for a lock before it opens the first view. That view must have the commit of the
     /// lock's holder, so the others open after the statement.
     pub fn opens_view_itself(&self, statement: &Statement, catalog: &Catalog) -> bool {
-        let is_call = statement.session_use().is_program && !statement.sql().contains(&b';');
         self.shards.transaction.as_ref().is_some_and(|open| !open.views.are_open())
-            && (*statement.kind() == Kind::Write && !is_call
-                || statement.has_locking_read()
-                || statement.has_writing_program(catalog))
+            && may_wait_before_view(statement, catalog)
     }
 
     /// Follows such a statement, even if it has failed.
@@ -123,11 +121,13 @@ impl Session<'_> {
         if views.is_snapshot {
             return Ok(());
         }
+        let (router, early) = (self.router, views.early.as_ref());
+        let is_on_one_shard = shards.len() == 1 && early.is_none_or(|early| early.shards == shards);
         if !views.are_open() && catalog.shards.len() > 1 {
             let (mut forecast, mut needed) = (Forecast::Likely, tables);
             if !self.reads.has_own_transaction {
                 let history = self.router.history(statement);
-                if shards.len() == 1 {
+                if is_on_one_shard {
                     (forecast, needed) = (history.forecast(), 0);
                 }
                 needed |= history.tables_across_shards.load(Relaxed);
@@ -136,10 +136,19 @@ impl Session<'_> {
             if forecast != Forecast::No {
                 Box::pin(self.open_views(catalog, forecast, Changes::writes(needed))).await?;
             }
+            if !matches!(forecast, Forecast::Unlikely | Forecast::No)
+                && let Some(early) = &mut self.shards.begin().views.early
+            {
+                Box::pin(early.sample_after(router)).await?;
+            }
         }
         let views = &mut self.shards.begin().views;
         views.read_shards.extend(shards);
         views.read_tables |= tables;
+        if let Some(early) = &mut views.early {
+            views.read_shards.extend(&early.shards);
+            early.may_read_unsharded |= statement.may_run_stored_program(catalog);
+        }
         if views.read_shards.len() < 2 {
             return Ok(());
         }
@@ -150,12 +159,29 @@ impl Session<'_> {
             let changes = Box::pin(self.router.changes_since(&baseline)).await?;
             self.shards.begin().views.disputed |= changes.unwrap_or(Changes::ALL).written;
         }
-        let views = &self.shards.begin().views;
+        let views = &mut self.shards.begin().views;
         if views.disputed & views.read_tables != 0
             || !views.read_shards.iter().all(|shard| views.shards.contains(shard))
         {
             return Err(rolled_back("the transaction has no snapshot of all shards that it reads"));
         }
+        if let Some(early) = &mut views.early {
+            for shard in &views.read_shards {
+                Box::pin(early.check(router, *shard, views.read_tables)).await?;
+            }
+        }
         Ok(())
     }
+}
+
+/// Whether its own text reads a table without locks.
+pub(super) fn is_plain_query(statement: &Statement) -> bool {
+    matches!(statement.kind(), Kind::Read | Kind::Set(_)) && statement.has_own_plain_read()
+}
+
+pub(super) fn may_wait_before_view(statement: &Statement, catalog: &Catalog) -> bool {
+    let is_call = statement.session_use().is_program && !statement.sql().contains(&b';');
+    *statement.kind() == Kind::Write && !is_call
+        || statement.has_locking_read()
+        || statement.has_writing_program(catalog)
 }
