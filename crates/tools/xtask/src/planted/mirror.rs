@@ -34,6 +34,9 @@ pub(super) fn mirror(from: &Path, paths: &BTreeSet<String>, copy: &Path) -> Resu
             fs::create_dir_all(target.parent().expect("a file lies in a folder"))?;
             fs::write(&target, bytes).with_context(|| format!("cannot write {path}"))?;
         }
+        // Cargo executes the copy's `.cargo/rustc`.
+        fs::set_permissions(&target, fs::metadata(from.join(path))?.permissions())
+            .with_context(|| format!("cannot set the permissions of {path}"))?;
     }
     for other in files(copy)?.difference(paths) {
         fs::remove_file(copy.join(other)).with_context(|| format!("cannot remove {other}"))?;
@@ -72,6 +75,8 @@ mod tests {
             |path: &str| fs::read(copy.join(path)).unwrap() == fs::read(root().join(path)).unwrap();
         assert!(same("Cargo.toml") && same("crates/tools/xtask/Cargo.toml"));
         assert_eq!(files(&copy).unwrap(), tracked);
+        let mode = |top: &Path| fs::metadata(top.join(".cargo/rustc")).unwrap().permissions();
+        assert_eq!(mode(&copy), mode(&root()));
         let written = |path: &str| fs::metadata(copy.join(path)).unwrap().modified().unwrap();
         let before = written("Cargo.toml");
         mirror(&root(), &tracked, &copy).unwrap();
