@@ -15,18 +15,45 @@ use crate::statement::Request;
 impl Session<'_> {
     pub async fn run_program(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
         let is_in_transaction = self.shards.transaction.is_some() || !self.settings.autocommit;
+        let mut may_end = false;
         if is_in_transaction && self.shards.uses_xa(ShardId::PRIMARY) {
-            self.leave_xa_for(request.statement.sql()).await?;
+            may_end = self.leave_xa_for(request.statement.sql()).await?;
+        } else if self.shards.transaction.is_some()
+            && !self.shards.has_table_locks
+            && !self.shards.defers_start
+            && !self.router.cluster.store.catalog().tables.is_empty()
+        {
+            may_end = self.transaction_control(request.statement.sql()).await?.may_end;
+        }
+        if may_end {
+            self.shards.join(ShardId::PRIMARY).await?;
+            self.shards.get(ShardId::PRIMARY).execute(CALL_SAVEPOINT).await?;
         }
         let result = self.run_session_statement(request).await;
         if result.as_ref().is_err_and(|error| error.code == code::DEADLOCK) {
             self.shards.rollback().await;
         }
-        let adopted = self.adopt_state().await;
+        let mut adopted = self.adopt_state().await;
+        let has_views = self.shards.transaction.as_ref().is_some_and(|open| open.views.are_open());
+        if adopted.is_ok() && may_end && has_views {
+            adopted = self.drop_views_if_restarted().await;
+        }
         result.and_then(|outcome| adopted.map(|()| outcome))
     }
 
-    async fn leave_xa_for(&mut self, sql: &[u8]) -> Result<(), SqlError> {
+    /// The views of the other shards are too old for a transaction that the program has started.
+    async fn drop_views_if_restarted(&mut self) -> Result<(), SqlError> {
+        let release = format!("RELEASE {CALL_SAVEPOINT}");
+        match self.shards.execute_on(|held| held.shard == ShardId::PRIMARY, &release).await {
+            Err(error) if error.code == code::DOES_NOT_EXIST => {
+                self.shards.keep_only_primary().await
+            }
+            released => released,
+        }
+    }
+
+    /// True if it has left XA.
+    async fn leave_xa_for(&mut self, sql: &[u8]) -> Result<bool, SqlError> {
         let has_snapshot = self.diagnostics.in_transaction
             && self.shards.has_snapshot(self.settings.repeats_reads);
         let control = self.transaction_control(sql).await?;
@@ -46,8 +73,9 @@ impl Session<'_> {
             (new.characteristics, new.savepoints, new.is_plain) =
                 (characteristics, savepoints, true);
             (new.is_started, new.may_take_snapshot) = (true, false);
+            return Ok(true);
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Includes the procedures that the statement calls, at any depth.
@@ -104,3 +132,6 @@ impl Session<'_> {
         Ok(())
     }
 }
+
+/// It is gone if the program has ended the transaction.
+const CALL_SAVEPOINT: &str = "SAVEPOINT _synod_call";

@@ -19,6 +19,8 @@ fn a_view_that_a_program_opens_gives_no_torn_read() {
         &["BEGIN", "INSERT INTO reading VALUES (1)"][..],
         &["BEGIN", "CALL read_and_write()"],
         &["CALL start_and_read()"],
+        &["BEGIN", "CALL start_and_read()"],
+        &["CALL start_and_read()", SPREAD, "CALL start_and_read()"],
         &["SET autocommit = 0", "INSERT INTO reading VALUES (1)"],
     ] {
         for writes in [TOGETHER, IN_TURN] {
