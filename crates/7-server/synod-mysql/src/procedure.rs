@@ -25,7 +25,13 @@ impl Session<'_> {
         {
             may_end = self.transaction_control(request.statement.sql()).await?.may_end;
         }
-        if may_end {
+        // The program's savepoints and the router's would delete each other.
+        let catalog = self.router.cluster.store.catalog();
+        let is_marked = may_end
+            && !Box::pin(self.router.program_reads(request.statement, &catalog))
+                .await?
+                .uses_savepoints;
+        if is_marked {
             self.shards.join(ShardId::PRIMARY).await?;
             self.shards.get(ShardId::PRIMARY).execute(CALL_SAVEPOINT).await?;
         }
@@ -34,9 +40,12 @@ impl Session<'_> {
             self.shards.rollback().await;
         }
         let mut adopted = self.adopt_state().await;
-        let has_views = self.shards.transaction.as_ref().is_some_and(|open| open.views.are_open());
-        if adopted.is_ok() && may_end && has_views {
+        let has_views =
+            self.shards.transaction.as_ref().is_some_and(|open| open.views.may_be_open());
+        if adopted.is_ok() && is_marked && has_views {
             adopted = self.drop_views_if_restarted().await;
+        } else if may_end && has_views {
+            self.shards.begin().views.invalidate_others();
         }
         result.and_then(|outcome| adopted.map(|()| outcome))
     }

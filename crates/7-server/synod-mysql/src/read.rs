@@ -32,14 +32,22 @@ impl Session<'_> {
         if self.reads.shards.as_ref().is_some_and(|shards| !shards.contains(&query.shard)) {
             return Err(rolled_back("a shard was unavailable when the statement began"));
         }
-        if self.shards.transaction.is_some() {
+        let (statement, is_open) = (request.statement, self.shards.transaction.is_some());
+        let may_commit = if is_open {
             self.shards.join(query.shard).await?;
-        } else if (*request.statement.kind() == Kind::Write || self.may_run_stored_program)
-            && (!self.router.windows.is_empty() || self.router.shares_windows())
-        {
-            let (statement, catalog) = (request.statement, self.router.cluster.store.catalog());
-            if *statement.kind() == Kind::Write || statement.has_writing_program(&catalog) {
-                Box::pin(self.router.windows.wait(statement.table_bits(&catalog))).await;
+            (statement.session_use().is_program || matches!(statement.kind(), Kind::Set(_)))
+                && !self.shards.uses_xa(query.shard)
+        } else {
+            *statement.kind() == Kind::Write || self.may_run_stored_program
+        };
+        if may_commit && (!self.router.windows.is_empty() || self.router.shares_windows()) {
+            let catalog = self.router.cluster.store.catalog();
+            if is_open
+                || *statement.kind() == Kind::Write
+                || statement.has_writing_program(&catalog)
+            {
+                let tables = if is_open { u64::MAX } else { statement.table_bits(&catalog) };
+                Box::pin(self.router.windows.wait(tables)).await;
                 if self.router.shares_windows() {
                     Box::pin(wait_for_window_lock(self.shards.get(query.shard))).await?;
                 }

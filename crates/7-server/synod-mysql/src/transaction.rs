@@ -302,8 +302,10 @@ impl Connections<'_> {
         if !writers.is_empty() && !self.router.windows.is_empty() {
             self.router.windows.wait(changes.written).await;
         }
-        if let [writer] = writers
-            && self.router.shares_windows()
+        // Readers see the decision of a commit across shards, but it names only distributed tables.
+        if self.router.shares_windows()
+            && let Some(writer) =
+                writers.iter_mut().find(|held| writer_count == 1 || held.shard == ShardId::PRIMARY)
             && let Err(error) = Box::pin(wait_for_window_lock(&mut writer.connection)).await
         {
             self.rollback().await;

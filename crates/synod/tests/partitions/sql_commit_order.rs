@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use synod_mysql_wire::code;
 use synod_testkit::{TIMEOUT, wait_for};
 
-use crate::sql_support::{Client, Deployment};
+use crate::sql_support::{Client, Deployment, is_mysql};
 
 #[test]
 fn commits_through_any_node_stay_in_order_and_outlast_a_stopped_reader() {
@@ -47,7 +47,13 @@ fn commits_through_any_node_stay_in_order_and_outlast_a_stopped_reader() {
     let pid = Pid::from_raw(deployment.routers.cluster.nodes[0].process().id() as i32).unwrap();
     kill_process(pid, Signal::STOP).unwrap();
     delay_ms.store(0, Relaxed);
-    count_up(&mut deployment.routers.connect(1));
+    let mut writer = deployment.routers.connect(1);
+    writer.execute(if is_mysql() {
+        "SET max_execution_time = 1000"
+    } else {
+        "SET max_statement_time = 1"
+    });
+    count_up(&mut writer);
     kill_process(pid, Signal::CONT).unwrap();
     assert_eq!(snapshot.join().unwrap().map_err(|error| error.code), Err(code::DEADLOCK));
     wait_for("a read", TIMEOUT, || deployment.connect().try_rows(SPREAD).ok());

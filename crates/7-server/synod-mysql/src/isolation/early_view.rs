@@ -89,15 +89,15 @@ impl Session<'_> {
         } else {
             false
         };
-        if !may_open {
-            return Ok(None);
-        }
+        // A procedure may start another transaction, which then needs a sample of its own.
         let early = self.shards.transaction.as_ref().and_then(|open| open.views.early.as_ref());
-        let earlier = early.map(|early| early.before.clone());
-        Ok(Some(match earlier {
-            Some(sample) => sample,
-            None => router.sample().await,
-        }))
+        let earlier =
+            early.filter(|_| !statement.session_use().is_program).map(|it| it.before.clone());
+        Ok(match earlier {
+            _ if !may_open => None,
+            Some(sample) => Some(sample),
+            None => Some(router.sample().await),
+        })
     }
 
     /// Follows that statement, even if it has failed.

@@ -72,7 +72,7 @@ impl Session<'_> {
             if is_final || attempts.failure_count > 0 {
                 self.wait_for_commits(&baseline.mark, needed).await?;
             }
-            let is_first = !is_final && attempts.failure_count == 0;
+            let is_first = is_checked && !is_final && attempts.failure_count == 0;
             let max_delay = if is_first { FIRST_DELAY } else { LATER_DELAY };
             let mut shards = Vec::from_iter(self.shards.held.iter().map(|held| held.shard));
             let window = router.open_window(&shards, None, max_delay).await;

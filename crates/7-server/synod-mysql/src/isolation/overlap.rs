@@ -22,7 +22,7 @@ pub(crate) struct Check {
     relevant: Changes,
     /// For a merge, whose queries open their own views.
     pub(super) window: Option<(Window, Vec<ShardId>)>,
-    /// For a merge that is too slow for a window: no write to its tables may follow them.
+    /// Of all shards or none. A merge without a valid window passes if no write to its tables follows them.
     pub(super) positions: Vec<Position>,
 }
 
@@ -47,10 +47,12 @@ impl Session<'_> {
         }
         let mut is_overlapped = *relevant != Changes::NONE
             && self.router.changes_since(baseline).await?.is_none_or(|it| it.intersects(*relevant));
-        if let Some(is_in_order) = is_in_order {
-            is_overlapped = is_overlapped || !is_in_order.await;
-        }
-        for position in positions {
+        let is_covered = match is_in_order {
+            Some(is_in_order) if !is_overlapped => is_in_order.await,
+            _ => false,
+        };
+        is_overlapped |= window.is_some() && !is_covered && positions.is_empty();
+        for position in if is_covered { &[] } else { &positions[..] } {
             let is_written = position.may_precede_write(&self.router.cluster, relevant.written);
             is_overlapped = is_overlapped || Box::pin(is_written).await?;
         }

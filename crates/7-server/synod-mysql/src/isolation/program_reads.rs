@@ -14,9 +14,10 @@ use crate::Router;
 
 /// What some SQL may contain.
 #[derive(Clone, Copy, Default)]
-pub(super) struct ProgramReads {
+pub(crate) struct ProgramReads {
     pub opens_view: bool,
     pub starts_transaction: bool,
+    pub uses_savepoints: bool,
     has_select_statement: bool,
     /// A read that takes no locks within a function of a `SELECT`.
     has_subquery: bool,
@@ -26,7 +27,7 @@ pub(super) struct ProgramReads {
 pub(super) type KnownReads = BTreeMap<u64, ProgramReads>;
 
 impl Router {
-    pub(super) async fn program_reads(
+    pub(crate) async fn program_reads(
         &self,
         statement: &Statement,
         catalog: &Catalog,
@@ -53,7 +54,7 @@ impl Router {
         if program.kind == ProgramKind::View {
             return Ok(ProgramReads { has_subquery: true, ..ProgramReads::default() });
         }
-        if program.effects.needs.is_empty() {
+        if program.effects.needs.is_empty() && program.kind != ProgramKind::Procedure {
             return Ok(ProgramReads::default());
         }
         let known = lock(&self.histories).program_reads.get(&program.fingerprint).copied();
@@ -84,6 +85,7 @@ impl ProgramReads {
     const UNKNOWN: Self = ProgramReads {
         opens_view: true,
         starts_transaction: true,
+        uses_savepoints: true,
         has_select_statement: true,
         has_subquery: true,
     };
@@ -127,11 +129,16 @@ impl ProgramReads {
         let locks = queries.len() == 1
             && (0..tokens.len()).any(|at| is(at, "for in") && is(at + 1, "update share"));
         let has_source = !queries.is_empty() && has("from table") && !locks;
+        let has_ddl = (0..tokens.len()).any(|at| {
+            is(at, "create alter drop rename truncate analyze optimize repair flush grant revoke")
+                && !is(at + 1, "definer temporary (")
+        });
         let deletes_by_join =
             write.is_some_and(|at| is(at, "delete") && (!is(at + 1, "from") || has("using")));
         ProgramReads {
-            opens_view: has_select_statement && has_source,
-            starts_transaction: has("transaction commit rollback autocommit"),
+            opens_view: has_select_statement && has_source || has("consistent") && has("snapshot"),
+            starts_transaction: has("transaction commit rollback autocommit") || has_ddl,
+            uses_savepoints: has("savepoint") || has("rollback") && has("to"),
             has_select_statement,
             has_subquery: has_source || deletes_by_join,
         }
@@ -145,6 +152,7 @@ impl BitOr for ProgramReads {
         ProgramReads {
             opens_view: self.opens_view | other.opens_view,
             starts_transaction: self.starts_transaction | other.starts_transaction,
+            uses_savepoints: self.uses_savepoints | other.uses_savepoints,
             has_select_statement: self.has_select_statement | other.has_select_statement,
             has_subquery: self.has_subquery | other.has_subquery,
         }

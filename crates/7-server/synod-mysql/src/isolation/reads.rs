@@ -285,15 +285,18 @@ impl Run<'_, '_> {
     ) -> Result<(), SqlError> {
         let router = self.session.router;
         let is_optimistic = router.shares_windows() && self.is_repeatable() && failure_count < 2;
-        if is_optimistic && is_slow {
+        let is_short = is_optimistic && !is_slow;
+        if router.shares_windows() && !is_short {
+            let mut positions = Vec::new();
             for shard in shards {
-                check.positions.extend(Position::current(&router.cluster, *shard).await?);
+                positions.push(Position::current(&router.cluster, *shard).await?);
             }
+            check.positions = Option::from_iter(positions).unwrap_or_default();
         }
-        if check.positions.len() < shards.len() {
-            let max_delay = if is_optimistic && !is_slow { SHORT_DELAY } else { MAX_DELAY };
+        if !is_optimistic || check.positions.is_empty() {
+            let max_delay = if is_short { SHORT_DELAY } else { MAX_DELAY };
             let window = router.open_window(shards, Some(self.tables), max_delay).await;
-            (check.window, check.positions) = (Some((window, shards.to_vec())), Vec::new());
+            check.window = Some((window, shards.to_vec()));
         }
         Ok(())
     }

@@ -38,6 +38,18 @@ pub(crate) struct Views {
 }
 
 impl Views {
+    /// After this, only the primary shard can be read.
+    pub fn invalidate_others(&mut self) {
+        if self.are_open() {
+            (self.is_snapshot, self.shards) = (false, Vec::new());
+            self.read_shards.insert(ShardId::PRIMARY);
+        }
+    }
+
+    pub fn may_be_open(&self) -> bool {
+        self.are_open() || self.early.is_some()
+    }
+
     pub fn are_open(&self) -> bool {
         self.is_snapshot || !self.read_shards.is_empty()
     }

@@ -1,7 +1,7 @@
 //! Makes the commits of other routers wait for this router's windows, through a named lock on each shard.
 //!
 //! The readers of a router form groups, and one task holds the locks for each group. A commit on one shard
-//! first waits until that shard's lock is free. Commits across shards need not: readers see their decisions.
+//! first waits until that shard's lock is free.
 //! A window is valid only if the locks were still held after it, so a server may end the connection of a
 //! router that has stopped, and no guarantee depends on a clock.
 
@@ -130,11 +130,13 @@ impl Router {
     }
 }
 
-/// Precedes a commit on this connection alone.
+/// Precedes a commit on this connection.
 pub(crate) async fn wait_for_window_lock(connection: &mut Pooled) -> Result<(), SqlError> {
     let (name, seconds) = (connection.window_lock(), MAX_WAIT.as_secs());
+    // The session's limit on the time of a statement must not apply. Each server runs one of the comments.
     let sql = format!(
-        "SELECT IF(IS_FREE_LOCK({name}), 1, IF(GET_LOCK({name}, {seconds}), RELEASE_LOCK({name}), 0)) LIMIT 1"
+        "/*M! SET STATEMENT max_statement_time = 0 FOR */ SELECT /*+ MAX_EXECUTION_TIME({seconds}999) */ \
+         IF(IS_FREE_LOCK({name}), 1, IF(GET_LOCK({name}, {seconds}), RELEASE_LOCK({name}), 0)) LIMIT 1"
     );
     let error = match connection.query_row(sql).await {
         Ok(row) if row.number(0) == Some(1) => return Ok(()),
