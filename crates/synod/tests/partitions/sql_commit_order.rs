@@ -39,6 +39,7 @@ fn commits_through_any_node_stay_in_order_and_outlast_a_stopped_reader() {
         });
     }
 
+    reader.execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ");
     delay_ms.store(4_000, Relaxed);
     let snapshot = thread::spawn(move || reader.try_execute(SNAPSHOT).map(drop));
     let mut primary = deployment.shard(0);
