@@ -176,7 +176,11 @@ fn print_double(value: f64, decimals: u8) -> String {
     } else if value != 0.0 && value.abs() < 1e-15 || value.abs() >= 1e15 && value.fract() == 0.0 {
         format!("{value:e}")
     } else {
-        value.to_string()
+        // Of two shortest texts that are equally near, the servers print the even one.
+        let shortest = value.to_string();
+        let digits = shortest.split_once('.').map_or(0, |(_, fraction)| fraction.len());
+        let even = format!("{value:.digits$}");
+        if even.parse() == Ok(value) { even } else { shortest }
     }
 }
 
@@ -185,4 +189,15 @@ pub(super) fn count_column(name: Vec<u8>) -> Column {
     const NOT_NULL_AND_BINARY: u16 = 1 | 128;
     let (kind, collation) = (ColumnType::LONGLONG, super::layout::BINARY_COLLATION);
     Column { name, kind, collation, length: 21, flags: NOT_NULL_AND_BINARY, ..Column::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_double_between_two_shortest_texts_gets_the_even_one() {
+        let print = |part: f64| print_double(625_000_000_001.0 + part / 32.0, FLOATING_DECIMALS);
+        assert_eq!([1.0, 3.0, 0.0].map(print), ["625000000001.0312", "625000000001.0938", "625000000001"]);
+    }
 }
