@@ -29,7 +29,7 @@ fn transfers_are_atomic_and_ids_unique_while_nodes_and_shards_are_killed() {
             break;
         }
         assert!(round < rounds + MAX_EXTRA_ROUNDS, "recovered only {:?}", bank.recovered());
-        bank.inject(FAULTS[round % FAULTS.len()], round % NODES, round % 2);
+        bank.inject(FAULTS[round % FAULTS.len()], round % NODES, (round / 2 + round / 4) % 2);
     }
     bank.wait_for_progress();
     println!("branches that recovery committed and rolled back: {:?}", bank.recovered());
@@ -146,7 +146,7 @@ impl Bank {
     }
 
     /// Stops the other nodes, so that a commit of `node` waits for a quorum between its two phases. With
-    /// a `stopped_server`, it prepares only one branch and must be rolled back.
+    /// a `stopped_server`, it prepares at most one branch and must be rolled back.
     fn hold_commits(
         &mut self,
         node: usize,

@@ -198,6 +198,9 @@ mod tests {
     #[test]
     fn a_double_between_two_shortest_texts_gets_the_even_one() {
         let print = |part: f64| print_double(625_000_000_001.0 + part / 32.0, FLOATING_DECIMALS);
-        assert_eq!([1.0, 3.0, 0.0].map(print), ["625000000001.0312", "625000000001.0938", "625000000001"]);
+        assert_eq!(
+            [1.0, 3.0, 0.0].map(print),
+            ["625000000001.0312", "625000000001.0938", "625000000001"]
+        );
     }
 }
