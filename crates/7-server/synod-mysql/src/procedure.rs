@@ -11,6 +11,7 @@ use synod_sql::{ProgramNeed, ShardId, TransactionControl, quote_text};
 use crate::client::Outcome;
 use crate::session::Session;
 use crate::statement::Request;
+use crate::transaction::rolled_back;
 
 impl Session<'_> {
     pub async fn run_program(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
@@ -24,6 +25,13 @@ impl Session<'_> {
             && !self.router.cluster.store.catalog().tables.is_empty()
         {
             may_end = self.transaction_control(request.statement.sql()).await?.may_end;
+        }
+        let has_other_writes = self.shards.held.iter().any(|held| {
+            held.shard != ShardId::PRIMARY && held.branch.as_ref().is_some_and(|it| it.has_written)
+        });
+        if may_end && has_other_writes {
+            self.shards.rollback().await;
+            return Err(rolled_back("a procedure cannot commit the writes to other shards"));
         }
         // The program's savepoints and the router's would delete each other.
         let catalog = self.router.cluster.store.catalog();

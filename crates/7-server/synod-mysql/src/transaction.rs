@@ -98,17 +98,12 @@ impl Connections<'_> {
             Some(Branch { has_written: true, ..Branch::default() });
     }
 
-    /// Ends the other branches, after a procedure has replaced the primary shard's transaction.
+    /// Ends the other branches, which have only read, after a procedure has replaced the transaction.
     pub async fn keep_only_primary(&mut self) -> Result<(), SqlError> {
         self.begin().views = Views::default();
         release_spares(take(&mut self.spares)).await;
         for held in &mut self.held {
             if held.shard != ShardId::PRIMARY {
-                if held.branch.as_ref().is_some_and(|branch| branch.has_written) {
-                    return Err(rolled_back(
-                        "a procedure cannot end a transaction on other shards",
-                    ));
-                }
                 held.rollback().await.map_err(|error| rolled_back(error.message))?;
             }
         }

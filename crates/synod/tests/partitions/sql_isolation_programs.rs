@@ -51,6 +51,10 @@ fn a_view_that_a_program_opens_gives_no_torn_read() {
         assert_eq!(reader.number(SPREAD), 0, "{start:?}");
         reader.execute("ROLLBACK");
     }
+    // The second call would commit only the primary shard's part.
+    run(&mut reader, &["CALL start_and_read()", IN_TURN[0], IN_TURN[1]]);
+    assert_eq!(reader.error("CALL start_and_read()").code, code::DEADLOCK);
+    assert_eq!(writer.number(SPREAD), 0);
     a_commit_during_a_locking_read_is_noticed(&deployment, &mut reader, &mut writer);
 }
 
