@@ -40,7 +40,7 @@ use crate::{
     cargo xtask bench sql --parts resharding --rows 1000000,10000000\n  \
     cargo xtask bench files                          beside SeaweedFS; needs 12 GB of disk\n  \
     cargo xtask bench storage                        gigabytes of data; needs 50 GB of disk\n  \
-    cargo xtask bench gateway                        beside nginx, HAProxy and Envoy\n  \
+    cargo xtask bench gateway                        beside nginx and HAProxy\n  \
     cargo xtask bench backup --megabytes 1000        backup and restore of a table\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
     cargo xtask bench mapreduce --works sort --input-mb 1000 --runs 5 --python venv/bin/python")]
@@ -91,7 +91,7 @@ enum Part {
     Sql(sql::SqlOptions),
     /// Transactions with events and tasks, beside plain puts and MariaDB with an outbox.
     Orders(crate::orders::OrderOptions),
-    /// The gateway beside nginx, HAProxy and Envoy.
+    /// The gateway beside nginx and HAProxy.
     Gateway(gateway::GatewayOptions),
     /// A hundred nodes: their idle cost, and the loss of a zone under light load.
     LargeCluster(large_cluster::LargeClusterOptions),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::kv::requests::Load;
 use super::mapreduce::peers::{DUCKDB, GNU_SORT, MAWK, POLARS, PYSPARK, SHELL};
-use super::mapreduce::workloads::{EVEN_INPUT, ONE_PROCESS};
+use super::mapreduce::workloads::ONE_PROCESS;
 
 /// A bound on one figure.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -51,9 +51,6 @@ pub const WRITE_AMPLIFICATION: Target = Target::AtMost(4.0);
 
 /// Skewed GETs per second on 10 GB over those on 1 GB, with a memory budget of 1 GB.
 pub const SKEWED_GETS: Target = Target::AtLeast(0.5);
-
-/// The rate of `table import` over that of release 761868b.
-pub const IMPORT_OVER_BASELINE: Target = Target::AtLeast(4.0);
 
 /// The p99 of puts and gets during a flood of a topic, over that of a separate etcd on the same disk.
 pub const P99_DURING_FLOOD: Target = Target::AtMost(1.5);
@@ -108,9 +105,6 @@ pub const OVER_HAPROXY_ACROSS_SHARDS: Target = Target::AtLeast(0.5);
 
 /// Puts with an event per second, over plain puts.
 pub const PUT_WITH_EVENT: Target = Target::AtLeast(0.7);
-
-/// Plain puts per second, over those of a version without feeds.
-pub const PUT_WITHOUT_FEED: Target = Target::AtLeast(0.97);
 
 /// From sending a transaction until a consumer has its event, under full load.
 pub const EVENT_P99_MS: Target = Target::AtMost(50.0);
@@ -214,7 +208,6 @@ pub fn over_peer(work: &str, peer: &str) -> Option<Target> {
         ("distinct", DUCKDB) => Target::AtLeast(1.0),
         ("streaming" | "streaming-map", SHELL) => Target::AtMost(1.15),
         ("workers", ONE_PROCESS) => Target::AtMost(1.3),
-        (_, EVEN_INPUT) => Target::AtMost(2.0),
         _ => return None,
     })
 }

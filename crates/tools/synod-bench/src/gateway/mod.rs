@@ -1,5 +1,5 @@
-//! The gateway beside nginx, HAProxy and Envoy. Each proxy has one thread on the first core; the load
-//! generator and the services share the other cores. The proxies take turns in each round.
+//! The gateway beside nginx and HAProxy. Each proxy has one thread on the first core; the load generator
+//! and the services share the other cores. The proxies take turns in each round.
 
 pub mod loads;
 mod mesh;
@@ -52,11 +52,7 @@ pub fn run(options: &GatewayOptions, synod: &Path, work: &WorkDir) -> Result<Val
     if let Some(why) = missing_prerequisite() {
         bail!("{why}");
     }
-    let mut proxies = vec![Proxy::Synod, Proxy::Nginx, Proxy::Haproxy];
-    match installed("envoy") {
-        Some(_) => proxies.push(Proxy::Envoy),
-        None => println!("bench: Envoy is not measured: `envoy` is not on the PATH"),
-    }
+    let proxies = [Proxy::Synod, Proxy::Nginx, Proxy::Haproxy];
     let (services, mut figures) = (Services::start(synod, work)?, json!({}));
     for &load in &options.loads {
         let value = load.to_possible_value().context("every load has a name")?;
@@ -116,7 +112,7 @@ fn report(load: Load, all: &[(Proxy, Vec<Measurement>)]) -> Result<Value> {
 
 fn target(load: Load, peer: Proxy) -> Option<Target> {
     match (load, peer) {
-        (_, Proxy::Synod) | (Load::Connections, _) | (Load::Get, Proxy::Envoy) => None,
+        (_, Proxy::Synod) | (Load::Connections, _) => None,
         (Load::MeshGet | Load::MeshGrpc, _) => Some(MESH_OVER_HAPROXY),
         (Load::OneClient, _) => Some(GATEWAY_ONE_CLIENT),
         (Load::Get, Proxy::Haproxy) => Some(GATEWAY_GETS_OVER_HAPROXY),

@@ -21,7 +21,6 @@ pub enum Proxy {
     Synod,
     Nginx,
     Haproxy,
-    Envoy,
 }
 
 impl Proxy {
@@ -30,7 +29,6 @@ impl Proxy {
             Proxy::Synod => "Synod",
             Proxy::Nginx => "nginx",
             Proxy::Haproxy => "HAProxy",
-            Proxy::Envoy => "Envoy",
         }
     }
 }
@@ -144,17 +142,6 @@ impl Services {
             Proxy::Haproxy => {
                 let config = fill(include_str!("haproxy.cfg"), "proto h2", "");
                 start(&["haproxy", "-db", "-f", &write(folder, "haproxy.cfg", &config)?])
-            }
-            Proxy::Envoy => {
-                let config = fill(include_str!("envoy.yaml"), "http2", "http");
-                start(&[
-                    "envoy",
-                    "--disable-hot-restart",
-                    "--concurrency",
-                    "1",
-                    "--config-yaml",
-                    &config,
-                ])
             }
         }
     }

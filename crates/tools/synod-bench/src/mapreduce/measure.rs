@@ -81,15 +81,14 @@ pub fn in_turns(
             done => done?,
         };
         let this = digest(&output, form)?;
-        if *answer.get_or_insert(this) != this && form != Form::Differs {
+        if *answer.get_or_insert(this) != this {
             bail!(
                 "{work_name}: another answer from {} than from {}",
                 program.name,
                 programs[0].name
             );
         }
-        let compared = if form == Form::Differs { "an answer of its own" } else { "same answer" };
-        eprintln!("bench: {work_name}: {}: {compared}, {:.2} s cold", program.name, took.seconds);
+        eprintln!("bench: {work_name}: {}: same answer, {:.2} s cold", program.name, took.seconds);
         work.absent(OUTPUT)?;
     }
     let mut took = vec![Vec::new(); programs.len()];

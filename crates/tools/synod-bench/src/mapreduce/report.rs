@@ -52,13 +52,6 @@ impl<'w> Report<'w> {
         Some(target.of_job(self.work.is_judged))
     }
 
-    /// What the last sync adds to a run.
-    fn sync_seconds(&self) -> Option<Spread> {
-        let (_, synced) = self.each().find(|(program, _)| program.name == SYNCED)?;
-        let pairs = self.runs.took[0].iter().zip(synced);
-        Spread::of(pairs.map(|(own, synced)| synced.seconds - own.seconds))
-    }
-
     fn own_figures(&self) -> Vec<Own> {
         let own = &self.runs.took[0];
         let mut figures = Vec::new();
@@ -122,9 +115,6 @@ impl<'w> Report<'w> {
         for Own { what, figure, target, .. } in self.own_figures() {
             println!("{what}: {figure:.2}, {}", target.verdict(figure));
         }
-        if let Some(sync) = self.sync_seconds() {
-            println!("synod's own sync at the end adds {sync} s");
-        }
         Ok(())
     }
 
@@ -157,7 +147,6 @@ impl<'w> Report<'w> {
             "input_mb": self.mb,
             "answer_lines": self.runs.lines,
             "programs": programs,
-            "sync_seconds": self.sync_seconds().map(Spread::json),
         });
         for Own { key, figure, target, .. } in self.own_figures() {
             figures[key] = json!({ "figure": figure, "target": target.json(figure) });

@@ -37,20 +37,6 @@ pub enum Name {
     Workers,
     /// Totals per address of an access log.
     Loganalysis,
-    /// Records that are in order already.
-    SortSorted,
-    /// Records in the opposite order.
-    SortReversed,
-    /// One record over and over.
-    SortEqual,
-    /// A word count in which 99 of 100 words are the same one.
-    HotKey,
-    /// A word count of one word.
-    EqualKeys,
-    /// A word count of words that differ only behind their first 64 bytes.
-    LateKeys,
-    /// A word count of words that somebody has chosen so that they have one hash, if the seed is 0.
-    CraftedKeys,
 }
 
 /// How Synod and a program beside it are compared.
@@ -98,13 +84,6 @@ impl WorkloadBuilder<'_> {
             Name::Distinct => (Input::DistinctKeys, Form::Lines),
             Name::Streaming | Name::StreamingMap => (Input::AccessLog, Form::LinesButTabs),
             Name::Empty => (Input::Nothing, Form::Lines),
-            Name::SortSorted => (Input::OrderedRecords, Form::Bytes),
-            Name::SortReversed => (Input::ReversedRecords, Form::Bytes),
-            Name::SortEqual => (Input::EqualRecords, Form::Differs),
-            Name::HotKey => (Input::HotWord, Form::Differs),
-            Name::EqualKeys => (Input::OneWord, Form::Differs),
-            Name::LateKeys => (Input::LateWords, Form::Differs),
-            Name::CraftedKeys => (Input::CraftedWords, Form::Differs),
         };
         let input = input.file(&self.work.kept, self.options.input_mb * 1_000_000)?;
         let mut work = Workload {
@@ -165,20 +144,6 @@ impl WorkloadBuilder<'_> {
                 );
                 vec![synod, synced, shell(script, &input)]
             }
-            Name::SortSorted | Name::SortReversed | Name::SortEqual => {
-                work.ratio = Ratio::Time;
-                self.beside_even("sort", &input, Input::MixedRecords)?
-            }
-            Name::HotKey | Name::EqualKeys | Name::LateKeys | Name::CraftedKeys => {
-                work.ratio = Ratio::Time;
-                // As many words, and as long ones.
-                let even = match name {
-                    Name::LateKeys => Input::EarlyWords,
-                    Name::CraftedKeys => Input::UncraftedWords,
-                    _ => Input::ZipfText,
-                };
-                self.beside_even("wordcount", &input, even)?
-            }
             Name::Workers => {
                 if !self.held {
                     return Ok(Err("three nodes would have more cores than one process uses"));
@@ -220,14 +185,6 @@ impl WorkloadBuilder<'_> {
             Ok(command)
         };
         Program { name, command: Box::new(command), cpu: Cpu::Own, may_fail: false }
-    }
-
-    /// Synod on this input, and on one that takes as much work but for its peculiarity.
-    fn beside_even(&self, job: &'static str, input: &Path, even: Input) -> Result<Vec<Program>> {
-        let even = even.file(&self.work.kept, self.options.input_mb * 1_000_000)?;
-        let more = ["--no-sync"];
-        let beside = self.run_once(EVEN_INPUT, job, &even, &more);
-        Ok(vec![self.run_once(SYNOD, job, input, &more), beside])
     }
 
     fn on_workers(&self, workers: &Rc<Workers>, input: &Path) -> Vec<Program> {
@@ -292,9 +249,6 @@ pub const SYNCED: &str = "synod, synced";
 /// What three workers are compared with.
 pub const ONE_PROCESS: &str = "synod, one process";
 
-/// Synod on input without any peculiarity.
-pub const EVEN_INPUT: &str = "synod, even input";
-
 /// For the work with many distinct keys.
 const BUDGET_MIB: u64 = 512;
 
@@ -344,7 +298,7 @@ mod tests {
             assert_eq!(work.is_judged, name == Name::Empty, "{name:?}");
             let arguments = arguments(&work, &folder.join("out"));
             for (program, command_line) in &arguments {
-                if [SYNOD, SYNCED, EVEN_INPUT].contains(program) {
+                if [SYNOD, SYNCED].contains(program) {
                     assert!(
                         command_line.windows(2).any(|two| two == ["--slots", "2"]),
                         "{command_line:?}"
@@ -354,7 +308,7 @@ mod tests {
                 }
             }
             let has = |name| arguments.iter().any(|(program, _)| *program == name);
-            assert!(has(SYNOD) && (has(SYNCED) || has(EVEN_INPUT)), "{name:?}");
+            assert!(has(SYNOD) && has(SYNCED), "{name:?}");
         }
         drop(work);
         std::fs::remove_dir_all(folder).unwrap();

@@ -6,7 +6,7 @@ mod outbox;
 mod synod;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use clap::{ValueEnum, value_parser};
@@ -41,9 +41,6 @@ pub struct OrderOptions {
     #[arg(long, value_delimiter = ',', default_value = "1,1000")]
     #[arg(value_parser = value_parser!(u64).range(1..=1_000_000))]
     items: Vec<u64>,
-    /// A binary without feeds, with which `events` compares plain puts.
-    #[arg(long, value_name = "PATH")]
-    baseline: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -86,7 +83,7 @@ impl Figures {
 /// Measures, prints the medians, and returns the figures.
 pub fn run(options: &OrderOptions, program: &Path, work: &WorkDir) -> Result<Value> {
     let wants = |part| options.parts.contains(&part);
-    let measure = |figures: &mut Figures, name: &str, program: &Path, load: Load| {
+    let measure = |figures: &mut Figures, name: &str, load: Load| {
         let run = synod::measure(options, program, work, load).with_context(|| name.to_owned())?;
         figures.add(&format!("{name}: per second"), run.per_second, None);
         figures.add(&format!("{name}: CPU µs each"), run.cpu_us, None);
@@ -104,30 +101,26 @@ pub fn run(options: &OrderOptions, program: &Path, work: &WorkDir) -> Result<Val
     };
     let mut figures = Figures::default();
     for _ in (0..options.rounds).filter(|_| wants(Part::Events)) {
-        let with_event = measure(&mut figures, "put with event", program, Load::PutWithEvent)?;
-        let plain = measure(&mut figures, "put", program, Load::Put)?;
+        let with_event = measure(&mut figures, "put with event", Load::PutWithEvent)?;
+        let plain = measure(&mut figures, "put", Load::Put)?;
         figures.add("put with event: over put", with_event / plain, Some(targets::PUT_WITH_EVENT));
-        if let Some(baseline) = &options.baseline {
-            let before = measure(&mut figures, "baseline put", baseline, Load::Put)?;
-            figures.add("put: over baseline", plain / before, Some(targets::PUT_WITHOUT_FEED));
-        }
     }
     for _ in (0..options.rounds).filter(|_| wants(Part::Transfers)) {
         let [alone, together] = [1, 32].map(|clients| Load::Transfer { clients });
-        let alone = measure(&mut figures, "transfers, 1 client", program, alone)?;
-        let together = measure(&mut figures, "transfers, 32 clients", program, together)?;
+        let alone = measure(&mut figures, "transfers, 1 client", alone)?;
+        let together = measure(&mut figures, "transfers, 32 clients", together)?;
         let target = Some(targets::CONTENDED_TRANSFERS);
         figures.add("transfers, 32 clients: over 1 client", together / alone, target);
     }
     let peer = wants(Part::Mariadb).then(|| OutboxShop::start(options, work)).transpose()?;
     for items in (0..options.rounds).flat_map(|_| options.items.iter().copied()) {
         let (name, load) = (format!("orders, {items} in stock table"), Load::Order { items });
-        let own = wants(Part::Orders).then(|| measure(&mut figures, &name, program, load));
+        let own = wants(Part::Orders).then(|| measure(&mut figures, &name, load));
         let own = own.transpose()?;
         if let Some(own) = own.filter(|_| wants(Part::Cost) && options.items.last() == Some(&items))
         {
             let load = Load::UnorderedOrder { items };
-            let cheap = measure(&mut figures, &format!("{name}, retry ID, no key"), program, load)?;
+            let cheap = measure(&mut figures, &format!("{name}, retry ID, no key"), load)?;
             figures.add(&format!("{name}: over retry ID, no key"), own / cheap, None);
         }
         let Some(peer) = &peer else { continue };

@@ -14,7 +14,7 @@ mod skewed;
 mod values;
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -41,9 +41,6 @@ pub struct StorageOptions {
     /// Runs of each part.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=100))]
     runs: u32,
-    /// An older `synod` that `import` is compared with. The target is for release 761868b.
-    #[arg(long, value_name = "PATH")]
-    baseline: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -67,10 +64,7 @@ pub fn missing_prerequisite(options: &StorageOptions) -> Option<String> {
     options.parts.iter().find_map(|part| match part {
         Part::Values => program("redis-server").or_else(|| program("redis-cli")),
         Part::Skewed => program("redis-cli"),
-        Part::Import => {
-            let missing = options.baseline.as_ref().filter(|path| !path.is_file());
-            missing.map(|path| format!("{} is not a program", path.display()))
-        }
+        Part::Import => None,
         Part::Flood => program("etcd").or_else(producer),
         Part::Mixed => program("redis-cli").or_else(producer),
     })
