@@ -21,7 +21,7 @@ use crate::{
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:\n  \
     cargo xtask bench                                most parts, at full length\n  \
-    cargo xtask bench report                         twelve comparisons, about two hours\n  \
+    cargo xtask bench report                         the published page, about two hours\n  \
     cargo xtask bench etcd --nodes 1 --seconds 60    beside one etcd, a minute per load\n  \
     cargo xtask bench etcd --loads put --rounds 1    puts, held for the whole time\n  \
     cargo xtask bench etcd --tls                     with clients and nodes that speak TLS\n  \
@@ -71,7 +71,7 @@ pub struct Arguments {
 /// A part with flags of its own, whose names mean something else to the others.
 #[derive(clap::Subcommand)]
 enum Part {
-    /// Twelve comparisons with peers, as one table and one chart.
+    /// The published comparisons with peers, as one table and one chart.
     Report(report::ReportOptions),
     /// Redis's protocol beside Valkey, or Redis if Valkey is not installed.
     Redis(redis::RedisOptions),

@@ -107,7 +107,7 @@ pub fn in_turns(
 }
 
 /// One run, and where its output is.
-fn once(program: &Program, work: &WorkDir) -> Result<(Usage, PathBuf)> {
+pub fn once(program: &Program, work: &WorkDir) -> Result<(Usage, PathBuf)> {
     let folder = work.fresh(OUTPUT)?;
     let output = folder.join("out");
     let mut command = (program.command)(&output)?;

@@ -1,10 +1,11 @@
 //! The built-in jobs beside other engines on one machine.
 //!
 //! Each work runs Synod and its peers on the same warm file, in turns, two threads each on the same two
-//! cores; all must give the same answer, and nobody syncs what it writes. What Synod's own sync adds is
-//! measured apart. Peers that are not installed are named.
+//! cores; all must give the same answer, and nobody syncs what it writes. Synod also runs with the sync
+//! of its defaults. Peers that are not installed are named.
 
 pub mod answers;
+pub mod beside_duckdb;
 mod cores;
 pub mod input;
 mod measure;
@@ -15,7 +16,7 @@ pub mod workloads;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::Result;
 use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 
@@ -102,25 +103,4 @@ pub fn run(options: &JobOptions, synod: &Path, work: &WorkDir) -> Result<Value> 
     figures.insert("not_compared".into(), Value::Object(missing));
     figures.insert("not_held_to_two_cores".into(), json!(held.as_ref().err()));
     Ok(Value::Object(figures))
-}
-
-/// The MB/s of each run of Synod and of DuckDB, which must give the same answer. Neither syncs it.
-pub fn beside_duckdb(
-    name: Name,
-    input_mb: u64,
-    runs: u32,
-    synod: &Path,
-    work: &WorkDir,
-) -> Result<[Vec<f64>; 2]> {
-    let (python, engines) = (crate::peers::python(), vec![Engine::DuckDb]);
-    let options = &JobOptions { input_mb, runs, works: vec![name], python, engines };
-    let python = &Python::look(&options.python, &options.engines)?;
-    let _held = cores::hold(CORES).map_err(|why| anyhow!("{why}"))?;
-    let builder = WorkloadBuilder { options, synod, work, python, held: true };
-    let mut made = builder.make(name)?.map_err(|why| anyhow!(why))?;
-    let names = [made.programs[0].name, Engine::DuckDb.name()];
-    made.programs.retain(|program| names.contains(&program.name));
-    let runs = measure::in_turns(&made.key(), &made.programs, made.form, runs, work)?;
-    ensure!(runs.failed.is_empty(), "{:?}", runs.failed);
-    Ok([0, 1].map(|at| runs.took[at].iter().map(|run| input_mb as f64 / run.seconds).collect()))
 }

@@ -8,6 +8,7 @@ use crate::kv::requests::Load;
 use crate::mapreduce::workloads::Name;
 use crate::one_client::clients::Access::{Read, Write};
 use crate::peers::Peer::{self, DuckDb, Etcd, Haproxy, Kafka, Minio, Nginx, Valkey};
+use crate::sql::sysbench::Workload::{PointSelect, ReadWrite};
 
 pub struct Comparison {
     pub name: &'static str,
@@ -27,8 +28,9 @@ pub const COMPARISONS: &[Comparison] = &[
     compare("kafka", "Kafka produce", Kafka, &[1, 4], |bench| bench.kafka()),
     compare("s3-put", "S3 PUT", Minio, &[1, 16], |bench| bench.s3(Write)),
     compare("s3-get", "S3 GET", Minio, &[16], |bench| bench.s3(Read)),
-    compare("sql", "SQL SELECT", Haproxy, &[1, 8], |bench| bench.sql()),
-    compare("gateway", "HTTP GET", Nginx, &[1, 64], |bench| bench.gateway()),
+    compare("sql-select", "SQL SELECT", Haproxy, &[1, 8], |bench| bench.sql(PointSelect)),
+    compare("sql-transaction", "SQL transaction", Haproxy, &[8], |bench| bench.sql(ReadWrite)),
+    compare("gateway", "Gateway GET", Nginx, &[1, 64], |bench| bench.gateway()),
     compare("wordcount", "Word count", DuckDb, &[0], |bench| bench.job(Name::Wordcount)),
     compare("sort", "Sort", DuckDb, &[0], |bench| bench.job(Name::Sort)),
 ];

@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 
 use super::minio;
-use super::runs::{Rates, Side, THREE_SIDES, TWO_SIDES, alternate, save};
+use super::runs::{Rates, Side, THREE_SIDES, TWO_SIDES, alternate};
 use crate::files::http::Connection;
 use crate::files::store::{self, Programs, Store};
 use crate::gateway::servers::{Proxy, Services};
@@ -21,6 +21,7 @@ use crate::kv::cluster::{self, Cluster};
 use crate::kv::generator::{self, Concurrency};
 use crate::kv::grpc::Transport;
 use crate::kv::requests::{Load, Requests};
+use crate::mapreduce::beside_duckdb::BesideDuckDb;
 use crate::mapreduce::workloads::Name;
 use crate::one_client::Protocol;
 use crate::one_client::clients::{self, Access};
@@ -29,7 +30,7 @@ use crate::redis::servers::Servers;
 use crate::sql::deployment::{Deployment, Server};
 use crate::sql::sysbench::{self, Workload};
 use crate::work_dir::WorkDir;
-use crate::{gateway, kv, mapreduce, peers, redis};
+use crate::{gateway, kv, peers, redis};
 
 pub struct Bench<'a> {
     pub synod: &'a Path,
@@ -166,7 +167,7 @@ impl Bench<'_> {
         })
     }
 
-    pub fn sql(&self) -> Result<Rates> {
+    pub fn sql(&self, workload: Workload) -> Result<Rates> {
         let options = Parser::parse_from(["sql", "--threads", &self.clients.to_string()]);
         let deployment = Deployment::start(2, self.synod, self.work)?;
         deployment.sql(&["shard", "sbtest1", "--by", "id % 2"])?;
@@ -174,9 +175,7 @@ impl Bench<'_> {
         let proxies = [&haproxy, &deployment.node];
         proxies.iter().try_for_each(|proxy| sysbench::prepare(&options, proxy.endpoint))?;
         self.alternate(TWO_SIDES, &mut |side, _| {
-            Ok(Workload::PointSelect
-                .run(&options, proxies[side as usize], self.seconds)?
-                .per_second)
+            Ok(workload.run(&options, proxies[side as usize], self.seconds)?.per_second)
         })
     }
 
@@ -191,11 +190,17 @@ impl Bench<'_> {
     }
 
     pub fn job(&self, name: Name) -> Result<Rates> {
-        let [synod, peer] =
-            mapreduce::beside_duckdb(name, self.input_mb.into(), self.runs, self.synod, self.work)?;
-        let rates = [peer, synod, Vec::new()];
-        save(self.saved, &rates)?;
-        Ok(rates)
+        let job = BesideDuckDb::prepare(name, self.input_mb.into(), self.synod, self.work)?;
+        // The output of a word count is too small for its sync to matter.
+        let sides = if name == Name::Wordcount { TWO_SIDES } else { THREE_SIDES };
+        self.alternate(sides, &mut |side, work| {
+            let seconds = match side {
+                Side::Peer => job.synced_duckdb_seconds(work)?,
+                Side::Synod => job.synod_seconds(work)?,
+                Side::DefaultPeer => job.duckdb_seconds(work)?,
+            };
+            Ok(f64::from(self.input_mb) / seconds)
+        })
     }
 
     /// Each run gets an empty directory, and a disk without pending writes.
