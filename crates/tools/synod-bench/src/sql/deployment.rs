@@ -117,8 +117,8 @@ impl Server {
 pub const SHARDED: &str = "app";
 const PLAIN: &str = "plain";
 
-/// Durability is the default: every commit syncs the redo log, but not the binlog.
+/// Every commit syncs the redo log and the binlog, which atomic commits across shards require.
 const MARIADB_OPTIONS: &str = "--no-defaults --skip-name-resolve --character-set-server=utf8mb4 \
-    --binlog-format=ROW --innodb-buffer-pool-size=1G --innodb-log-file-size=256M";
+    --binlog-format=ROW --sync-binlog=1 --innodb-buffer-pool-size=1G --innodb-log-file-size=256M";
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
