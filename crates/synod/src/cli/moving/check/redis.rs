@@ -161,5 +161,6 @@ const REFUSED: &str = "what needs these commands, which the server refuses";
 const TYPES: [&str; 7] = ["none", "string", "list", "set", "zset", "hash", "stream"];
 const OPERATOR_COMMANDS: &str = "psync sync replconf replicaof slaveof failover cluster migrate \
     restore-asking config debug module latency save bgsave bgrewriteaof shutdown acl|load acl|save";
-/// A small key takes about this much more on Synod's disk than in Redis's memory (docs/BENCHMARKS.md).
+/// An allowance for what a small key takes on Synod's disk beyond its size in Redis's memory
+/// (docs/reference/measurements.md).
 const EXTRA_KEY_BYTES: u64 = 40;
