@@ -130,7 +130,7 @@ impl Bench<'_> {
         })
     }
 
-    pub fn s3(&self, access: Access) -> Result<Rates> {
+    pub fn s3_put(&self) -> Result<Rates> {
         self.alternate(TWO_SIDES, &mut |side, work| {
             let (_process, address) = if side == Side::Synod {
                 let programs = Programs { synod: self.synod, weed: &peers::weed(), work };
@@ -139,31 +139,19 @@ impl Bench<'_> {
             } else {
                 minio::start(work)?
             };
-            if access == Access::Read {
-                let mut connection = Connection::open(address)?;
-                for number in 0..READ_OBJECTS {
-                    connection.put_bytes(&format!("/bench/{number}"), &object(number))?;
-                }
-            }
             std::thread::scope(|scope| {
-                let start = |client| scope.spawn(move || self.s3_client(address, access, client));
+                let start = |client| scope.spawn(move || self.put_objects(address, client));
                 let clients = Vec::from_iter((0..self.clients).map(start));
                 clients.into_iter().map(|own| own.join().expect("a client does not panic")).sum()
             })
         })
     }
 
-    fn s3_client(&self, address: SocketAddr, access: Access, client: u32) -> Result<f64> {
+    fn put_objects(&self, address: SocketAddr, client: u32) -> Result<f64> {
         let mut connection = Connection::open(address)?;
         repeat(self.time(), &mut |count| {
-            if access == Access::Write {
-                let number = count * self.clients + client;
-                return connection.put_bytes(&format!("/bench/{number}"), &object(number));
-            }
-            let (number, mut read) = (fastrand::u32(..READ_OBJECTS), Vec::new());
-            connection.get(&format!("/bench/{number}"), &mut read)?;
-            ensure!(read == object(number), "object {number} has changed");
-            Ok(())
+            let number = count * self.clients + client;
+            connection.put_bytes(&format!("/bench/{number}"), &object(number))
         })
     }
 
@@ -237,4 +225,3 @@ fn object(number: u32) -> [u8; 4096] {
 }
 
 const KEYS: u32 = 100_000;
-const READ_OBJECTS: u32 = 1000;
