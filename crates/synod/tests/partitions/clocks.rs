@@ -196,26 +196,36 @@ fn a_jump_of_a_single_nodes_clock_expires_no_object_early() {
         node.start();
         node.wait_ready();
     };
-    // A scan has passed the other objects when it deletes `z`.
-    let rules = "<LifecycleConfiguration>\
-        <Rule><Status>Enabled</Status><Expiration><Days>7</Days></Expiration></Rule>\
-        <Rule><Status>Enabled</Status><Prefix>z</Prefix>\
-        <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>";
+    let in_20_days = UNIX_EPOCH.elapsed().unwrap().as_secs() as i64 + 20 * DAY_SECONDS;
+    let date = chrono::DateTime::from_timestamp(in_20_days, 0).unwrap().date_naive();
+    let rules = &format!(
+        "<LifecycleConfiguration>\
+         <Rule><Status>Enabled</Status><Expiration><Days>7</Days></Expiration></Rule>\
+         <Rule><Status>Enabled</Status><Prefix>y</Prefix>\
+         <Expiration><Date>{date}T00:00:00Z</Date></Expiration></Rule>\
+         <Rule><Status>Enabled</Status><Prefix>z</Prefix>\
+         <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule></LifecycleConfiguration>"
+    );
     let (node, paths) = (&mut cluster.nodes[0], ["/logs/first", "/logs/written-while-behind"]);
-    for (path, body) in [("/logs", ""), (paths[0], ""), ("/logs?lifecycle", rules)] {
-        send("PUT", path, body, 200);
+    for path in ["/logs", paths[0], "/logs/y"] {
+        send("PUT", path, "", 200);
     }
+    send("PUT", "/logs?lifecycle", rules, 200);
     restart(node, -30);
     send("PUT", paths[1], "", 200);
     restart(node, 30);
     send("PUT", "/logs/z", "", 200);
     send("PUT", "/logs?lifecycle", rules, 200);
+    // A scan has passed the other objects when it deletes `z`.
     send("GET", "/logs/z", "", 404);
+    send("GET", "/logs/y", "", 200);
     paths.iter().for_each(|path| send("GET", path, "", 200));
     let (_, findings, _) = attempt(node, "doctor");
     assert!(findings.contains("Objects in bucket logs may expire"), "{findings}");
 
+    // The remedy that `doctor` names makes the jump count toward a date, but never toward an age.
     send("DELETE", "/logs?lifecycle", "", 204);
     send("PUT", "/logs?lifecycle", rules, 200);
-    paths.iter().for_each(|path| send("GET", path, "", 404));
+    send("GET", "/logs/y", "", 404);
+    paths.iter().for_each(|path| send("GET", path, "", 200));
 }
