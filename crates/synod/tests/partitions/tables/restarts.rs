@@ -82,6 +82,9 @@ fn a_node_whose_data_directory_is_gone_is_unhealthy_and_in_no_majority() {
     let cluster = Cluster::start(3);
     let clients = cluster.clients();
     wait_for_answer(&clients[0], "/can-stop", 200, "ok");
+    // A node that is still creating this file would stop, instead of reporting the missing directory.
+    let spare = cluster.nodes[2].data().join("wal/spare-0");
+    wait_for("the log's spare file", TIMEOUT, || spare.exists().then_some(()));
     fs::rename(cluster.nodes[2].data(), cluster.folder().join("moved")).unwrap();
     for path in ["/livez", "/readyz", "/health"] {
         wait_for_answer(&clients[2], path, 503, "the data directory is missing");
