@@ -1,4 +1,4 @@
-//! When two replies count as the same. Every allowance that is made for a difference is here.
+//! When two replies count as the same. `deviations.rs` has the commands for which Valkey is no reference.
 
 use bytes::Bytes;
 use synod_resp::{Protocol, Reply, number};
@@ -20,7 +20,8 @@ pub fn are_equivalent(command: &[Bytes], is_mutated: bool, ours: &Reply, theirs:
         // Of two faults either may be named.
         (_, Reply::Error(a), Reply::Error(b)) => {
             let begins = |start: &str| [a, b].iter().any(|one| one.starts_with(start.as_bytes()));
-            begins("WRONGTYPE") || (is_mutated && begins("ERR syntax error"))
+            begins("WRONGTYPE")
+                || (is_mutated && (begins("ERR syntax error") || begins("ERR RANK can't be zero")))
         }
         (
             "ttl" | "pttl" | "expiretime" | "pexpiretime",
@@ -29,6 +30,15 @@ pub fn are_equivalent(command: &[Bytes], is_mutated: bool, ours: &Reply, theirs:
         ) => {
             let unit = if name.starts_with('p') { 1000 } else { 1 };
             (name.ends_with("ttl") || b / unit < NAMED) && a.abs_diff(*b) < DRIFT * unit as u64
+        }
+        (_, Reply::Array(a), Reply::Array(b))
+            if name.starts_with("georadius")
+                && !command.iter().any(|word| word == "asc" || word == "desc") =>
+        {
+            let (mut a, mut b) = (a.clone(), b.clone());
+            sort::<1>(&mut a);
+            sort::<1>(&mut b);
+            a == b
         }
         _ => plain(name, ours.clone()) == plain(name, theirs.clone()),
     }

@@ -1,6 +1,7 @@
 //! A partition beside a real Valkey: both get the same random commands, and must give the same replies,
 //! publish the same events, and end with the same keys. `SYNOD_REDIS_SEEDS=300` tries more of them.
 
+mod deviations;
 mod equivalence;
 mod eviction;
 mod families;
@@ -86,7 +87,9 @@ impl Both<'_> {
             if is_mutated {
                 generator.mutate(&mut command, WRONG);
             }
-            self.run(&command, is_mutated)?;
+            if !deviations::sorts_an_empty_number(&command, self.redis) {
+                self.run(&command, is_mutated)?;
+            }
             if generator.rng.u8(..150) == 0 {
                 self.partition.change_leader();
             }
@@ -119,11 +122,12 @@ impl Both<'_> {
             Err(format!("{}\n  ours  {ours:.160}\n  Redis {theirs:.160}", shown(command)))
         };
         let ours = self.partition.run(command);
-        if matches!(&ours, Reply::Error(why) if why.starts_with(b"MERGING") || is_accepted_by_mistake(command))
+        if let Reply::Error(why) = &ours
+            && (why.starts_with(b"MERGING") || deviations::is_accepted_by_mistake(command, why))
         {
             return Ok(ours);
         }
-        let theirs = self.redis.run(command);
+        let theirs = self.redis.run(&deviations::for_valkey(command));
         // Synod shortens a long name in this error.
         let lacks_member =
             |reply: &Reply| matches!(reply, Reply::Error(why) if why.starts_with(b"ERR member "));
@@ -136,16 +140,6 @@ impl Both<'_> {
             return differs(format!("{:?}", events.0), format!("{:?}", events.1));
         }
         Ok(ours)
-    }
-}
-
-/// Valkey 9.1.0 does not check the word `FIELDS` in these commands, and overflows at the smallest index.
-fn is_accepted_by_mistake(command: &[Bytes]) -> bool {
-    let [name, _, third, ..] = command else { return false };
-    match &name[..] {
-        b"hgetdel" | b"hpersist" | b"hpexpiretime" => third != "fields",
-        b"lset" => *third == i64::MIN.to_string(),
-        _ => false,
     }
 }
 
