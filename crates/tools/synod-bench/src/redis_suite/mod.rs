@@ -1,8 +1,8 @@
 //! `cargo xtask redis-suite`: Valkey's own tests judge Synod.
 //!
 //! The suite is `tests` of the source of Valkey 9.1.2 that the developer names; nothing of it is kept here.
-//! Each unit gets a fresh server, as an external one. It is measured by what Valkey itself passes with the
-//! same flags, so a case that is never reached has failed.
+//! Each unit gets a fresh server, as an external one. It is measured by the cases that run with these
+//! flags, so a case that is never reached has failed.
 
 mod eviction;
 mod known;
@@ -25,39 +25,39 @@ use outcome::Outcome;
 
 /// The units, and how many of their cases run against an external Valkey; `--port` counts them again.
 const UNITS: [(&str, usize); 31] = [
-    ("type/hash", 72),
-    ("type/incr", 23),
-    ("type/list", 220),
+    ("type/hash", 84),
+    ("type/incr", 31),
+    ("type/list", 254),
     ("type/list-2", 2),
     ("type/list-3", 11),
-    ("type/set", 95),
-    ("type/stream", 63),
-    ("type/stream-cgroups", 48),
+    ("type/set", 114),
+    ("type/stream", 73),
+    ("type/stream-cgroups", 59),
     // One more is there only for a server that allocates with jemalloc.
-    ("type/string", 74),
-    ("type/zset", 308),
-    ("keyspace", 52),
-    ("scan", 17),
-    ("expire", 58),
+    ("type/string", 104),
+    ("type/zset", 318),
+    ("keyspace", 59),
+    ("scan", 21),
+    ("expire", 67),
     ("hashexpire", 211),
-    ("sort", 52),
-    ("multi", 35),
-    ("scripting", 186),
+    ("sort", 54),
+    ("multi", 41),
+    ("scripting", 404),
     ("functions", 89),
     ("acl", 1),
-    ("pubsub", 29),
+    ("pubsub", 35),
     // Valkey runs none of these against an external server.
     ("pubsubshard", 0),
-    ("bitops", 45),
-    ("bitfield", 16),
-    ("geo", 59),
-    ("hyperloglog", 16),
-    ("dump", 9),
-    ("protocol", 19),
+    ("bitops", 50),
+    ("bitfield", 18),
+    ("geo", 73),
+    ("hyperloglog", 19),
+    ("dump", 11),
+    ("protocol", 29),
     ("quit", 3),
-    ("other", 15),
-    ("tracking", 51),
-    (eviction::UNIT, 20),
+    ("other", 20),
+    ("tracking", 59),
+    (eviction::UNIT, 18),
 ];
 
 /// Randomized cases that together take half of the suite's time.
@@ -163,7 +163,7 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
     }
     let Outcome { passed, cases_left_out, groups_left_out, .. } = all;
     let percent = 100.0 * passed as f64 / all_due as f64;
-    println!("redis-suite: {passed} of the {all_due} cases that Valkey passes: {percent:.2} %");
+    println!("redis-suite: {passed} of the {all_due} cases pass: {percent:.2} %");
     println!(
         "redis-suite: tags leave out {cases_left_out} cases and {groups_left_out} whole groups"
     );
@@ -189,7 +189,7 @@ enum Tested {
 
 struct UnitResult {
     unit: &'static str,
-    /// The number of cases that Valkey passes.
+    /// The number of its cases.
     due: usize,
     outcome: Outcome,
     seconds: u64,
