@@ -7,8 +7,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use synod::client::{Access, Credentials, Remote, RemoteOptions};
 use synod::tasks::{NewTask, Queue, Task, TaskState, WorkerOptions};
-use synod_request::tasks::{ClaimId, Command, Query, QueueCall};
-use synod_tables::{Ask, TableError, Tables};
+use synod_request::tasks::{Answer, ClaimId, Command, Query, QueueCall};
+use synod_tables::{Ask, Reply, TableError, Tables};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::web_client::WebClient;
 use synod_testkit::{TIMEOUT, refused, succeed};
@@ -82,6 +82,30 @@ async fn a_queue_keeps_all_its_tasks_while_it_gains_and_loses_partitions() {
     run(&format!("tasks cancel q {delayed}"));
     run("tasks partitions q 0");
     assert_eq!(run("tasks partitions q"), "0");
+}
+
+#[tokio::test]
+async fn partitions_take_no_task_before_workers_can_find_them() {
+    let cluster = Cluster::start(1);
+    let remote = Remote::new(&cluster.clients(), RemoteOptions::default()).unwrap();
+    let queue = Queue::new(&remote, "q").unwrap();
+    let ask = async |call| match remote.ask(Ask::Queue { queue: "q".into(), call }).await {
+        Ok(Reply::Queue(answer)) => answer,
+        other => panic!("{other:?}"),
+    };
+    // As from a client that remembers earlier partitions.
+    let submit = || {
+        let command = Command::Submit { tasks: Vec::new(), now_ms: 0 };
+        ask(QueueCall::Write { partition: 0, command })
+    };
+    for count in [1, 1, 2] {
+        // The first half of `set_partitions`.
+        assert_eq!(ask(QueueCall::Create(count)).await, Answer::Done);
+        assert_eq!(submit().await, Answer::Nothing);
+        tokio::try_join!(queue.set_partitions(count), queue.set_partitions(count)).unwrap();
+        assert_eq!(submit().await, Answer::Done);
+        queue.set_partitions(0).await.unwrap();
+    }
 }
 
 #[tokio::test]

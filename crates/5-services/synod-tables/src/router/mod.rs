@@ -69,6 +69,8 @@ struct RouteCache {
     leaders: BTreeMap<GroupId, NodeId>,
     /// The tables for which the catalog records that they may have messages.
     outboxes: BTreeSet<String>,
+    /// The IDs of the queues' tables that may take tasks.
+    published_queues: BTreeSet<GroupId>,
 }
 
 impl Router {

@@ -2,6 +2,7 @@
 
 use futures_util::future::try_join_all;
 use synod_base::{FormatVersion, GroupId, Wire};
+use synod_client::Kv;
 use synod_request::groups::{LeaderCall, PartitionKind};
 use synod_request::tasks::{Answer, Command, Query, QueueCall, Status};
 
@@ -23,13 +24,17 @@ impl Router {
             }
             QueueCall::Write { partition, command } => {
                 let command = command.for_format(has_format_5);
-                self.call_by_index(&table, partition, LeaderCall::Write(command.to_bytes())).await
+                let adds_tasks =
+                    matches!(command, Command::Submit { .. } | Command::SubmitIndexed { .. });
+                let call = LeaderCall::Write(command.to_bytes());
+                self.call_by_index(&table, partition, call, adds_tasks).await
             }
             QueueCall::Read { query: Query::Find(_), .. } if !has_format_5 => {
                 Ok(Answer::NotIndexed)
             }
             QueueCall::Read { partition, query } => {
-                self.call_by_index(&table, partition, LeaderCall::Read(query.to_bytes())).await
+                let call = LeaderCall::Read(query.to_bytes());
+                self.call_by_index(&table, partition, call, false).await
             }
         };
         match result {
@@ -39,10 +44,17 @@ impl Router {
     }
 
     /// A partition is never reported missing because of a stale cache.
-    async fn call_by_index(&self, name: &str, index: u32, call: LeaderCall) -> Result<Answer> {
+    async fn call_by_index(
+        &self,
+        name: &str,
+        index: u32,
+        call: LeaderCall,
+        adds_tasks: bool,
+    ) -> Result<Answer> {
         let (mut table, mut is_fresh) = (self.retry_context(name).table().await?, false);
         loop {
-            let result = match table.partitions.get(index as usize) {
+            let is_usable = !adds_tasks || self.is_queue_published(&table).await?;
+            let result = match table.partitions.get(index as usize).filter(|_| is_usable) {
                 Some(partition) => self.call_queue_group(name, partition.group, call.clone()).await,
                 None => Err(TableError::NoSuchTable(name.into())),
             };
@@ -51,6 +63,22 @@ impl Router {
             }
             (table, is_fresh) = (Box::pin(self.refresh(name)).await?, true);
         }
+    }
+
+    /// Whether the queue's key `partitions` leads workers and lookups to this table. Until then, only a
+    /// submitter that remembers the queue's earlier partitions would use it.
+    async fn is_queue_published(&self, table: &Table) -> Result<bool> {
+        if self.cache().published_queues.contains(&table.id()) {
+            return Ok(true);
+        }
+        let key = format!("synod/tasks/{}/partitions", &table.name[QUEUE_PREFIX.len()..]);
+        let found = Box::pin(self.kv.get(key)).await;
+        let (_, count) = found.map_err(|error| TableError::from(error).into_retryable())?;
+        let is_published = count.is_some_and(|own| own.value == table.partitions.len().to_string());
+        if is_published {
+            self.cache().published_queues.insert(table.id());
+        }
+        Ok(is_published)
     }
 
     async fn call_queue_group(

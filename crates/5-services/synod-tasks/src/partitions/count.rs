@@ -1,5 +1,6 @@
 //! The key that says how many partitions a queue has. It is written after they are created, and deleted
-//! after they are removed, so it covers every partition that can hold a task.
+//! after they are removed. Nodes refuse submissions to them until it is written, so it covers every
+//! partition that can hold a task.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use synod_base::{Revision, lock};
 use synod_client::{ClientError, Consistency, Kv};
 use synod_request::kv::{KeyRange, KeyValue, RangeRequest};
 use synod_request::tasks::QueueCall;
-use synod_tables::{MAX_QUEUE_PARTITIONS, Router};
+use synod_tables::{CATALOG_PREFIX, MAX_QUEUE_PARTITIONS, QUEUE_PREFIX, Router};
 use tokio::time::Instant;
 
 use super::calls::{Partitions, refusal};
@@ -27,20 +28,22 @@ impl<K: Kv> Queue<K> {
     /// It needs the role `root`, and may be repeated after any error.
     pub async fn set_partitions(&self, count: u32) -> Result<(), TaskError> {
         let key = self.keys.single(COUNT_KEY);
+        let seen = self.kv.get(key.clone()).await?.1.map_or(Revision(0), |own| own.mod_revision);
+        let change = Change::default().if_unchanged(&key, seen);
         let change = if count == 0 {
-            let seen =
-                self.kv.get(key.clone()).await?.1.map_or(Revision(0), |own| own.mod_revision);
             self.partitions.call(QueueCall::Remove).await?;
-            Change::default().if_unchanged(&key, seen).delete(key)
+            // Another client may have created new partitions, which rely on the key.
+            let table = format!("{CATALOG_PREFIX}{QUEUE_PREFIX}{}", self.partitions.queue());
+            change.if_unchanged(&table.into(), Revision(0)).delete(key)
         } else {
-            let seen = self.check_no_limits().await?;
+            let limits = self.check_no_limits().await?;
             self.partitions.call(QueueCall::Create(count)).await?;
-            Change::default().if_unchanged(&self.keys.single("limits"), seen).put(key, &count)
+            change.if_unchanged(&self.keys.single("limits"), limits).put(key, &count)
         };
-        let is_committed = change.commit_known(&self.kv).await?;
+        let is_set = change.commit_known(&self.kv).await? || self.partition_count().await? == count;
         *lock(&self.partitions.recent_count) = None;
         let changed = || refusal("the queue's settings were changed meanwhile: try again").into();
-        is_committed.then_some(()).ok_or_else(changed)
+        is_set.then_some(()).ok_or_else(changed)
     }
 
     /// The number of the queue's partitions. With 0, all its tasks are in the key-value store.
