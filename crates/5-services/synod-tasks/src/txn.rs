@@ -31,6 +31,11 @@ impl Change {
         Change(self.0.if_unchanged(key.clone(), seen))
     }
 
+    /// Requires that the key was not deleted since it was created at this revision.
+    pub(crate) fn if_created_at(self, key: Bytes, created: Revision) -> Self {
+        Change(self.0.if_created_at(key, created))
+    }
+
     /// Deletes a key, and requires it to be unchanged since it was read.
     pub(crate) fn take(self, found: &KeyValue) -> Self {
         self.if_unchanged(&found.key, found.mod_revision).delete(found.key.clone())

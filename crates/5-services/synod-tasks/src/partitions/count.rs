@@ -28,16 +28,19 @@ impl<K: Kv> Queue<K> {
     /// It needs the role `root`, and may be repeated after any error.
     pub async fn set_partitions(&self, count: u32) -> Result<(), TaskError> {
         let key = self.keys.single(COUNT_KEY);
-        let seen = self.kv.get(key.clone()).await?.1.map_or(Revision(0), |own| own.mod_revision);
-        let change = Change::default().if_unchanged(&key, seen);
+        let table = format!("{CATALOG_PREFIX}{QUEUE_PREFIX}{}", self.partitions.queue());
         let change = if count == 0 {
             self.partitions.call(QueueCall::Remove).await?;
             // Another client may have created new partitions, which rely on the key.
-            let table = format!("{CATALOG_PREFIX}{QUEUE_PREFIX}{}", self.partitions.queue());
-            change.if_unchanged(&table.into(), Revision(0)).delete(key)
+            Change::default().if_unchanged(&table.into(), Revision(0)).delete(key)
         } else {
             let limits = self.check_no_limits().await?;
             self.partitions.call(QueueCall::Create(count)).await?;
+            let found = self.kv.get(table.clone()).await?.1;
+            // Another client may have replaced the table before that read. This fails if its size differs.
+            self.partitions.call(QueueCall::Create(count)).await?;
+            let created = found.map_or(Revision(0), |own| own.create_revision);
+            let change = Change::default().if_created_at(table.into(), created);
             change.if_unchanged(&self.keys.single("limits"), limits).put(key, &count)
         };
         let is_set = change.commit_known(&self.kv).await? || self.partition_count().await? == count;
