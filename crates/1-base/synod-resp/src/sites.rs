@@ -79,7 +79,7 @@ pub struct Batch {
     /// The sender's cursor into the receiver's changes.
     pub cursor: Position,
     pub prefixes: BTreeSet<Bytes>,
-    /// In the order of their change numbers.
+    /// In the order of their change numbers. An incomplete batch may end with provisional deadlines.
     pub changes: Vec<Change>,
     /// Whether the sender has no later changes.
     pub is_complete: bool,

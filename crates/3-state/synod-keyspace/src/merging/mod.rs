@@ -3,12 +3,14 @@
 //! Commands run on these keys as on any other, and also report a [`Write`]. `db::merging` records it in the
 //! key's [`Element`]s, `leader::sites` exchanges them, and `commands::merging` makes merged ones visible.
 
+mod deadline;
 mod element;
 mod encoding;
 pub(crate) mod index;
 mod site;
 mod write;
 
+pub(crate) use deadline::{WRITTEN_AT, deadline_in};
 pub(crate) use element::{Element, WriteId};
 pub(crate) use encoding::{decode_elements, encode_elements};
 pub(crate) use site::{Link, Site, SiteConfig};

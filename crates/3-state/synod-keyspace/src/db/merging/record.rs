@@ -8,7 +8,7 @@ use crate::db::Db;
 use crate::error::{Result, corruption};
 use crate::header::MERGING_KEY;
 use crate::merging::index::{Entry, Row};
-use crate::merging::{Element, decode_elements, encode_elements};
+use crate::merging::{Element, WRITTEN_AT, deadline_in, decode_elements, encode_elements};
 use crate::patch::{put_varint, take_varint};
 use crate::system_trees::HIDDEN_KEYS;
 
@@ -17,8 +17,7 @@ use crate::system_trees::HIDDEN_KEYS;
 pub(crate) struct KeyRecord {
     pub name: Bytes,
     pub value: Element,
-    /// Its values are Unix milliseconds in eight bytes, big-endian, or empty for "never". With the bit
-    /// [`WRITTEN_AT`], a value is the time of a write to the key while it had no deadline.
+    /// `merging/deadline.rs` describes its values.
     pub deadline: Element,
     /// The key has expired, and is not yet deleted.
     pub is_hidden: bool,
@@ -32,8 +31,6 @@ pub(crate) struct KeyRecord {
     pub(super) change: Option<LinkId>,
     pub(super) has_changed_members: bool,
 }
-
-pub(super) const WRITTEN_AT: u64 = 1 << 63;
 
 const IS_HIDDEN: u8 = 1;
 const IS_VALUE_OMITTED: u8 = 2;
@@ -170,9 +167,4 @@ fn encode_key(db: &mut Db, name: &[u8]) {
     db.scratch.clear();
     db.scratch.extend_from_slice(&[MERGING_KEY, db.caller.db as u8]);
     db.scratch.extend_from_slice(name);
-}
-
-/// "Never" is the latest.
-fn deadline_in(value: &[u8]) -> u64 {
-    value.try_into().map_or(u64::MAX, u64::from_be_bytes)
 }

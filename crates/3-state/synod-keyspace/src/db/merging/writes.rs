@@ -1,13 +1,10 @@
 //! Records this site's writes and expirations in a key's elements.
 
-use bytes::Bytes;
-
 use super::KeyRecord;
-use super::record::WRITTEN_AT;
 use crate::db::Db;
 use crate::error::Result;
 use crate::kind::Kind;
-use crate::merging::{Amount, Element, Member, Write, WriteId};
+use crate::merging::{Amount, Element, Member, WRITTEN_AT, Write, WriteId};
 
 impl KeyRecord {
     /// Applies writes to the state that their command has seen, after deleting what it could not see.
@@ -54,6 +51,8 @@ impl KeyRecord {
     }
 
     fn apply_one(&mut self, db: &mut Db, write: &Write) -> Result<()> {
+        // The spare number, for the provisional form of a deadline.
+        db.site.next_write();
         let (id, now) = (db.site.next_write(), db.now());
         match write {
             Write::Delete | Write::Expired => self.delete(db)?,
@@ -118,8 +117,7 @@ impl KeyRecord {
     }
 
     fn assign_deadline(&mut self, id: WriteId, at: Option<u64>) {
-        let value = at.map_or_else(Bytes::new, |at| Bytes::copy_from_slice(&at.to_be_bytes()));
-        self.deadline.assign(id, 0, value, Amount::ZERO);
+        self.deadline.assign_deadline(id, at);
         self.change = Some(0);
     }
 }

@@ -6,6 +6,7 @@ use synod_resp::sites::{Batch, Change, LinkId, Position, SiteId, VersionVector};
 
 use super::knowledge::Knowledge;
 use super::model::{KEYS, Oracle, SiteModel, State};
+use super::provisional::is_provisional_row;
 use super::writes::{Element, Type, Writes};
 
 #[derive(Clone)]
@@ -105,7 +106,11 @@ impl Oracle {
         self.count(if batch.is_complete { "batches_complete" } else { "batches_partial" });
         for change in &batch.changes {
             let (key, writes) = self.row_of(change);
-            let sent = sent[key].restricted_to(writes);
+            let mut sent = sent[key].restricted_to(writes);
+            if !batch.is_complete && is_provisional_row(change) {
+                self.count("deadlines_provisional");
+                sent = self.keys[key].to_provisional(sent);
+            }
             self.on_forgotten_writes(site, batch.link, key, sent);
             self.transfer(site, key, sent);
         }
@@ -187,6 +192,7 @@ impl Oracle {
     fn transfer(&mut self, site: &mut SiteModel, key: usize, sent: Knowledge) {
         let (before, known) = (site.keys[key], &mut site.keys[key]);
         known.merge(sent);
+        self.keys[key].cancel_replaced(known);
         // Only the version vector may record these.
         let unseen = known.may_be_cancelled & !known.seen;
         site.links.values_mut().for_each(|end| end.forgettable[key] |= unseen);

@@ -2,12 +2,12 @@
 
 use super::commands::{Command, Effect};
 use super::model::{KEYS, Oracle, SiteModel};
-use super::writes::{Write, Writes};
+use super::writes::{Element, NEVER, Write, Writes};
 
 impl Oracle {
     /// Whether the history of the key has room for the writes of two more commands.
     pub fn has_room(&self, key: usize) -> bool {
-        self.keys[key].writes.len() + 4 <= Writes::BITS as usize
+        self.keys[key].writes.len() + 6 <= Writes::BITS as usize
     }
 
     pub fn is_certain(&self, site: &SiteModel, key: usize) -> bool {
@@ -17,7 +17,7 @@ impl Oracle {
     /// Whether the key certainly exists and has a deadline.
     pub fn has_deadline(&self, site: &SiteModel, key: usize) -> bool {
         let visible = self.keys[key].visible(site.keys[key].may_count, site.now_ms);
-        self.is_certain(site, key) && visible.is_some_and(|key| key.deadline_ms != super::NEVER)
+        self.is_certain(site, key) && visible.is_some_and(|key| key.deadline_ms != NEVER)
     }
 
     /// Whether the effect of the command is the same whichever uncertain writes count.
@@ -52,9 +52,15 @@ impl Oracle {
         site.links.values_mut().for_each(|end| end.forgettable[key] &= !counting);
         known.cancel(!in_some | effect.cancels);
         for (element, operation) in effect.writes {
+            let write = Write { site: site.id, time_ms: site.now_ms, element, operation };
+            if element == Element::Deadline {
+                history.provisional |= 1 << history.writes.len();
+                history.writes.push(write.clone());
+            }
             known.add(1 << history.writes.len());
-            history.writes.push(Write { site: site.id, time_ms: site.now_ms, element, operation });
+            history.writes.push(write);
         }
+        history.cancel_replaced(known);
     }
 
     fn predict(

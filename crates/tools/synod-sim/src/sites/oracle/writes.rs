@@ -16,6 +16,8 @@ pub struct KeyHistory {
     /// Those of them that arrived again together with a later increment of their site. They may count for
     /// as long as such an increment does.
     pub revivable: Writes,
+    /// The provisional deadlines. Each directly precedes its real one.
+    pub provisional: Writes,
 }
 
 #[derive(Clone, PartialEq, Debug)]
