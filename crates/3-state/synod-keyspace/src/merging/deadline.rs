@@ -1,7 +1,7 @@
 //! The element that holds a key's deadline, and its provisional form (`docs/formats/sites.md`).
 //!
-//! A value is Unix milliseconds in eight bytes, big-endian, or empty for "never". Clocks do not decide between
-//! deadlines, so a share's `time_ms` says instead whether it has, or is, a provisional form.
+//! A value is Unix milliseconds in eight bytes, big-endian, or empty for "never". Clocks do not decide
+//! between deadlines, so a share's `time_ms` says instead whether it has, or is, a provisional form.
 
 use bytes::Bytes;
 
