@@ -41,6 +41,18 @@ impl Element {
         was_live
     }
 
+    /// Cancels the shares that end at or before one of these writes. Returns whether there were any.
+    pub fn delete_up_to(&mut self, writes: &[WriteId]) -> bool {
+        let mut has_changed = false;
+        for share in self.0.iter_mut().filter(|own| own.is_live()) {
+            if writes.iter().any(|id| id.site == share.site && share.last <= id.number) {
+                share.cancel_all();
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
     /// `sum` is the value for a score, and otherwise zero.
     pub fn assign(&mut self, id: WriteId, time_ms: u64, value: Bytes, sum: Amount) {
         self.delete();
@@ -158,11 +170,11 @@ impl Element {
 }
 
 impl Share {
-    fn new(WriteId { site, number }: WriteId) -> Share {
+    pub fn new(WriteId { site, number }: WriteId) -> Share {
         Share { site, first: number, last: number, ..Share::default() }
     }
 
-    fn is_live(&self) -> bool {
+    pub fn is_live(&self) -> bool {
         self.cut < self.last
     }
 
@@ -170,11 +182,11 @@ impl Share {
         self.is_live() && (self.value.is_none() || self.last > self.first)
     }
 
-    fn cancel(&mut self, cut: u64, cut_sum: Amount) {
+    pub fn cancel(&mut self, cut: u64, cut_sum: Amount) {
         (self.cut, self.cut_sum, self.value, self.time_ms) = (cut, cut_sum, None, 0);
     }
 
-    fn cancel_all(&mut self) {
+    pub fn cancel_all(&mut self) {
         self.cancel(self.last, self.sum);
     }
 

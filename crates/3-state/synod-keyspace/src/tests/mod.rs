@@ -13,6 +13,7 @@ mod moving;
 mod partition;
 mod recent_commands;
 mod redis;
+mod site_deadlines;
 mod sites;
 mod standalone;
 

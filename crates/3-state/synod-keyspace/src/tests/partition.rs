@@ -76,6 +76,10 @@ impl Partition {
         assert!(matches!(answer, Answer::Stats(_)), "{answer:?}");
     }
 
+    pub fn limit_batch_rows(&mut self, rows: usize) {
+        self.leader.limit_batch_rows(rows);
+    }
+
     /// The new one has only what is in the engine.
     pub fn change_leader(&mut self) {
         self.write(true);

@@ -24,11 +24,11 @@ fn try_call(site: &mut Partition, request: SiteRequest) -> Result<SiteResponse, 
     }
 }
 
-fn call(site: &mut Partition, request: SiteRequest) -> SiteResponse {
+pub(super) fn call(site: &mut Partition, request: SiteRequest) -> SiteResponse {
     try_call(site, request).unwrap()
 }
 
-fn status(site: &mut Partition) -> PartitionStatus {
+pub(super) fn status(site: &mut Partition) -> PartitionStatus {
     let SiteResponse::Status(status) = call(site, SiteRequest::Status) else { panic!() };
     status
 }
@@ -59,8 +59,12 @@ fn linked_with(now: u64, prefixes: BTreeSet<Bytes>) -> [Partition; 2] {
 }
 
 fn read(from: &mut Partition, to: &mut Partition) -> Batch {
-    let SiteResponse::Cursor(after) = call(to, SiteRequest::Cursor(LINK)) else { panic!() };
-    let request = SiteRequest::Read { link: LINK, after, version: None };
+    read_link(from, to, LINK)
+}
+
+pub(super) fn read_link(from: &mut Partition, to: &mut Partition, link: u64) -> Batch {
+    let SiteResponse::Cursor(after) = call(to, SiteRequest::Cursor(link)) else { panic!() };
+    let request = SiteRequest::Read { link, after, version: None };
     let SiteResponse::Batch(batch) = call(from, request) else { panic!() };
     batch
 }
@@ -267,10 +271,14 @@ fn an_expiry_in_steps_ends_before_a_later_member_is_merged() {
     a.run(&Vec::from_iter(words("sadd large").into_iter().chain(members)));
     a.run(&words("expire large 1"));
     b.wall_clock_ms += 5000;
-    b.run(&words("sadd large later"));
+    for line in ["sadd other m", "sadd large later", "pexpireat other 11000"] {
+        b.run(&words(line));
+    }
     let merge = SiteRequest::Merge(read(&mut b, &mut a));
     a.wall_clock_ms += 5000;
     assert_eq!(call(&mut a, merge), SiteResponse::Pending);
+    // The sender may be lost now, so the other key must be whole.
+    assert_eq!(a.run(&words("pexpiretime other")), Reply::Int(11_000));
     copy(&mut b, &mut a);
     assert_eq!(a.run(&words("scard large")), Reply::Int(1));
     assert_eq!(a.run(&words("sismember large later")), Reply::Int(1));
@@ -325,4 +333,29 @@ fn members_that_were_added_after_persist_outlast_a_cut_between_two_batches() {
     b.wall_clock_ms += 20_000;
     copy(&mut a, &mut b);
     assert_eq!(b.run(&words("scard k")), Reply::Int(5001));
+}
+
+#[test]
+fn members_behind_a_large_string_arrive_with_their_deadline() {
+    let [mut a, mut b] = linked(1000);
+    let members = (0..5000).map(|member| Bytes::from(format!("m{member}")));
+    a.run(&Vec::from_iter(words("sadd k").into_iter().chain(members)));
+    a.run(&words("pexpireat k 11000"));
+    b.run(&words(&format!("set k {} pxat 11000", "v".repeat(1 << 20))));
+    copy(&mut b, &mut a);
+    b.run(&words("del k"));
+    let batch = read(&mut a, &mut b);
+    assert!(!batch.is_complete && batch.changes.iter().all(|change| change.state.len() < 100));
+    call(&mut b, SiteRequest::Merge(batch));
+    assert_eq!(b.run(&words("pexpiretime k")), Reply::Int(11_000));
+}
+
+#[test]
+fn writes_without_a_ttl_between_two_batches_leave_the_later_members_their_deadline() {
+    let [mut a, mut b] = with_part_of_a_set();
+    for line in ["set k 0", "incr k", "del k"] {
+        b.run(&words(line));
+    }
+    copy(&mut a, &mut b);
+    assert_eq!(b.run(&words("pexpiretime k")), Reply::Int(11_000));
 }

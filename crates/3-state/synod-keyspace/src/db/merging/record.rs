@@ -83,20 +83,26 @@ impl KeyRecord {
     }
 
     /// Merges another site's value and deadline. Returns whether anything changed.
-    pub fn merge(&mut self, db: &Db, [value, deadline]: &[Element; 2], link: LinkId) -> bool {
+    pub fn merge(&mut self, db: &mut Db, theirs: &[Element; 2], link: LinkId) -> Result<bool> {
+        let ([value, deadline], old_deadline) = (theirs, self.deadline.clone());
         let seen = |site| db.site.seen(site);
-        let has_changed = self.value.merge(value, seen) | self.deadline.merge(deadline, seen);
+        let has_new_value = self.value.merge(value, seen);
+        self.deadline.merge_deadline(deadline, seen);
+        if !self.deadline.is_live() && self.visible_kind(db)?.is_some() {
+            self.deadline.apply_fallback_deadlines();
+        }
+        let has_changed = has_new_value || self.deadline != old_deadline;
         if has_changed {
             let is_theirs = self.value == *value && self.deadline == *deadline;
             self.change = Some(if is_theirs { link } else { 0 });
         }
-        has_changed
+        Ok(has_changed)
     }
 
     /// Of the value and the deadline. Returns whether there were any to drop.
     pub fn drop_tombstones(&mut self, db: &Db) -> bool {
         let seen = |site| db.site.seen(site);
-        self.value.drop_tombstones(seen) | self.deadline.drop_tombstones(seen)
+        self.value.drop_tombstones(seen) | self.deadline.drop_deadline_tombstones(seen)
     }
 
     /// The latest deadline, unless a site that did not know it has written the key after it passed.
@@ -111,15 +117,17 @@ impl KeyRecord {
         self.deadline.values().any(|(_, value)| value.is_empty())
     }
 
-    /// Whether it is this site's job to delete the key when it expires.
+    /// Whether it is this site's job to delete the key when it expires. A fallback only hides it, because
+    /// version 0.3.0 may have sent the members of a new key of this name, and not yet its deadline.
     pub fn is_deleted_here(&self, db: &Db) -> bool {
         let (at, mut all) = (self.expires_at(), self.deadline.values());
         all.any(|(site, value)| Some(deadline_in(value)) == at && db.site.expires_for(site))
+            && !self.deadline.is_fallback_deadline()
     }
 
     fn update_index(&mut self, db: &mut Db) -> Result<()> {
-        // A site that had the deadline but not all members would let those members outlive it.
-        if self.change.is_none() && self.has_changed_members && self.deadline.is_live() {
+        // Members could outlive the deadline at a site that had it, or its tombstone, before their changes.
+        if self.change.is_none() && self.has_changed_members && self.entry.number != 0 {
             self.change = Some(Row::at(db, self.entry.number)?.source);
         }
         let has_tombstones = self.value.has_tombstones() || self.deadline.has_tombstones();

@@ -50,8 +50,29 @@ impl KeyRecord {
         Ok(())
     }
 
+    /// Completes a deletion of which only the deadline's tombstones have arrived. If their sender were lost,
+    /// the deleted writes would stay without a TTL. Returns whether there were any.
+    pub fn complete_deletion(&mut self, db: &mut Db) -> Result<bool> {
+        let deleted = self.deadline.deleted_writes();
+        if deleted.is_empty() {
+            return Ok(false);
+        }
+        let (mut has_changed, mut rank) = (self.value.delete_up_to(&deleted), 0);
+        while let Some(mut own) = self.live_member(db, rank)? {
+            if own.element.delete_up_to(&deleted) {
+                self.save_member(db, &mut own, 0)?;
+                has_changed = true;
+            }
+            rank += u64::from(own.element.is_live());
+        }
+        if has_changed {
+            self.change = Some(0);
+        }
+        Ok(has_changed)
+    }
+
     fn apply_one(&mut self, db: &mut Db, write: &Write) -> Result<()> {
-        // The spare number, for the provisional form of a deadline.
+        // For the provisional deadline, which version 0.3.0 would cancel if a vector could end at its number.
         db.site.next_write();
         let (id, now) = (db.site.next_write(), db.now());
         match write {
@@ -113,6 +134,10 @@ impl KeyRecord {
             self.assign_deadline(id, at);
         } else if !self.is_persistent() {
             self.assign_deadline(id, Some(WRITTEN_AT | now));
+        } else {
+            // A new "never" would win over a concurrent `EXPIRE`. This only rules out a fallback.
+            self.deadline.increment(id, |sum| sum);
+            self.change = Some(0);
         }
     }
 

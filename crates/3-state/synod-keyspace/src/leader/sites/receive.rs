@@ -1,6 +1,8 @@
 //! Merges a batch from another site. Everything is checked first, and its elements and the cursor then go
 //! into one patch. A batch that meets an unfinished expiry is merged in part, and is then sent again.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use synod_resp::limits::{DATABASES, MAX_KEY_BYTES};
 use synod_resp::sites::{Batch, Change, LinkId, Position, SiteResponse};
@@ -39,7 +41,13 @@ impl Leader {
             return Err(format!("ERR site {} is out of space", db.site.config.name).into());
         }
         let states = batch.changes.iter().map(|change| check(db, change));
-        for (state, change) in states.collect::<Result<Vec<_>>>()?.into_iter().zip(&batch.changes) {
+        // After an unfinished expiry, the keys that were begun. They must not stay without their deadline.
+        let mut to_complete: Option<BTreeSet<(u32, &Bytes)>> = None;
+        for (index, state) in states.collect::<Result<Vec<_>>>()?.into_iter().enumerate() {
+            let change = &batch.changes[index];
+            if to_complete.as_ref().is_some_and(|keys| !keys.contains(&key_of(change))) {
+                continue;
+            }
             let merge = |db: &mut Db| {
                 let record = load_after_expiry(db, &change.key)?;
                 record.map(|record| merge_state(db, record, state, batch.link)).transpose()
@@ -47,11 +55,19 @@ impl Leader {
             let merged = self.db.without_limits(|db| db.with_db(change.db, merge))?;
             self.publish_effects();
             if merged.is_none() {
-                return Ok(SiteResponse::Pending);
+                let begun = || batch.changes[..index].iter().map(key_of).collect();
+                to_complete.get_or_insert_with(begun).remove(&key_of(change));
             }
+        }
+        if to_complete.is_some() {
+            return Ok(SiteResponse::Pending);
         }
         advance(&mut self.db, batch, acknowledged).map(|()| SiteResponse::Cursor(batch.up_to))
     }
+}
+
+fn key_of(change: &Change) -> (u32, &Bytes) {
+    (change.db, &change.key)
 }
 
 /// Fails with `Locked` if the key is lent.
@@ -87,10 +103,14 @@ fn load_after_expiry(db: &mut Db, name: &Bytes) -> Result<Option<KeyRecord>> {
 
 fn merge_state(db: &mut Db, mut record: KeyRecord, state: State, link: LinkId) -> Result<()> {
     match state {
-        State::Key(theirs) if record.merge(db, &theirs, link) => {
-            show(db, record, Changed::NoMember)
+        State::Key(theirs) => {
+            let had_ttl = record.expires_at().is_some();
+            if !record.merge(db, &theirs, link)? {
+                return Ok(());
+            }
+            let has_deleted = had_ttl && record.complete_deletion(db)?;
+            show(db, record, if has_deleted { Changed::AnyMember } else { Changed::NoMember })
         }
-        State::Key(_) => Ok(()),
         State::Member(member, theirs) => {
             let mut own = record.member(db, member)?;
             if !own.element.merge(&theirs, |site| db.site.seen(site)) {

@@ -69,7 +69,8 @@ impl Leader {
 fn read_batch(db: &mut Db, read: &WaitingRead, max_rows: usize) -> Result<Batch> {
     let link = link_mut(db, read.link)?.clone();
     let (mut walk, mut up_to) = (rows_after(db, read.after.number)?, db.site.position);
-    let (mut changes, mut rows) = (Changes::default(), 0);
+    let max_provisional_bytes = MAX_PROVISIONAL_BYTES / BATCH_ROWS * max_rows;
+    let (mut changes, mut rows) = (Changes { max_provisional_bytes, ..Changes::default() }, 0);
     while let Some(item) = walk.next(db)? {
         if rows == max_rows || changes.bytes >= BATCH_BYTES {
             up_to.number = number_of(&item.key) - 1;
@@ -77,15 +78,14 @@ fn read_batch(db: &mut Db, read: &WaitingRead, max_rows: usize) -> Result<Batch>
         }
         let row = Row::decode(&item.value)?;
         (rows, changes.bytes) = (rows + 1, changes.bytes + item.value.len());
-        if row.member.is_none() {
-            changes.remove_provisional(&row);
-        }
-        if row.source != read.link {
+        // The receiver derives fallback deadlines when it merges this row, so it follows all new members.
+        let follows_members = row.member.is_none() && changes.remove_provisional(&row);
+        if row.source != read.link || follows_members {
             db.with_db(row.db, |db| changes.add(db, row))?;
         }
     }
     let (site, is_complete) = (&db.site, up_to == db.site.position);
-    let provisional = changes.provisional.into_values().flatten();
+    let provisional = changes.provisional.into_values();
     Ok(Batch {
         link: read.link,
         after: read.after,
@@ -105,7 +105,9 @@ struct Changes {
     indexed: Vec<Change>,
     /// For each key whose members have begun and whose own row is still to come. Without it, those members
     /// would expire at an outdated deadline, or never if this site were lost.
-    provisional: BTreeMap<(u32, Bytes), Option<Change>>,
+    provisional: BTreeMap<(u32, Bytes), Change>,
+    /// Shrinks with the simulator's batches, so that its short strings also exceed it.
+    max_provisional_bytes: usize,
     bytes: usize,
 }
 
@@ -114,7 +116,7 @@ impl Changes {
         let change = if let Some(member) = &row.member {
             let record = KeyRecord::load(db, &row.key)?;
             let own = record.member(db, member.clone())?;
-            if own.element.is_live() && record.deadline.is_live() {
+            if own.element.is_live() {
                 self.add_provisional(db, &row, record)?;
             }
             change_of(&row, member.0.clone(), &[&own.element])
@@ -132,30 +134,33 @@ impl Changes {
         if self.provisional.contains_key(&key) {
             return Ok(());
         }
-        let change = provisional_row(db, row, record)?;
-        self.bytes += change.as_ref().map_or(0, |own| own.key.len() + own.state.len());
+        let change = provisional_row(db, row, record, self.max_provisional_bytes)?;
+        self.bytes += change.key.len() + change.state.len();
         self.provisional.insert(key, change);
         Ok(())
     }
 
-    fn remove_provisional(&mut self, row: &Row) {
-        if let Some(Some(change)) = self.provisional.remove(&(row.db, row.key.clone())) {
-            self.bytes -= change.key.len() + change.state.len();
-        }
+    /// Returns whether there was one.
+    fn remove_provisional(&mut self, row: &Row) -> bool {
+        let removed = self.provisional.remove(&(row.db, row.key.clone()));
+        self.bytes -= removed.as_ref().map_or(0, |own| own.key.len() + own.state.len());
+        removed.is_some()
     }
 }
 
-/// `None` if a large string hides the members: with one of them, it might not fit into a message.
-fn provisional_row(db: &mut Db, row: &Row, mut record: KeyRecord) -> Result<Option<Change>> {
-    if record.value.is_live() {
-        if db.peek(&row.key)?.is_some_and(|own| own.length > MAX_PROVISIONAL_BYTES as u64) {
-            return Ok(None);
-        }
-        record = KeyRecord::load_with_value(db, &row.key)?;
-    }
+/// Leaves out a large string that hides the members: with one of them, it might not fit into a message.
+fn provisional_row(db: &mut Db, row: &Row, record: KeyRecord, max_bytes: usize) -> Result<Change> {
     let deadline = record.deadline.into_provisional_deadline();
-    let change = deadline.map(|own| change_of(row, Bytes::new(), &[&record.value, &own]));
-    Ok(change.filter(|own| own.state.len() <= MAX_PROVISIONAL_BYTES))
+    let with = |value: &Element| change_of(row, Bytes::new(), &[value, &deadline]);
+    if !record.value.is_live() {
+        return Ok(with(&record.value));
+    } else if db.peek(&row.key)?.is_none_or(|own| own.length <= max_bytes as u64) {
+        let whole = with(&KeyRecord::load_with_value(db, &row.key)?.value);
+        if whole.state.len() <= max_bytes {
+            return Ok(whole);
+        }
+    }
+    Ok(with(&Element::default()))
 }
 
 fn change_of(row: &Row, member: Bytes, elements: &[&Element]) -> Change {

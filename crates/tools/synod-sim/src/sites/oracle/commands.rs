@@ -116,6 +116,8 @@ impl Command {
                     writes.push(deadline(UNSET));
                 } else if old_deadline_ms != NEVER {
                     writes.push(deadline(old_deadline_ms));
+                } else {
+                    writes.push((Element::Deadline, Operation::Increment(0)));
                 }
                 (reply.to_string(), write(kind, writes))
             }

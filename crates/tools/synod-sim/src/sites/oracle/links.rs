@@ -6,7 +6,6 @@ use synod_resp::sites::{Batch, Change, LinkId, Position, SiteId, VersionVector};
 
 use super::knowledge::Knowledge;
 use super::model::{KEYS, Oracle, SiteModel, State};
-use super::provisional::is_provisional_row;
 use super::writes::{Element, Type, Writes};
 
 #[derive(Clone)]
@@ -107,12 +106,14 @@ impl Oracle {
         for change in &batch.changes {
             let (key, writes) = self.row_of(change);
             let mut sent = sent[key].restricted_to(writes);
-            if !batch.is_complete && is_provisional_row(change) {
-                self.count("deadlines_provisional");
-                sent = self.keys[key].to_provisional(sent);
+            if !batch.is_complete {
+                sent = self.conveyed(key, change, sent);
             }
             self.on_forgotten_writes(site, batch.link, key, sent);
             self.transfer(site, key, sent);
+            if change.member.is_empty() {
+                self.allow_early_deletion(site, key);
+            }
         }
         // Whatever the batches have left out, the site must now behave as if it had it.
         if batch.is_complete {
@@ -183,10 +184,26 @@ impl Oracle {
     ) {
         let (history, cancelled) = (&mut self.keys[key], site.keys[key].cancelled());
         let again = sent.may_count & site.links[&link].forgettable[key];
-        history.revivable |= history.extended_by(again, sent.may_count & !cancelled);
+        let members = history.select(|element| element != Element::Deadline);
+        history.revivable |= history.extended_by(again & members, sent.may_count & !cancelled);
         if again & sent.uncancelled() & cancelled != 0 {
             self.count("deleted_writes_resent");
         }
+    }
+
+    /// A key without a deadline may lose deleted writes before their tombstones arrive.
+    fn allow_early_deletion(&mut self, site: &mut SiteModel, key: usize) {
+        let (history, known) = (&self.keys[key], &mut site.keys[key]);
+        let counting = known.uncancelled();
+        if counting == 0
+            || history.unreplaced(*known) & known.seen & !(known.may_be_cancelled >> 1) != 0
+            || history.iter(counting).any(|write| write.element == Element::Deadline)
+        {
+            return;
+        }
+        let deleted = self.states.values().fold(0, |all, own| all | own[key].may_be_cancelled);
+        known.may_be_cancelled |= counting & deleted;
+        self.count("deletions_early");
     }
 
     fn transfer(&mut self, site: &mut SiteModel, key: usize, sent: Knowledge) {

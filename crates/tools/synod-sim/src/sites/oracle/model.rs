@@ -89,7 +89,8 @@ impl Oracle {
         }
     }
 
-    /// Each set of writes that may be the uncancelled ones. `None` if there are too many to try.
+    /// Each set of writes that may be the uncancelled ones. `None` if there are too many to try, or if
+    /// the fallback deadlines are uncertain.
     pub(super) fn candidates(
         &self,
         site: &SiteModel,
@@ -101,7 +102,8 @@ impl Oracle {
         let open = known.uncertain() | revived;
         let subsets =
             std::iter::successors(Some(open), move |set| Some(set.checked_sub(1)? & open));
-        (open.count_ones() <= MAX_UNCERTAIN_WRITES).then(|| subsets.map(move |set| certain | set))
+        (open.count_ones() <= MAX_UNCERTAIN_WRITES && !history.are_fallbacks_uncertain(known))
+            .then(|| subsets.map(move |set| certain | set))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::commands::{Command, Effect};
 use super::model::{KEYS, Oracle, SiteModel};
-use super::writes::{Element, NEVER, Write, Writes};
+use super::writes::{Element, NEVER, Visible, Write, Writes};
 
 impl Oracle {
     /// Whether the history of the key has room for the writes of two more commands.
@@ -16,7 +16,7 @@ impl Oracle {
 
     /// Whether the key certainly exists and has a deadline.
     pub fn has_deadline(&self, site: &SiteModel, key: usize) -> bool {
-        let visible = self.keys[key].visible(site.keys[key].may_count, site.now_ms);
+        let visible = self.visible(site, key, site.keys[key].may_count);
         self.is_certain(site, key) && visible.is_some_and(|key| key.deadline_ms != NEVER)
     }
 
@@ -46,6 +46,9 @@ impl Oracle {
             }
         }
         let Some(effect) = found else { return self.report(site, key, command, reply) };
+        if self.keys[key].with_fallbacks(site.keys[key], in_some) != in_some {
+            self.count("deadlines_fallback");
+        }
         let (history, known) = (&mut self.keys[key], &mut site.keys[key]);
         let counting = in_all & !history.revivable;
         known.add(counting);
@@ -70,7 +73,12 @@ impl Oracle {
         command: Command,
         writes: Writes,
     ) -> (String, Effect) {
-        command.predict(&self.keys[key], self.keys[key].visible(writes, site.now_ms).as_ref())
+        command.predict(&self.keys[key], self.visible(site, key, writes).as_ref())
+    }
+
+    fn visible(&self, site: &SiteModel, key: usize, writes: Writes) -> Option<Visible> {
+        let history = &self.keys[key];
+        history.visible(history.with_fallbacks(site.keys[key], writes), site.now_ms)
     }
 
     fn report(&mut self, site: &SiteModel, key: usize, command: Command, reply: &str) {

@@ -102,9 +102,9 @@ impl KeyHistory {
 
     pub fn deadline_ms(&self, uncancelled: Writes) -> i64 {
         let latest = self.iter(uncancelled).filter_map(Write::deadline_ms).max().unwrap_or(NEVER);
-        let mut unset = self
-            .iter(uncancelled)
-            .filter(|write| write.element == Element::Deadline && write.deadline_ms().is_none());
+        let is_unset = (Element::Deadline, Operation::Assign(Value::Number(UNSET)));
+        let mut unset =
+            self.iter(uncancelled).filter(|own| (own.element, own.operation) == is_unset);
         if unset.any(|write| write.time_ms as i64 > latest) { NEVER } else { latest }
     }
 

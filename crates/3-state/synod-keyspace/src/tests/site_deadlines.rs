@@ -1,0 +1,276 @@
+//! A seeded search for deadlines that are lost or misapplied when a collection arrives in several batches.
+//! Unlike the simulator's oracle, it knows nothing of provisional deadlines.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use synod_resp::sites::{PartitionStatus, SiteRequest, SiteResponse};
+use synod_resp::{Protocol, Reply};
+
+use super::partition::Partition;
+use super::sites::{call, read_link, status};
+use super::words;
+
+const LAST_DEADLINE_MS: u64 = 100_000;
+const NO_TTL: Reply = Reply::Int(-1);
+
+#[test]
+fn a_key_has_a_ttl_exactly_if_its_writers_gave_it_one() {
+    for seed in synod_features::seeds(synod_features::by_tier(100, 3000)) {
+        let mut sites = Sites::new(seed);
+        sites.write_with_ttls();
+        sites.lose_one();
+        sites.write_with_ttls();
+        sites.converge();
+        if sites.rng.bool() {
+            sites.all.iter_mut().for_each(|site| site.wall_clock_ms += LAST_DEADLINE_MS);
+            sites.converge();
+            assert_eq!(sites.run(0, "exists k"), Reply::Int(0), "{}", sites.log);
+        }
+        sites.run(0, "del k");
+        sites.converge();
+        sites.write_without_ttls();
+    }
+}
+
+#[test]
+fn the_deadline_of_a_lost_site_does_not_apply_to_a_write_after_persist() {
+    for seed in 0..5 {
+        let mut sites = Sites::new(seed);
+        let lost = sites.all.len() - 1;
+        sites.run(0, "sadd k old");
+        sites.run(0, "expire k 100");
+        sites.converge();
+        sites.run(0, "persist k");
+        sites.run(lost, "sadd k 1 2 3 4 5 6");
+        sites.send(lost, 0);
+        sites.lose_one();
+        sites.converge();
+        sites.run(0, "sadd k new");
+        sites.run(1, "del k");
+        sites.converge();
+        assert_eq!(sites.run(0, "ttl k"), NO_TTL);
+    }
+}
+
+#[test]
+fn members_do_not_outlive_their_deadline_if_a_lost_site_had_dropped_their_tombstones() {
+    let mut sites = Sites::new(0);
+    let lost = sites.all.len() - 1;
+    sites.run(lost, "sadd k old");
+    sites.run(lost, "expire k 1000");
+    while sites.send(lost, 0) {}
+    for index in 0..lost {
+        call(&mut sites.all[lost], SiteRequest::Unlink(format!("site{index}")));
+    }
+    sites.run(lost, "del k");
+    sites.all[lost].bytes_at_rest();
+    sites.link(lost, 1);
+    sites.run(lost, "sadd k new");
+    sites.run(lost, "del k");
+    while sites.send(lost, 1) {}
+    while sites.send(1, 0) {}
+    sites.lose_one();
+    sites.converge();
+    assert_eq!(sites.run(0, "ttl k"), Reply::Int(-2));
+}
+
+#[test]
+fn the_deadline_of_a_lost_site_does_not_apply_to_an_offline_write_without_a_ttl() {
+    let [counter, set] =
+        [["set k 0", "set k 0", "incr k"], ["sadd k old", "expire k 9", "sadd k new"]];
+    for (writer, [create, change, write]) in [(0, counter), (1, counter), (0, set), (1, set)] {
+        let mut sites = Sites::new(0);
+        let lost = sites.all.len() - 1;
+        for line in [create, change, "persist k"] {
+            sites.run(writer, line);
+        }
+        sites.converge();
+        for line in ["del k", "sadd k 1 2 3 4 5 6", "expire k 10"] {
+            sites.run(lost, line);
+        }
+        while !matches!(sites.run(1, "ttl k"), Reply::Int(0..)) {
+            assert!(sites.send(lost, 1));
+        }
+        sites.lose_one();
+        sites.all[1].wall_clock_ms += 20_000;
+        assert_eq!(sites.run(1, "exists k"), Reply::Int(0));
+        sites.run(0, write);
+        sites.converge();
+        assert_eq!(sites.run(0, "ttl k"), NO_TTL, "{}", sites.log);
+    }
+}
+
+#[test]
+fn a_write_during_a_transfer_does_not_undo_its_expire() {
+    let mut sites = Sites::new(0);
+    for line in ["sadd k old", "expire k 100", "persist k"] {
+        sites.run(1, line);
+    }
+    sites.converge();
+    sites.run(0, "pexpireat k 50000");
+    sites.run(0, "sadd k 1 2 3 4 5 6");
+    sites.send(0, 1);
+    assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000));
+    sites.run(1, "sadd k new");
+    sites.converge();
+    assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000));
+}
+
+/// Each site is linked to every other.
+struct Sites {
+    all: Vec<Partition>,
+    rng: Rng,
+    log: String,
+}
+
+impl Sites {
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        let new = |index| Partition::new(Protocol::Resp2, 1000 + index);
+        let mut all = Vec::from_iter((0..rng.u64(3..=4)).map(new));
+        for (index, site) in all.iter_mut().enumerate() {
+            site.limit_batch_rows(rng.usize(1..=4));
+            call(site, SiteRequest::Name(format!("site{index}")));
+            call(site, SiteRequest::Declare { prefixes: ["k".into()].into(), is_dry_run: false });
+        }
+        let mut sites = Sites { all, rng, log: format!("seed {seed}") };
+        for (from, to) in sites.pairs() {
+            sites.link(from, to);
+        }
+        sites
+    }
+
+    fn link(&mut self, from: usize, to: usize) {
+        let PartitionStatus { name, site, .. } = status(&mut self.all[to]);
+        call(&mut self.all[from], SiteRequest::Link { link: link_of(from, to), name, site });
+    }
+
+    fn write_with_ttls(&mut self) {
+        for _ in 0..self.rng.u32(..40) {
+            let (from, to) = self.random_pair();
+            let expire = format!("pexpireat k {}", self.rng.u64(2000..LAST_DEADLINE_MS));
+            let member = self.rng.u8(..8);
+            match self.rng.u32(..24) {
+                0..3 => {
+                    for other in member..8 {
+                        self.run(to, &format!("sadd k {other}"));
+                    }
+                    self.run(to, &format!("{expire} nx"));
+                }
+                3 => {
+                    self.run(to, &format!("set k {}", "v".repeat(2 << member)));
+                    self.run(to, &expire);
+                }
+                4 => _ = self.run(to, &expire),
+                5 => _ = self.run(to, &format!("srem k {member}")),
+                6..9 => _ = self.run(to, "del k"),
+                9 => {
+                    self.all[to].wall_clock_ms += 20_000;
+                    self.log += &format!("\n{to}: 20 s pass");
+                }
+                10..13 => while self.send(from, to) {},
+                _ => _ = self.send(from, to),
+            }
+            assert_ne!(self.all[to].run(&words("ttl k")), NO_TTL, "{}", self.log);
+        }
+    }
+
+    /// A new member must stay unless a `DEL` has seen it.
+    fn write_without_ttls(&mut self) {
+        if self.rng.bool() {
+            self.run(0, "sadd k old");
+            self.run(0, "expire k 1000");
+            self.converge();
+        }
+        let old = self.members(0);
+        let mut expected = old.clone();
+        for step in 0..40 {
+            let (from, to) = self.random_pair();
+            match self.rng.u32(..16) {
+                0..2 => {
+                    self.run(to, "persist k");
+                    for index in 0..self.rng.u32(..4) {
+                        self.run(to, &format!("sadd k new{step}.{index}"));
+                        expected.insert(Bytes::from(format!("new{step}.{index}")));
+                    }
+                }
+                2 => {
+                    self.run(to, "expire k 1000");
+                    self.run(to, "persist k");
+                }
+                3 | 4 => {
+                    expected = &expected - &self.members(to);
+                    self.run(to, "del k");
+                }
+                5..10 => while self.send(from, to) {},
+                _ => _ = self.send(from, to),
+            }
+            let has_ttl = matches!(self.all[to].run(&words("ttl k")), Reply::Int(0..));
+            assert!(!has_ttl || self.members(to) == old, "{}", self.log);
+        }
+        self.converge();
+        assert_eq!(self.members(0), expected, "{}", self.log);
+    }
+
+    fn lose_one(&mut self) {
+        self.all.pop();
+        let name = format!("site{}", self.all.len());
+        self.log += &format!("\n{name} is lost");
+        for site in &mut self.all {
+            call(site, SiteRequest::Unlink(name.clone()));
+        }
+    }
+
+    fn converge(&mut self) {
+        let now_ms = self.all.iter().map(|site| site.wall_clock_ms).max().unwrap();
+        self.all.iter_mut().for_each(|site| site.wall_clock_ms = now_ms + 1000);
+        self.show();
+        let pairs = self.pairs();
+        let is_idle = |_| pairs.iter().filter(|(from, to)| self.send(*from, *to)).count() == 0;
+        assert!((0..200).any(is_idle), "{}", self.log);
+        let shown = self.show();
+        assert!(shown.iter().all(|own| *own == shown[0]), "{shown:?} after {}", self.log);
+    }
+
+    fn show(&mut self) -> Vec<[Reply; 3]> {
+        let reads = ["pexpiretime k", "scard k", "get k"].map(words);
+        self.all.iter_mut().map(|site| reads.each_ref().map(|read| site.run(read))).collect()
+    }
+
+    /// Returns whether the cursor has moved.
+    fn send(&mut self, from: usize, to: usize) -> bool {
+        let [sender, receiver] = self.all.get_disjoint_mut([from, to]).unwrap();
+        let batch = read_link(sender, receiver, link_of(from, to));
+        let rows = Vec::from_iter(batch.changes.iter().map(|change| &change.member));
+        self.log += &format!("\n{from} to {to}: {rows:?}");
+        let unmoved = SiteResponse::Cursor(batch.after);
+        call(receiver, SiteRequest::Merge(batch)) != unmoved
+    }
+
+    fn run(&mut self, site: usize, line: &str) -> Reply {
+        self.log += &format!("\n{site}: {line}");
+        self.all[site].run(&words(line))
+    }
+
+    fn members(&mut self, site: usize) -> BTreeSet<Bytes> {
+        let Reply::Array(members) = self.run(site, "smembers k") else { panic!("{}", self.log) };
+        let name = |member| if let Reply::Bulk(name) = member { name } else { panic!() };
+        members.into_iter().map(name).collect()
+    }
+
+    fn pairs(&self) -> Vec<(usize, usize)> {
+        let sites = || 0..self.all.len();
+        let pairs = sites().flat_map(|from| sites().map(move |to| (from, to)));
+        pairs.filter(|(from, to)| from != to).collect()
+    }
+
+    fn random_pair(&mut self) -> (usize, usize) {
+        self.rng.choice(self.pairs()).unwrap()
+    }
+}
+
+fn link_of(from: usize, to: usize) -> u64 {
+    1 << from | 1 << to
+}
