@@ -10,6 +10,7 @@ mod cas;
 mod changes;
 pub mod channel;
 mod cluster_clock;
+mod compaction;
 pub mod conformance;
 pub mod counter;
 mod deprecated;
@@ -39,6 +40,7 @@ pub mod watcher;
 pub mod wire;
 
 pub use cluster_clock::{ClusterClock, system_time, system_time_ms};
+pub use compaction::retry_if_compacted;
 pub use embedded::{Embedded, Inbound, NodeHandle, WatchStream};
 pub use error::{Advice, ClientError};
 pub use kv::{Answer, Consistency, Deleted, Kv, LeaseGranted, WatchBatch};

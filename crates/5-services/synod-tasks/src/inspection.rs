@@ -44,7 +44,10 @@ impl<K: Kv> Queue<K> {
     /// Counts the tasks in each state, and the workers. The task of a dead worker counts as ready, or as dead
     /// if that was its last attempt.
     pub async fn counts(&self) -> Result<TaskCounts, TaskError> {
-        let snapshot = Snapshot::open(self).await?;
+        Snapshot::with(self, |snapshot| self.counts_in(snapshot)).await
+    }
+
+    async fn counts_in(&self, snapshot: Snapshot<'_, K>) -> Result<TaskCounts, TaskError> {
         let workers = snapshot.workers.len() as u64;
         let (_, dead) = count(&self.kv, self.keys.range(KeyKind::Dead), snapshot.revision).await?;
         let mut counts = TaskCounts { dead, workers, ..TaskCounts::default() };
@@ -99,6 +102,15 @@ impl<K: Kv> Queue<K> {
         wanted: TaskStatus,
         limit: usize,
     ) -> Result<Vec<TaskRecord>, TaskError> {
+        Snapshot::with(self, |snapshot| self.records_in(snapshot, wanted, limit)).await
+    }
+
+    async fn records_in(
+        &self,
+        snapshot: Snapshot<'_, K>,
+        wanted: TaskStatus,
+        limit: usize,
+    ) -> Result<Vec<TaskRecord>, TaskError> {
         use KeyKind::{Dead, Later, Ready, Run, Wait};
         let kinds: &[KeyKind] = match wanted {
             TaskStatus::Ready => &[Ready, Later, Wait, Run],
@@ -107,7 +119,7 @@ impl<K: Kv> Queue<K> {
             TaskStatus::Running => &[Run],
             TaskStatus::Dead => &[Dead, Run],
         };
-        let (snapshot, mut tasks) = (Snapshot::open(self).await?, Vec::new());
+        let mut tasks = Vec::new();
         for &kind in kinds {
             let (mut keys, before) = (snapshot.keys(kind).await?, tasks.len());
             match (kind, wanted) {

@@ -84,13 +84,12 @@ impl<K: Kv> Queue<K> {
         if id.len() > MAX_KEY_BYTES {
             return Ok(None);
         }
-        let lookup = Lookup { queue: self, snapshot: Snapshot::open(self).await?, id, wanted };
-        Box::pin(lookup.run()).await
+        Snapshot::with(self, |snapshot| Lookup { queue: self, snapshot, id, wanted }.run()).await
     }
 }
 
 impl<K: Kv> Lookup<'_, K> {
-    async fn run(&self) -> Result<Option<Located>, TaskError> {
+    async fn run(self) -> Result<Option<Located>, TaskError> {
         let Queue { kv, keys, .. } = self.queue;
         let [wait, dead, name, due] = [KeyKind::Wait, KeyKind::Dead, KeyKind::Name, KeyKind::Due]
             .map(|kind| keys.one(kind, self.id));

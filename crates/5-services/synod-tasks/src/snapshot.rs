@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_base::Revision;
-use synod_client::{Consistency, Kv};
+use synod_client::{Consistency, Kv, retry_if_compacted};
 use synod_request::kv::{KeyRange, KeyValue, RangeRequest};
 
 use crate::bundle::MAX_BUNDLE_TASKS;
@@ -25,7 +25,20 @@ pub(crate) struct Snapshot<'a, K: Kv> {
 }
 
 impl<'a, K: Kv> Snapshot<'a, K> {
-    pub async fn open(queue: &'a Queue<K>) -> Result<Self, TaskError> {
+    /// Calls `read` with a snapshot, and again with a new one if that is compacted meanwhile.
+    pub async fn with<T, F: Future<Output = Result<T, TaskError>>>(
+        queue: &'a Queue<K>,
+        read: impl Fn(Self) -> F,
+    ) -> Result<T, TaskError> {
+        let attempt = || async { Box::pin(read(Snapshot::open(queue).await?)).await };
+        retry_if_compacted(attempt, |error| match error {
+            TaskError::Client(cause) => Some(cause),
+            _ => None,
+        })
+        .await
+    }
+
+    async fn open(queue: &'a Queue<K>) -> Result<Self, TaskError> {
         let Queue { kv, keys, .. } = queue;
         let range = keys.range(KeyKind::Worker);
         let request = RangeRequest { range, keys_only: true, ..RangeRequest::default() };

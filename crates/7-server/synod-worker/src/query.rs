@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use synod_base::Revision;
-use synod_client::{ClientError, Consistency, Kv};
+use synod_client::{ClientError, Consistency, Kv, retry_if_compacted};
 use synod_jobs::cluster::names::{JobKey, Key, PREFIX};
 use synod_jobs::cluster::records::decode;
 use synod_jobs::cluster::{JobId, JobRecord, View};
@@ -23,6 +23,10 @@ pub(super) async fn read_jobs_as<K: Kv>(
     kv: &K,
     consistency: Consistency,
 ) -> Result<View, ClientError> {
+    retry_if_compacted(|| read_jobs_once(kv, consistency), |error| Some(error)).await
+}
+
+async fn read_jobs_once<K: Kv>(kv: &K, consistency: Consistency) -> Result<View, ClientError> {
     let mut reader = Reader::new(kv, consistency);
     reader.prefix(format!("{PREFIX}worker/")).await?;
     let all = KeyRange::prefix(format!("{PREFIX}job/"));
@@ -46,6 +50,10 @@ pub(super) async fn read_jobs_as<K: Kv>(
 
 /// One job with its report, and the workers. The job is not in the view if there is none.
 pub async fn read_job<K: Kv>(kv: &K, id: &JobId) -> Result<View, ClientError> {
+    retry_if_compacted(|| read_job_once(kv, id), |error| Some(error)).await
+}
+
+async fn read_job_once<K: Kv>(kv: &K, id: &JobId) -> Result<View, ClientError> {
     let mut reader = Reader::new(kv, Consistency::Linearizable);
     reader.prefix(format!("{PREFIX}worker/")).await?;
     reader.record(id).await?;

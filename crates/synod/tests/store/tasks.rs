@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use synod::client::{Embedded, Kv, Remote, RemoteOptions};
-use synod::server::{Server, ServerOptions};
+use synod::server::{Server, ServerOptions, read_jobs};
 use synod::tasks::{Limits, NewTask, Queue, Task, TaskCounts, TaskError, TaskState, WorkerOptions};
+use synod_request::Request;
+use synod_request::kv::{Command, PutRequest};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::etcd::Etcd;
 use tempfile::TempDir;
@@ -33,6 +36,33 @@ async fn tasks_are_done_over_an_etcd() {
     let folder = TempDir::new().unwrap();
     let Some(etcd) = Etcd::start(folder.path()) else { return };
     all(&Remote::new(&[etcd.endpoint()], RemoteOptions::default()).unwrap()).await;
+}
+
+#[tokio::test]
+async fn tasks_and_jobs_are_read_although_a_compaction_removes_the_first_revision() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(ServerOptions::new(data.path(), "n1")).unwrap();
+    let kv = Embedded::new(server.node().clone());
+    let queue = Queue::new(&kv, "mails").unwrap();
+    let id = queue.submit(NewTask::new("first")).await.unwrap();
+    assert_eq!(with_compaction(&kv, queue.counts()).await.unwrap().ready, 1);
+    assert_eq!(with_compaction(&kv, queue.list(TaskState::Ready, 9)).await.unwrap().len(), 1);
+    assert!(with_compaction(&kv, queue.get(&id)).await.unwrap().is_some());
+    with_compaction(&kv, read_jobs(&kv)).await.unwrap();
+    server.stop().unwrap();
+}
+
+/// Compacts the revision at which `read` has made its first request.
+async fn with_compaction<T>(kv: &Embedded, read: impl Future<Output = T>) -> T {
+    let mut read = Box::pin(read);
+    assert!((&mut read).now_or_never().is_none());
+    // The request may be answered after the first of these writes.
+    for _ in 0..3 {
+        let put = PutRequest { key: "other".into(), ..PutRequest::default() };
+        let revision = kv.put(put).await.unwrap().0.revision;
+        kv.node().request(Request::Write(Command::Compact { revision })).await.unwrap();
+    }
+    read.await
 }
 
 async fn all<K: Kv>(kv: &K) {
