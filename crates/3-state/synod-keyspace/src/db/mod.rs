@@ -18,7 +18,7 @@ mod watches;
 
 pub(crate) use crate::header::key_range_of;
 pub(crate) use events::{EventClass, parse_events, print_events};
-pub(crate) use merging::{KeyRecord, Refusal};
+pub(crate) use merging::{KeyRecord, Merged, Refusal};
 pub(crate) use moving::{COPYING, MoveRecord};
 pub(crate) use object::Object;
 

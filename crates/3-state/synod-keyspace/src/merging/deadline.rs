@@ -3,8 +3,9 @@
 //! A value is Unix milliseconds in eight bytes, big-endian, or empty for "never". A provisional share repeats
 //! its value in `sum`, which a tombstone keeps.
 //!
-//! Every write to a key leaves an uncancelled share here, and the real share travels after that write. So if
-//! a key has contents but no such share, some site has cancelled a provisional one, or they were deleted.
+//! Every write leaves an uncancelled share of its site here. Unless the write is deleted, whoever cancels
+//! that share leaves one that *stands for* it. So when the last such share goes, there has been a deletion.
+//! If it cancelled a provisional share, it may have missed some writes. Otherwise it has had them all.
 
 use bytes::Bytes;
 use synod_resp::sites::SiteId;
@@ -13,9 +14,12 @@ use super::element::Share;
 use super::{Amount, Element, WriteId};
 
 /// With this bit, a value is the time of a write to the key while it had no deadline.
-pub(crate) const WRITTEN_AT: u64 = 1 << 63;
+const WRITTEN_AT: u64 = 1 << 63;
 
-/// The `time_ms` of a provisional deadline that was cancelled, and applies because the key has no other.
+/// The `time_ms` of a [`WRITTEN_AT`] that has replaced no other site's share, unlike those of version 0.3.0.
+const REPLACES_NOTHING: u64 = 1;
+
+/// The `time_ms` of a provisional deadline that was cancelled, and applies to what that deletion has missed.
 const IS_FALLBACK: u64 = 3;
 
 /// Set in the `sum` of a provisional share, above its value.
@@ -23,8 +27,31 @@ const PROVISIONAL_SUM: i128 = 1 << 64;
 
 impl Element {
     pub fn assign_deadline(&mut self, id: WriteId, at: Option<u64>) {
-        let value = at.map_or_else(Bytes::new, |at| Bytes::copy_from_slice(&at.to_be_bytes()));
-        self.assign(id, 0, value, Amount::ZERO);
+        self.assign(id, 0, at.map_or_else(Bytes::new, value_of), Amount::ZERO);
+    }
+
+    /// Records a write to a key that has no deadline, or whose deadline an earlier write has overruled.
+    pub fn assign_written_at(&mut self, id: WriteId, now: u64) {
+        let mut time_ms = REPLACES_NOTHING;
+        for share in self.0.iter_mut().filter(|own| own.stands_for_others()) {
+            if share.site == id.site || share.deadline().is_some_and(|at| at < WRITTEN_AT) {
+                share.cancel_all();
+                time_ms = 0;
+            }
+        }
+        self.put(Share { value: Some(value_of(WRITTEN_AT | now)), time_ms, ..Share::new(id) });
+    }
+
+    /// The latest deadline, unless a site that did not know it has written the key after it passed.
+    pub fn expires_at(&self) -> Option<u64> {
+        let times = self.0.iter().filter_map(Share::deadline);
+        let latest = times.max_by_key(|at| (at & !WRITTEN_AT, *at < WRITTEN_AT));
+        latest.filter(|at| *at < WRITTEN_AT && !self.is_persistent())
+    }
+
+    /// Whether "never" is assigned.
+    pub fn is_persistent(&self) -> bool {
+        self.values().any(|(_, value)| value.is_empty())
     }
 
     /// Each share ends one number earlier, so that the real one replaces it even after a site has cancelled
@@ -33,8 +60,8 @@ impl Element {
         // Only version 0.3.0 gives a write the number 1.
         let is_real = |own: &&mut Share| own.is_live() && !own.is_provisional() && own.last > 1;
         for share in self.0.iter_mut().filter(is_real) {
-            let value = share.value.as_deref().filter(|_| share.first == share.last);
-            share.sum = Amount(PROVISIONAL_SUM | i128::from(value.map_or(u64::MAX, deadline_in)));
+            let at = share.deadline().filter(|_| share.first == share.last);
+            share.sum = Amount(PROVISIONAL_SUM | i128::from(at.unwrap_or(u64::MAX)));
             share.last -= 1;
             share.first = share.first.min(share.last);
         }
@@ -43,50 +70,79 @@ impl Element {
 
     /// Like [`Element::merge`]. A fallback merges as a tombstone, because each site derives its own.
     pub fn merge_deadline(&mut self, other: &Element, seen: impl Fn(SiteId) -> u64) {
-        let old = self.clone();
-        self.merge(other, |site| other.covered(site, seen(site)));
+        let (ours, theirs) = (self.without_fallbacks(), other.without_fallbacks());
+        *self = ours.clone();
+        self.merge(&theirs, |site| theirs.covered(site, seen(site)));
         for share in &mut self.0 {
-            let id = (share.site, share.first);
-            let is_same = |any: &&Share| (any.site, any.first) == id;
-            let [ours, theirs] = [&old, other].map(|element| element.0.iter().find(is_same));
-            if ours.into_iter().chain(theirs).any(|any| any.time_ms == IS_FALLBACK) {
-                share.cancel_all();
-            }
-            // Below the vector, this site has had the real share, and has dropped its tombstone.
-            let seen = seen(share.site);
-            if share.is_provisional() && !share.is_live() && share.last < seen {
-                share.first += u64::from(share.first == share.last);
-                (share.last, share.sum) = (share.last + 1, Amount::ZERO);
-                share.cancel_all();
-            } else if ours.is_none() && share.value.is_some() && share.first < seen {
-                share.cancel(share.first, Amount::ZERO);
-            }
+            let is_new = ours.share_of(share.site).is_none_or(|own| own.first != share.first);
+            share.cancel_dropped_writes(seen(share.site), is_new);
         }
     }
 
-    /// For a key that has contents but no deadline: a site that lacked some of the members has cancelled it.
-    /// Does nothing if one of the unfinished transfers had no TTL.
-    pub fn apply_fallback_deadlines(&mut self) {
-        let at = |share: &Share| share.sum.0 as u64;
-        if self.0.iter().all(|share| at(share) < WRITTEN_AT) {
-            for share in self.0.iter_mut().filter(|own| own.is_provisional()) {
-                share.value = Some(Bytes::copy_from_slice(&at(share).to_be_bytes()));
-                (share.time_ms, share.cut, share.cut_sum) = (IS_FALLBACK, 0, Amount::ZERO);
+    /// Whether a share may have replaced those of other sites.
+    pub fn stands_for_others(&self) -> bool {
+        self.0.iter().any(Share::stands_for_others)
+    }
+
+    /// With the cancelled provisional deadlines in force again, if that gives the key a TTL.
+    pub fn with_fallbacks(&self) -> Option<Element> {
+        let mut revived = self.clone();
+        for share in &mut revived.0 {
+            match share.cancelled_provisional_value() {
+                Some(u64::MAX) => return None,
+                Some(at @ ..WRITTEN_AT) => {
+                    (share.value, share.time_ms) = (Some(value_of(at)), IS_FALLBACK);
+                    (share.cut, share.cut_sum) = (0, Amount::ZERO);
+                }
+                _ => {}
             }
         }
+        revived.expires_at().map(|_| revived)
     }
 
-    pub fn is_fallback_deadline(&self) -> bool {
-        self.0.iter().any(|own| own.time_ms == IS_FALLBACK)
+    /// Whether `contents` has an uncancelled write whose site has no share here, and is not sending one that
+    /// has no TTL.
+    pub fn lacks_share_for(&self, contents: &Element) -> bool {
+        let counts =
+            |own: &Share| own.is_live() || own.cancelled_provisional_value() >= Some(WRITTEN_AT);
+        let mut writes = contents.0.iter().filter(|write| write.is_live());
+        writes.any(|write| !self.share_of(write.site).is_some_and(counts))
     }
 
-    /// For each site, a write up to which all its writes to the key have been deleted. That is known if only
-    /// tombstones of real shares are left: the last was cancelled by a deletion that had those writes.
-    pub fn deleted_writes(&self) -> Vec<WriteId> {
-        if self.0.iter().any(|own| own.is_live() || own.is_provisional()) {
-            return Vec::new();
+    /// Whether some share has come with an incomplete batch, and is uncancelled.
+    pub fn is_in_transfer(&self) -> bool {
+        self.0.iter().any(|own| own.is_live() && own.is_provisional() && !own.is_fallback())
+    }
+
+    pub fn has_provisional_tombstone(&self) -> bool {
+        self.0.iter().any(|own| own.cancelled_provisional_value().is_some())
+    }
+
+    /// The number up to which a site's writes are known to be deleted, or 0.
+    pub fn deleted_up_to(&self, site: SiteId) -> u64 {
+        let is_final = || !self.stands_for_others() && !self.has_provisional_tombstone();
+        self.share_of(site).filter(|own| !own.is_live() && is_final()).map_or(0, |own| own.last)
+    }
+
+    /// For a key with a TTL, the number up to which a deadline stands for a site's writes. A share whose
+    /// tombstone was dropped ended at or before `seen`.
+    pub fn replaced_up_to(&self, site: SiteId, seen: u64) -> u64 {
+        match self.share_of(site) {
+            None => seen,
+            Some(own) if own.stands_for_others() => own.first + u64::from(own.is_provisional()),
+            Some(own) if own.is_live() || own.is_provisional() => 0,
+            Some(tombstone) => tombstone.last,
         }
-        self.0.iter().map(|own| WriteId { site: own.site, number: own.last }).collect()
+    }
+
+    pub fn has_fallback(&self) -> bool {
+        self.0.iter().any(Share::is_fallback)
+    }
+
+    fn without_fallbacks(&self) -> Element {
+        let mut plain = self.clone();
+        plain.0.iter_mut().filter(|own| own.is_fallback()).for_each(Share::cancel_all);
+        plain
     }
 
     /// Like [`Element::drop_tombstones`].
@@ -98,8 +154,11 @@ impl Element {
     /// A version vector covers a provisional share only if it reaches the number of the real one.
     /// It can end between the two if version 0.3.0 has assigned the deadline.
     fn covered(&self, site: SiteId, seen: u64) -> u64 {
-        let is_provisional = self.0.iter().any(|own| own.site == site && own.is_provisional());
-        seen.saturating_sub(is_provisional.into())
+        seen.saturating_sub(self.share_of(site).is_some_and(Share::is_provisional).into())
+    }
+
+    fn share_of(&self, site: SiteId) -> Option<&Share> {
+        self.0.iter().find(|own| own.site == site)
     }
 }
 
@@ -107,6 +166,43 @@ impl Share {
     fn is_provisional(&self) -> bool {
         self.sum.0 & PROVISIONAL_SUM != 0
     }
+
+    fn is_fallback(&self) -> bool {
+        self.time_ms == IS_FALLBACK
+    }
+
+    fn cancelled_provisional_value(&self) -> Option<u64> {
+        (self.is_provisional() && !self.is_live()).then_some(self.sum.0 as u64)
+    }
+
+    /// After increments, a provisional tombstone also cancels the real "never", but not what it stood for.
+    fn stands_for_others(&self) -> bool {
+        match self.value {
+            Some(_) => self.time_ms != REPLACES_NOTHING,
+            None => self.is_live() && self.cut_sum.0 & PROVISIONAL_SUM != 0,
+        }
+    }
+
+    fn deadline(&self) -> Option<u64> {
+        self.value.as_deref().map(deadline_in)
+    }
+
+    /// The version vector covers writes whose tombstones this site has dropped. They must not return as a
+    /// provisional tombstone, or as the start of a share that was extended since.
+    fn cancel_dropped_writes(&mut self, seen: u64, is_new: bool) {
+        if self.is_provisional() && !self.is_live() && self.last < seen {
+            // The tombstone of the real share.
+            self.first += u64::from(self.first == self.last);
+            (self.last, self.sum) = (self.last + 1, Amount::ZERO);
+            self.cancel_all();
+        } else if is_new && self.value.is_some() && self.first < seen {
+            self.cancel(self.first, Amount::ZERO);
+        }
+    }
+}
+
+fn value_of(at: u64) -> Bytes {
+    Bytes::copy_from_slice(&at.to_be_bytes())
 }
 
 /// "Never" is the latest.

@@ -41,16 +41,10 @@ impl Element {
         was_live
     }
 
-    /// Cancels the shares that end at or before one of these writes. Returns whether there were any.
-    pub fn delete_up_to(&mut self, writes: &[WriteId]) -> bool {
-        let mut has_changed = false;
-        for share in self.0.iter_mut().filter(|own| own.is_live()) {
-            if writes.iter().any(|id| id.site == share.site && share.last <= id.number) {
-                share.cancel_all();
-                has_changed = true;
-            }
-        }
-        has_changed
+    /// Cancels each site's share if it ends at or before this number. Returns whether there were any.
+    pub fn delete_up_to(&mut self, number: impl Fn(SiteId) -> u64) -> bool {
+        let deleted = self.0.iter_mut().filter(|own| own.is_live() && own.last <= number(own.site));
+        deleted.map(Share::cancel_all).count() > 0
     }
 
     /// `sum` is the value for a score, and otherwise zero.
@@ -151,7 +145,7 @@ impl Element {
         assigned.max_by_key(|index| (self.0[*index].time_ms, self.0[*index].site))
     }
 
-    fn put(&mut self, share: Share) {
+    pub(super) fn put(&mut self, share: Share) {
         match self.0.binary_search_by_key(&share.site, |own| own.site) {
             Ok(index) => self.0[index] = share,
             Err(index) => self.0.insert(index, share),

@@ -10,7 +10,7 @@ pub(crate) mod index;
 mod site;
 mod write;
 
-pub(crate) use deadline::{WRITTEN_AT, deadline_in};
+pub(crate) use deadline::deadline_in;
 pub(crate) use element::{Element, WriteId};
 pub(crate) use encoding::{decode_elements, encode_elements};
 pub(crate) use site::{Link, Site, SiteConfig};

@@ -1,7 +1,7 @@
 //! A seeded search for deadlines that are lost or misapplied when a collection arrives in several batches.
 //! Unlike the simulator's oracle, it knows nothing of provisional deadlines.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -32,6 +32,120 @@ fn a_key_has_a_ttl_exactly_if_its_writers_gave_it_one() {
         sites.converge();
         sites.write_without_ttls();
     }
+}
+
+#[test]
+fn members_keep_their_ttl_beside_concurrent_writes_without_one() {
+    for seed in synod_features::seeds(synod_features::by_tier(200, 6000)) {
+        let mut sites = Sites::new(seed);
+        let mut undeleted = BTreeMap::new();
+        sites.write_with_and_without_ttls(&mut undeleted);
+        sites.lose_one();
+        undeleted.retain(|_, writer| *writer < sites.all.len());
+        if sites.rng.bool() {
+            sites.write_with_and_without_ttls(&mut undeleted);
+        }
+        sites.converge();
+        let members = sites.members(0);
+        assert!(
+            undeleted.keys().all(|name| members.contains(name)),
+            "{members:?} after {}",
+            sites.log
+        );
+        if sites.has_member_with_ttl(0) {
+            assert_ne!(sites.run(0, "ttl k"), NO_TTL, "{}", sites.log);
+        }
+
+        // No deadline is left for the next key of this name.
+        let (first, second) = sites.random_pair();
+        sites.run(first, "del k");
+        sites.run(first, "sadd k a b c");
+        while sites.send(first, second) {}
+        sites.run(second, "sadd k d");
+        sites.converge();
+        assert_eq!(sites.run(0, "ttl k"), NO_TTL, "{}", sites.log);
+    }
+}
+
+#[test]
+fn members_that_a_deletion_has_missed_expire_at_the_deadline_of_their_lost_site() {
+    for [first, second] in [["del k", "sadd k new"], ["set k v", "del k"]] {
+        let mut sites = Sites::new(0);
+        let lost = sites.all.len() - 1;
+        sites.all[lost].limit_batch_rows(2);
+        sites.run(lost, "sadd k 1 2 3 4 5 6");
+        sites.run(lost, "pexpireat k 50000");
+        for to in [0, 0, 1] {
+            sites.send(lost, to);
+        }
+        sites.lose_one();
+        sites.run(1, first);
+        while sites.send(1, 0) {}
+        sites.run(1, second);
+        sites.converge();
+        assert_eq!(sites.run(1, "sismember k 4"), Reply::Int(1));
+        assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000), "{}", sites.log);
+
+        sites.all[0].wall_clock_ms += LAST_DEADLINE_MS;
+        sites.converge();
+        assert_eq!(sites.run(1, "exists k"), Reply::Int(0));
+    }
+}
+
+#[test]
+fn a_key_that_a_lost_site_was_replacing_keeps_neither_its_old_members_nor_their_ttl() {
+    for writer in [0, 1, 2] {
+        let mut sites = Sites::new(0);
+        let lost = sites.all.len() - 1;
+        sites.all[lost].limit_batch_rows(2);
+        sites.run([0, 1, lost][writer], "sadd k 1 2 3 4 5 6");
+        sites.converge();
+        sites.run(lost, "expire k 1000");
+        // The later rounds drop the tombstone of the writer's share.
+        (0..3).for_each(|_| sites.converge());
+        sites.run(lost, "del k");
+        sites.run(lost, "sadd k 1 2 3 4 5 6");
+        sites.send(lost, 0);
+        sites.lose_one();
+        sites.converge();
+        assert_eq!(sites.members(1), ["1", "2"].map(Bytes::from).into(), "{}", sites.log);
+        assert_eq!(sites.run(1, "ttl k"), NO_TTL);
+    }
+}
+
+#[test]
+fn the_deletion_of_a_key_with_a_ttl_spares_the_members_that_another_site_is_still_sending() {
+    let mut sites = Sites::new(0);
+    sites.all[2].limit_batch_rows(2);
+    sites.run(2, "sadd k 1 2 3 4 5 6");
+    sites.send(2, 0);
+    sites.run(0, "del k");
+    sites.run(1, "sadd k old");
+    sites.run(1, "expire k 1000");
+    while sites.send(1, 0) {}
+    sites.send(2, 0);
+    sites.run(1, "del k");
+    while sites.send(1, 2) {}
+    while sites.send(2, 0) {}
+    sites.converge();
+    assert_eq!(sites.members(0), ["3", "4", "5", "6"].map(Bytes::from).into(), "{}", sites.log);
+}
+
+#[test]
+fn a_deletion_of_some_members_does_not_undo_the_persist_of_the_others() {
+    let mut sites = Sites::new(0);
+    sites.all[1].limit_batch_rows(2);
+    sites.run(0, "sadd k 1 2 3 4 5 6");
+    sites.run(0, "expire k 1000");
+    while sites.send(0, 1) {}
+    sites.run(1, "persist k");
+    sites.run(1, "sadd k new");
+    sites.send(1, 2);
+    sites.run(2, "del k");
+    while sites.send(2, 1) {}
+    sites.converge();
+    assert_eq!(sites.members(0), ["3", "4", "5", "6", "new"].map(Bytes::from).into());
+    assert_eq!(sites.run(0, "ttl k"), NO_TTL, "{}", sites.log);
 }
 
 #[test]
@@ -177,10 +291,60 @@ impl Sites {
         }
     }
 
+    /// No deadline passes. The members whose names start with `ttl` are written with one.
+    /// `undeleted` has the last writer of each member that no deletion has seen since.
+    fn write_with_and_without_ttls(&mut self, undeleted: &mut BTreeMap<Bytes, usize>) {
+        for _ in 0..self.rng.u32(..40) {
+            let ((from, to), last) = (self.random_pair(), self.all.len() - 1);
+            let member = self.rng.u8(..8);
+            match self.rng.u32(..24) {
+                0..3 => {
+                    let site = if self.rng.bool() { last } else { to };
+                    let at = self.rng.u64(LAST_DEADLINE_MS / 2..LAST_DEADLINE_MS);
+                    for other in member..8 {
+                        self.run(site, &format!("sadd k ttl{other}"));
+                        undeleted.insert(format!("ttl{other}").into(), site);
+                    }
+                    self.run(site, &format!("pexpireat k {at} nx"));
+                }
+                3..6 => {
+                    for other in member..self.rng.u8(member + 1..=8) {
+                        self.run(to, &format!("sadd k {other}"));
+                        undeleted.insert(other.to_string().into(), to);
+                    }
+                }
+                6 => {
+                    undeleted.retain(|name, _| !name.ends_with(&[b'0' + member]));
+                    self.run(to, &format!("srem k {member} ttl{member}"));
+                }
+                7..10 => {
+                    let seen = self.members(to);
+                    undeleted.retain(|name, _| !seen.contains(name));
+                    self.run(to, "del k");
+                }
+                10..13 => while self.send(from, to) {},
+                17 | 18 => self.all[to].wall_clock_ms += 300,
+                13..17 if to != last => _ = self.send(last, to),
+                _ => _ = self.send(from, to),
+            }
+            if self.has_member_with_ttl(to) {
+                assert_ne!(self.all[to].run(&words("ttl k")), NO_TTL, "{}", self.log);
+            }
+        }
+    }
+
+    fn has_member_with_ttl(&mut self, site: usize) -> bool {
+        self.members(site).iter().any(|name| name.starts_with(b"ttl"))
+    }
+
     /// A new member must stay unless a `DEL` has seen it.
     fn write_without_ttls(&mut self) {
         if self.rng.bool() {
-            self.run(0, "sadd k old");
+            for index in 0..self.rng.u32(1..8) {
+                let (site, _) = self.random_pair();
+                self.run(site, &format!("sadd k old{index}"));
+            }
+            self.converge();
             self.run(0, "expire k 1000");
             self.converge();
         }
@@ -190,7 +354,12 @@ impl Sites {
             let (from, to) = self.random_pair();
             match self.rng.u32(..16) {
                 0..2 => {
-                    self.run(to, "persist k");
+                    if self.rng.bool() {
+                        self.run(to, "persist k");
+                    } else if self.run(to, "ttl k") != NO_TTL {
+                        expected = &expected - &self.members(to);
+                        self.run(to, "del k");
+                    }
                     for index in 0..self.rng.u32(..4) {
                         self.run(to, &format!("sadd k new{step}.{index}"));
                         expected.insert(Bytes::from(format!("new{step}.{index}")));
@@ -208,7 +377,7 @@ impl Sites {
                 _ => _ = self.send(from, to),
             }
             let has_ttl = matches!(self.all[to].run(&words("ttl k")), Reply::Int(0..));
-            assert!(!has_ttl || self.members(to) == old, "{}", self.log);
+            assert!(!has_ttl || self.members(to).is_subset(&old), "{}", self.log);
         }
         self.converge();
         assert_eq!(self.members(0), expected, "{}", self.log);
@@ -255,7 +424,8 @@ impl Sites {
     }
 
     fn members(&mut self, site: usize) -> BTreeSet<Bytes> {
-        let Reply::Array(members) = self.run(site, "smembers k") else { panic!("{}", self.log) };
+        let reply = self.all[site].run(&words("smembers k"));
+        let Reply::Array(members) = reply else { panic!("{}", self.log) };
         let name = |member| if let Reply::Bulk(name) = member { name } else { panic!() };
         members.into_iter().map(name).collect()
     }

@@ -1,9 +1,11 @@
 //! Which keys are merging keys, and how commands report their writes to them.
 
 mod members;
+mod merge;
 mod record;
 mod writes;
 
+pub(crate) use merge::Merged;
 pub(crate) use record::KeyRecord;
 
 use bytes::Bytes;

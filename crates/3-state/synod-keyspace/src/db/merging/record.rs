@@ -8,7 +8,7 @@ use crate::db::Db;
 use crate::error::{Result, corruption};
 use crate::header::MERGING_KEY;
 use crate::merging::index::{Entry, Row};
-use crate::merging::{Element, WRITTEN_AT, deadline_in, decode_elements, encode_elements};
+use crate::merging::{Element, deadline_in, decode_elements, encode_elements};
 use crate::patch::{put_varint, take_varint};
 use crate::system_trees::HIDDEN_KEYS;
 
@@ -82,39 +82,14 @@ impl KeyRecord {
         db.store.put_cell(&db.scratch[..length], &db.scratch[length..])
     }
 
-    /// Merges another site's value and deadline. Returns whether anything changed.
-    pub fn merge(&mut self, db: &mut Db, theirs: &[Element; 2], link: LinkId) -> Result<bool> {
-        let ([value, deadline], old_deadline) = (theirs, self.deadline.clone());
-        let seen = |site| db.site.seen(site);
-        let has_new_value = self.value.merge(value, seen);
-        self.deadline.merge_deadline(deadline, seen);
-        if !self.deadline.is_live() && self.visible_kind(db)?.is_some() {
-            self.deadline.apply_fallback_deadlines();
-        }
-        let has_changed = has_new_value || self.deadline != old_deadline;
-        if has_changed {
-            let is_theirs = self.value == *value && self.deadline == *deadline;
-            self.change = Some(if is_theirs { link } else { 0 });
-        }
-        Ok(has_changed)
-    }
-
     /// Of the value and the deadline. Returns whether there were any to drop.
     pub fn drop_tombstones(&mut self, db: &Db) -> bool {
         let seen = |site| db.site.seen(site);
         self.value.drop_tombstones(seen) | self.deadline.drop_deadline_tombstones(seen)
     }
 
-    /// The latest deadline, unless a site that did not know it has written the key after it passed.
     pub fn expires_at(&self) -> Option<u64> {
-        let times = self.deadline.values().map(|(_, value)| deadline_in(value));
-        let latest = times.max_by_key(|at| (at & !WRITTEN_AT, *at < WRITTEN_AT));
-        latest.filter(|at| *at < WRITTEN_AT && !self.is_persistent())
-    }
-
-    /// Whether "never" is assigned.
-    pub(super) fn is_persistent(&self) -> bool {
-        self.deadline.values().any(|(_, value)| value.is_empty())
+        self.deadline.expires_at()
     }
 
     /// Whether it is this site's job to delete the key when it expires. A fallback only hides it, because
@@ -122,7 +97,7 @@ impl KeyRecord {
     pub fn is_deleted_here(&self, db: &Db) -> bool {
         let (at, mut all) = (self.expires_at(), self.deadline.values());
         all.any(|(site, value)| Some(deadline_in(value)) == at && db.site.expires_for(site))
-            && !self.deadline.is_fallback_deadline()
+            && !self.deadline.has_fallback()
     }
 
     fn update_index(&mut self, db: &mut Db) -> Result<()> {

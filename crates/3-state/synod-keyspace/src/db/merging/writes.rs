@@ -4,7 +4,7 @@ use super::KeyRecord;
 use crate::db::Db;
 use crate::error::Result;
 use crate::kind::Kind;
-use crate::merging::{Amount, Element, Member, WRITTEN_AT, Write, WriteId};
+use crate::merging::{Amount, Element, Member, Write, WriteId};
 
 impl KeyRecord {
     /// Applies writes to the state that their command has seen, after deleting what it could not see.
@@ -50,27 +50,6 @@ impl KeyRecord {
         Ok(())
     }
 
-    /// Completes a deletion of which only the deadline's tombstones have arrived. If their sender were lost,
-    /// the deleted writes would stay without a TTL. Returns whether there were any.
-    pub fn complete_deletion(&mut self, db: &mut Db) -> Result<bool> {
-        let deleted = self.deadline.deleted_writes();
-        if deleted.is_empty() {
-            return Ok(false);
-        }
-        let (mut has_changed, mut rank) = (self.value.delete_up_to(&deleted), 0);
-        while let Some(mut own) = self.live_member(db, rank)? {
-            if own.element.delete_up_to(&deleted) {
-                self.save_member(db, &mut own, 0)?;
-                has_changed = true;
-            }
-            rank += u64::from(own.element.is_live());
-        }
-        if has_changed {
-            self.change = Some(0);
-        }
-        Ok(has_changed)
-    }
-
     fn apply_one(&mut self, db: &mut Db, write: &Write) -> Result<()> {
         // For the provisional deadline, which version 0.3.0 would cancel if a vector could end at its number.
         db.site.next_write();
@@ -85,7 +64,6 @@ impl KeyRecord {
             }
             Write::Increment(amount) => {
                 self.value.increment(id, |sum| sum.plus(*amount, Kind::String));
-                self.change = Some(0);
                 self.renew_deadline(id, now);
             }
             Write::SetMember { member, value } => {
@@ -132,13 +110,13 @@ impl KeyRecord {
     fn renew_deadline(&mut self, id: WriteId, now: u64) {
         if let at @ Some(_) = self.expires_at() {
             self.assign_deadline(id, at);
-        } else if !self.is_persistent() {
-            self.assign_deadline(id, Some(WRITTEN_AT | now));
-        } else {
+        } else if self.deadline.is_persistent() {
             // A new "never" would win over a concurrent `EXPIRE`. This only rules out a fallback.
             self.deadline.increment(id, |sum| sum);
-            self.change = Some(0);
+        } else {
+            self.deadline.assign_written_at(id, now);
         }
+        self.change = Some(0);
     }
 
     fn assign_deadline(&mut self, id: WriteId, at: Option<u64>) {

@@ -10,7 +10,7 @@ use synod_resp::slot;
 
 use super::{check_history, link_mut};
 use crate::commands::{Changed, show};
-use crate::db::{Db, KeyRecord};
+use crate::db::{Db, KeyRecord, Merged};
 use crate::error::{Result, ensure};
 use crate::leader::Leader;
 use crate::merging::{Element, Link, Member, decode_elements};
@@ -103,19 +103,17 @@ fn load_after_expiry(db: &mut Db, name: &Bytes) -> Result<Option<KeyRecord>> {
 
 fn merge_state(db: &mut Db, mut record: KeyRecord, state: State, link: LinkId) -> Result<()> {
     match state {
-        State::Key(theirs) => {
-            let had_ttl = record.expires_at().is_some();
-            if !record.merge(db, &theirs, link)? {
-                return Ok(());
-            }
-            let has_deleted = had_ttl && record.complete_deletion(db)?;
-            show(db, record, if has_deleted { Changed::AnyMember } else { Changed::NoMember })
-        }
+        State::Key(theirs) => match record.merge(db, &theirs, link)? {
+            Merged::Nothing => Ok(()),
+            Merged::Row => show(db, record, Changed::NoMember),
+            Merged::RowAndMembers => show(db, record, Changed::AnyMember),
+        },
         State::Member(member, theirs) => {
             let mut own = record.member(db, member)?;
             if !own.element.merge(&theirs, |site| db.site.seen(site)) {
                 return Ok(());
             }
+            own.element.delete_up_to(|site| record.deadline.deleted_up_to(site));
             let source = if own.element == theirs { link } else { 0 };
             record.save_member(db, &mut own, source)?;
             show(db, record, Changed::Member(&own.member, &own.element))

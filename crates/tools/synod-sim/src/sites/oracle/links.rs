@@ -68,7 +68,8 @@ impl Oracle {
             let writes = if change.member.is_empty() { !0 } else { writes };
             let now = sender.keys[key].restricted_to(writes);
             let may_have_changed = now != before[key].restricted_to(writes)
-                || now.uncertain() | (self.keys[key].forgettable & writes) != 0;
+                || now.uncertain() | (self.keys[key].forgettable & writes) != 0
+                || change.member.is_empty() && self.keys[key].may_have_had_fallback;
             self.require(
                 may_have_changed && rows.insert((key, &change.member)),
                 "site-resend",
@@ -110,9 +111,12 @@ impl Oracle {
                 sent = self.conveyed(key, change, sent);
             }
             self.on_forgotten_writes(site, batch.link, key, sent);
+            let before = site.keys[key];
             self.transfer(site, key, sent);
             if change.member.is_empty() {
-                self.allow_early_deletion(site, key);
+                self.on_key_row(site, key, before);
+            } else {
+                self.on_member_row(site, key, writes);
             }
         }
         // Whatever the batches have left out, the site must now behave as if it had it.
@@ -189,21 +193,6 @@ impl Oracle {
         if again & sent.uncancelled() & cancelled != 0 {
             self.count("deleted_writes_resent");
         }
-    }
-
-    /// A key without a deadline may lose deleted writes before their tombstones arrive.
-    fn allow_early_deletion(&mut self, site: &mut SiteModel, key: usize) {
-        let (history, known) = (&self.keys[key], &mut site.keys[key]);
-        let counting = known.uncancelled();
-        if counting == 0
-            || history.unreplaced(*known) & known.seen & !(known.may_be_cancelled >> 1) != 0
-            || history.iter(counting).any(|write| write.element == Element::Deadline)
-        {
-            return;
-        }
-        let deleted = self.states.values().fold(0, |all, own| all | own[key].may_be_cancelled);
-        known.may_be_cancelled |= counting & deleted;
-        self.count("deletions_early");
     }
 
     fn transfer(&mut self, site: &mut SiteModel, key: usize, sent: Knowledge) {

@@ -35,6 +35,7 @@ pub struct SiteModel {
     /// The other sites whose deadlines this site enforces: removed ones, and its own former IDs.
     pub(super) deletes_for: BTreeSet<SiteId>,
     pub(super) keys: State,
+    pub(super) may_have_fallback: [bool; KEYS.len()],
     pub(super) links: BTreeMap<LinkId, LinkEnd>,
 }
 
@@ -89,8 +90,7 @@ impl Oracle {
         }
     }
 
-    /// Each set of writes that may be the uncancelled ones. `None` if there are too many to try, or if
-    /// the fallback deadlines are uncertain.
+    /// Each set of writes that may be the uncancelled ones. `None` if there are too many to try.
     pub(super) fn candidates(
         &self,
         site: &SiteModel,
@@ -102,8 +102,7 @@ impl Oracle {
         let open = known.uncertain() | revived;
         let subsets =
             std::iter::successors(Some(open), move |set| Some(set.checked_sub(1)? & open));
-        (open.count_ones() <= MAX_UNCERTAIN_WRITES && !history.are_fallbacks_uncertain(known))
-            .then(|| subsets.map(move |set| certain | set))
+        (open.count_ones() <= MAX_UNCERTAIN_WRITES).then(|| subsets.map(move |set| certain | set))
     }
 }
 

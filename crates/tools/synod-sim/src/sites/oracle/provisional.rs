@@ -1,14 +1,16 @@
 //! Provisional deadlines. Each deadline is two writes: the provisional one, and then the real one,
 //! which cancels it. Only an incomplete batch separates them.
-//! Until the real one arrives, a cancelled provisional one is the fallback for a key without a deadline.
+//!
+//! The oracle knows when a site may have a fallback deadline, and predicts no reply for that key meanwhile.
+//! `synod-keyspace/src/tests/site_deadlines.rs` checks what a fallback does.
 
 use bytes::Buf;
 use prost::encoding::decode_varint;
 use synod_resp::sites::Change;
 
 use super::knowledge::Knowledge;
-use super::model::Oracle;
-use super::writes::{Element, KeyHistory, NEVER, Write, Writes};
+use super::model::{Oracle, SiteModel};
+use super::writes::{Element, KeyHistory, NEVER, Writes};
 
 struct Share {
     is_cancelled: bool,
@@ -42,6 +44,44 @@ impl Oracle {
         }
         self.count("deadlines_provisional");
         self.keys[key].to_provisional(sent)
+    }
+
+    /// A site decides about fallbacks whenever it merges the row of a key.
+    pub(super) fn on_key_row(&mut self, site: &mut SiteModel, key: usize, before: Knowledge) {
+        let (history, known) = (&mut self.keys[key], site.keys[key]);
+        let contents = history.select(|element| element != Element::Deadline);
+        let finite = history.select_writes(|own| own.deadline_ms().is_some_and(|at| at != NEVER));
+        let had_fallback = site.may_have_fallback[key];
+        site.may_have_fallback[key] = known.uncancelled() & history.assigned_deadlines() == 0
+            && history.unreplaced(known) & finite != 0
+            && known.may_count & contents != 0
+            && (had_fallback || history.may_lack_share(known));
+        history.may_have_had_fallback |= site.may_have_fallback[key];
+        if had_fallback || before.may_count & finite != 0 {
+            self.allow_early_deletion(site, key, contents);
+        }
+    }
+
+    /// A member may be deleted as it arrives, if a later write of its site to the deadline is cancelled.
+    pub(super) fn on_member_row(&mut self, site: &mut SiteModel, key: usize, writes: Writes) {
+        let history = &self.keys[key];
+        let deadlines = history.select(|element| element == Element::Deadline);
+        let cancelled = site.keys[key].may_be_cancelled & deadlines & !history.provisional;
+        self.allow_early_deletion(site, key, history.followed_by(writes, cancelled));
+    }
+
+    /// Without a deadline or "never", a key may lose deleted writes before their tombstones arrive.
+    fn allow_early_deletion(&mut self, site: &mut SiteModel, key: usize, writes: Writes) {
+        let counting = site.keys[key].uncancelled();
+        if counting & writes == 0 || counting & self.keys[key].assigned_deadlines() != 0 {
+            return;
+        }
+        let deleted = self.states.values().fold(0, |all, own| all | own[key].may_be_cancelled);
+        if counting & writes & deleted != 0 {
+            site.keys[key].may_be_cancelled |= counting & writes & deleted;
+            self.count("deletions_early");
+            self.apply_deadline(site, key);
+        }
     }
 }
 
@@ -86,26 +126,16 @@ impl KeyHistory {
     }
 
     /// The provisional deadlines that may have arrived without their real one.
-    pub fn unreplaced(&self, known: Knowledge) -> Writes {
+    fn unreplaced(&self, known: Knowledge) -> Writes {
         (known.may_count | known.may_be_cancelled) & self.provisional & !(known.seen >> 1)
     }
 
-    /// Adds the fallback deadlines, if they apply.
-    pub fn with_fallbacks(&self, known: Knowledge, uncancelled: Writes) -> Writes {
-        let fallbacks = self.unreplaced(known);
-        let applies = uncancelled != 0
-            && self.iter(uncancelled).all(|write| write.element != Element::Deadline)
-            && self.iter(fallbacks).all(is_finite);
-        if applies { uncancelled | fallbacks } else { uncancelled }
-    }
-
-    /// Whether a dropped tombstone decides which fallbacks apply.
-    pub fn are_fallbacks_uncertain(&self, known: Knowledge) -> bool {
-        let fallbacks = self.unreplaced(known);
-        fallbacks & (!known.seen | known.may_be_cancelled >> 1) != 0
-            && known.may_count != 0
-            && self.iter(fallbacks).any(is_finite)
-            && self.iter(known.uncancelled()).all(|write| write.element != Element::Deadline)
+    /// Whether a write may count although no write of its site to the deadline does.
+    fn may_lack_share(&self, known: Knowledge) -> bool {
+        let deadlines = self.select(|element| element == Element::Deadline);
+        let has_share =
+            |site| self.iter(known.uncancelled() & deadlines).any(|own| own.site == site);
+        self.iter(known.may_count & !deadlines).any(|write| !has_share(write.site))
     }
 
     /// A real deadline cancels its provisional one without a tombstone that a link could miss.
@@ -113,8 +143,4 @@ impl KeyHistory {
         let replaced = known.seen >> 1 & self.provisional;
         known.merge(Knowledge { seen: replaced, may_count: 0, may_be_cancelled: replaced });
     }
-}
-
-fn is_finite(deadline: &Write) -> bool {
-    deadline.deadline_ms().is_some_and(|at| at != NEVER)
 }

@@ -2,7 +2,7 @@
 
 use super::commands::{Command, Effect};
 use super::model::{KEYS, Oracle, SiteModel};
-use super::writes::{Element, NEVER, Visible, Write, Writes};
+use super::writes::{Element, NEVER, Operation, Visible, Write, Writes};
 
 impl Oracle {
     /// Whether the history of the key has room for the writes of two more commands.
@@ -11,7 +11,8 @@ impl Oracle {
     }
 
     pub fn is_certain(&self, site: &SiteModel, key: usize) -> bool {
-        self.candidates(site, key).is_some_and(|mut all| all.nth(1).is_none())
+        !site.may_have_fallback[key]
+            && self.candidates(site, key).is_some_and(|mut all| all.nth(1).is_none())
     }
 
     /// Whether the key certainly exists and has a deadline.
@@ -23,19 +24,23 @@ impl Oracle {
     /// Whether the effect of the command is the same whichever uncertain writes count.
     pub fn can_predict(&self, site: &SiteModel, key: usize, command: Command) -> bool {
         let effect = |writes| self.predict(site, key, command, writes).1;
-        self.candidates(site, key).is_some_and(|mut all| {
-            let first = all.next().map(effect);
-            all.all(|writes| Some(effect(writes)) == first)
-        })
+        self.candidates(site, key).filter(|_| !site.may_have_fallback[key]).is_some_and(
+            |mut all| {
+                let first = all.next().map(effect);
+                all.all(|writes| Some(effect(writes)) == first)
+            },
+        )
     }
 
     /// The command is a read, a `DEL`, or one that [`Oracle::can_predict`].
     pub fn on_reply(&mut self, site: &mut SiteModel, key: usize, command: Command, reply: &str) {
-        let Some(candidates) = self.candidates(site, key) else {
+        let has_fallback = site.may_have_fallback[key];
+        let Some(candidates) = self.candidates(site, key).filter(|_| !has_fallback) else {
             if matches!(command, Command::Delete) {
                 site.keys[key].cancel(!0);
+                site.may_have_fallback[key] = false;
             }
-            return self.count("replies_unchecked");
+            return self.count(if has_fallback { "replies_fallback" } else { "replies_unchecked" });
         };
         self.count(if self.is_certain(site, key) { "replies_exact" } else { "replies_uncertain" });
         let (mut in_some, mut in_all, mut found) = (0, !0, None);
@@ -46,9 +51,6 @@ impl Oracle {
             }
         }
         let Some(effect) = found else { return self.report(site, key, command, reply) };
-        if self.keys[key].with_fallbacks(site.keys[key], in_some) != in_some {
-            self.count("deadlines_fallback");
-        }
         let (history, known) = (&mut self.keys[key], &mut site.keys[key]);
         let counting = in_all & !history.revivable;
         known.add(counting);
@@ -57,6 +59,11 @@ impl Oracle {
         for (element, operation) in effect.writes {
             let write = Write { site: site.id, time_ms: site.now_ms, element, operation };
             if element == Element::Deadline {
+                if matches!(operation, Operation::Assign(_)) {
+                    known.cancel(
+                        history.select_writes(|old| (old.site, old.element) == (site.id, element)),
+                    );
+                }
                 history.provisional |= 1 << history.writes.len();
                 history.writes.push(write.clone());
             }
@@ -77,8 +84,7 @@ impl Oracle {
     }
 
     fn visible(&self, site: &SiteModel, key: usize, writes: Writes) -> Option<Visible> {
-        let history = &self.keys[key];
-        history.visible(history.with_fallbacks(site.keys[key], writes), site.now_ms)
+        self.keys[key].visible(writes, site.now_ms)
     }
 
     fn report(&mut self, site: &SiteModel, key: usize, command: Command, reply: &str) {

@@ -18,6 +18,8 @@ pub struct KeyHistory {
     pub revivable: Writes,
     /// The provisional deadlines. Each directly precedes its real one.
     pub provisional: Writes,
+    /// A fallback deadline changes the row of a key without a write.
+    pub may_have_had_fallback: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -74,7 +76,16 @@ pub struct Visible {
 
 impl KeyHistory {
     pub fn select(&self, wanted: impl Fn(Element) -> bool) -> Writes {
-        let found = self.writes.iter().enumerate().filter(|(_, write)| wanted(write.element));
+        self.select_writes(|write| wanted(write.element))
+    }
+
+    /// The deadlines and "never", without [`UNSET`] and increments.
+    pub fn assigned_deadlines(&self) -> Writes {
+        self.select_writes(|write| write.deadline_ms().is_some())
+    }
+
+    pub fn select_writes(&self, wanted: impl Fn(&Write) -> bool) -> Writes {
+        let found = self.writes.iter().enumerate().filter(|(_, write)| wanted(write));
         found.fold(0, |set, (index, _)| set | 1 << index)
     }
 
@@ -118,6 +129,14 @@ impl KeyHistory {
             })
         };
         indexes(writes).filter(is_extended).fold(0, |set, index| set | 1 << index)
+    }
+
+    /// Those of `writes` after which their site has made one of `later`.
+    pub fn followed_by(&self, writes: Writes, later: Writes) -> Writes {
+        let is_followed = |index: &usize| {
+            self.iter(later & (!1 << index)).any(|own| own.site == self.writes[*index].site)
+        };
+        indexes(writes).filter(is_followed).fold(0, |set, index| set | 1 << index)
     }
 
     fn value(&self, uncancelled: Writes, element: Element) -> Value {
