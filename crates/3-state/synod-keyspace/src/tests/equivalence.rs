@@ -44,7 +44,8 @@ pub fn are_equivalent(command: &[Bytes], is_mutated: bool, ours: &Reply, theirs:
     }
 }
 
-fn plain(name: &str, reply: Reply) -> Reply {
+/// Without the differences that do not count.
+pub fn plain(name: &str, reply: Reply) -> Reply {
     let (mut items, wrap): (_, fn(_) -> _) = match reply {
         Reply::Array(items) => (items, Reply::Array),
         Reply::Set(items) => (items, Reply::Set),
@@ -54,7 +55,8 @@ fn plain(name: &str, reply: Reply) -> Reply {
         Reply::Bulk(text) if text == "-0" && name.contains('z') => return "0".into(),
         // For a few numbers, Valkey prints other last digits than the shortest form has.
         Reply::Bulk(text) if text.len() > 16 && name.contains('z') => {
-            return number::float(&text).map_or(Reply::Bulk(text), Reply::Double);
+            let shortest = number::float(&text).map(number::float_text);
+            return Reply::Bulk(shortest.map_or(text, Bytes::from));
         }
         other => return other,
     };

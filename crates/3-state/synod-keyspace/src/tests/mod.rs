@@ -134,6 +134,8 @@ impl Both<'_> {
             |reply: &Reply| matches!(reply, Reply::Error(why) if why.starts_with(b"ERR member "));
         let both_lack_member = lacks_member(&ours) && lacks_member(&theirs);
         if !both_lack_member && !equivalence::are_equivalent(command, is_mutated, &ours, &theirs) {
+            let name = String::from_utf8_lossy(&command[0]);
+            let [ours, theirs] = [ours, theirs].map(|reply| equivalence::plain(&name, reply));
             return differs(format!("{ours:?}"), format!("{theirs:?}"));
         }
         let events = (std::mem::take(&mut self.partition.events), self.redis.events());
