@@ -97,7 +97,8 @@ fn without_a_terminal_progress_is_lines_on_stderr_and_quiet_is_quiet() {
     };
     let (summary, lines) = run("loud", &[]);
     assert!(summary.starts_with("wordcount: "), "{summary}");
-    for part in ["  input ", "  map ", "  reduce ", "  output ", "  slowest   m", " records"] {
+    for part in ["  input ", "  map ", "  reduce ", "  output ", "  slowest ", " m0000", " records"]
+    {
         assert!(summary.contains(part), "{part} is not in\n{summary}");
     }
     assert!(lines.lines().all(|line| line.contains(": ") && !line.contains('\u{1b}')), "{lines}");
