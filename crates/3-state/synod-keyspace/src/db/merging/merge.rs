@@ -29,7 +29,7 @@ impl KeyRecord {
                 // The row at the end of the transfer decides, so that not every batch searches the members.
                 self.apply_fallbacks(db, old.has_fallback() && deadline.is_in_transfer())?;
             } else if old.expires_at().is_some() {
-                has_deleted = self.complete_deletion(db, &old)?;
+                has_deleted = self.complete_deletion(db, &old, deadline)?;
             }
         }
 
@@ -59,11 +59,14 @@ impl KeyRecord {
     }
 
     /// Deletes the members whose tombstones are still on their way. Returns whether there were any.
-    fn complete_deletion(&mut self, db: &mut Db, old: &Element) -> Result<bool> {
+    fn complete_deletion(&mut self, db: &mut Db, old: &Element, theirs: &Element) -> Result<bool> {
         let (mut has_deleted, mut rank) = (false, 0);
         while let Some(mut own) = self.live_member(db, rank)? {
-            let had_ttl = |site| old.replaced_up_to(site, db.site.seen(site));
-            let number = |site| had_ttl(site).max(self.deadline.deleted_up_to(site));
+            // A member without a share may instead be from 0.3.0, and unknown to the deleting site. A row
+            // that is not provisional follows the tombstones of its members, so it needs no such guess.
+            let seen = |site| if theirs.is_in_transfer() { db.site.seen(site) } else { 0 };
+            let replaced = |site| old.replaced_up_to(site, seen(site));
+            let number = |site| replaced(site).max(self.deadline.deleted_up_to(site));
             if own.element.delete_up_to(number) {
                 self.save_member(db, &mut own, 0)?;
                 has_deleted = true;
