@@ -323,7 +323,7 @@ pub enum Answer {
     NeedsKey(DbKey),
     /// Not run: this transaction holds a lock.
     Locked(TxnId),
-    /// Not run, because of `CLIENT PAUSE`. Since format 5.
+    /// Not run, because of `CLIENT PAUSE` or a key that is being merged from another site. Since format 5.
     Paused,
     /// The batch may have run but its replies are lost, or the mailbox is unknown.
     Forgotten,

@@ -53,7 +53,7 @@ pub enum SiteRequest {
 #[derive(Clone, PartialEq, Debug)]
 pub enum SiteResponse {
     Done,
-    /// The keys are being checked against a new prefix. Repeat the request to continue.
+    /// A new prefix or a large key needs further steps. Repeat the request to continue.
     Pending,
     Status(PartitionStatus),
     Cursor(Position),
@@ -79,7 +79,7 @@ pub struct Batch {
     /// The sender's cursor into the receiver's changes.
     pub cursor: Position,
     pub prefixes: BTreeSet<Bytes>,
-    /// In the order of their change numbers. An incomplete batch may end with provisional deadlines.
+    /// In the order of their change numbers.
     pub changes: Vec<Change>,
     /// Whether the sender has no later changes.
     pub is_complete: bool,

@@ -18,6 +18,7 @@ pub(crate) const MERGING_KEY: u8 = 0x15;
 pub(crate) const SITE: u8 = 0x16;
 pub(crate) const SITE_POSITION: u8 = 0x17;
 pub(crate) const MOVE: u8 = 0x18;
+pub(crate) const STAGING: u8 = 0x19;
 
 /// Partition-wide counters and settings. Every patch ends by writing it.
 #[derive(Clone, Copy, Debug)]

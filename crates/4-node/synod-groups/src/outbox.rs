@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_base::{GroupId, LogIndex, NodeId, ProposalId, Term};
+use synod_base::{FormatVersion, GroupId, LogIndex, NodeId, ProposalId, Term};
 use synod_request::groups::{CallError, CallResult};
 use synod_storage::wal::LogRecord;
 
@@ -18,8 +18,8 @@ pub(crate) struct Outbox {
     pub answers: Vec<(ProposalId, CallResult)>,
     /// The unanswered reads of other nodes that must compare their term with this one.
     pub conditions: BTreeMap<ProposalId, (GroupId, Term)>,
-    /// The cluster's format has `Message::CheckTerm`.
-    pub has_term_checks: bool,
+    /// What all members understand.
+    pub format: FormatVersion,
     pub uses_leases: bool,
     pub records: Vec<LogRecord>,
     /// May be sent only when `records` are durable.

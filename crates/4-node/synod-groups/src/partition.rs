@@ -18,7 +18,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::limits::{MAX_ENTRY_BYTES, MAX_PEER_FRAME_BYTES};
-use synod_base::{DecodeError, Interrupt, LogIndex, LogStart, NodeId, ProposalId, Term};
+use synod_base::{
+    DecodeError, FormatVersion, Interrupt, LogIndex, LogStart, NodeId, ProposalId, Term,
+};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_state::rows::OutboxView;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
@@ -287,6 +289,8 @@ pub struct LeaderInput {
     pub lost_nodes: Vec<NodeId>,
     pub batching: Batching,
     pub voter_count: usize,
+    /// The format of the cluster, as far as this node knows.
+    pub format: FormatVersion,
     /// The cluster time since 1970, which may jump.
     pub wall_clock_ms: u64,
     /// Calls that add data must fail.

@@ -91,8 +91,13 @@ async fn run(
     words: Vec<Bytes>,
 ) -> Result<Reply, CommandError> {
     let mut batch = Batch { db, commands: vec![words], ..Batch::default() };
-    let Answer::Executed(executed) = client.run(partition, &mut batch).await? else {
-        return Err(CommandError::unexpected());
+    let executed = match client.run(partition, &mut batch).await? {
+        Answer::Executed(executed) => executed,
+        Answer::Paused => {
+            let why = "clients are paused, or a key is being merged from another site; try again";
+            return Err(CommandError::NotExecuted(why.into()));
+        }
+        _ => return Err(CommandError::unexpected()),
     };
     match Reply::decode(&executed.replies).ok().flatten().ok_or_else(CommandError::unexpected)?.0 {
         Reply::Error(words) => Err(CommandError::Refused(words)),

@@ -18,7 +18,7 @@ mod watches;
 
 pub(crate) use crate::header::key_range_of;
 pub(crate) use events::{EventClass, parse_events, print_events};
-pub(crate) use merging::{KeyRecord, Merged, Refusal};
+pub(crate) use merging::{KeyRecord, Refusal};
 pub(crate) use moving::{COPYING, MoveRecord};
 pub(crate) use object::Object;
 
@@ -323,10 +323,12 @@ impl Db {
         &mut self.store.header.databases.0[self.caller.db as usize]
     }
 
-    /// Fails if the name is too long, or the key is in another partition or locked.
+    /// Fails if the name is too long, or the key is in another partition, locked or partly merged.
     pub fn check_key_access(&mut self, name: &Bytes) -> Result<()> {
         if name.len() > MAX_KEY_BYTES {
             return Err(format!("ERR key name exceeds the limit of {MAX_KEY_BYTES} bytes").into());
+        } else if self.site.staging.is_unfinished(self.caller.db, name) {
+            return Err(self.unfinished_merge());
         } else if self.partitions == 1 && self.lent.is_empty() {
             return Ok(());
         }

@@ -23,7 +23,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::{Interrupt, NodeId, ProposalId, Wire};
+use synod_base::{FormatVersion, Interrupt, NodeId, ProposalId, Wire};
 use synod_resp::limits::MAX_CALL_BYTES;
 use synod_resp::partition::{Answer, Call, Request};
 use synod_storage::engine::{Engine, EngineError};
@@ -47,6 +47,7 @@ use transfers::Transfers;
 pub struct Leader {
     node: NodeId,
     term: u64,
+    format: FormatVersion,
     db: Db,
     inbox: VecDeque<(ProposalId, Bytes)>,
     inbox_bytes: usize,
@@ -116,6 +117,7 @@ impl Leader {
         let mut leader = Leader {
             node,
             term,
+            format: FormatVersion::CURRENT,
             poll_clock: PollClock::new(store.header.time),
             db: Db::new(store, seed, pubsub),
             inbox: VecDeque::new(),
@@ -295,6 +297,11 @@ impl Leader {
     #[must_use]
     pub fn cache_bytes(&self) -> usize {
         self.db.cache.bytes()
+    }
+
+    /// Reports the cluster's format, beyond which nothing may be stored.
+    pub fn on_format(&mut self, format: FormatVersion) {
+        self.format = format;
     }
 
     /// Reports the number of voters in the group.

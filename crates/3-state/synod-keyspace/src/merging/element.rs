@@ -41,10 +41,12 @@ impl Element {
         was_live
     }
 
-    /// Cancels each site's share if it ends at or before this number. Returns whether there were any.
-    pub fn delete_up_to(&mut self, number: impl Fn(SiteId) -> u64) -> bool {
-        let deleted = self.0.iter_mut().filter(|own| own.is_live() && own.last <= number(own.site));
-        deleted.map(Share::cancel_all).count() > 0
+    /// Cancels each share that ends no later than that of its site in `other`. Returns whether there were any.
+    pub fn delete_up_to(&mut self, other: &Element) -> bool {
+        let is_covered = |own: &&mut Share| {
+            own.is_live() && other.0.iter().any(|end| end.site == own.site && own.last <= end.last)
+        };
+        self.0.iter_mut().filter(is_covered).map(Share::cancel_all).count() > 0
     }
 
     /// `sum` is the value for a score, and otherwise zero.
@@ -145,7 +147,7 @@ impl Element {
         assigned.max_by_key(|index| (self.0[*index].time_ms, self.0[*index].site))
     }
 
-    pub(super) fn put(&mut self, share: Share) {
+    fn put(&mut self, share: Share) {
         match self.0.binary_search_by_key(&share.site, |own| own.site) {
             Ok(index) => self.0[index] = share,
             Err(index) => self.0.insert(index, share),
@@ -164,11 +166,11 @@ impl Element {
 }
 
 impl Share {
-    pub fn new(WriteId { site, number }: WriteId) -> Share {
+    fn new(WriteId { site, number }: WriteId) -> Share {
         Share { site, first: number, last: number, ..Share::default() }
     }
 
-    pub fn is_live(&self) -> bool {
+    fn is_live(&self) -> bool {
         self.cut < self.last
     }
 
@@ -176,11 +178,11 @@ impl Share {
         self.is_live() && (self.value.is_none() || self.last > self.first)
     }
 
-    pub fn cancel(&mut self, cut: u64, cut_sum: Amount) {
+    fn cancel(&mut self, cut: u64, cut_sum: Amount) {
         (self.cut, self.cut_sum, self.value, self.time_ms) = (cut, cut_sum, None, 0);
     }
 
-    pub fn cancel_all(&mut self) {
+    fn cancel_all(&mut self) {
         self.cancel(self.last, self.sum);
     }
 

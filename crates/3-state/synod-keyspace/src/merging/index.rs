@@ -87,7 +87,7 @@ pub(crate) fn count_after(store: &mut Store, tree: Tree, number: u64) -> Result<
     Ok(tree.len(store)? - tree.rank(store, &key_of(number + 1))?)
 }
 
-/// Six bytes last over 20 years at 100,000 writes per second in one partition.
+/// Six bytes last 40 years at 100,000 writes per second in one partition.
 fn key_of(number: u64) -> [u8; 6] {
     let [_, _, key @ ..] = number.to_be_bytes();
     key

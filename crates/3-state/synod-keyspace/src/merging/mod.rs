@@ -8,10 +8,12 @@ mod element;
 mod encoding;
 pub(crate) mod index;
 mod site;
+mod staging;
 mod write;
 
-pub(crate) use deadline::deadline_in;
+pub(crate) use deadline::{WRITTEN_AT, deadline_in};
 pub(crate) use element::{Element, WriteId};
 pub(crate) use encoding::{decode_elements, encode_elements};
 pub(crate) use site::{Link, Site, SiteConfig};
+pub(crate) use staging::{Budget, KeyMerge, Staging};
 pub(crate) use write::{Amount, Member, Write};

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_resp::sites::{LOCAL_CONDITIONS_SUFFIX, LinkId, Position, SiteId, VersionVector};
 
-use super::WriteId;
+use super::{Staging, WriteId};
 use crate::error::Result;
-use crate::header::{SITE, SITE_POSITION};
+use crate::header::{SITE, SITE_POSITION, STAGING};
 use crate::store::Store;
 use crate::system_trees::{EPOCHS, LINKS, WRITERS};
 use crate::tree::{Item, Tree};
@@ -21,6 +21,7 @@ pub(crate) struct Site {
     pub config: SiteConfig,
     pub is_config_changed: bool,
     pub links: BTreeMap<LinkId, Link>,
+    pub staging: Staging,
     /// The last change.
     pub position: Position,
     saved_position: Position,
@@ -84,6 +85,7 @@ impl Site {
             config,
             is_config_changed: false,
             links: load_tree(store, LINKS)?,
+            staging: load_cell(store, STAGING)?,
             position,
             saved_position: position,
             epoch,

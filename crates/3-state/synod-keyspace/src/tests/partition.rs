@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::{Answered, Cells, Leader};
 use bytes::Bytes;
-use synod_base::{LogIndex, LogStart, NodeId, ProposalId, Term, Wire};
+use synod_base::{FormatVersion, LogIndex, LogStart, NodeId, ProposalId, Term, Wire};
 use synod_resp::partition::{Answer, Batch, Call, Listen, Request, TermSeq, Topic};
 use synod_resp::{Protocol, Reply};
 use synod_storage::engine::{Engine, MemoryEngine, Space, WriteBatch};
@@ -20,6 +20,7 @@ pub struct Partition {
     /// Commands go in one like this.
     pub batch: Batch,
     pub wall_clock_ms: u64,
+    pub is_disk_full: bool,
     /// Channels and texts.
     pub events: Vec<[Bytes; 2]>,
     engine: Arc<dyn Engine>,
@@ -39,6 +40,7 @@ impl Partition {
         let mut partition = Partition {
             batch: Batch { protocol, ..Batch::default() },
             wall_clock_ms,
+            is_disk_full: false,
             events: Vec::new(),
             leader: Leader::new(engine.clone(), NODE, 1, 1, wall_clock_ms).unwrap(),
             cells: Cells::load(engine.clone(), position, 1).unwrap(),
@@ -74,6 +76,21 @@ impl Partition {
     pub fn configure(&mut self, name: &str, value: &str) {
         let answer = self.request(Request::Stats(vec![(name.into(), value.into())]));
         assert!(matches!(answer, Answer::Stats(_)), "{answer:?}");
+    }
+
+    /// Runs a command once, and returns whether it must be repeated.
+    pub fn is_paused(&mut self, words: &[Bytes]) -> bool {
+        self.batch.ticket.number += 1;
+        let batch = Batch { commands: vec![words.to_vec()], ..self.batch.clone() };
+        self.request(Request::Run(batch)) == Answer::Paused
+    }
+
+    pub fn on_format(&mut self, format: FormatVersion) {
+        self.leader.on_format(format);
+    }
+
+    pub fn limit_merge_rows(&mut self, rows: usize) {
+        self.leader.limit_merge_rows(rows);
     }
 
     pub fn limit_batch_rows(&mut self, rows: usize) {
@@ -135,7 +152,7 @@ impl Partition {
 
     /// Gives the answer to the last call.
     fn turn(&mut self) -> Option<Answer> {
-        let output = self.leader.turn(self.wall_clock_ms, false, PIECE_BYTES).unwrap();
+        let output = self.leader.turn(self.wall_clock_ms, self.is_disk_full, PIECE_BYTES).unwrap();
         for piece in output.patch {
             self.position.index.0 += 1;
             self.cells.apply(self.position, &piece).unwrap();

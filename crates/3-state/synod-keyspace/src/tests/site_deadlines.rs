@@ -1,16 +1,17 @@
 //! A seeded search for deadlines that are lost or misapplied when a collection arrives in several batches.
-//! Unlike the simulator's oracle, it knows nothing of provisional deadlines.
+//! Unlike the simulator, it loses sites for good, and merges keys in several steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fastrand::Rng;
+use synod_base::FormatVersion;
 use synod_resp::sites::{PartitionStatus, SiteRequest, SiteResponse};
 use synod_resp::{Protocol, Reply};
 
 use super::partition::Partition;
+use super::site_staging::run_when_merged;
 use super::sites::{call, read_link, status};
-use super::words;
 
 const LAST_DEADLINE_MS: u64 = 100_000;
 const NO_TTL: Reply = Reply::Int(-1);
@@ -19,8 +20,10 @@ const NO_TTL: Reply = Reply::Int(-1);
 fn a_key_has_a_ttl_exactly_if_its_writers_gave_it_one() {
     for seed in synod_features::seeds(synod_features::by_tier(100, 3000)) {
         let mut sites = Sites::new(seed);
-        sites.write_with_ttls();
-        sites.lose_one();
+        while sites.may_lose_one() {
+            sites.write_with_ttls();
+            sites.lose_one();
+        }
         sites.write_with_ttls();
         sites.converge();
         if sites.rng.bool() {
@@ -39,9 +42,11 @@ fn members_keep_their_ttl_beside_concurrent_writes_without_one() {
     for seed in synod_features::seeds(synod_features::by_tier(200, 6000)) {
         let mut sites = Sites::new(seed);
         let mut undeleted = BTreeMap::new();
-        sites.write_with_and_without_ttls(&mut undeleted);
-        sites.lose_one();
-        undeleted.retain(|_, writer| *writer < sites.all.len());
+        while sites.may_lose_one() {
+            sites.write_with_and_without_ttls(&mut undeleted);
+            sites.lose_one();
+            undeleted.retain(|_, writer| *writer < sites.all.len());
+        }
         if sites.rng.bool() {
             sites.write_with_and_without_ttls(&mut undeleted);
         }
@@ -67,49 +72,74 @@ fn members_keep_their_ttl_beside_concurrent_writes_without_one() {
     }
 }
 
+/// Such sites store and send what 0.3.0 does.
 #[test]
-fn members_that_a_deletion_has_missed_expire_at_the_deadline_of_their_lost_site() {
-    for [first, second] in [["del k", "sadd k new"], ["set k v", "del k"]] {
-        let mut sites = Sites::new(0);
-        let lost = sites.all.len() - 1;
-        sites.all[lost].limit_batch_rows(2);
-        sites.run(lost, "sadd k 1 2 3 4 5 6");
-        sites.run(lost, "pexpireat k 50000");
-        for to in [0, 0, 1] {
-            sites.send(lost, to);
+fn sites_whose_upgrade_is_open_keep_the_members_that_no_deletion_has_seen() {
+    for seed in synod_features::seeds(synod_features::by_tier(100, 3000)) {
+        let mut sites = Sites::new(seed);
+        sites.all.iter_mut().step_by(2).for_each(|site| site.on_format(FormatVersion::V4));
+        let mut expected = BTreeSet::new();
+        for step in 0..80 {
+            let (from, to) = sites.random_pair();
+            match sites.rng.u32(..20) {
+                0..3 => {
+                    for index in 0..sites.rng.u32(1..6) {
+                        sites.run(to, &format!("sadd k {step}.{index}"));
+                        expected.insert(Bytes::from(format!("{step}.{index}")));
+                    }
+                }
+                3 | 4 => _ = sites.run(to, "expire k 1000"),
+                5 | 6 => _ = sites.run(to, "persist k"),
+                7 => {
+                    expected = &expected - &sites.members(to);
+                    sites.run(to, "del k");
+                }
+                8 => sites.converge(),
+                9..13 => while sites.send(from, to) {},
+                _ => _ = sites.send(from, to),
+            }
         }
-        sites.lose_one();
-        sites.run(1, first);
-        while sites.send(1, 0) {}
-        sites.run(1, second);
         sites.converge();
-        assert_eq!(sites.run(1, "sismember k 4"), Reply::Int(1));
-        assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000), "{}", sites.log);
-
-        sites.all[0].wall_clock_ms += LAST_DEADLINE_MS;
-        sites.converge();
-        assert_eq!(sites.run(1, "exists k"), Reply::Int(0));
+        assert_eq!(sites.members(0), expected, "{}", sites.log);
     }
 }
 
 #[test]
-fn a_key_that_a_lost_site_was_replacing_keeps_neither_its_old_members_nor_their_ttl() {
+fn a_site_does_not_relay_a_part_of_the_key_that_it_is_merging() {
+    let mut sites = Sites::new(0);
+    let relay = sites.all.len() - 1;
+    sites.all[relay].limit_merge_rows(1);
+    sites.all[relay].limit_batch_rows(100);
+    for member in 0..20 {
+        sites.run(0, &format!("sadd k {member}"));
+    }
+    while status(&mut sites.all[relay]).elements == 0 {
+        sites.send(0, relay);
+    }
+    sites.send(relay, 1);
+    assert_eq!(sites.run(1, "exists k"), Reply::Int(0));
+    while sites.send(relay, 1) {}
+    assert_eq!(sites.run(1, "scard k"), Reply::Int(20));
+}
+
+#[test]
+fn a_key_that_a_lost_site_was_replacing_keeps_its_old_members_and_their_ttl() {
     for writer in [0, 1, 2] {
         let mut sites = Sites::new(0);
         let lost = sites.all.len() - 1;
         sites.all[lost].limit_batch_rows(2);
-        sites.run([0, 1, lost][writer], "sadd k 1 2 3 4 5 6");
+        sites.run([0, 1, lost][writer], "sadd k 1 2 3");
         sites.converge();
-        sites.run(lost, "expire k 1000");
+        sites.run(lost, "pexpireat k 50000");
         // The later rounds drop the tombstone of the writer's share.
         (0..3).for_each(|_| sites.converge());
         sites.run(lost, "del k");
-        sites.run(lost, "sadd k 1 2 3 4 5 6");
+        sites.run(lost, "sadd k 2 3 4 5 6");
         sites.send(lost, 0);
         sites.lose_one();
         sites.converge();
-        assert_eq!(sites.members(1), ["1", "2"].map(Bytes::from).into(), "{}", sites.log);
-        assert_eq!(sites.run(1, "ttl k"), NO_TTL);
+        assert_eq!(sites.members(1), ["1", "2", "3"].map(Bytes::from).into(), "{}", sites.log);
+        assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000));
     }
 }
 
@@ -128,11 +158,16 @@ fn the_deletion_of_a_key_with_a_ttl_spares_the_members_that_another_site_is_stil
     while sites.send(1, 2) {}
     while sites.send(2, 0) {}
     sites.converge();
-    assert_eq!(sites.members(0), ["3", "4", "5", "6"].map(Bytes::from).into(), "{}", sites.log);
+    assert_eq!(
+        sites.members(0),
+        ["1", "2", "3", "4", "5", "6"].map(Bytes::from).into(),
+        "{}",
+        sites.log
+    );
 }
 
 #[test]
-fn a_deletion_of_some_members_does_not_undo_the_persist_of_the_others() {
+fn a_deletion_during_a_transfer_does_not_undo_its_persist() {
     let mut sites = Sites::new(0);
     sites.all[1].limit_batch_rows(2);
     sites.run(0, "sadd k 1 2 3 4 5 6");
@@ -144,7 +179,7 @@ fn a_deletion_of_some_members_does_not_undo_the_persist_of_the_others() {
     sites.run(2, "del k");
     while sites.send(2, 1) {}
     sites.converge();
-    assert_eq!(sites.members(0), ["3", "4", "5", "6", "new"].map(Bytes::from).into());
+    assert_eq!(sites.members(0), ["1", "2", "3", "4", "5", "6", "new"].map(Bytes::from).into());
     assert_eq!(sites.run(0, "ttl k"), NO_TTL, "{}", sites.log);
 }
 
@@ -226,7 +261,6 @@ fn a_write_during_a_transfer_does_not_undo_its_expire() {
     sites.run(0, "pexpireat k 50000");
     sites.run(0, "sadd k 1 2 3 4 5 6");
     sites.send(0, 1);
-    assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000));
     sites.run(1, "sadd k new");
     sites.converge();
     assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000));
@@ -243,9 +277,10 @@ impl Sites {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let new = |index| Partition::new(Protocol::Resp2, 1000 + index);
-        let mut all = Vec::from_iter((0..rng.u64(3..=4)).map(new));
+        let mut all = Vec::from_iter((0..rng.u64(3..=5)).map(new));
         for (index, site) in all.iter_mut().enumerate() {
             site.limit_batch_rows(rng.usize(1..=4));
+            site.limit_merge_rows(rng.usize(1..=2));
             call(site, SiteRequest::Name(format!("site{index}")));
             call(site, SiteRequest::Declare { prefixes: ["k".into()].into(), is_dry_run: false });
         }
@@ -287,7 +322,10 @@ impl Sites {
                 10..13 => while self.send(from, to) {},
                 _ => _ = self.send(from, to),
             }
-            assert_ne!(self.all[to].run(&words("ttl k")), NO_TTL, "{}", self.log);
+            // A read waits for the merge, which would otherwise never be unfinished at the next step.
+            if self.rng.bool() {
+                assert_ne!(self.read(to, "ttl k"), NO_TTL, "{}", self.log);
+            }
         }
     }
 
@@ -327,8 +365,8 @@ impl Sites {
                 13..17 if to != last => _ = self.send(last, to),
                 _ => _ = self.send(from, to),
             }
-            if self.has_member_with_ttl(to) {
-                assert_ne!(self.all[to].run(&words("ttl k")), NO_TTL, "{}", self.log);
+            if self.rng.bool() && self.has_member_with_ttl(to) {
+                assert_ne!(self.read(to, "ttl k"), NO_TTL, "{}", self.log);
             }
         }
     }
@@ -376,11 +414,15 @@ impl Sites {
                 5..10 => while self.send(from, to) {},
                 _ => _ = self.send(from, to),
             }
-            let has_ttl = matches!(self.all[to].run(&words("ttl k")), Reply::Int(0..));
+            let has_ttl = matches!(self.read(to, "ttl k"), Reply::Int(0..));
             assert!(!has_ttl || self.members(to).is_subset(&old), "{}", self.log);
         }
         self.converge();
         assert_eq!(self.members(0), expected, "{}", self.log);
+    }
+
+    fn may_lose_one(&mut self) -> bool {
+        self.all.len() > 3 || (self.all.len() == 3 && self.rng.u8(..4) > 0)
     }
 
     fn lose_one(&mut self) {
@@ -404,11 +446,11 @@ impl Sites {
     }
 
     fn show(&mut self) -> Vec<[Reply; 3]> {
-        let reads = ["pexpiretime k", "scard k", "get k"].map(words);
-        self.all.iter_mut().map(|site| reads.each_ref().map(|read| site.run(read))).collect()
+        let reads = ["pexpiretime k", "scard k", "get k"];
+        self.all.iter_mut().map(|site| reads.map(|read| run_when_merged(site, read))).collect()
     }
 
-    /// Returns whether the cursor has moved.
+    /// Returns whether the cursor has moved, or the batch must be repeated.
     fn send(&mut self, from: usize, to: usize) -> bool {
         let [sender, receiver] = self.all.get_disjoint_mut([from, to]).unwrap();
         let batch = read_link(sender, receiver, link_of(from, to));
@@ -420,11 +462,16 @@ impl Sites {
 
     fn run(&mut self, site: usize, line: &str) -> Reply {
         self.log += &format!("\n{site}: {line}");
-        self.all[site].run(&words(line))
+        self.read(site, line)
+    }
+
+    /// Without an entry in the log.
+    fn read(&mut self, site: usize, line: &str) -> Reply {
+        run_when_merged(&mut self.all[site], line)
     }
 
     fn members(&mut self, site: usize) -> BTreeSet<Bytes> {
-        let reply = self.all[site].run(&words("smembers k"));
+        let reply = self.read(site, "smembers k");
         let Reply::Array(members) = reply else { panic!("{}", self.log) };
         let name = |member| if let Reply::Bulk(name) = member { name } else { panic!() };
         members.into_iter().map(name).collect()

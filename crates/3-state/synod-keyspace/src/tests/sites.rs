@@ -16,7 +16,7 @@ use super::{Both, equivalence, families, words};
 
 const LINK: u64 = 7;
 
-fn try_call(site: &mut Partition, request: SiteRequest) -> Result<SiteResponse, Bytes> {
+pub(super) fn try_call(site: &mut Partition, request: SiteRequest) -> Result<SiteResponse, Bytes> {
     match site.request(Request::Site(Box::new(request))) {
         Answer::Site(response) => Ok(*response),
         Answer::Refused(why) => Err(why),
@@ -58,7 +58,7 @@ fn linked_with(now: u64, prefixes: BTreeSet<Bytes>) -> [Partition; 2] {
     sites
 }
 
-fn read(from: &mut Partition, to: &mut Partition) -> Batch {
+pub(super) fn read(from: &mut Partition, to: &mut Partition) -> Batch {
     read_link(from, to, LINK)
 }
 
@@ -277,85 +277,10 @@ fn an_expiry_in_steps_ends_before_a_later_member_is_merged() {
     let merge = SiteRequest::Merge(read(&mut b, &mut a));
     a.wall_clock_ms += 5000;
     assert_eq!(call(&mut a, merge), SiteResponse::Pending);
-    // The sender may be lost now, so the other key must be whole.
-    assert_eq!(a.run(&words("pexpiretime other")), Reply::Int(11_000));
+    // The sender may be lost now, so the other key must not be there without its deadline.
+    assert_eq!(a.run(&words("exists other")), Reply::Int(0));
     copy(&mut b, &mut a);
+    assert_eq!(a.run(&words("pexpiretime other")), Reply::Int(11_000));
     assert_eq!(a.run(&words("scard large")), Reply::Int(1));
     assert_eq!(a.run(&words("sismember large later")), Reply::Int(1));
-}
-
-/// The second site has the first of several batches of a set that expires in ten seconds.
-fn with_part_of_a_set() -> [Partition; 2] {
-    let [mut a, mut b] = linked(1000);
-    let members = (0..5000).map(|member| Bytes::from(format!("m{member}")));
-    a.run(&Vec::from_iter(words("sadd k").into_iter().chain(members)));
-    a.run(&words("pexpireat k 11000"));
-    let batch = read(&mut a, &mut b);
-    call(&mut b, SiteRequest::Merge(batch));
-    assert!(matches!(b.run(&words("scard k")), Reply::Int(1..5000)));
-    [a, b]
-}
-
-#[test]
-fn members_expire_if_their_site_is_lost_between_two_batches() {
-    let [_, mut b] = with_part_of_a_set();
-    assert_eq!(b.run(&words("pexpiretime k")), Reply::Int(11_000));
-    call(&mut b, SiteRequest::Unlink("a".into()));
-    b.wall_clock_ms += 20_000;
-    assert_eq!(b.run(&words("scard k")), Reply::Int(0));
-    let left = status(&mut b);
-    assert_eq!(left.elements, left.tombstones);
-}
-
-#[test]
-fn a_deletion_between_two_batches_leaves_the_later_members_their_deadline() {
-    let [mut a, mut b] = with_part_of_a_set();
-    b.run(&words("del k"));
-    copy(&mut b, &mut a);
-    copy(&mut a, &mut b);
-    for site in [&mut a, &mut b] {
-        assert_eq!(site.run(&words("pexpiretime k")), Reply::Int(11_000));
-    }
-}
-
-#[test]
-fn members_that_were_added_after_persist_outlast_a_cut_between_two_batches() {
-    let [mut a, mut b] = linked(1000);
-    b.run(&words("sadd k first"));
-    b.run(&words("expire k 10"));
-    copy(&mut b, &mut a);
-    a.run(&words("persist k"));
-    let members = (0..5000).map(|member| Bytes::from(format!("m{member}")));
-    a.run(&Vec::from_iter(words("sadd k").into_iter().chain(members)));
-    let batch = read(&mut a, &mut b);
-    assert!(!batch.is_complete);
-    call(&mut b, SiteRequest::Merge(batch));
-    b.wall_clock_ms += 20_000;
-    copy(&mut a, &mut b);
-    assert_eq!(b.run(&words("scard k")), Reply::Int(5001));
-}
-
-#[test]
-fn members_behind_a_large_string_arrive_with_their_deadline() {
-    let [mut a, mut b] = linked(1000);
-    let members = (0..5000).map(|member| Bytes::from(format!("m{member}")));
-    a.run(&Vec::from_iter(words("sadd k").into_iter().chain(members)));
-    a.run(&words("pexpireat k 11000"));
-    b.run(&words(&format!("set k {} pxat 11000", "v".repeat(1 << 20))));
-    copy(&mut b, &mut a);
-    b.run(&words("del k"));
-    let batch = read(&mut a, &mut b);
-    assert!(!batch.is_complete && batch.changes.iter().all(|change| change.state.len() < 100));
-    call(&mut b, SiteRequest::Merge(batch));
-    assert_eq!(b.run(&words("pexpiretime k")), Reply::Int(11_000));
-}
-
-#[test]
-fn writes_without_a_ttl_between_two_batches_leave_the_later_members_their_deadline() {
-    let [mut a, mut b] = with_part_of_a_set();
-    for line in ["set k 0", "incr k", "del k"] {
-        b.run(&words(line));
-    }
-    copy(&mut a, &mut b);
-    assert_eq!(b.run(&words("pexpiretime k")), Reply::Int(11_000));
 }

@@ -89,9 +89,8 @@ impl PartitionHost {
             let Some(replica) = self.replicas.get_mut(group) else { return false };
             replica.limit_memory(self.memory_limits);
             let time_ms = (!self.awaits_time).then_some(self.wall_clock_ms);
-            tasks.extend(
-                replica.start_task(now, time_ms, is_full, room_bytes).map(Task::of_replica),
-            );
+            let task = replica.start_task(now, time_ms, is_full, room_bytes, self.out.format);
+            tasks.extend(task.map(Task::of_replica));
             replica.wants_task() && !self.awaits_time
         });
         self.tasks.runnable = runnable;

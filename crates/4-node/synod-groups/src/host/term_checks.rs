@@ -10,7 +10,7 @@ use crate::message::{Message, TermCheck};
 impl PartitionHost {
     /// Tells it which messages all members understand.
     pub fn set_format(&mut self, format: FormatVersion) {
-        self.out.has_term_checks = format >= FormatVersion::V5;
+        self.out.format = format;
     }
 
     /// Lets its leaders answer reads under a lease. Its followers grant leases in any case.

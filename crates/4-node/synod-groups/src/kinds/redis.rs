@@ -98,6 +98,7 @@ impl Partition for RedisPartition {
             }
         };
         let mut execution = Execution::default();
+        leader.on_format(input.format);
         leader.on_voters(voter_count);
         leader.limit_patch(input.room_bytes);
         input.lost_nodes.into_iter().for_each(|node| leader.on_node_lost(node));

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use synod_base::{Instant, LogIndex, NodeId, ProposalId, Term};
+use synod_base::{FormatVersion, Instant, LogIndex, NodeId, ProposalId, Term};
 use synod_consensus::ReadContext;
 
 use super::{Replica, Unconfirmed};
@@ -68,7 +68,7 @@ impl Replica {
 
     /// Whether it has applied an entry of this term, and its voters are not changing.
     pub(super) fn may_check_terms(&self, term: Term, out: &Outbox) -> bool {
-        out.has_term_checks
+        out.format >= FormatVersion::V5
             && self.membership.voters.len() > 1
             && !self.membership.is_joint()
             && self.applied.term == term

@@ -1,7 +1,7 @@
 //! A replica lends its partition to the executor as a [`ReplicaTask`], and takes it back with the results.
 
 use bytes::Bytes;
-use synod_base::{Instant, NodeId};
+use synod_base::{FormatVersion, Instant, NodeId};
 use synod_request::groups::CallError;
 
 use super::{Replica, Unconfirmed};
@@ -90,6 +90,7 @@ impl Replica {
         wall_clock_ms: Option<u64>,
         is_full: bool,
         room_bytes: u64,
+        format: FormatVersion,
     ) -> Option<ReplicaTask> {
         self.end_direct_reads();
         let needs_apply = self.needs_apply();
@@ -98,8 +99,8 @@ impl Replica {
         if needs_apply {
             self.apply_queue.fill(input, limit);
         }
-        let leader =
-            wall_clock_ms.and_then(|time_ms| self.leader_input(now, time_ms, is_full, room_bytes));
+        let leader = wall_clock_ms
+            .and_then(|time_ms| self.leader_input(now, time_ms, is_full, room_bytes, format));
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
         self.unapplied.on_task_started(&machine.input.entries);
@@ -183,6 +184,7 @@ impl Replica {
         wall_clock_ms: u64,
         is_disk_full: bool,
         room_bytes: u64,
+        format: FormatVersion,
     ) -> Option<LeaderInput> {
         if !self.is_ahead_of_apply_queue() || !self.wants_execution() {
             return None;
@@ -198,6 +200,7 @@ impl Replica {
             interrupt: leader.interrupt.clone(),
             batching: if isolated.is_some() { Batching::Close } else { batching },
             voter_count: self.membership.voters.len(),
+            format,
             wall_clock_ms,
             is_disk_full,
             room_bytes,

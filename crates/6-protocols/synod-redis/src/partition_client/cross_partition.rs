@@ -93,7 +93,7 @@ impl PartitionClient {
                     Answer::Locked(holder) => {
                         self.wait_for_lock(partition, holder, lock_wait).await?
                     }
-                    Answer::Nothing => return Ok(Answer::Nothing),
+                    answer @ (Answer::Nothing | Answer::Paused) => return Ok(answer),
                     _ => return Ok(Answer::Locked(id)),
                 }
             };

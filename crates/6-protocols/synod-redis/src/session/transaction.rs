@@ -77,8 +77,8 @@ impl Session<'_> {
         }
         for (partition, words) in parts {
             let mut batch = self.batch(Mode::Watch, vec![words]);
-            let answer = partition_client
-                .run(partition, &mut batch)
+            let answer = self
+                .run_in(&partition_client, partition, &mut batch)
                 .await
                 .map_err(CommandError::into_retryable)?;
             let Answer::Watching(mark) = answer else { return Err(CommandError::unexpected()) };

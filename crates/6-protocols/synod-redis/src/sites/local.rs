@@ -1,12 +1,14 @@
 //! [`LocalSite`]: the cluster of this node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synod_base::NodeId;
 use synod_resp::partition::{Answer, Request};
 use synod_resp::sites::{SiteRequest, SiteResponse};
 use synod_tables::{Router, TableError};
+use tokio::time::Instant;
 
 use super::{Site, SiteError};
 use crate::RedisService;
@@ -30,8 +32,12 @@ impl LocalSite {
             return Err(SiteError::Refused(format!("there is no Redis partition {partition}")));
         }
         let (client, mut lock_wait) = (PartitionClient::new(&self.0, 0).await?, LockWait::new());
+        let repeat_until = Instant::now() + MAX_REPEAT_TIME;
         loop {
             match client.call(partition, Request::Site(Box::new(request.clone()))).await? {
+                // Commands may wait for these steps, so they must not each need a round trip between sites.
+                Answer::Site(response)
+                    if *response == SiteResponse::Pending && Instant::now() < repeat_until => {}
                 Answer::Site(response) => return Ok(*response),
                 Answer::Locked(holder) => {
                     client.wait_for_lock(partition, holder, &mut lock_wait).await?;
@@ -41,6 +47,9 @@ impl LocalSite {
         }
     }
 }
+
+/// Well within the timeout of a call from another site.
+const MAX_REPEAT_TIME: Duration = Duration::from_secs(2);
 
 impl Site for LocalSite {
     fn partitions(&self) -> BoxFuture<'_, Result<u32, SiteError>> {

@@ -63,12 +63,10 @@ async fn run_phases(shared: &Shared, mut rng: Rng) {
     let counters = &shared.lock().oracle.counters;
     let is_exact =
         ["replies_uncertain", "replies_unchecked"].iter().all(|name| !counters.contains_key(name));
-    let may_be_uncertain = changes_links || counters.contains_key("deletions_early");
-    assert!(may_be_uncertain || is_exact, "with fixed links, the oracle predicts every reply");
+    assert!(changes_links || is_exact, "with fixed links, the oracle predicts every reply");
 }
 
 /// Coverage counters: each event must occur in some seed.
 const COUNTED: &str = "replies_exact replies_uncertain vector_checks batches_complete \
-    batches_partial batches_stale deadlines_applied deadlines_provisional deleted_writes_resent \
-    messages_cut messages_lost requests_duplicated patches_lost clock_jumps late_links unlinks \
-    restores rollbacks strings_left_out";
+    batches_partial batches_stale deadlines_applied deleted_writes_resent members_staged messages_cut \
+    messages_lost requests_duplicated patches_lost clock_jumps late_links unlinks restores rollbacks";

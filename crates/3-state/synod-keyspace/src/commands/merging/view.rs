@@ -23,20 +23,26 @@ type Event = (EventClass, &'static str);
 /// Also saves the record, which must have been loaded with its value.
 pub(crate) fn show(db: &mut Db, mut record: KeyRecord, changed: Changed<'_>) -> Result<()> {
     record.check_expiry(db)?;
-    let visible = record.visible_kind(db)?;
-    if visible.is_none() {
+    if record.visible_kind(db)?.is_none() {
         // A deadline alone would stay forever, and apply to a later key of this name.
         record.delete(db)?;
     }
-    let old = db.peek(&record.name)?;
+    show_contents(db, &record, changed)?;
+    show_deadline(db, &record)?;
+    record.save(db)
+}
+
+/// Updates the type, the value and the members.
+pub(crate) fn show_contents(db: &mut Db, record: &KeyRecord, changed: Changed<'_>) -> Result<()> {
+    let (visible, old) = (record.visible_kind(db)?, db.peek(&record.name)?);
     let event = match (visible.filter(|_| !record.is_hidden), old) {
         (None, None) => None,
         (None, Some(old)) => {
             db.remove(&record.name, old).map(|()| Some((EventClass::Generic, "del")))?
         }
-        (Some((Kind::String, _)), _) => show_string(db, &record, old)?,
+        (Some((Kind::String, _)), _) => show_string(db, record, old)?,
         (Some((kind, count)), _) => match (old.filter(|old| old.kind == kind), changed) {
-            (None, _) | (_, Changed::AnyMember) => rebuild(db, &record, old, kind, count)?,
+            (None, _) | (_, Changed::AnyMember) => rebuild(db, record, old, kind, count)?,
             (Some(old), Changed::Member(member, element)) if member.kind() == kind => {
                 show_member(db, &record.name, old, member, element)?
             }
@@ -46,13 +52,17 @@ pub(crate) fn show(db: &mut Db, mut record: KeyRecord, changed: Changed<'_>) -> 
     if let Some((class, event)) = event {
         db.signal_modified(&record.name, class, event);
     }
+    Ok(())
+}
+
+pub(crate) fn show_deadline(db: &mut Db, record: &KeyRecord) -> Result<()> {
     let expires_at = record.expires_at();
     if db.peek(&record.name)?.is_some_and(|new| new.expires_at != expires_at) {
         db.update_object(&record.name, |object| object.expires_at = expires_at)?;
         let event = if expires_at.is_some() { "expire" } else { "persist" };
         db.signal_modified(&record.name, EventClass::Generic, event);
     }
-    record.save(db)
+    Ok(())
 }
 
 fn show_string(db: &mut Db, record: &KeyRecord, old: Option<Object>) -> Result<Option<Event>> {

@@ -1,18 +1,16 @@
 //! Which keys are merging keys, and how commands report their writes to them.
 
 mod members;
-mod merge;
 mod record;
 mod writes;
 
-pub(crate) use merge::Merged;
 pub(crate) use record::KeyRecord;
 
 use bytes::Bytes;
 use synod_resp::commands::printable;
 
 use super::Db;
-use crate::error::Result;
+use crate::error::{CommandError, Halt, Result};
 use crate::merging::{Site, Write};
 use crate::store::Store;
 
@@ -75,6 +73,14 @@ impl Db {
         let result = work(self);
         self.has_limits = had_limits;
         result
+    }
+
+    /// The outcome of a command on a key that is partly merged. The client's node repeats a paused command.
+    #[cold]
+    pub(super) fn unfinished_merge(&self) -> CommandError {
+        let stopped =
+            "OOM the disk became full while this key was merged from another site; free some space";
+        if self.is_full { Halt::Exceeded(stopped.into()) } else { Halt::Paused }.into()
     }
 
     /// Whether this may be an expired merging key that is not yet deleted.

@@ -82,26 +82,43 @@ impl KeyRecord {
         db.store.put_cell(&db.scratch[..length], &db.scratch[length..])
     }
 
+    /// Merges another site's value and deadline.
+    pub fn merge(&mut self, db: &Db, [value, deadline]: &[Element; 2], link: LinkId) {
+        let seen = |site| db.site.seen(site);
+        if self.value.merge(value, seen) | self.deadline.merge(deadline, seen) {
+            let is_theirs = self.value == *value && self.deadline == *deadline;
+            self.change = Some(if is_theirs { link } else { 0 });
+        }
+    }
+
+    /// Whether any element has changed since the record was loaded.
+    pub fn has_changed(&self) -> bool {
+        self.change.is_some() || self.has_changed_members
+    }
+
+    /// Makes [`KeyRecord::save`] move the key's row to the end of the change index.
+    pub fn renumber(&mut self) {
+        self.has_changed_members = true;
+    }
+
     /// Of the value and the deadline. Returns whether there were any to drop.
     pub fn drop_tombstones(&mut self, db: &Db) -> bool {
         let seen = |site| db.site.seen(site);
-        self.value.drop_tombstones(seen) | self.deadline.drop_deadline_tombstones(seen)
+        self.value.drop_tombstones(seen) | self.deadline.drop_tombstones(seen)
     }
 
     pub fn expires_at(&self) -> Option<u64> {
         self.deadline.expires_at()
     }
 
-    /// Whether it is this site's job to delete the key when it expires. A fallback only hides it, because
-    /// version 0.3.0 may have sent the members of a new key of this name, and not yet its deadline.
+    /// Whether it is this site's job to delete the key when it expires.
     pub fn is_deleted_here(&self, db: &Db) -> bool {
         let (at, mut all) = (self.expires_at(), self.deadline.values());
         all.any(|(site, value)| Some(deadline_in(value)) == at && db.site.expires_for(site))
-            && !self.deadline.has_fallback()
     }
 
     fn update_index(&mut self, db: &mut Db) -> Result<()> {
-        // Members could outlive the deadline at a site that had it, or its tombstone, before their changes.
+        // The row of a key tells the receiver that it has all changes to the members.
         if self.change.is_none() && self.has_changed_members && self.entry.number != 0 {
             self.change = Some(Row::at(db, self.entry.number)?.source);
         }

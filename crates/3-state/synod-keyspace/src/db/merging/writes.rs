@@ -1,10 +1,12 @@
 //! Records this site's writes and expirations in a key's elements.
 
+use bytes::Bytes;
+
 use super::KeyRecord;
 use crate::db::Db;
 use crate::error::Result;
 use crate::kind::Kind;
-use crate::merging::{Amount, Element, Member, Write, WriteId};
+use crate::merging::{Amount, Element, Member, WRITTEN_AT, Write, WriteId};
 
 impl KeyRecord {
     /// Applies writes to the state that their command has seen, after deleting what it could not see.
@@ -24,9 +26,13 @@ impl KeyRecord {
         Ok(())
     }
 
+    pub fn hide_if_expired(&mut self, db: &Db) {
+        self.is_hidden = self.expires_at().is_some_and(|at| at < db.now());
+    }
+
     /// Hides the key if it has expired, and deletes a bounded part of it if that is this site's job.
     pub fn check_expiry(&mut self, db: &mut Db) -> Result<()> {
-        self.is_hidden = self.expires_at().is_some_and(|at| at < db.now());
+        self.hide_if_expired(db);
         if self.is_hidden && self.is_deleted_here(db) {
             let cost_limit = db.cost + EXPIRY_STEP_BYTES;
             for _ in 0..EXPIRY_STEP_MEMBERS {
@@ -50,9 +56,23 @@ impl KeyRecord {
         Ok(())
     }
 
+    /// A deadline that has only tombstones was deleted, together with the earlier writes of those sites. Over a
+    /// new link, the tombstones of such members may be missing. Returns whether any were.
+    pub fn recreate_tombstones(&mut self, db: &mut Db) -> Result<bool> {
+        let (mut has_deleted, mut rank) = (false, 0);
+        while !self.deadline.is_live()
+            && let Some(mut own) = self.live_member(db, rank)?
+        {
+            if own.element.delete_up_to(&self.deadline) {
+                self.save_member(db, &mut own, 0)?;
+                has_deleted = true;
+            }
+            rank += u64::from(own.element.is_live());
+        }
+        Ok(has_deleted)
+    }
+
     fn apply_one(&mut self, db: &mut Db, write: &Write) -> Result<()> {
-        // For the provisional deadline, which version 0.3.0 would cancel if a vector could end at its number.
-        db.site.next_write();
         let (id, now) = (db.site.next_write(), db.now());
         match write {
             Write::Delete | Write::Expired => self.delete(db)?,
@@ -64,6 +84,7 @@ impl KeyRecord {
             }
             Write::Increment(amount) => {
                 self.value.increment(id, |sum| sum.plus(*amount, Kind::String));
+                self.change = Some(0);
                 self.renew_deadline(id, now);
             }
             Write::SetMember { member, value } => {
@@ -110,17 +131,14 @@ impl KeyRecord {
     fn renew_deadline(&mut self, id: WriteId, now: u64) {
         if let at @ Some(_) = self.expires_at() {
             self.assign_deadline(id, at);
-        } else if self.deadline.is_persistent() {
-            // A new "never" would win over a concurrent `EXPIRE`. This only rules out a fallback.
-            self.deadline.increment(id, |sum| sum);
-        } else {
-            self.deadline.assign_written_at(id, now);
+        } else if !self.deadline.is_persistent() {
+            self.assign_deadline(id, Some(WRITTEN_AT | now));
         }
-        self.change = Some(0);
     }
 
     fn assign_deadline(&mut self, id: WriteId, at: Option<u64>) {
-        self.deadline.assign_deadline(id, at);
+        let value = at.map_or_else(Bytes::new, |at| Bytes::copy_from_slice(&at.to_be_bytes()));
+        self.deadline.assign(id, 0, value, Amount::ZERO);
         self.change = Some(0);
     }
 }

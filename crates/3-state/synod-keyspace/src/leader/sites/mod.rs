@@ -3,6 +3,7 @@
 //! A batch is an answer like any other, so it leaves only after the changes in it are committed.
 
 mod cleanup;
+mod key_merge;
 pub(super) mod loans;
 mod prefixes;
 mod receive;
@@ -20,18 +21,19 @@ use synod_resp::sites::{
 use super::Leader;
 use crate::db::Db;
 use crate::error::{Result, ensure};
-use crate::merging::Link;
 use crate::merging::index::count_after;
+use crate::merging::{Budget, Link};
 use crate::system_trees::{CHANGES, TOMBSTONES};
 use cleanup::Cleanup;
 use prefixes::PrefixCheck;
-use send::WaitingRead;
+use send::{BATCH_BYTES, BATCH_ROWS, WaitingRead};
 
 /// The part of replication that ends with the leader's term.
 #[derive(Default)]
 pub(super) struct Replication {
     reads: VecDeque<WaitingRead>,
     max_batch_rows: Option<usize>,
+    max_merge_rows: Option<usize>,
     pub prefix_check: Option<PrefixCheck>,
     cleanup: Cleanup,
 }
@@ -47,7 +49,13 @@ impl Replication {
         }
         let version = db.site.version();
         self.cleanup.is_due(now_ms)
+            || db.site.staging.unfinished().is_some()
             || self.reads.iter().any(|read| read.is_due(db, version, now_ms))
+    }
+
+    /// A step takes about as long as a batch.
+    fn merge_budget(&self) -> Budget {
+        Budget { rows: self.max_merge_rows.unwrap_or(BATCH_ROWS), bytes: BATCH_BYTES }
     }
 }
 
@@ -55,6 +63,12 @@ impl Leader {
     /// Lowers the number of rows per batch, so that a simulation gets incomplete batches with little data.
     pub fn limit_batch_rows(&mut self, rows: usize) {
         self.replication.max_batch_rows = Some(rows.max(1));
+    }
+
+    /// Lowers the number of staged members that one step merges.
+    #[cfg(test)]
+    pub(crate) fn limit_merge_rows(&mut self, rows: usize) {
+        self.replication.max_merge_rows = Some(rows);
     }
 
     /// Returns `None` if the call is held open.
@@ -92,6 +106,8 @@ impl Leader {
         if !self.db.site.is_named() {
             return Ok(());
         }
+        self.db.without_limits(|db| key_merge::maintain(db, self.replication.merge_budget()))?;
+        self.wake()?;
         self.answer_reads()?;
         self.db.without_limits(|db| self.replication.cleanup.run(db))?;
         self.publish_effects();

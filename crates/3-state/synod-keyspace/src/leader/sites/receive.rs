@@ -1,16 +1,17 @@
 //! Merges a batch from another site. Everything is checked first, and its elements and the cursor then go
-//! into one patch. A batch that meets an unfinished expiry is merged in part, and is then sent again.
+//! into one patch. If a key needs several steps, only the keys before it are merged, and the batch is repeated.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use synod_base::FormatVersion;
 use synod_resp::limits::{DATABASES, MAX_KEY_BYTES};
-use synod_resp::sites::{Batch, Change, LinkId, Position, SiteResponse};
+use synod_resp::partition::DbKey;
+use synod_resp::sites::{Batch, Change, Position, SiteResponse};
 use synod_resp::slot;
 
+use super::key_merge::{self, KeyChanges};
 use super::{check_history, link_mut};
-use crate::commands::{Changed, show};
-use crate::db::{Db, KeyRecord, Merged};
+use crate::db::Db;
 use crate::error::{Result, ensure};
 use crate::leader::Leader;
 use crate::merging::{Element, Link, Member, decode_elements};
@@ -28,6 +29,8 @@ impl Leader {
         check_history(&mut self.db, batch.cursor)?;
         if batch.after != cursor {
             return Ok(SiteResponse::Cursor(cursor));
+        } else if self.db.site.staging.unfinished().is_some() {
+            return check_space(&self.db).map(|()| SiteResponse::Pending);
         } else if self.declare(&batch.prefixes, false)? == SiteResponse::Pending {
             return Ok(SiteResponse::Pending);
         }
@@ -37,37 +40,85 @@ impl Leader {
             check_history(db, Position { epoch: 0, number: acknowledged })?;
         }
         ensure(batch.up_to.number >= cursor.number && db.site.can_merge(&batch.seen), INVALID)?;
-        if db.is_full && !batch.changes.is_empty() {
-            return Err(format!("ERR site {} is out of space", db.site.config.name).into());
+        if !batch.changes.is_empty() {
+            check_space(db)?;
         }
-        let states = batch.changes.iter().map(|change| check(db, change));
-        // After an unfinished expiry, the keys that were begun. They must not stay without their deadline.
-        let mut to_complete: Option<BTreeSet<(u32, &Bytes)>> = None;
-        for (index, state) in states.collect::<Result<Vec<_>>>()?.into_iter().enumerate() {
-            let change = &batch.changes[index];
-            if to_complete.as_ref().is_some_and(|keys| !keys.contains(&key_of(change))) {
-                continue;
-            }
-            let merge = |db: &mut Db| {
-                let record = load_after_expiry(db, &change.key)?;
-                record.map(|record| merge_state(db, record, state, batch.link)).transpose()
-            };
-            let merged = self.db.without_limits(|db| db.with_db(change.db, merge))?;
-            self.publish_effects();
-            if merged.is_none() {
-                let begun = || batch.changes[..index].iter().map(key_of).collect();
-                to_complete.get_or_insert_with(begun).remove(&key_of(change));
-            }
-        }
-        if to_complete.is_some() {
+        let states = batch.changes.iter().map(|change| check(db, change)).collect::<Result<_>>()?;
+        if !self.merge_changes(batch, states)? {
             return Ok(SiteResponse::Pending);
         }
         advance(&mut self.db, batch, acknowledged).map(|()| SiteResponse::Cursor(batch.up_to))
     }
+
+    /// Merges the keys of which all changes have arrived, and stages the members of the others. Returns false
+    /// if a key needs further steps.
+    fn merge_changes(&mut self, batch: &Batch, states: Vec<State>) -> Result<bool> {
+        let (mut whole, mut partial) = (Vec::new(), BTreeMap::<DbKey, (Vec<_>, Vec<_>)>::new());
+        for (change, state) in batch.changes.iter().zip(states) {
+            let key = (change.db, change.key.clone());
+            match state {
+                State::Member(member, element) => {
+                    let (members, changes) = partial.entry(key).or_default();
+                    members.push((member, element));
+                    changes.push(change);
+                }
+                State::Key(row) => {
+                    let (members, _) = partial.remove(&key).unwrap_or_default();
+                    whole.push(KeyChanges { key, row: Some(row), members });
+                }
+            }
+        }
+        // Release 0.3.0 would lose staged members.
+        if batch.is_complete || self.format < FormatVersion::V5 {
+            let without_row = |(key, (members, _))| KeyChanges { key, row: None, members };
+            whole.extend(std::mem::take(&mut partial).into_iter().map(without_row));
+        }
+
+        let (mut whole, mut budget) = (whole.into_iter(), self.replication.merge_budget());
+        while let Some(changes) = next_key(&mut self.db, batch, &mut whole)? {
+            let number = changes.key.0;
+            let merge = |db: &mut Db| key_merge::merge(db, batch.link, changes, &mut budget);
+            let is_done = self.db.without_limits(|db| db.with_db(number, merge))?;
+            self.publish_effects();
+            if !is_done {
+                return Ok(false);
+            }
+        }
+        // Only together with the cursor. Otherwise an older batch could complete these keys.
+        for (key, (_, changes)) in partial {
+            self.db.without_limits(|db| {
+                let (site, store) = db.site_and_store();
+                site.staging.put(store, batch.link, &key, changes.into_iter())
+            })?;
+            self.db.end_command();
+        }
+        Ok(true)
+    }
 }
 
-fn key_of(change: &Change) -> (u32, &Bytes) {
-    (change.db, &change.key)
+/// A sender omits a row that this site has, so a complete batch also completes all staged keys.
+fn next_key(
+    db: &mut Db,
+    batch: &Batch,
+    in_batch: &mut impl Iterator<Item = KeyChanges>,
+) -> Result<Option<KeyChanges>> {
+    let next = in_batch.next();
+    if next.is_some() || !batch.is_complete {
+        return Ok(next);
+    }
+    let staged = db.without_limits(|db| {
+        let (site, store) = db.site_and_store();
+        site.staging.first_key(store, batch.link)
+    })?;
+    let Some(key) = staged else { return Ok(None) };
+    check_space(db).map(|()| Some(KeyChanges { key, row: None, members: Vec::new() }))
+}
+
+fn check_space(db: &Db) -> Result<()> {
+    match db.is_full {
+        true => Err(format!("ERR site {} is out of space", db.site.config.name).into()),
+        false => Ok(()),
+    }
 }
 
 /// Fails with `Locked` if the key is lent.
@@ -86,39 +137,6 @@ fn check(db: &mut Db, change: &Change) -> Result<State> {
     }
     let [element] = decode_elements(&change.state).ok_or(INVALID)?;
     Ok(State::Member(Member::parse(change.member.clone()).ok_or(INVALID)?, element))
-}
-
-/// An expiry that is due comes first, as before a command. `None` while it needs further steps, which would
-/// also delete what is merged.
-fn load_after_expiry(db: &mut Db, name: &Bytes) -> Result<Option<KeyRecord>> {
-    let is_expiring = |db: &Db, record: &KeyRecord| record.is_hidden && record.is_deleted_here(db);
-    db.find(name)?;
-    let mut record = KeyRecord::load_with_value(db, name)?;
-    if is_expiring(db, &record) {
-        show(db, record, Changed::NoMember)?;
-        record = KeyRecord::load_with_value(db, name)?;
-    }
-    Ok((!is_expiring(db, &record)).then_some(record))
-}
-
-fn merge_state(db: &mut Db, mut record: KeyRecord, state: State, link: LinkId) -> Result<()> {
-    match state {
-        State::Key(theirs) => match record.merge(db, &theirs, link)? {
-            Merged::Nothing => Ok(()),
-            Merged::Row => show(db, record, Changed::NoMember),
-            Merged::RowAndMembers => show(db, record, Changed::AnyMember),
-        },
-        State::Member(member, theirs) => {
-            let mut own = record.member(db, member)?;
-            if !own.element.merge(&theirs, |site| db.site.seen(site)) {
-                return Ok(());
-            }
-            own.element.delete_up_to(|site| record.deadline.deleted_up_to(site));
-            let source = if own.element == theirs { link } else { 0 };
-            record.save_member(db, &mut own, source)?;
-            show(db, record, Changed::Member(&own.member, &own.element))
-        }
-    }
 }
 
 /// Moves the cursor, and takes the acknowledgement and the version vector of a complete batch.

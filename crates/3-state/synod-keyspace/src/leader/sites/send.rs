@@ -1,8 +1,5 @@
 //! Reads batches from the change index. A read waits until there is something new.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
 use synod_base::ProposalId;
 use synod_resp::partition::Answer;
 use synod_resp::sites::{Batch, Change, LinkId, Position, SiteResponse};
@@ -13,7 +10,7 @@ use crate::error::{Result, ensure};
 use crate::leader::{Leader, failure_answer};
 use crate::long_poll::LONG_POLL_MS;
 use crate::merging::index::{Row, number_of, rows_after};
-use crate::merging::{Element, Link, encode_elements};
+use crate::merging::{Link, encode_elements};
 
 pub(super) struct WaitingRead {
     pub id: ProposalId,
@@ -69,30 +66,31 @@ impl Leader {
 fn read_batch(db: &mut Db, read: &WaitingRead, max_rows: usize) -> Result<Batch> {
     let link = link_mut(db, read.link)?.clone();
     let (mut walk, mut up_to) = (rows_after(db, read.after.number)?, db.site.position);
-    let max_provisional_bytes = MAX_PROVISIONAL_BYTES / BATCH_ROWS * max_rows;
-    let (mut changes, mut rows) = (Changes { max_provisional_bytes, ..Changes::default() }, 0);
+    let (mut changes, mut rows, mut bytes) = (Vec::new(), 0, 0);
     while let Some(item) = walk.next(db)? {
-        if rows == max_rows || changes.bytes >= BATCH_BYTES {
+        if rows == max_rows || bytes >= BATCH_BYTES {
             up_to.number = number_of(&item.key) - 1;
             break;
         }
         let row = Row::decode(&item.value)?;
-        (rows, changes.bytes) = (rows + 1, changes.bytes + item.value.len());
-        // The receiver derives fallback deadlines when it merges this row, so it follows all new members.
-        let follows_members = row.member.is_none() && changes.remove_provisional(&row);
-        if row.source != read.link || follows_members {
-            db.with_db(row.db, |db| changes.add(db, row))?;
+        (rows, bytes) = (rows + 1, bytes + item.value.len());
+        // This row, or a complete batch, would make the receiver merge a part of the key.
+        let is_withheld = row.member.is_none() && db.site.staging.is_unfinished(row.db, &row.key);
+        if row.source != read.link && !is_withheld {
+            let change = db.with_db(row.db, |db| read_change(db, row))?;
+            bytes += change.state.len();
+            changes.push(change);
         }
     }
-    let (site, is_complete) = (&db.site, up_to == db.site.position);
-    let provisional = changes.provisional.into_values();
+    let site = &db.site;
+    let is_complete = up_to == site.position && site.staging.unfinished().is_none();
     Ok(Batch {
         link: read.link,
         after: read.after,
         up_to,
         cursor: link.cursor,
         prefixes: site.config.prefixes.iter().cloned().collect(),
-        changes: changes.indexed.into_iter().chain(provisional).collect(),
+        changes,
         is_complete,
         seen: if is_complete && link.has_copy { site.version_vector() } else { Default::default() },
         version: version(site.version(), &link),
@@ -100,73 +98,17 @@ fn read_batch(db: &mut Db, read: &WaitingRead, max_rows: usize) -> Result<Batch>
     })
 }
 
-#[derive(Default)]
-struct Changes {
-    indexed: Vec<Change>,
-    /// For each key whose members have begun and whose own row is still to come. Without it, those members
-    /// would expire at an outdated deadline, or never if this site were lost.
-    provisional: BTreeMap<(u32, Bytes), Change>,
-    /// Shrinks with the simulator's batches, so that its short strings also exceed it.
-    max_provisional_bytes: usize,
-    bytes: usize,
-}
-
-impl Changes {
-    fn add(&mut self, db: &mut Db, row: Row) -> Result<()> {
-        let change = if let Some(member) = &row.member {
-            let record = KeyRecord::load(db, &row.key)?;
-            let own = record.member(db, member.clone())?;
-            if own.element.is_live() {
-                self.add_provisional(db, &row, record)?;
-            }
-            change_of(&row, member.0.clone(), &[&own.element])
-        } else {
-            let record = KeyRecord::load_with_value(db, &row.key)?;
-            change_of(&row, Bytes::new(), &[&record.value, &record.deadline])
-        };
-        self.bytes += change.state.len();
-        self.indexed.push(change);
-        Ok(())
-    }
-
-    fn add_provisional(&mut self, db: &mut Db, row: &Row, record: KeyRecord) -> Result<()> {
-        let key = (row.db, row.key.clone());
-        if self.provisional.contains_key(&key) {
-            return Ok(());
-        }
-        let change = provisional_row(db, row, record, self.max_provisional_bytes)?;
-        self.bytes += change.key.len() + change.state.len();
-        self.provisional.insert(key, change);
-        Ok(())
-    }
-
-    /// Returns whether there was one.
-    fn remove_provisional(&mut self, row: &Row) -> bool {
-        let removed = self.provisional.remove(&(row.db, row.key.clone()));
-        self.bytes -= removed.as_ref().map_or(0, |own| own.key.len() + own.state.len());
-        removed.is_some()
-    }
-}
-
-/// Leaves out a large string that hides the members: with one of them, it might not fit into a message.
-fn provisional_row(db: &mut Db, row: &Row, record: KeyRecord, max_bytes: usize) -> Result<Change> {
-    let deadline = record.deadline.into_provisional_deadline();
-    let with = |value: &Element| change_of(row, Bytes::new(), &[value, &deadline]);
-    if !record.value.is_live() {
-        return Ok(with(&record.value));
-    } else if db.peek(&row.key)?.is_none_or(|own| own.length <= max_bytes as u64) {
-        let whole = with(&KeyRecord::load_with_value(db, &row.key)?.value);
-        if whole.state.len() <= max_bytes {
-            return Ok(whole);
-        }
-    }
-    Ok(with(&Element::default()))
-}
-
-fn change_of(row: &Row, member: Bytes, elements: &[&Element]) -> Change {
+fn read_change(db: &mut Db, row: Row) -> Result<Change> {
     let mut state = Vec::with_capacity(64);
-    encode_elements(elements, &mut state);
-    Change { db: row.db, key: row.key.clone(), member, state: state.into() }
+    if let Some(member) = &row.member {
+        let own = KeyRecord::load(db, &row.key)?.member(db, member.clone())?;
+        encode_elements(&[&own.element], &mut state);
+    } else {
+        let record = KeyRecord::load_with_value(db, &row.key)?;
+        encode_elements(&[&record.value, &record.deadline], &mut state);
+    }
+    let member = row.member.map(|member| member.0).unwrap_or_default();
+    Ok(Change { db: row.db, key: row.key, member, state: state.into() })
 }
 
 fn version(site_version: u64, link: &Link) -> u64 {
@@ -174,7 +116,6 @@ fn version(site_version: u64, link: &Link) -> u64 {
 }
 
 /// Merging a batch holds up the receiver's clients for some tens of milliseconds at most.
-const BATCH_ROWS: usize = 4096;
-const BATCH_BYTES: usize = 512 * 1024;
-const MAX_PROVISIONAL_BYTES: usize = 256 * 1024;
+pub(super) const BATCH_ROWS: usize = 4096;
+pub(super) const BATCH_BYTES: usize = 512 * 1024;
 const TURN_BYTES: usize = 2 * 1024 * 1024;

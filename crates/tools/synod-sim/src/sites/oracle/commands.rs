@@ -116,8 +116,6 @@ impl Command {
                     writes.push(deadline(UNSET));
                 } else if old_deadline_ms != NEVER {
                     writes.push(deadline(old_deadline_ms));
-                } else {
-                    writes.push((Element::Deadline, Operation::Increment(0)));
                 }
                 (reply.to_string(), write(kind, writes))
             }
@@ -139,26 +137,18 @@ impl Command {
 
 impl Effect {
     /// Cancels what is assigned, and all types but `kept`. Without one, the key is created.
-    /// [`UNSET`] leaves the same assignment by other sites.
     fn of_writes(
         history: &KeyHistory,
         kept: Option<Type>,
         writes: Vec<(Element, Operation)>,
     ) -> Self {
-        let assigns = |element| {
-            let is_assignment = |operation| matches!(operation, Operation::Assign(_));
-            writes
-                .iter()
-                .any(|new| new.0 == element && is_assignment(new.1) && *new != deadline(UNSET))
-        };
-        let mut cancels = history.select(|element| {
+        let cancels = history.select(|element| {
             kept.is_none()
                 || matches!(element, Element::Member(kind, _) if Some(kind) != kept)
-                || assigns(element)
+                || writes
+                    .iter()
+                    .any(|new| new.0 == element && matches!(new.1, Operation::Assign(_)))
         });
-        if writes.contains(&deadline(UNSET)) {
-            cancels |= history.assigned_deadlines();
-        }
         Effect { cancels, writes }
     }
 }

@@ -17,6 +17,8 @@ pub struct LinkEnd {
     pub forgettable: [Writes; KEYS.len()],
     /// By key, the writes that counted when this end was created.
     initial: [Writes; KEYS.len()],
+    /// By key, the writes that have arrived since it was last merged.
+    staged: [Writes; KEYS.len()],
 }
 
 impl SiteModel {
@@ -49,7 +51,8 @@ impl Oracle {
         }
         let (cursor, initial) = (Position::default(), site.keys.map(|known| known.uncancelled()));
         site.links.retain(|_, end| end.name != name);
-        site.links.insert(link, LinkEnd { name: name.into(), peer, cursor, forgettable, initial });
+        let (name, staged) = (name.into(), Default::default());
+        site.links.insert(link, LinkEnd { name, peer, cursor, forgettable, initial, staged });
         site.deletes_for.remove(&peer);
     }
 
@@ -68,8 +71,7 @@ impl Oracle {
             let writes = if change.member.is_empty() { !0 } else { writes };
             let now = sender.keys[key].restricted_to(writes);
             let may_have_changed = now != before[key].restricted_to(writes)
-                || now.uncertain() | (self.keys[key].forgettable & writes) != 0
-                || change.member.is_empty() && self.keys[key].may_have_had_fallback;
+                || now.uncertain() | (self.keys[key].forgettable & writes) != 0;
             self.require(
                 may_have_changed && rows.insert((key, &change.member)),
                 "site-resend",
@@ -104,24 +106,20 @@ impl Oracle {
         }
         let (peer, initial) = (end.peer, end.initial);
         self.count(if batch.is_complete { "batches_complete" } else { "batches_partial" });
+        let (mut arrived, mut is_whole) = (end.staged, [batch.is_complete; KEYS.len()]);
         for change in &batch.changes {
             let (key, writes) = self.row_of(change);
-            let mut sent = sent[key].restricted_to(writes);
-            if !batch.is_complete {
-                sent = self.conveyed(key, change, sent);
-            }
-            self.on_forgotten_writes(site, batch.link, key, sent);
-            let before = site.keys[key];
-            self.transfer(site, key, sent);
-            if change.member.is_empty() {
-                self.on_key_row(site, key, before);
-            } else {
-                self.on_member_row(site, key, writes);
-            }
+            arrived[key] |= writes;
+            is_whole[key] |= change.member.is_empty();
         }
-        // Whatever the batches have left out, the site must now behave as if it had it.
-        if batch.is_complete {
-            (0..KEYS.len()).for_each(|key| self.transfer(site, key, sent[key]));
+        end.staged = std::array::from_fn(|key| if is_whole[key] { 0 } else { arrived[key] });
+        if end.staged.iter().any(|writes| *writes != 0) {
+            self.count("members_staged");
+        }
+        for key in (0..KEYS.len()).filter(|key| is_whole[*key]) {
+            self.on_forgotten_writes(site, batch.link, key, sent[key].restricted_to(arrived[key]));
+            // Whatever the batches have left out, the site must now behave as if it had it.
+            self.transfer(site, key, sent[key]);
         }
         if let Some(number) = batch.seen.get(&peer) {
             // The sender has received the initial writes, and has recreated their tombstones.
@@ -188,8 +186,7 @@ impl Oracle {
     ) {
         let (history, cancelled) = (&mut self.keys[key], site.keys[key].cancelled());
         let again = sent.may_count & site.links[&link].forgettable[key];
-        let members = history.select(|element| element != Element::Deadline);
-        history.revivable |= history.extended_by(again & members, sent.may_count & !cancelled);
+        history.revivable |= history.extended_by(again, sent.may_count & !cancelled);
         if again & sent.uncancelled() & cancelled != 0 {
             self.count("deleted_writes_resent");
         }
@@ -198,7 +195,6 @@ impl Oracle {
     fn transfer(&mut self, site: &mut SiteModel, key: usize, sent: Knowledge) {
         let (before, known) = (site.keys[key], &mut site.keys[key]);
         known.merge(sent);
-        self.keys[key].cancel_replaced(known);
         // Only the version vector may record these.
         let unseen = known.may_be_cancelled & !known.seen;
         site.links.values_mut().for_each(|end| end.forgettable[key] |= unseen);

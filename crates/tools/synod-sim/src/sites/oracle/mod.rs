@@ -1,8 +1,7 @@
 //! The oracle for merging keys, written from `docs/formats/sites.md`.
 //!
-//! It has no shares. It keeps every write forever, and for each site the writes that
-//! are seen and cancelled. From a batch it takes only the names of the elements, whether a deadline is
-//! provisional, and whether a string is left out.
+//! It has no shares and decodes no element. It keeps every write forever, and for each site the writes that
+//! are seen and cancelled. From a batch it takes only the names of the elements.
 //!
 //! - `site-reply`: a reply differs from the predicted one. If writes are uncertain (`knowledge.rs`), it must
 //!   match the prediction for some subset of them.
@@ -14,7 +13,6 @@ mod commands;
 mod knowledge;
 mod links;
 mod model;
-mod provisional;
 mod replies;
 #[cfg(test)]
 mod tests;

@@ -35,7 +35,6 @@ pub struct SiteModel {
     /// The other sites whose deadlines this site enforces: removed ones, and its own former IDs.
     pub(super) deletes_for: BTreeSet<SiteId>,
     pub(super) keys: State,
-    pub(super) may_have_fallback: [bool; KEYS.len()],
     pub(super) links: BTreeMap<LinkId, LinkEnd>,
 }
 

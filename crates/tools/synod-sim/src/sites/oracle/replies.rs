@@ -2,45 +2,40 @@
 
 use super::commands::{Command, Effect};
 use super::model::{KEYS, Oracle, SiteModel};
-use super::writes::{Element, NEVER, Operation, Visible, Write, Writes};
+use super::writes::{Write, Writes};
 
 impl Oracle {
     /// Whether the history of the key has room for the writes of two more commands.
     pub fn has_room(&self, key: usize) -> bool {
-        self.keys[key].writes.len() + 6 <= Writes::BITS as usize
+        self.keys[key].writes.len() + 4 <= Writes::BITS as usize
     }
 
     pub fn is_certain(&self, site: &SiteModel, key: usize) -> bool {
-        !site.may_have_fallback[key]
-            && self.candidates(site, key).is_some_and(|mut all| all.nth(1).is_none())
+        self.candidates(site, key).is_some_and(|mut all| all.nth(1).is_none())
     }
 
     /// Whether the key certainly exists and has a deadline.
     pub fn has_deadline(&self, site: &SiteModel, key: usize) -> bool {
-        let visible = self.visible(site, key, site.keys[key].may_count);
-        self.is_certain(site, key) && visible.is_some_and(|key| key.deadline_ms != NEVER)
+        let visible = self.keys[key].visible(site.keys[key].may_count, site.now_ms);
+        self.is_certain(site, key) && visible.is_some_and(|key| key.deadline_ms != super::NEVER)
     }
 
     /// Whether the effect of the command is the same whichever uncertain writes count.
     pub fn can_predict(&self, site: &SiteModel, key: usize, command: Command) -> bool {
         let effect = |writes| self.predict(site, key, command, writes).1;
-        self.candidates(site, key).filter(|_| !site.may_have_fallback[key]).is_some_and(
-            |mut all| {
-                let first = all.next().map(effect);
-                all.all(|writes| Some(effect(writes)) == first)
-            },
-        )
+        self.candidates(site, key).is_some_and(|mut all| {
+            let first = all.next().map(effect);
+            all.all(|writes| Some(effect(writes)) == first)
+        })
     }
 
     /// The command is a read, a `DEL`, or one that [`Oracle::can_predict`].
     pub fn on_reply(&mut self, site: &mut SiteModel, key: usize, command: Command, reply: &str) {
-        let has_fallback = site.may_have_fallback[key];
-        let Some(candidates) = self.candidates(site, key).filter(|_| !has_fallback) else {
+        let Some(candidates) = self.candidates(site, key) else {
             if matches!(command, Command::Delete) {
                 site.keys[key].cancel(!0);
-                site.may_have_fallback[key] = false;
             }
-            return self.count(if has_fallback { "replies_fallback" } else { "replies_unchecked" });
+            return self.count("replies_unchecked");
         };
         self.count(if self.is_certain(site, key) { "replies_exact" } else { "replies_uncertain" });
         let (mut in_some, mut in_all, mut found) = (0, !0, None);
@@ -57,20 +52,9 @@ impl Oracle {
         site.links.values_mut().for_each(|end| end.forgettable[key] &= !counting);
         known.cancel(!in_some | effect.cancels);
         for (element, operation) in effect.writes {
-            let write = Write { site: site.id, time_ms: site.now_ms, element, operation };
-            if element == Element::Deadline {
-                if matches!(operation, Operation::Assign(_)) {
-                    known.cancel(
-                        history.select_writes(|old| (old.site, old.element) == (site.id, element)),
-                    );
-                }
-                history.provisional |= 1 << history.writes.len();
-                history.writes.push(write.clone());
-            }
             known.add(1 << history.writes.len());
-            history.writes.push(write);
+            history.writes.push(Write { site: site.id, time_ms: site.now_ms, element, operation });
         }
-        history.cancel_replaced(known);
     }
 
     fn predict(
@@ -80,11 +64,7 @@ impl Oracle {
         command: Command,
         writes: Writes,
     ) -> (String, Effect) {
-        command.predict(&self.keys[key], self.visible(site, key, writes).as_ref())
-    }
-
-    fn visible(&self, site: &SiteModel, key: usize, writes: Writes) -> Option<Visible> {
-        self.keys[key].visible(writes, site.now_ms)
+        command.predict(&self.keys[key], self.keys[key].visible(writes, site.now_ms).as_ref())
     }
 
     fn report(&mut self, site: &SiteModel, key: usize, command: Command, reply: &str) {

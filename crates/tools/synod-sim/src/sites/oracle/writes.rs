@@ -16,10 +16,6 @@ pub struct KeyHistory {
     /// Those of them that arrived again together with a later increment of their site. They may count for
     /// as long as such an increment does.
     pub revivable: Writes,
-    /// The provisional deadlines. Each directly precedes its real one.
-    pub provisional: Writes,
-    /// A fallback deadline changes the row of a key without a write.
-    pub may_have_had_fallback: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -76,16 +72,7 @@ pub struct Visible {
 
 impl KeyHistory {
     pub fn select(&self, wanted: impl Fn(Element) -> bool) -> Writes {
-        self.select_writes(|write| wanted(write.element))
-    }
-
-    /// The deadlines and "never", without [`UNSET`] and increments.
-    pub fn assigned_deadlines(&self) -> Writes {
-        self.select_writes(|write| write.deadline_ms().is_some())
-    }
-
-    pub fn select_writes(&self, wanted: impl Fn(&Write) -> bool) -> Writes {
-        let found = self.writes.iter().enumerate().filter(|(_, write)| wanted(write));
+        let found = self.writes.iter().enumerate().filter(|(_, write)| wanted(write.element));
         found.fold(0, |set, (index, _)| set | 1 << index)
     }
 
@@ -113,9 +100,9 @@ impl KeyHistory {
 
     pub fn deadline_ms(&self, uncancelled: Writes) -> i64 {
         let latest = self.iter(uncancelled).filter_map(Write::deadline_ms).max().unwrap_or(NEVER);
-        let is_unset = (Element::Deadline, Operation::Assign(Value::Number(UNSET)));
-        let mut unset =
-            self.iter(uncancelled).filter(|own| (own.element, own.operation) == is_unset);
+        let mut unset = self
+            .iter(uncancelled)
+            .filter(|write| write.element == Element::Deadline && write.deadline_ms().is_none());
         if unset.any(|write| write.time_ms as i64 > latest) { NEVER } else { latest }
     }
 
@@ -129,14 +116,6 @@ impl KeyHistory {
             })
         };
         indexes(writes).filter(is_extended).fold(0, |set, index| set | 1 << index)
-    }
-
-    /// Those of `writes` after which their site has made one of `later`.
-    pub fn followed_by(&self, writes: Writes, later: Writes) -> Writes {
-        let is_followed = |index: &usize| {
-            self.iter(later & (!1 << index)).any(|own| own.site == self.writes[*index].site)
-        };
-        indexes(writes).filter(is_followed).fold(0, |set, index| set | 1 << index)
     }
 
     fn value(&self, uncancelled: Writes, element: Element) -> Value {

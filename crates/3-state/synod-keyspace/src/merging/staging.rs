@@ -1,0 +1,165 @@
+//! [`Staging`]: the members that have arrived over a link before the row of their key.
+//!
+//! They are not part of this site's state: no command sees them, and no batch relays them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+use synod_resp::partition::DbKey;
+use synod_resp::sites::{Change, LinkId};
+
+use super::{Element, Member, decode_elements};
+use crate::error::{Result, corruption};
+use crate::header::STAGING;
+use crate::store::Store;
+use crate::tree::Tree;
+
+/// Every method stores its change at once.
+#[derive(Default)]
+pub(crate) struct Staging {
+    /// The ID of a tree for each link that has staged members.
+    trees: BTreeMap<LinkId, u64>,
+    unfinished: Option<KeyMerge>,
+}
+
+/// The merge of one key from one link.
+#[derive(Clone)]
+pub(crate) struct KeyMerge {
+    pub link: LinkId,
+    pub key: DbKey,
+    /// The key had a TTL at either site.
+    pub had_ttl: bool,
+}
+
+/// How many more staged members one step may merge.
+pub(crate) struct Budget {
+    pub rows: usize,
+    pub bytes: usize,
+}
+
+wire!(struct Staging { trees, unfinished });
+wire!(struct KeyMerge { link, key, had_ttl });
+
+/// The first byte of an item's key. A `KEY` item has the ID under which the `MEMBER` items of that key are.
+const KEY: u8 = 0;
+const MEMBER: u8 = 1;
+
+impl Staging {
+    /// The merge that needs further steps. Until it ends, commands on its key wait, and so do all batches.
+    #[inline]
+    pub fn unfinished(&self) -> Option<&KeyMerge> {
+        self.unfinished.as_ref()
+    }
+
+    #[inline]
+    pub fn is_unfinished(&self, db: u32, name: &Bytes) -> bool {
+        self.unfinished().is_some_and(|merge| merge.key.0 == db && merge.key.1 == name)
+    }
+
+    pub fn set_unfinished(&mut self, store: &mut Store, merge: Option<KeyMerge>) -> Result<()> {
+        self.unfinished = merge;
+        self.save(store)
+    }
+
+    /// Adds members of one key. Each replaces its earlier state.
+    pub fn put<'a>(
+        &mut self,
+        store: &mut Store,
+        link: LinkId,
+        key: &DbKey,
+        mut members: impl Iterator<Item = &'a Change>,
+    ) -> Result<()> {
+        if self.tree_of(link).is_none() {
+            self.trees.insert(link, store.header.new_ids(1));
+            self.save(store)?;
+        }
+        let (tree, item) = (Tree(self.trees[&link]), key_item(key));
+        let known = tree.get(store, &item)?.map(u64::from_bytes).transpose()?;
+        let id = known.unwrap_or_else(|| store.header.new_ids(1));
+        tree.put(store, &item, &id.to_bytes())?;
+        members.try_for_each(|own| {
+            tree.put(store, &member_item(id, &own.member), &own.state).map(drop)
+        })
+    }
+
+    /// Removes as many members of a key as the budget allows. Also returns whether that was all.
+    pub fn take(
+        &mut self,
+        store: &mut Store,
+        merge: &KeyMerge,
+        budget: &mut Budget,
+    ) -> Result<(Vec<(Member, Element)>, bool)> {
+        let mut members = Vec::new();
+        let Some(tree) = self.tree_of(merge.link) else { return Ok((members, true)) };
+        let Some(id) = tree.get(store, &key_item(&merge.key))? else { return Ok((members, true)) };
+        let id = u64::from_bytes(id)?;
+        let prefix = member_item(id, &[]);
+        let ranks = tree.rank(store, &prefix)?..tree.rank(store, &member_item(id + 1, &[]))?;
+        let mut walk = tree.walk(ranks.clone(), false);
+        while !budget.is_spent()
+            && let Some(item) = walk.next(store)?
+        {
+            // The change index repeats the key's name for each member.
+            let bytes = merge.key.1.len() + item.key.len() + item.value.len();
+            (budget.rows, budget.bytes) = (budget.rows - 1, budget.bytes.saturating_sub(bytes));
+            let (member, [element]) = Member::parse(item.key.slice(prefix.len()..))
+                .zip(decode_elements(&item.value))
+                .ok_or_else(|| corruption("cannot decode a staged member"))?;
+            members.push((member, element));
+        }
+        let end = ranks.start + members.len() as u64;
+        tree.remove_ranks(store, ranks.start..end)?;
+        if end == ranks.end {
+            tree.remove(store, &key_item(&merge.key))?;
+        }
+        if tree.is_empty(store)? {
+            self.remove_link(store, merge.link)?;
+        }
+        Ok((members, end == ranks.end))
+    }
+
+    /// Any key that has staged members from this link.
+    pub fn first_key(&self, store: &mut Store, link: LinkId) -> Result<Option<DbKey>> {
+        let Some(tree) = self.tree_of(link) else { return Ok(None) };
+        match tree.at(store, 0)?.as_ref().map(|item| &item.key[..]) {
+            Some([KEY, db, name @ ..]) => Ok(Some(((*db).into(), Bytes::copy_from_slice(name)))),
+            _ => Err(corruption("staged members lack their key").into()),
+        }
+    }
+
+    pub fn trees(&self) -> impl Iterator<Item = (LinkId, Tree)> {
+        self.trees.iter().map(|(link, id)| (*link, Tree(*id)))
+    }
+
+    /// Its tree must be empty.
+    pub fn remove_link(&mut self, store: &mut Store, link: LinkId) -> Result<()> {
+        self.trees.remove(&link);
+        self.save(store)
+    }
+
+    fn tree_of(&self, link: LinkId) -> Option<Tree> {
+        self.trees.get(&link).copied().map(Tree)
+    }
+
+    fn save(&self, store: &mut Store) -> Result<()> {
+        match self.trees.is_empty() && self.unfinished.is_none() {
+            true => store.delete_cell(&[STAGING]),
+            false => store.put_cell(&[STAGING], &self.to_bytes()),
+        }
+    }
+}
+
+impl Budget {
+    fn is_spent(&self) -> bool {
+        self.rows == 0 || self.bytes == 0
+    }
+}
+
+fn key_item((db, name): &DbKey) -> Vec<u8> {
+    [&[KEY, *db as u8], &name[..]].concat()
+}
+
+fn member_item(id: u64, member: &[u8]) -> Vec<u8> {
+    [&[MEMBER][..], &id.to_be_bytes(), member].concat()
+}
