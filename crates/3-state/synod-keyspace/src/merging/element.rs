@@ -41,7 +41,7 @@ impl Element {
         was_live
     }
 
-    /// Cancels each share that ends no later than that of its site in `other`. Returns whether there were any.
+    /// Cancels each share that is no newer than that of its site in `other`. Returns whether there were any.
     pub fn delete_up_to(&mut self, other: &Element) -> bool {
         let is_covered = |own: &&mut Share| {
             own.is_live() && other.0.iter().any(|end| end.site == own.site && own.last <= end.last)

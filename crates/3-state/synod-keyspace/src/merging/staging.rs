@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_resp::partition::DbKey;
-use synod_resp::sites::{Change, LinkId};
+use synod_resp::sites::LinkId;
 
-use super::{Element, Member, decode_elements};
+use super::{Element, Member, decode_elements, encode_elements};
 use crate::error::{Result, corruption};
 use crate::header::STAGING;
 use crate::store::Store;
@@ -62,28 +62,41 @@ impl Staging {
         self.save(store)
     }
 
-    /// Adds members of one key. Each replaces its earlier state.
-    pub fn put<'a>(
+    pub fn is_empty(&self) -> bool {
+        self.trees.is_empty() && self.unfinished.is_none()
+    }
+
+    pub fn has_members(&self, store: &mut Store, link: LinkId, key: &DbKey) -> Result<bool> {
+        Ok(self.find(store, link, key)?.is_some())
+    }
+
+    /// Adds members of one key. They must be newer than the staged ones, which they may replace.
+    pub fn put(
         &mut self,
         store: &mut Store,
         link: LinkId,
         key: &DbKey,
-        mut members: impl Iterator<Item = &'a Change>,
+        members: &[(Member, Element)],
     ) -> Result<()> {
         if self.tree_of(link).is_none() {
             self.trees.insert(link, store.header.new_ids(1));
             self.save(store)?;
         }
-        let (tree, item) = (Tree(self.trees[&link]), key_item(key));
-        let known = tree.get(store, &item)?.map(u64::from_bytes).transpose()?;
-        let id = known.unwrap_or_else(|| store.header.new_ids(1));
-        tree.put(store, &item, &id.to_bytes())?;
-        members.try_for_each(|own| {
-            tree.put(store, &member_item(id, &own.member), &own.state).map(drop)
-        })
+        let known = self.find(store, link, key)?;
+        let (tree, id) =
+            known.unwrap_or_else(|| (Tree(self.trees[&link]), store.header.new_ids(1)));
+        tree.put(store, &key_item(key), &id.to_bytes())?;
+        for (member, element) in members {
+            let item = [&member_prefix(id)[..], &[element.is_live().into()], &member.0].concat();
+            let mut state = Vec::with_capacity(64);
+            encode_elements(&[element], &mut state);
+            tree.put(store, &item, &state)?;
+        }
+        Ok(())
     }
 
-    /// Removes as many members of a key as the budget allows. Also returns whether that was all.
+    /// Removes as many members of a key as the budget allows, and also returns whether that was all. Deleted
+    /// members come first, so that a key is emptied before one that replaces it is filled.
     pub fn take(
         &mut self,
         store: &mut Store,
@@ -91,11 +104,11 @@ impl Staging {
         budget: &mut Budget,
     ) -> Result<(Vec<(Member, Element)>, bool)> {
         let mut members = Vec::new();
-        let Some(tree) = self.tree_of(merge.link) else { return Ok((members, true)) };
-        let Some(id) = tree.get(store, &key_item(&merge.key))? else { return Ok((members, true)) };
-        let id = u64::from_bytes(id)?;
-        let prefix = member_item(id, &[]);
-        let ranks = tree.rank(store, &prefix)?..tree.rank(store, &member_item(id + 1, &[]))?;
+        let Some((tree, id)) = self.find(store, merge.link, &merge.key)? else {
+            return Ok((members, true));
+        };
+        let prefix = member_prefix(id);
+        let ranks = tree.rank(store, &prefix)?..tree.rank(store, &member_prefix(id + 1))?;
         let mut walk = tree.walk(ranks.clone(), false);
         while !budget.is_spent()
             && let Some(item) = walk.next(store)?
@@ -103,7 +116,7 @@ impl Staging {
             // The change index repeats the key's name for each member.
             let bytes = merge.key.1.len() + item.key.len() + item.value.len();
             (budget.rows, budget.bytes) = (budget.rows - 1, budget.bytes.saturating_sub(bytes));
-            let (member, [element]) = Member::parse(item.key.slice(prefix.len()..))
+            let (member, [element]) = Member::parse(item.key.slice(prefix.len() + 1..))
                 .zip(decode_elements(&item.value))
                 .ok_or_else(|| corruption("cannot decode a staged member"))?;
             members.push((member, element));
@@ -138,12 +151,19 @@ impl Staging {
         self.save(store)
     }
 
+    /// The link's tree, and the key's ID in it.
+    fn find(&self, store: &mut Store, link: LinkId, key: &DbKey) -> Result<Option<(Tree, u64)>> {
+        let Some(tree) = self.tree_of(link) else { return Ok(None) };
+        let Some(id) = tree.get(store, &key_item(key))? else { return Ok(None) };
+        Ok(Some((tree, u64::from_bytes(id)?)))
+    }
+
     fn tree_of(&self, link: LinkId) -> Option<Tree> {
         self.trees.get(&link).copied().map(Tree)
     }
 
     fn save(&self, store: &mut Store) -> Result<()> {
-        match self.trees.is_empty() && self.unfinished.is_none() {
+        match self.is_empty() {
             true => store.delete_cell(&[STAGING]),
             false => store.put_cell(&[STAGING], &self.to_bytes()),
         }
@@ -160,6 +180,6 @@ fn key_item((db, name): &DbKey) -> Vec<u8> {
     [&[KEY, *db as u8], &name[..]].concat()
 }
 
-fn member_item(id: u64, member: &[u8]) -> Vec<u8> {
-    [&[MEMBER][..], &id.to_be_bytes(), member].concat()
+fn member_prefix(id: u64) -> Vec<u8> {
+    [&[MEMBER][..], &id.to_be_bytes()].concat()
 }

@@ -31,7 +31,7 @@ fn with_part_of_a_set(format: FormatVersion) -> [Partition; 2] {
     [a, b]
 }
 
-/// The second site has both batches, and needs about 40 more turns for them.
+/// The second site has both batches, and needs about 50 more turns for them.
 fn with_unfinished_merge() -> [Partition; 2] {
     let [mut a, mut b] = with_part_of_a_set(FormatVersion::V5);
     b.limit_merge_rows(100);
@@ -159,4 +159,44 @@ fn the_longest_names_and_large_values_can_be_staged() {
     }
     copy(&mut a, &mut b);
     assert!(b.run(&["hvals".into(), key]) == Reply::Array(vec![Reply::Bulk(large(9)); 4]));
+}
+
+#[test]
+fn an_expired_set_does_not_reappear_while_its_deletion_and_its_successor_are_merged() {
+    for has_successor in [false, true] {
+        let [mut a, mut b] = with_unfinished_merge();
+        copy(&mut a, &mut b);
+        for site in [&mut a, &mut b] {
+            site.wall_clock_ms += 20_000;
+            assert_eq!(site.run(&words("exists k")), Reply::Int(0));
+        }
+        if has_successor {
+            a.run(&words("sadd k a b z"));
+        }
+        b.events.clear();
+        copy(&mut a, &mut b);
+        let count = |name: &[u8]| b.events.iter().filter(|event| event[0].ends_with(name)).count();
+        // A key that is rebuilt in one step would have a single event.
+        assert_eq!([count(b"sadd"), count(b"srem")], [3 * usize::from(has_successor), 0]);
+    }
+}
+
+#[test]
+fn a_deleted_member_arrives_over_a_link_that_has_not_caught_up() {
+    let [mut a, mut b] = linked(1000);
+    b.run(&words("sadd small x y"));
+    copy(&mut b, &mut a);
+    a.run(&words("srem small x"));
+    add_members(&mut a);
+    send(&mut a, &mut b);
+    assert_eq!(b.run(&words("scard small")), Reply::Int(1));
+}
+
+#[test]
+fn a_leader_that_is_late_to_learn_the_format_continues_to_stage() {
+    let [mut a, mut b] = with_part_of_a_set(FormatVersion::V5);
+    b.on_format(FormatVersion::V4);
+    a.limit_batch_rows(10);
+    send(&mut a, &mut b);
+    assert_eq!(b.run(&words("exists k")), Reply::Int(0));
 }

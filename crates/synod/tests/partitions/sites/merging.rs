@@ -7,7 +7,7 @@ use synod_testkit::clients::python;
 use synod_testkit::process::Process;
 use synod_testkit::{TIMEOUT, binary, leave_out};
 
-use super::site::{Site, assert_contains};
+use super::site::{Site, assert_contains, wait_until};
 use super::wan::Wan;
 
 #[test]
@@ -18,6 +18,26 @@ fn every_type_merges_as_documented_and_other_commands_are_refused() {
 #[test]
 fn three_sites_agree_with_an_oracle_through_cuts_and_kills() {
     run_on_chain("python/sites/workload.py", 2, &["region", "edge"]);
+}
+
+#[test]
+fn commands_see_all_of_a_large_set_or_none_of_it() {
+    let hub = Site::hub(2);
+    let edge = Site::dialing("edge", &hub.urls());
+    let members = String::from_iter((0..40_000).map(|member| format!(" {member}")));
+    // The tags are in different partitions, so `SUNIONSTORE` borrows one set and runs beside the other.
+    for (key, count) in [
+        ("m:own", "SCARD m:own"),
+        ("m:{a}", "SUNIONSTORE {b} m:{a}"),
+        ("m:{b}", "SUNIONSTORE {a} m:{b}"),
+    ] {
+        hub.redis(&format!("SADD {key}{members}"));
+        wait_until(count, || match &*edge.redis(count) {
+            "0" => false,
+            "40000" => true,
+            part => panic!("{count} gave {part}"),
+        });
+    }
 }
 
 #[test]

@@ -66,7 +66,7 @@ impl KeyRecord {
         own.entry = Entry { number, has_tombstones };
         let row = Row::encode(source, db.caller.db, &self.name, &own.member.0);
         own.entry.append(db, &row)?;
-        self.has_changed_members = true;
+        self.renumber(source);
         self.store_member(db, own)
     }
 

@@ -29,7 +29,8 @@ pub(crate) struct KeyRecord {
     entry: Entry,
     /// `value` or `deadline` has changed. It holds the source of the new row.
     pub(super) change: Option<LinkId>,
-    pub(super) has_changed_members: bool,
+    /// Members have changed. It holds their common source, or 0.
+    member_change: Option<LinkId>,
 }
 
 const IS_HIDDEN: u8 = 1;
@@ -93,12 +94,13 @@ impl KeyRecord {
 
     /// Whether any element has changed since the record was loaded.
     pub fn has_changed(&self) -> bool {
-        self.change.is_some() || self.has_changed_members
+        self.change.is_some() || self.member_change.is_some()
     }
 
-    /// Makes [`KeyRecord::save`] move the key's row to the end of the change index.
-    pub fn renumber(&mut self) {
-        self.has_changed_members = true;
+    /// Makes [`KeyRecord::save`] move the key's row behind members from this source.
+    pub fn renumber(&mut self, source: LinkId) {
+        let is_common = self.member_change.is_none_or(|earlier| earlier == source);
+        self.member_change = Some(if is_common { source } else { 0 });
     }
 
     /// Of the value and the deadline. Returns whether there were any to drop.
@@ -111,6 +113,10 @@ impl KeyRecord {
         self.deadline.expires_at()
     }
 
+    pub fn is_expired(&self, db: &Db) -> bool {
+        self.expires_at().is_some_and(|at| at < db.now())
+    }
+
     /// Whether it is this site's job to delete the key when it expires.
     pub fn is_deleted_here(&self, db: &Db) -> bool {
         let (at, mut all) = (self.expires_at(), self.deadline.values());
@@ -118,9 +124,12 @@ impl KeyRecord {
     }
 
     fn update_index(&mut self, db: &mut Db) -> Result<()> {
-        // The row of a key tells the receiver that it has all changes to the members.
-        if self.change.is_none() && self.has_changed_members && self.entry.number != 0 {
-            self.change = Some(Row::at(db, self.entry.number)?.source);
+        // The row of a key tells the receiver that it has all changes to the members, so it goes with them.
+        if let Some(common) = self.member_change {
+            if self.change.is_none() && self.entry.number != 0 {
+                self.change = Some(Row::at(db, self.entry.number)?.source);
+            }
+            self.change = self.change.map(|source| if source == common { source } else { 0 });
         }
         let has_tombstones = self.value.has_tombstones() || self.deadline.has_tombstones();
         match self.change {

@@ -26,13 +26,9 @@ impl KeyRecord {
         Ok(())
     }
 
-    pub fn hide_if_expired(&mut self, db: &Db) {
-        self.is_hidden = self.expires_at().is_some_and(|at| at < db.now());
-    }
-
     /// Hides the key if it has expired, and deletes a bounded part of it if that is this site's job.
     pub fn check_expiry(&mut self, db: &mut Db) -> Result<()> {
-        self.hide_if_expired(db);
+        self.is_hidden = self.is_expired(db);
         if self.is_hidden && self.is_deleted_here(db) {
             let cost_limit = db.cost + EXPIRY_STEP_BYTES;
             for _ in 0..EXPIRY_STEP_MEMBERS {
@@ -56,8 +52,8 @@ impl KeyRecord {
         Ok(())
     }
 
-    /// A deadline that has only tombstones was deleted, together with the earlier writes of those sites. Over a
-    /// new link, the tombstones of such members may be missing. Returns whether any were.
+    /// A deadline that has only tombstones was deleted, together with the earlier writes of those sites.
+    /// Over a new link, the tombstones of such members may be missing. Returns whether any were.
     pub fn recreate_tombstones(&mut self, db: &mut Db) -> Result<bool> {
         let (mut has_deleted, mut rank) = (false, 0);
         while !self.deadline.is_live()

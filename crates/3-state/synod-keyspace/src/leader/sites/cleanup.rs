@@ -90,6 +90,9 @@ impl Scan {
 }
 
 fn drop_tombstones(db: &mut Db, row: Row) -> Result<Visit> {
+    if db.site.staging.is_unfinished(row.db, &row.key) {
+        return Ok(Visit::Stop);
+    }
     let mut record = KeyRecord::load(db, &row.key)?;
     let has_dropped = match row.member {
         Some(member) => record.drop_member_tombstones(db, member)?,
@@ -100,7 +103,7 @@ fn drop_tombstones(db: &mut Db, row: Row) -> Result<Visit> {
 
 fn revisit_hidden(db: &mut Db, name: &Bytes) -> Result<Visit> {
     let record = KeyRecord::load(db, name)?;
-    let stays = record.expires_at().is_some_and(|at| at < db.now()) && !record.is_deleted_here(db);
+    let stays = record.is_expired(db) && !record.is_deleted_here(db);
     if stays || db.check_key_access(name).is_err() {
         return Ok(Visit::Skipped);
     }

@@ -1,5 +1,5 @@
-//! Merges the value, the deadline and the members of one key together. No command and no other site sees a
-//! part of them, so a member never gets a deadline that was not meant for it, and never loses its own.
+//! Merges the value, the deadline and the members of one key together. Neither a command on the key nor
+//! another site sees a part of them, so members stay with the deadline that was meant for them.
 
 use bytes::Bytes;
 use synod_resp::partition::DbKey;
@@ -23,7 +23,7 @@ pub(super) struct KeyChanges {
 pub(super) fn merge(
     db: &mut Db,
     link: LinkId,
-    KeyChanges { key, row, members }: KeyChanges,
+    KeyChanges { key, row, mut members }: KeyChanges,
     budget: &mut Budget,
 ) -> Result<bool> {
     let Some(mut record) = load_after_expiry(db, &key.1)? else { return Ok(false) };
@@ -31,6 +31,11 @@ pub(super) fn merge(
     if let Some(row) = &row {
         merge.had_ttl = record.expires_at().is_some() || row[1].expires_at().is_some();
         record.merge(db, row, link);
+    }
+    let (site, store) = db.site_and_store();
+    if site.staging.has_members(store, link, &merge.key)? {
+        // They must follow the staged deletions.
+        site.staging.put(store, link, &merge.key, &std::mem::take(&mut members))?;
     }
     let is_done = step(db, record, &merge, members, budget)?;
     if !is_done {
@@ -46,7 +51,7 @@ pub(super) fn maintain(db: &mut Db, mut budget: Budget) -> Result<()> {
         let resume = |db: &mut Db| {
             let mut record = KeyRecord::load_with_value(db, &merge.key.1)?;
             // Batches have skipped the row meanwhile.
-            record.renumber();
+            record.renumber(merge.link);
             step(db, record, &merge, Vec::new(), &mut budget)
         };
         if db.is_full || !db.with_db(merge.key.0, resume)? {
@@ -76,7 +81,8 @@ fn step(
 ) -> Result<bool> {
     let (site, store) = db.site_and_store();
     let (staged, is_last) = site.staging.take(store, merge, budget)?;
-    record.hide_if_expired(db);
+    let is_past_deletions = staged.last().is_some_and(|(_, element)| element.is_live());
+    update_hidden(db, &mut record)?;
     for (member, theirs) in members.into_iter().chain(staged) {
         let mut own = record.member(db, member)?;
         if !own.element.merge(&theirs, |site| db.site.seen(site)) {
@@ -84,12 +90,15 @@ fn step(
         }
         let source = if own.element == theirs { merge.link } else { 0 };
         record.save_member(db, &mut own, source)?;
-        show_contents(db, &record, Changed::Member(&own.member, &own.element))?;
+        if !record.value.is_live() {
+            show_contents(db, &record, Changed::Member(&own.member, &own.element))?;
+        }
+        update_hidden(db, &mut record)?;
     }
     if !is_last {
         show_contents(db, &record, Changed::NoMember)?;
-        // An export reads the stored key without waiting.
-        if record.expires_at().is_some() {
+        // An export does not wait. It finds deleted members with the old TTL, and new ones with the new.
+        if is_past_deletions {
             show_deadline(db, &record)?;
         }
         record.save(db)?;
@@ -98,6 +107,13 @@ fn step(
         show(db, record, if has_deleted { Changed::AnyMember } else { Changed::NoMember })?;
     }
     Ok(is_last)
+}
+
+/// An expired key stays hidden while it has members, because their deletions may be about to be merged.
+fn update_hidden(db: &mut Db, record: &mut KeyRecord) -> Result<()> {
+    record.is_hidden =
+        record.is_expired(db) || (record.is_hidden && record.visible_kind(db)?.is_some());
+    Ok(())
 }
 
 /// An expiry that is due comes first, as before a command. `None` while it needs further steps, which would

@@ -1,5 +1,5 @@
 //! Merges a batch from another site. Everything is checked first, and its elements and the cursor then go
-//! into one patch. If a key needs several steps, only the keys before it are merged, and the batch is repeated.
+//! into one patch. If a key needs several steps, the batch is merged up to that key, and is repeated.
 
 use std::collections::BTreeMap;
 
@@ -53,24 +53,23 @@ impl Leader {
     /// Merges the keys of which all changes have arrived, and stages the members of the others. Returns false
     /// if a key needs further steps.
     fn merge_changes(&mut self, batch: &Batch, states: Vec<State>) -> Result<bool> {
-        let (mut whole, mut partial) = (Vec::new(), BTreeMap::<DbKey, (Vec<_>, Vec<_>)>::new());
+        let (mut whole, mut partial) = (Vec::new(), BTreeMap::<DbKey, Vec<_>>::new());
         for (change, state) in batch.changes.iter().zip(states) {
             let key = (change.db, change.key.clone());
             match state {
                 State::Member(member, element) => {
-                    let (members, changes) = partial.entry(key).or_default();
-                    members.push((member, element));
-                    changes.push(change);
+                    partial.entry(key).or_default().push((member, element));
                 }
                 State::Key(row) => {
-                    let (members, _) = partial.remove(&key).unwrap_or_default();
+                    let members = partial.remove(&key).unwrap_or_default();
                     whole.push(KeyChanges { key, row: Some(row), members });
                 }
             }
         }
-        // Release 0.3.0 would lose staged members.
-        if batch.is_complete || self.format < FormatVersion::V5 {
-            let without_row = |(key, (members, _))| KeyChanges { key, row: None, members };
+        // Release 0.3.0 would lose staged members. If there are some, the cluster has format 5.
+        let may_stage = self.format >= FormatVersion::V5 || !self.db.site.staging.is_empty();
+        if batch.is_complete || !may_stage {
+            let without_row = |(key, members)| KeyChanges { key, row: None, members };
             whole.extend(std::mem::take(&mut partial).into_iter().map(without_row));
         }
 
@@ -85,10 +84,10 @@ impl Leader {
             }
         }
         // Only together with the cursor. Otherwise an older batch could complete these keys.
-        for (key, (_, changes)) in partial {
+        for (key, members) in partial {
             self.db.without_limits(|db| {
                 let (site, store) = db.site_and_store();
-                site.staging.put(store, batch.link, &key, changes.into_iter())
+                site.staging.put(store, batch.link, &key, &members)
             })?;
             self.db.end_command();
         }
