@@ -2,22 +2,28 @@
 //!
 //! A cross-partition command may have committed in its home partition without having returned its keys. Such
 //! a key is left out by its owner, and written from the home's record.
+//!
+//! A state in which a key is partly merged from another site is not exported. The caller takes a later one,
+//! or calls [`finish_merge`] on its own copy.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::wire;
+use synod_base::{LogIndex, LogStart, Term, wire};
 use synod_rdb::{Dialect, FilePart, Layout};
 use synod_resp::limits::DATABASES;
 use synod_resp::moving::MovePhase;
 use synod_resp::partition::{DbKey, RDB_DIALECT, TxnId};
-use synod_storage::engine::{Engine, EngineError};
+use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
+use crate::cells::Cells;
 use crate::commands::RdbKey;
 use crate::db::{COPYING, Db, key_range_of};
 use crate::error::{CommandError, Halt, Result, ensure};
 use crate::hashing::SCAN_HASH_BYTES;
 use crate::leader::cross_partition::{committed_change, committed_keys, loans};
+use crate::leader::{continue_merge, fatal};
+use crate::merging::Site;
 use crate::pubsub::PubSub;
 use crate::store::Store;
 use crate::system_trees::{LIBRARIES, SETTINGS};
@@ -26,7 +32,7 @@ use crate::tree::LargeValue;
 /// What is asked of one partition.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// The cross-partition commands in progress.
+    /// The cross-partition commands in progress. It is the first request to each partition.
     Transactions,
     /// The next part of a source. The cursor starts as the default.
     Part { source: Source, cursor: Cursor },
@@ -78,6 +84,8 @@ pub enum Response {
     Dialect {
         is_valkey: bool,
     },
+    /// In place of `Transactions`: a key is partly merged from another site. Since format 5.
+    Merging,
 }
 
 wire!(enum Request {
@@ -88,14 +96,13 @@ wire!(enum Source { 0 => Libraries, 1 => KeysExcept(keys), 2 => Borrowed { id, k
 wire!(struct Cursor { db, cell, offset, sent_bytes });
 wire!(enum Response {
     0 => Transactions { lent, committed }, 1 => Part { bytes, has_expiring_fields, next },
-    2 => Failed(why), 3 => Dialect { is_valkey },
+    2 => Failed(why), 3 => Dialect { is_valkey }, 4 => Merging,
 });
 
 /// Answers from a state that has no buffered changes. It does not write to the engine.
 pub fn respond(state: Arc<dyn Engine>, request: Request) -> Result<Response, EngineError> {
-    let db = Db::new(Store::open(state, 0)?, 0, PubSub::new(0, 0, 0));
     let mut export = Export {
-        db,
+        db: open(state)?,
         out: FilePart::default(),
         tail: None,
         trailer: Vec::new(),
@@ -109,6 +116,34 @@ pub fn respond(state: Arc<dyn Engine>, request: Request) -> Result<Response, Eng
             other => Ok(Response::Failed(format!("{other:?}"))),
         },
     })
+}
+
+/// Merges the rest of a key that is partly merged from another site, if there is one. This writes to the
+/// engine, which must be a temporary copy of a partition's state.
+pub fn finish_merge(state: &Arc<dyn Engine>) -> Result<(), EngineError> {
+    let mut db = open(state.clone())?;
+    db.site = Site::load(&mut db, 0).map_err(fatal)?;
+    // A patch is skipped for a cell that was written at a later index.
+    let mut position = LogStart { index: LogIndex(u64::MAX / 2), term: Term(0) };
+    let mut cells = Cells::load(state.clone(), position, 0)?;
+    while db.site.staging.unfinished().is_some() {
+        continue_merge(&mut db).map_err(fatal)?;
+        db.written.clear();
+        db.published.clear();
+        for patch in db.take_patch(usize::MAX) {
+            position.index.0 += 1;
+            cells.apply(position, &patch)?;
+        }
+        let mut batch = WriteBatch::default();
+        cells.write(true, &mut batch);
+        state.write(batch)?;
+        db.on_stored(cells.stored_patches());
+    }
+    Ok(())
+}
+
+fn open(state: Arc<dyn Engine>) -> Result<Db, EngineError> {
+    Ok(Db::new(Store::open(state, 0)?, 0, PubSub::new(0, 0, 0)))
 }
 
 struct Export {
@@ -126,6 +161,9 @@ impl Export {
         ensure(self.db.move_record()?.phase != MovePhase::Copying, COPYING)?;
         let (source, cursor) = match request {
             Request::Transactions => {
+                if Site::load(&mut self.db, 0)?.staging.unfinished().is_some() {
+                    return Ok(Response::Merging);
+                }
                 let (lent, committed) = (loans(&mut self.db)?, committed_keys(&mut self.db)?);
                 return Ok(Response::Transactions { lent, committed });
             }

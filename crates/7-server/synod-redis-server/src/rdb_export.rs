@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::disk::MinFreeSpace;
-use synod_base::{DecodeError, FormatVersion, Wire};
+use synod_base::{Backoff, DecodeError, FormatVersion, Wire};
 use synod_keyspace::export::{Cursor, Request, Response, Source};
 use synod_rdb::{Dialect, FileFrame};
 use synod_tables::{Capture, CapturedPartition, REDIS_TABLE, Router, Scheme, TableError};
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::rdb_sources::key_sources;
 
@@ -31,10 +31,29 @@ pub(crate) enum ExportError {
     Malformed(#[from] DecodeError),
     #[error("a partition cannot be exported: {0}")]
     Partition(String),
+    #[error(
+        "large keys from another site are still being merged; try again when `synod sites list` \
+         shows no lag and no error"
+    )]
+    Merging,
 }
 
-/// Fills an empty file, and returns its length.
+/// Fills an empty file, and returns its length. It waits for a moment at which no key is partly merged from
+/// another site.
 pub(crate) async fn export(router: &Router, file: Arc<File>) -> Result<u64, ExportError> {
+    let (deadline, mut backoff) = (Instant::now() + MERGE_TIMEOUT, MERGE_BACKOFF);
+    loop {
+        match export_now(router, file.clone()).await {
+            Err(ExportError::Merging) if Instant::now() < deadline => {
+                sleep(backoff.next_delay()).await
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Nothing has been written if it fails with `Merging`.
+async fn export_now(router: &Router, file: Arc<File>) -> Result<u64, ExportError> {
     let capture = router.capture_table(fastrand::u64(..), REDIS_TABLE).await?;
     let export = Export {
         router,
@@ -136,6 +155,7 @@ impl Export<'_> {
         let response = self.router.export_captured(self.capture.id, partition, request.to_bytes());
         match Response::from_bytes(response.await?)? {
             Response::Failed(why) => Err(ExportError::Partition(why)),
+            Response::Merging => Err(ExportError::Merging),
             response => Ok(response),
         }
     }
@@ -159,6 +179,10 @@ pub(crate) fn unexpected() -> ExportError {
 }
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+
+const MERGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Every attempt pauses all partitions briefly.
+const MERGE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
 /// The file shares its disk with the node, which must not run out of space.
 const MIN_FREE_BYTES: u64 = 512 * 1024 * 1024;

@@ -22,10 +22,11 @@ pub struct RdbStream {
 }
 
 impl RdbStream {
-    /// Takes the states of all partitions at one moment.
+    /// Takes copies of the states of all partitions at one moment, and may change them.
     pub fn new(partitions: Vec<Arc<dyn Engine>>) -> io::Result<Self> {
         let mut responses = Vec::new();
         for state in partitions {
+            export::finish_merge(&state).map_err(io::Error::other)?;
             responses.push((state.clone(), ask(&state, Request::Transactions)?));
         }
         let (header, _) = FileFrame::default().finish(MAY_HAVE_EXPIRING_FIELDS);

@@ -33,5 +33,5 @@ mod write_options;
 pub(crate) use admission::admit_transaction;
 pub(crate) use databases::delete_everything;
 pub(crate) use dispatch::{run, run_spec};
-pub(crate) use merging::{Changed, show, show_contents, show_deadline};
+pub(crate) use merging::{Changed, show, show_contents};
 pub(crate) use rdb::RdbKey;

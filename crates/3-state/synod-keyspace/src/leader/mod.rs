@@ -19,6 +19,8 @@ mod sites;
 mod stats;
 mod transfers;
 
+pub(crate) use sites::continue_merge;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -417,7 +419,7 @@ fn failure_answer(failure: CommandError) -> Result<Answer, EngineError> {
 }
 
 /// For operations in which only the engine can fail.
-fn fatal(failure: CommandError) -> EngineError {
+pub(crate) fn fatal(failure: CommandError) -> EngineError {
     failure_answer(failure).map_or_else(|error| error, |answer| corruption(format!("{answer:?}")))
 }
 

@@ -14,6 +14,7 @@ mod partition;
 mod recent_commands;
 mod redis;
 mod site_deadlines;
+mod site_export;
 mod site_staging;
 mod sites;
 mod standalone;

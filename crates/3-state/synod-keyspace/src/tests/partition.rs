@@ -109,6 +109,19 @@ impl Partition {
         self.request(Request::Stats(Vec::new()));
     }
 
+    /// A copy of the state, as a backup has it.
+    pub fn backup(&mut self) -> Arc<dyn Engine> {
+        self.write(true);
+        let (copy, mut batch) = (MemoryEngine::new(), WriteBatch::default());
+        let mut put = |key: &[u8], cell: &[u8]| {
+            batch.put(Space::Data, key.to_vec(), cell.to_vec());
+            ControlFlow::Continue(())
+        };
+        self.engine.scan(Space::Data, &[], None, &mut put).unwrap();
+        copy.write(batch).unwrap();
+        Arc::new(copy)
+    }
+
     /// What the engine has when the sweep is through, and what the cells say that they have.
     pub fn bytes_at_rest(&mut self) -> (usize, u64) {
         for _ in 0..2000 {

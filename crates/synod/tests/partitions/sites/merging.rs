@@ -1,8 +1,10 @@
 //! Runs the redis-py programs in `clients/python/sites`, with the faults that they ask for, and the example.
 
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
+use synod_rdb::{Piece, Reader, Record, Value};
 use synod_testkit::clients::python;
 use synod_testkit::process::Process;
 use synod_testkit::{TIMEOUT, binary, leave_out};
@@ -38,6 +40,41 @@ fn commands_see_all_of_a_large_set_or_none_of_it() {
             part => panic!("{count} gave {part}"),
         });
     }
+}
+
+#[test]
+fn rdb_files_and_backups_have_all_of_a_large_set_or_none_of_it() {
+    let (hub, other) = (Site::hub(1), Site::start(1, &[]));
+    let edge = Site::dialing("edge", &hub.urls());
+    let members = String::from_iter((0..60_000).map(|member| format!(" {member}")));
+    let is_whole = |count: usize| {
+        assert!(count.is_multiple_of(60_000), "{count} members");
+        count > 0
+    };
+    hub.redis(&format!("SADD m:saved{members}"));
+    wait_until("the set in dump.rdb", || {
+        edge.redis("SAVE");
+        let file = fs::read(edge.nodes.nodes[0].data().join("dump.rdb")).unwrap();
+        let count = |record| match record {
+            Record::Piece(Piece { value: Value::Set(members), .. }) => members.len(),
+            _ => 0,
+        };
+        is_whole(Reader::new(&file[..]).unwrap().map(Result::unwrap).map(count).sum())
+    });
+
+    hub.redis(&format!("SADD m:restored{members}"));
+    let mut backups = Vec::new();
+    wait_until("an acknowledgement", || {
+        let is_acknowledged = hub.redis("SYNOD.SYNC 1 1") == "1";
+        backups.push(edge.nodes.folder().join(format!("backup{}", backups.len())));
+        edge.run(&format!("backup create {}", backups.last().unwrap().display()));
+        is_acknowledged
+    });
+    let target = format!("--redis redis://{} --prefix m:restored", other.nodes.address(0));
+    assert!(backups.iter().any(|backup| {
+        other.run(&format!("backup restore {} {target}", backup.display()));
+        is_whole(other.redis("SCARD m:restored").parse().unwrap())
+    }));
 }
 
 #[test]

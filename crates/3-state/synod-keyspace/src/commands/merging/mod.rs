@@ -4,7 +4,7 @@ mod rules;
 mod view;
 
 pub(super) use rules::{check_command, check_database, decimal_increment};
-pub(crate) use view::{Changed, show, show_contents, show_deadline};
+pub(crate) use view::{Changed, show, show_contents};
 
 use crate::db::{Db, KeyRecord};
 use crate::error::Result;

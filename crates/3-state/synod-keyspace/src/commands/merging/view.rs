@@ -55,7 +55,7 @@ pub(crate) fn show_contents(db: &mut Db, record: &KeyRecord, changed: Changed<'_
     Ok(())
 }
 
-pub(crate) fn show_deadline(db: &mut Db, record: &KeyRecord) -> Result<()> {
+fn show_deadline(db: &mut Db, record: &KeyRecord) -> Result<()> {
     let expires_at = record.expires_at();
     if db.peek(&record.name)?.is_some_and(|new| new.expires_at != expires_at) {
         db.update_object(&record.name, |object| object.expires_at = expires_at)?;

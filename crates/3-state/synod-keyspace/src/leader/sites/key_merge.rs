@@ -5,7 +5,7 @@ use bytes::Bytes;
 use synod_resp::partition::DbKey;
 use synod_resp::sites::LinkId;
 
-use crate::commands::{Changed, show, show_contents, show_deadline};
+use crate::commands::{Changed, show, show_contents};
 use crate::db::{Db, KeyRecord};
 use crate::error::Result;
 use crate::merging::{Budget, Element, KeyMerge, Member};
@@ -81,7 +81,6 @@ fn step(
 ) -> Result<bool> {
     let (site, store) = db.site_and_store();
     let (staged, is_last) = site.staging.take(store, merge, budget)?;
-    let is_past_deletions = staged.last().is_some_and(|(_, element)| element.is_live());
     update_hidden(db, &mut record)?;
     for (member, theirs) in members.into_iter().chain(staged) {
         let mut own = record.member(db, member)?;
@@ -97,10 +96,6 @@ fn step(
     }
     if !is_last {
         show_contents(db, &record, Changed::NoMember)?;
-        // An export does not wait. It finds deleted members with the old TTL, and new ones with the new.
-        if is_past_deletions {
-            show_deadline(db, &record)?;
-        }
         record.save(db)?;
     } else if record.has_changed() {
         let has_deleted = merge.had_ttl && record.recreate_tombstones(db)?;

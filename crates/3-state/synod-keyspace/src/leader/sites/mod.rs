@@ -116,6 +116,11 @@ impl Leader {
     }
 }
 
+/// Does one step of an unfinished merge, without a leader.
+pub(crate) fn continue_merge(db: &mut Db) -> Result<()> {
+    db.without_limits(|db| key_merge::maintain(db, Replication::default().merge_budget()))
+}
+
 fn set_name(db: &mut Db, name: String) -> Result<()> {
     check_name(&name)?;
     db.move_rules.check_write()?;
