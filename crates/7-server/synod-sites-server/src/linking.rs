@@ -71,6 +71,7 @@ impl SitesServer {
             }
             None => Err(refused("this site does not dial it")),
         };
+        let has_exchanged = sites::has_finished_first_exchange(&self.local, name).await?;
         sites::unlink(&self.local, name).await?;
         let of_other_end = match other_end {
             Ok(Some(unsent)) => format!("changes not received from {name}: {unsent}"),
@@ -79,7 +80,15 @@ impl SitesServer {
                 "the end at {name} was not removed ({why}); run `synod sites remove {own_name}` there"
             ),
         };
-        Ok(vec![format!("changes not sent to {name}: {unsent}"), of_other_end])
+        let mut notes = vec![format!("changes not sent to {name}: {unsent}"), of_other_end];
+        if !has_exchanged {
+            notes.push(format!(
+                "the first exchange with {name} may not have finished; if this site was removed \
+                 or restored before, it can still have keys and members that were deleted \
+                 meanwhile, until it is linked to a site that knows of the deletions"
+            ));
+        }
+        Ok(notes)
     }
 }
 

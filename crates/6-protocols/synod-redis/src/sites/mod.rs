@@ -13,7 +13,7 @@ use synod_resp::sites::{SiteRequest, SiteResponse};
 pub use local::LocalSite;
 pub use replication::replicate;
 pub use setup::{declare, link, name, unlink};
-pub use status::SiteStatus;
+pub use status::{SiteStatus, has_finished_first_exchange};
 
 /// The Redis partitions of a cluster.
 pub trait Site: Send + Sync {

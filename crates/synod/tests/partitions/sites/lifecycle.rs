@@ -49,7 +49,9 @@ fn a_link_gets_a_new_address_and_is_removed_and_created_again() {
     edge.redis("SET m:gone 1");
     hub.wait_for_value("m:gone", "1");
 
-    assert_contains(&edge.run("site remove hub"), "not received from hub");
+    let removed = edge.run("site remove hub");
+    assert_contains(&removed, "not received from hub");
+    assert!(!removed.contains("first exchange"), "{removed}");
     assert!(hub.report().links.is_empty() && edge.report().links.is_empty());
     hub.redis("DEL m:gone");
     assert_eq!([&hub, &edge].map(|site| site.redis("INCR m:n")), ["21", "21"]);
@@ -70,6 +72,29 @@ fn a_link_gets_a_new_address_and_is_removed_and_created_again() {
     let removed = edge.run("site remove hub");
     assert_contains(&removed, "not sent to hub: 2");
     assert_contains(&removed, "`synod sites remove edge` there");
+}
+
+#[test]
+fn removing_a_link_before_its_first_exchange_warns_of_missed_deletions() {
+    let hub = Site::hub(1);
+    let edge = Site::dialing("edge", &hub.urls());
+    hub.redis("SET m:old 1");
+    edge.wait_for_value("m:old", "1");
+    edge.run("site remove hub");
+    hub.redis("DEL m:old");
+    wait_until("collection", || hub.report().tombstones == 0);
+    // The edge's first batch never reaches the hub.
+    edge.redis(&format!("SET m:large {}", "v".repeat(200_000)));
+    let wan = Wan::with_limit(hub.urls(), 100_000);
+    edge.run(&format!("site link {}", wan.address));
+    assert_eq!(edge.redis("SYNOD.SYNC 1 500"), "0");
+    wan.cut();
+    assert_contains(&edge.run("site remove hub"), "first exchange with hub may not have finished");
+    assert_eq!(edge.redis("GET m:old"), "1");
+
+    edge.run(&format!("site link {}", hub.urls()));
+    wait_until("the first exchange", || edge.redis("SYNOD.SYNC 1 1000") == "1");
+    assert_eq!(edge.redis("GET m:old"), "nil");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use synod_testkit::load::runtime;
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncReadExt, copy_bidirectional, join};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -19,6 +19,11 @@ pub struct Wan {
 
 impl Wan {
     pub fn to(server: String) -> Wan {
+        Wan::with_limit(server, u64::MAX)
+    }
+
+    /// A connection ends when the dialing site has sent this many bytes over it.
+    pub fn with_limit(server: String, max_bytes: u64) -> Wan {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -31,7 +36,8 @@ impl Wan {
                 tokio::select! {
                     Ok((client, _)) = listener.accept() => {
                         accepted.fetch_add(1, SeqCst);
-                        tokio::spawn(forward(client, server.clone(), cuts.clone(), open.upgrade()));
+                        let (server, cuts) = (server.clone(), cuts.clone());
+                        tokio::spawn(forward(client, server, max_bytes, cuts, open.upgrade()));
                     }
                     changed = cuts.changed() => if changed.is_err() { return },
                 }
@@ -59,13 +65,15 @@ impl Wan {
 async fn forward(
     mut client: TcpStream,
     server: String,
+    max_bytes: u64,
     mut is_cut: watch::Receiver<bool>,
     _open: Option<Arc<()>>,
 ) {
     let copy = async {
         let mut server = TcpStream::connect(server).await?;
         client.set_nodelay(true).and(server.set_nodelay(true))?;
-        copy_bidirectional(&mut client, &mut server).await
+        let (reader, writer) = client.split();
+        copy_bidirectional(&mut join(reader.take(max_bytes), writer), &mut server).await
     };
     tokio::select! {
         biased;
