@@ -62,6 +62,8 @@ fn rdb_files_and_backups_have_all_of_a_large_set_or_none_of_it() {
         is_whole(Reader::new(&file[..]).unwrap().map(Result::unwrap).map(count).sum())
     });
 
+    // A restore that finds no key fails.
+    edge.redis("SET m:restored:other 1");
     hub.redis(&format!("SADD m:restored{members}"));
     let mut backups = Vec::new();
     wait_until("an acknowledgement", || {
