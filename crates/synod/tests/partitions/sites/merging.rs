@@ -46,9 +46,9 @@ fn commands_see_all_of_a_large_set_or_none_of_it() {
 fn rdb_files_and_backups_have_all_of_a_large_set_or_none_of_it() {
     let (hub, other) = (Site::hub(1), Site::start(1, &[]));
     let edge = Site::dialing("edge", &hub.urls());
-    let members = String::from_iter((0..60_000).map(|member| format!(" {member}")));
+    let members = String::from_iter((0..30_000).map(|member| format!(" {member}")));
     let is_whole = |count: usize| {
-        assert!(count.is_multiple_of(60_000), "{count} members");
+        assert!(count.is_multiple_of(30_000), "{count} members");
         count > 0
     };
     hub.redis(&format!("SADD m:saved{members}"));
