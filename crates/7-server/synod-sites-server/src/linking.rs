@@ -83,9 +83,10 @@ impl SitesServer {
         let mut notes = vec![format!("changes not sent to {name}: {unsent}"), of_other_end];
         if !has_exchanged {
             notes.push(format!(
-                "the first exchange with {name} may not have finished; if this site was removed \
-                 or restored before, it can still have keys and members that were deleted \
-                 meanwhile, until it is linked to a site that knows of the deletions"
+                "the first exchange with {name} may not have finished; keys that exist at both \
+                 sites can lack changes that were received, and if this site was removed or \
+                 restored before, it can still have keys that were deleted meanwhile; linking it \
+                 again brings both"
             ));
         }
         Ok(notes)

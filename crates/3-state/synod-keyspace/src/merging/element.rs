@@ -5,6 +5,7 @@ use synod_resp::number;
 use synod_resp::sites::SiteId;
 
 use super::Amount;
+use crate::kind::Kind;
 
 /// At most one share per site, in order of site.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -63,18 +64,17 @@ impl Element {
     }
 
     /// Returns whether anything changed. `seen` is this site's version vector.
-    pub fn merge(&mut self, other: &Element, seen: impl Fn(SiteId) -> u64) -> bool {
+    pub fn merge(&mut self, other: &Element, kind: Kind, seen: impl Fn(SiteId) -> u64) -> bool {
         let mut has_changed = false;
         for theirs in &other.0 {
-            let ours = self.0.iter().find(|share| share.site == theirs.site);
+            let ours = self.share_of(theirs.site);
             let mut merged = ours.map_or_else(|| theirs.clone(), |ours| ours.merged(theirs));
-            let is_new = ours.is_none_or(|ours| ours.last < theirs.last);
-            if is_new && theirs.last <= seen(theirs.site) {
-                // This site had these writes, and has dropped their tombstone.
-                if ours.is_none() && !theirs.is_live() {
+            if let Some(tombstone) = theirs.dropped_tombstone(ours, kind, seen(theirs.site)) {
+                // An open tombstone must be relayed to a site that can close it.
+                if ours.is_none() && !theirs.is_live() && !theirs.is_open_tombstone() {
                     continue;
                 }
-                merged.cancel_all();
+                merged = merged.merged(&tombstone);
             }
             if ours != Some(&merged) {
                 self.put(merged);
@@ -85,13 +85,6 @@ impl Element {
             self.limit_size();
         }
         has_changed
-    }
-
-    /// Drops the tombstones that the version vector covers. Returns whether there were any.
-    pub fn drop_tombstones(&mut self, seen: impl Fn(SiteId) -> u64) -> bool {
-        let count = self.0.len();
-        self.0.retain(|share| share.is_live() || share.last > seen(share.site));
-        self.0.len() < count
     }
 
     pub fn is_empty(&self) -> bool {
@@ -147,7 +140,11 @@ impl Element {
         assigned.max_by_key(|index| (self.0[*index].time_ms, self.0[*index].site))
     }
 
-    fn put(&mut self, share: Share) {
+    pub(super) fn share_of(&self, site: SiteId) -> Option<&Share> {
+        self.0.iter().find(|share| share.site == site)
+    }
+
+    pub(super) fn put(&mut self, share: Share) {
         match self.0.binary_search_by_key(&share.site, |own| own.site) {
             Ok(index) => self.0[index] = share,
             Err(index) => self.0.insert(index, share),
@@ -166,11 +163,11 @@ impl Element {
 }
 
 impl Share {
-    fn new(WriteId { site, number }: WriteId) -> Share {
+    pub fn new(WriteId { site, number }: WriteId) -> Share {
         Share { site, first: number, last: number, ..Share::default() }
     }
 
-    fn is_live(&self) -> bool {
+    pub fn is_live(&self) -> bool {
         self.cut < self.last
     }
 
@@ -182,7 +179,7 @@ impl Share {
         (self.cut, self.cut_sum, self.value, self.time_ms) = (cut, cut_sum, None, 0);
     }
 
-    fn cancel_all(&mut self) {
+    pub fn cancel_all(&mut self) {
         self.cancel(self.last, self.sum);
     }
 

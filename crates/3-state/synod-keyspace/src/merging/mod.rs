@@ -9,6 +9,7 @@ mod encoding;
 pub(crate) mod index;
 mod site;
 mod staging;
+mod tombstones;
 mod write;
 
 pub(crate) use deadline::{WRITTEN_AT, deadline_in};
@@ -16,4 +17,5 @@ pub(crate) use element::{Element, WriteId};
 pub(crate) use encoding::{decode_elements, encode_elements};
 pub(crate) use site::{Link, Site, SiteConfig};
 pub(crate) use staging::{Budget, KeyMerge, Staging};
+pub(crate) use tombstones::OpenTombstones;
 pub(crate) use write::{Amount, Member, Write};

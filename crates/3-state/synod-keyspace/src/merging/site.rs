@@ -50,7 +50,7 @@ pub(crate) struct Link {
     pub site: SiteId,
     /// How far the other site's changes are merged.
     pub cursor: Position,
-    /// Whether a complete batch has been merged.
+    /// Whether a complete batch has been merged or staged.
     pub has_copy: bool,
     /// The other site has this site's whole state as of this number.
     pub acknowledged: u64,
@@ -200,6 +200,10 @@ impl Site {
     /// Whether this site deletes the keys whose deadline that site has assigned.
     pub fn expires_for(&self, site: SiteId) -> bool {
         site == self.config.id || self.writers.get(&site).is_some_and(|writer| writer.is_removed)
+    }
+
+    pub fn link_to(&self, site: SiteId) -> Option<LinkId> {
+        self.links.iter().find(|(_, link)| link.site == site).map(|(id, _)| *id)
     }
 
     /// The number up to which all linked sites have this site's changes.

@@ -1,4 +1,5 @@
-//! [`Staging`]: the members that have arrived over a link before the row of their key.
+//! [`Staging`]: the changes that have arrived over a link but cannot be merged yet. Those are members before
+//! the row of their key, and whole keys during the link's first exchange.
 //!
 //! They are not part of this site's state: no command sees them, and no batch relays them.
 
@@ -18,7 +19,7 @@ use crate::tree::Tree;
 /// Every method stores its change at once.
 #[derive(Default)]
 pub(crate) struct Staging {
-    /// The ID of a tree for each link that has staged members.
+    /// The ID of a tree for each link that has staged changes.
     trees: BTreeMap<LinkId, u64>,
     unfinished: Option<KeyMerge>,
 }
@@ -32,7 +33,7 @@ pub(crate) struct KeyMerge {
     pub had_ttl: bool,
 }
 
-/// How many more staged members one step may merge.
+/// How many more staged rows and members one step may merge.
 pub(crate) struct Budget {
     pub rows: usize,
     pub bytes: usize,
@@ -41,9 +42,10 @@ pub(crate) struct Budget {
 wire!(struct Staging { trees, unfinished });
 wire!(struct KeyMerge { link, key, had_ttl });
 
-/// The first byte of an item's key. A `KEY` item has the ID under which the `MEMBER` items of that key are.
+/// The first byte of an item's key. A `KEY` item has the ID under which the other items of that key are.
 const KEY: u8 = 0;
 const MEMBER: u8 = 1;
+const ROW: u8 = 2;
 
 impl Staging {
     /// The merge that needs further steps. Until it ends, commands on its key wait, and so do all batches.
@@ -66,16 +68,21 @@ impl Staging {
         self.trees.is_empty() && self.unfinished.is_none()
     }
 
-    pub fn has_members(&self, store: &mut Store, link: LinkId, key: &DbKey) -> Result<bool> {
+    pub fn has_link(&self, link: LinkId) -> bool {
+        self.trees.contains_key(&link)
+    }
+
+    pub fn has_key(&self, store: &mut Store, link: LinkId, key: &DbKey) -> Result<bool> {
         Ok(self.find(store, link, key)?.is_some())
     }
 
-    /// Adds members of one key. They must be newer than the staged ones, which they may replace.
+    /// Adds changes to one key. They must be newer than the staged ones, which they may replace.
     pub fn put(
         &mut self,
         store: &mut Store,
         link: LinkId,
         key: &DbKey,
+        row: Option<&[Element; 2]>,
         members: &[(Member, Element)],
     ) -> Result<()> {
         if self.tree_of(link).is_none() {
@@ -86,6 +93,11 @@ impl Staging {
         let (tree, id) =
             known.unwrap_or_else(|| (Tree(self.trees[&link]), store.header.new_ids(1)));
         tree.put(store, &key_item(key), &id.to_bytes())?;
+        if let Some([value, deadline]) = row {
+            let mut state = Vec::with_capacity(64);
+            encode_elements(&[value, deadline], &mut state);
+            tree.put(store, &row_item(id), &state)?;
+        }
         for (member, element) in members {
             let item = [&member_prefix(id)[..], &[element.is_live().into()], &member.0].concat();
             let mut state = Vec::with_capacity(64);
@@ -93,6 +105,19 @@ impl Staging {
             tree.put(store, &item, &state)?;
         }
         Ok(())
+    }
+
+    /// Removes the value and the deadline of a key, if they are staged.
+    pub fn take_row(
+        &mut self,
+        store: &mut Store,
+        merge: &KeyMerge,
+        budget: &mut Budget,
+    ) -> Result<Option<[Element; 2]>> {
+        let Some((tree, id)) = self.find(store, merge.link, &merge.key)? else { return Ok(None) };
+        let Some(state) = tree.remove(store, &row_item(id))? else { return Ok(None) };
+        budget.spend(merge.key.1.len() + state.len());
+        Ok(Some(decode_elements(&state).ok_or_else(|| corruption("cannot decode a staged row"))?))
     }
 
     /// Removes as many members of a key as the budget allows, and also returns whether that was all. Deleted
@@ -114,8 +139,7 @@ impl Staging {
             && let Some(item) = walk.next(store)?
         {
             // The change index repeats the key's name for each member.
-            let bytes = merge.key.1.len() + item.key.len() + item.value.len();
-            (budget.rows, budget.bytes) = (budget.rows - 1, budget.bytes.saturating_sub(bytes));
+            budget.spend(merge.key.1.len() + item.key.len() + item.value.len());
             let (member, [element]) = Member::parse(item.key.slice(prefix.len() + 1..))
                 .zip(decode_elements(&item.value))
                 .ok_or_else(|| corruption("cannot decode a staged member"))?;
@@ -132,12 +156,12 @@ impl Staging {
         Ok((members, end == ranks.end))
     }
 
-    /// Any key that has staged members from this link.
+    /// Any key that has staged changes from this link.
     pub fn first_key(&self, store: &mut Store, link: LinkId) -> Result<Option<DbKey>> {
         let Some(tree) = self.tree_of(link) else { return Ok(None) };
         match tree.at(store, 0)?.as_ref().map(|item| &item.key[..]) {
             Some([KEY, db, name @ ..]) => Ok(Some(((*db).into(), Bytes::copy_from_slice(name)))),
-            _ => Err(corruption("staged members lack their key").into()),
+            _ => Err(corruption("staged changes lack their key").into()),
         }
     }
 
@@ -171,8 +195,12 @@ impl Staging {
 }
 
 impl Budget {
-    fn is_spent(&self) -> bool {
+    pub fn is_spent(&self) -> bool {
         self.rows == 0 || self.bytes == 0
+    }
+
+    fn spend(&mut self, bytes: usize) {
+        (self.rows, self.bytes) = (self.rows.saturating_sub(1), self.bytes.saturating_sub(bytes));
     }
 }
 
@@ -182,4 +210,8 @@ fn key_item((db, name): &DbKey) -> Vec<u8> {
 
 fn member_prefix(id: u64) -> Vec<u8> {
     [&[MEMBER][..], &id.to_be_bytes()].concat()
+}
+
+fn row_item(id: u64) -> Vec<u8> {
+    [&[ROW][..], &id.to_be_bytes()].concat()
 }

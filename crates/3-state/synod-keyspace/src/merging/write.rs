@@ -77,6 +77,11 @@ impl Amount {
         Amount(bytes.try_into().map_or(0, u64::from_le_bytes).into())
     }
 
+    /// The sum of a share that has only this assignment.
+    pub fn of_assignment(value: &[u8], kind: Kind) -> Amount {
+        if kind == Kind::SortedSet { Amount::of_score_bytes(value) } else { Amount::ZERO }
+    }
+
     pub fn score(self) -> f64 {
         f64::from_bits(self.0 as u64)
     }

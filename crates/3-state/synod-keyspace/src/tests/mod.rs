@@ -15,6 +15,8 @@ mod recent_commands;
 mod redis;
 mod site_deadlines;
 mod site_export;
+mod site_mesh;
+mod site_returns;
 mod site_staging;
 mod sites;
 mod standalone;

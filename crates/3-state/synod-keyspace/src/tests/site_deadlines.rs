@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use fastrand::Rng;
 use synod_base::FormatVersion;
-use synod_resp::sites::{PartitionStatus, SiteRequest, SiteResponse};
-use synod_resp::{Protocol, Reply};
+use synod_resp::Reply;
+use synod_resp::sites::SiteRequest;
 
-use super::partition::Partition;
-use super::site_staging::run_when_merged;
-use super::sites::{call, read_link, status};
+use super::site_mesh::Sites;
+use super::sites::{call, status};
 
 const LAST_DEADLINE_MS: u64 = 100_000;
 const NO_TTL: Reply = Reply::Int(-1);
@@ -266,36 +264,7 @@ fn a_write_during_a_transfer_does_not_undo_its_expire() {
     assert_eq!(sites.run(1, "pexpiretime k"), Reply::Int(50_000));
 }
 
-/// Each site is linked to every other.
-struct Sites {
-    all: Vec<Partition>,
-    rng: Rng,
-    log: String,
-}
-
 impl Sites {
-    fn new(seed: u64) -> Self {
-        let mut rng = Rng::with_seed(seed);
-        let new = |index| Partition::new(Protocol::Resp2, 1000 + index);
-        let mut all = Vec::from_iter((0..rng.u64(3..=5)).map(new));
-        for (index, site) in all.iter_mut().enumerate() {
-            site.limit_batch_rows(rng.usize(1..=4));
-            site.limit_merge_rows(rng.usize(1..=2));
-            call(site, SiteRequest::Name(format!("site{index}")));
-            call(site, SiteRequest::Declare { prefixes: ["k".into()].into(), is_dry_run: false });
-        }
-        let mut sites = Sites { all, rng, log: format!("seed {seed}") };
-        for (from, to) in sites.pairs() {
-            sites.link(from, to);
-        }
-        sites
-    }
-
-    fn link(&mut self, from: usize, to: usize) {
-        let PartitionStatus { name, site, .. } = status(&mut self.all[to]);
-        call(&mut self.all[from], SiteRequest::Link { link: link_of(from, to), name, site });
-    }
-
     fn write_with_ttls(&mut self) {
         for _ in 0..self.rng.u32(..40) {
             let (from, to) = self.random_pair();
@@ -420,74 +389,4 @@ impl Sites {
         self.converge();
         assert_eq!(self.members(0), expected, "{}", self.log);
     }
-
-    fn may_lose_one(&mut self) -> bool {
-        self.all.len() > 3 || (self.all.len() == 3 && self.rng.u8(..4) > 0)
-    }
-
-    fn lose_one(&mut self) {
-        self.all.pop();
-        let name = format!("site{}", self.all.len());
-        self.log += &format!("\n{name} is lost");
-        for site in &mut self.all {
-            call(site, SiteRequest::Unlink(name.clone()));
-        }
-    }
-
-    fn converge(&mut self) {
-        let now_ms = self.all.iter().map(|site| site.wall_clock_ms).max().unwrap();
-        self.all.iter_mut().for_each(|site| site.wall_clock_ms = now_ms + 1000);
-        self.show();
-        let pairs = self.pairs();
-        let is_idle = |_| pairs.iter().filter(|(from, to)| self.send(*from, *to)).count() == 0;
-        assert!((0..200).any(is_idle), "{}", self.log);
-        let shown = self.show();
-        assert!(shown.iter().all(|own| *own == shown[0]), "{shown:?} after {}", self.log);
-    }
-
-    fn show(&mut self) -> Vec<[Reply; 3]> {
-        let reads = ["pexpiretime k", "scard k", "get k"];
-        self.all.iter_mut().map(|site| reads.map(|read| run_when_merged(site, read))).collect()
-    }
-
-    /// Returns whether the cursor has moved, or the batch must be repeated.
-    fn send(&mut self, from: usize, to: usize) -> bool {
-        let [sender, receiver] = self.all.get_disjoint_mut([from, to]).unwrap();
-        let batch = read_link(sender, receiver, link_of(from, to));
-        let rows = Vec::from_iter(batch.changes.iter().map(|change| &change.member));
-        self.log += &format!("\n{from} to {to}: {rows:?}");
-        let unmoved = SiteResponse::Cursor(batch.after);
-        call(receiver, SiteRequest::Merge(batch)) != unmoved
-    }
-
-    fn run(&mut self, site: usize, line: &str) -> Reply {
-        self.log += &format!("\n{site}: {line}");
-        self.read(site, line)
-    }
-
-    /// Without an entry in the log.
-    fn read(&mut self, site: usize, line: &str) -> Reply {
-        run_when_merged(&mut self.all[site], line)
-    }
-
-    fn members(&mut self, site: usize) -> BTreeSet<Bytes> {
-        let reply = self.read(site, "smembers k");
-        let Reply::Array(members) = reply else { panic!("{}", self.log) };
-        let name = |member| if let Reply::Bulk(name) = member { name } else { panic!() };
-        members.into_iter().map(name).collect()
-    }
-
-    fn pairs(&self) -> Vec<(usize, usize)> {
-        let sites = || 0..self.all.len();
-        let pairs = sites().flat_map(|from| sites().map(move |to| (from, to)));
-        pairs.filter(|(from, to)| from != to).collect()
-    }
-
-    fn random_pair(&mut self) -> (usize, usize) {
-        self.rng.choice(self.pairs()).unwrap()
-    }
-}
-
-fn link_of(from: usize, to: usize) -> u64 {
-    1 << from | 1 << to
 }

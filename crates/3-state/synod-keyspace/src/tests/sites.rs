@@ -55,6 +55,11 @@ fn linked_with(now: u64, prefixes: BTreeSet<Bytes>) -> [Partition; 2] {
         let PartitionStatus { name, site, .. } = status(&mut sites[1 - index]);
         call(&mut sites[index], SiteRequest::Link { link: LINK, name, site });
     }
+    let [a, b] = &mut sites;
+    for _ in 0..2 {
+        copy(a, b);
+        copy(b, a);
+    }
     sites
 }
 

@@ -78,23 +78,46 @@ fn a_link_gets_a_new_address_and_is_removed_and_created_again() {
 fn removing_a_link_before_its_first_exchange_warns_of_missed_deletions() {
     let hub = Site::hub(1);
     let edge = Site::dialing("edge", &hub.urls());
+    hub.redis("SADD m:cart old");
     hub.redis("SET m:old 1");
     edge.wait_for_value("m:old", "1");
     edge.run("site remove hub");
-    hub.redis("DEL m:old");
+    hub.redis("DEL m:old m:cart");
     wait_until("collection", || hub.report().tombstones == 0);
+    hub.redis("SADD m:cart new newer");
+    hub.redis("SET m:last 1");
     // The edge's first batch never reaches the hub.
     edge.redis(&format!("SET m:large {}", "v".repeat(200_000)));
     let wan = Wan::with_limit(hub.urls(), 100_000);
     edge.run(&format!("site link {}", wan.address));
+    edge.wait_for_value("m:last", "1");
     assert_eq!(edge.redis("SYNOD.SYNC 1 500"), "0");
     wan.cut();
     assert_contains(&edge.run("site remove hub"), "first exchange with hub may not have finished");
-    assert_eq!(edge.redis("GET m:old"), "1");
+    assert_eq!([edge.redis("GET m:old"), edge.redis("SCARD m:cart")], ["1", "1"]);
 
     edge.run(&format!("site link {}", hub.urls()));
     wait_until("the first exchange", || edge.redis("SYNOD.SYNC 1 1000") == "1");
-    assert_eq!(edge.redis("GET m:old"), "nil");
+    assert_eq!([edge.redis("GET m:old"), edge.redis("SCARD m:cart")], ["nil", "2"]);
+}
+
+#[test]
+fn a_deleted_counter_has_only_the_new_increments_of_a_site_that_returns() {
+    let hub = Site::hub(1);
+    let edge = Site::dialing("edge", &hub.urls());
+    edge.redis("SET m:text a");
+    edge.redis("INCRBY m:n 5");
+    hub.wait_for_value("m:n", "5");
+    wait_until("an acknowledgement", || edge.redis("SYNOD.SYNC 1 1000") == "1");
+    edge.run("site remove hub");
+    hub.redis("DEL m:n m:text");
+    wait_until("collection", || hub.report().tombstones == 1);
+    assert_eq!(edge.redis("INCR m:n"), "6");
+    edge.run(&format!("site link {}", hub.urls()));
+    for site in [&hub, &edge] {
+        site.wait_for_value("m:n", "1");
+    }
+    wait_until("collection", || hub.report().tombstones + edge.report().tombstones == 0);
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //! - `site-diverged`: idle sites with the same time show different keys.
 //! - `site-expiry`: a key that always had a deadline outlives all deadlines.
 //! - `site-garbage`: elements remain after everything was deleted, except for the tombstones of writes that
-//!   their own site lost in a restore before any version vector covered them.
+//!   their own site lost in a restore before any version vector covered them, and of the increments and
+//!   scores that a site wrote before its restore.
 
 use std::time::Duration;
 
@@ -103,12 +104,13 @@ fn delete_everything(world: &mut World) {
 }
 
 fn garbage(world: &mut World) -> Option<String> {
+    let ids = Vec::from_iter(world.sites.iter().map(|site| site.model.id));
     (0..world.sites.len()).find_map(|index| {
         let (site, oracle) = world.site(index);
         let status = site.status(oracle);
         let writers = oracle.writers().into_iter();
         let vector = writers.map(|writer| (writer, site.progress(oracle, writer).seen)).collect();
-        let allowed = oracle.uncovered_rows(&site.model, &vector);
+        let allowed = oracle.uncovered_rows(&site.model, &vector) + oracle.open_rows(&ids);
         (status.elements != status.tombstones || status.tombstones > allowed)
             .then(|| format!("{status:?}"))
     })

@@ -10,7 +10,7 @@ use synod_keyspace::{Answered, Cells, Leader, adapt_restored};
 use synod_redis::sites::SiteError;
 use synod_resp::Reply;
 use synod_resp::partition::{Answer, Batch, Call, Request, Ticket};
-use synod_resp::sites::{SiteRequest, SiteResponse};
+use synod_resp::sites::{LinkId, SiteRequest, SiteResponse};
 use synod_storage::engine::{Engine, MemoryEngine, Space, WriteBatch};
 
 pub(crate) struct Partition {
@@ -55,6 +55,10 @@ impl Partition {
         let commands = text.split(';').map(|line| line.split(' ').map(word).collect()).collect();
         let ticket = Ticket { lane: 0, number: self.calls + 1 };
         self.enqueue(Request::Run(Batch { ticket, db, commands, ..Batch::default() }))
+    }
+
+    pub(super) fn has_staged(&mut self, link: LinkId, (db, name): (u32, &'static str)) -> bool {
+        self.leader.has_staged(link, &(db, name.into())).expect(INTACT)
     }
 
     pub fn is_due(&self, now_ms: u64) -> bool {

@@ -52,8 +52,7 @@ pub async fn check(shared: &Shared) {
 fn write(world: &mut World, index: usize) -> usize {
     let (wanted, oracle, model) =
         (world.rng.usize(1..=4), &world.oracle, &world.sites[index].model);
-    let keys =
-        (0..KEYS.len()).filter(|key| oracle.has_room(*key) && oracle.is_certain(model, *key));
+    let keys = (0..KEYS.len()).filter(|key| oracle.has_room(*key) && model.is_certain(*key));
     let keys = Vec::from_iter(keys.take(wanted));
     for key in &keys {
         let increment = Operation::Increment(world.rng.i64(1..1 << 32));

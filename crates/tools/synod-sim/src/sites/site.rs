@@ -105,7 +105,8 @@ impl SimSite {
             (SiteRequest::Unlink(name), Some(Ok(_))) => oracle.on_unlink(&mut self.model, name),
             (SiteRequest::Merge(batch), Some(Ok(SiteResponse::Cursor(cursor)))) => {
                 let sent = sent.expect("the batch was read from a site");
-                oracle.on_merge(&mut self.model, batch, sent, cursor);
+                let staged = KEYS.map(|key| self.partition.has_staged(batch.link, key));
+                oracle.on_merge(&mut self.model, batch, sent, cursor, staged);
             }
             _ => {}
         }

@@ -52,7 +52,7 @@ impl Workload {
             match &mut commands[0] {
                 Command::Set { deadline_ms: old, .. } => *old = Some(deadline_ms),
                 Command::Persist => commands.clear(),
-                Command::Write(..) if !oracle.is_certain(&site.model, key) => commands.clear(),
+                Command::Write(..) if !site.model.is_certain(key) => commands.clear(),
                 // Turns without a pause between them are committed together.
                 Command::Write(..) if !oracle.has_deadline(&site.model, key) => {
                     commands.push(Command::ExpireAt(deadline_ms));

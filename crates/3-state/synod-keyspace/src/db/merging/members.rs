@@ -7,7 +7,7 @@ use crate::db::Db;
 use crate::error::{Result, corruption};
 use crate::kind::Kind;
 use crate::merging::index::{Entry, Row};
-use crate::merging::{Element, Member, decode_elements, encode_elements};
+use crate::merging::{Element, Member, OpenTombstones, decode_elements, encode_elements};
 use crate::patch::{put_varint, take_varint};
 use crate::tree::{Item, Tree};
 
@@ -70,10 +70,18 @@ impl KeyRecord {
         self.store_member(db, own)
     }
 
-    /// Returns whether there were any to drop.
-    pub fn drop_member_tombstones(&mut self, db: &mut Db, member: Member) -> Result<bool> {
+    /// Closes or drops the tombstones of a member that all linked sites have acknowledged. Returns whether
+    /// anything changed.
+    pub fn collect_member_tombstones(
+        &mut self,
+        db: &mut Db,
+        member: Member,
+        open: OpenTombstones,
+    ) -> Result<bool> {
         let mut own = self.member(db, member)?;
-        if !own.element.drop_tombstones(|site| db.site.seen(site)) {
+        if let Some(source) = own.element.close_tombstones(&db.site) {
+            return self.save_member(db, &mut own, source).map(|()| true);
+        } else if !own.element.drop_tombstones(&db.site, open) {
             return Ok(false);
         } else if own.element.is_empty() {
             own.entry.remove(db)?;

@@ -7,8 +7,11 @@ use synod_resp::sites::LinkId;
 use crate::db::Db;
 use crate::error::{Result, corruption};
 use crate::header::MERGING_KEY;
+use crate::kind::Kind;
 use crate::merging::index::{Entry, Row};
-use crate::merging::{Element, deadline_in, decode_elements, encode_elements};
+use crate::merging::{
+    Element, OpenTombstones, Site, deadline_in, decode_elements, encode_elements,
+};
 use crate::patch::{put_varint, take_varint};
 use crate::system_trees::HIDDEN_KEYS;
 
@@ -86,9 +89,20 @@ impl KeyRecord {
     /// Merges another site's value and deadline.
     pub fn merge(&mut self, db: &Db, [value, deadline]: &[Element; 2], link: LinkId) {
         let seen = |site| db.site.seen(site);
-        if self.value.merge(value, seen) | self.deadline.merge(deadline, seen) {
+        if self.value.merge(value, Kind::String, seen)
+            | self.deadline.merge(deadline, Kind::String, seen)
+        {
             let is_theirs = self.value == *value && self.deadline == *deadline;
             self.change = Some(if is_theirs { link } else { 0 });
+        }
+    }
+
+    /// Recreates the dropped tombstones of another site's value and deadline.
+    pub fn recreate_tombstones(&mut self, db: &Db, row: &[Element; 2]) {
+        for (own, theirs) in [&mut self.value, &mut self.deadline].into_iter().zip(row) {
+            if own.recreate_tombstones(theirs, Kind::String, |site| db.site.seen(site)) {
+                self.change = Some(0);
+            }
         }
     }
 
@@ -103,10 +117,12 @@ impl KeyRecord {
         self.member_change = Some(if is_common { source } else { 0 });
     }
 
-    /// Of the value and the deadline. Returns whether there were any to drop.
-    pub fn drop_tombstones(&mut self, db: &Db) -> bool {
-        let seen = |site| db.site.seen(site);
-        self.value.drop_tombstones(seen) | self.deadline.drop_tombstones(seen)
+    /// Closes or drops the tombstones of the value and the deadline, which all linked sites have
+    /// acknowledged. Returns whether anything changed.
+    pub fn collect_tombstones(&mut self, site: &Site, open: OpenTombstones) -> bool {
+        self.change = self.value.close_tombstones(site);
+        self.change.is_some()
+            || self.value.drop_tombstones(site, open) | self.deadline.drop_tombstones(site, open)
     }
 
     pub fn expires_at(&self) -> Option<u64> {

@@ -54,7 +54,7 @@ impl KeyRecord {
 
     /// A deadline that has only tombstones was deleted, together with the earlier writes of those sites.
     /// Over a new link, the tombstones of such members may be missing. Returns whether any were.
-    pub fn recreate_tombstones(&mut self, db: &mut Db) -> Result<bool> {
+    pub fn delete_with_deadline(&mut self, db: &mut Db) -> Result<bool> {
         let (mut has_deleted, mut rank) = (false, 0);
         while !self.deadline.is_live()
             && let Some(mut own) = self.live_member(db, rank)?
@@ -84,11 +84,8 @@ impl KeyRecord {
                 self.renew_deadline(id, now);
             }
             Write::SetMember { member, value } => {
-                let (time_ms, sum) = match member.kind() {
-                    Kind::SortedSet => (now, Amount::of_score_bytes(value)),
-                    Kind::Set => (0, Amount::ZERO),
-                    _ => (now, Amount::ZERO),
-                };
+                let time_ms = if member.kind() == Kind::Set { 0 } else { now };
+                let sum = Amount::of_assignment(value, member.kind());
                 self.change_member(db, member, |own| own.assign(id, time_ms, value.clone(), sum))?;
                 self.renew_deadline(id, now);
             }

@@ -1,11 +1,12 @@
-//! Drops acknowledged tombstones, and revisits hidden keys: a large one is deleted in steps, and the removal
-//! of a site or a corrected clock changes what happens to them.
+//! Closes and drops acknowledged tombstones, and revisits hidden keys: a large one is deleted in steps, and
+//! the removal of a site or a corrected clock changes what happens to them.
 
 use bytes::Bytes;
 
 use crate::commands::{Changed, show};
 use crate::db::{Db, KeyRecord};
 use crate::error::Result;
+use crate::merging::OpenTombstones;
 use crate::merging::index::{Row, number_of};
 use crate::system_trees::{HIDDEN_KEYS, TOMBSTONES};
 use crate::tree::Tree;
@@ -19,12 +20,15 @@ pub(super) struct Cleanup {
 /// Repeated passes over a tree, in bounded steps.
 #[derive(Default)]
 struct Scan {
-    /// The key to continue at.
+    /// The key to continue at: behind the last item that had to stay.
     next: Bytes,
-    /// The items that this pass had to leave. Each delays the next pass by a millisecond.
     skipped: u64,
+    restarted_at_ms: u64,
+    /// A millisecond for each item that a pass over the whole tree had to leave. Until then, passes visit
+    /// only later items.
+    restart_after_ms: Option<u64>,
     ended_at_ms: u64,
-    pause_ms: u64,
+    is_paused: bool,
     is_empty: bool,
 }
 
@@ -40,7 +44,7 @@ impl Cleanup {
         self.tombstones.is_due(now_ms) || self.hidden_keys.is_due(now_ms)
     }
 
-    pub fn run(&mut self, db: &mut Db) -> Result<()> {
+    pub fn run(&mut self, db: &mut Db, open: OpenTombstones) -> Result<()> {
         self.hidden_keys.step(db, HIDDEN_KEYS, |db, key| {
             db.with_db(key[0].into(), |db| revisit_hidden(db, &key.slice(1..)))
         })?;
@@ -50,14 +54,14 @@ impl Cleanup {
                 return Ok(Visit::Stop);
             }
             let row = Row::at(db, number_of(key))?;
-            db.with_db(row.db, |db| drop_tombstones(db, row))
+            db.with_db(row.db, |db| collect_tombstones(db, row, open))
         })
     }
 }
 
 impl Scan {
     fn is_due(&self, now_ms: u64) -> bool {
-        !self.is_empty && now_ms.abs_diff(self.ended_at_ms) >= self.pause_ms
+        !self.is_empty && (!self.is_paused || now_ms.abs_diff(self.ended_at_ms) >= PAUSE_MS)
     }
 
     fn step(
@@ -70,35 +74,43 @@ impl Scan {
         if !self.is_due(db.now()) {
             return Ok(());
         }
+        let now_ms = db.now();
+        let elapsed_ms = now_ms.abs_diff(self.restarted_at_ms);
+        if self.restart_after_ms.is_some_and(|after_ms| elapsed_ms >= after_ms) {
+            *self = Scan { restarted_at_ms: now_ms, ..Scan::default() };
+        }
+        self.is_paused = false;
         let (mut rank, cost_limit) = (tree.rank(db, &self.next)?, db.cost + STEP_BYTES);
         while let Some(item) = tree.at(db, rank)? {
             if db.cost > cost_limit {
-                self.next = item.key;
                 return Ok(());
             }
             db.end_command();
             match visit(db, &item.key)? {
                 Visit::Changed => {}
-                Visit::Skipped => (rank, self.skipped) = (rank + 1, self.skipped + 1),
+                Visit::Skipped => {
+                    (rank, self.skipped) = (rank + 1, self.skipped + 1);
+                    self.next = [&item.key[..], &[0]].concat().into();
+                }
                 Visit::Stop => break,
             }
         }
-        let pause_ms = MIN_PAUSE_MS + self.skipped;
-        *self = Scan { ended_at_ms: db.now(), pause_ms, ..Scan::default() };
+        self.restart_after_ms.get_or_insert(self.skipped);
+        (self.ended_at_ms, self.is_paused) = (now_ms, true);
         Ok(())
     }
 }
 
-fn drop_tombstones(db: &mut Db, row: Row) -> Result<Visit> {
+fn collect_tombstones(db: &mut Db, row: Row, open: OpenTombstones) -> Result<Visit> {
     if db.site.staging.is_unfinished(row.db, &row.key) {
         return Ok(Visit::Stop);
     }
     let mut record = KeyRecord::load(db, &row.key)?;
-    let has_dropped = match row.member {
-        Some(member) => record.drop_member_tombstones(db, member)?,
-        None => record.drop_tombstones(db),
+    let has_changed = match row.member {
+        Some(member) => record.collect_member_tombstones(db, member, open)?,
+        None => record.collect_tombstones(&db.site, open),
     };
-    if has_dropped { record.save(db).map(|()| Visit::Changed) } else { Ok(Visit::Skipped) }
+    if has_changed { record.save(db).map(|()| Visit::Changed) } else { Ok(Visit::Skipped) }
 }
 
 fn revisit_hidden(db: &mut Db, name: &Bytes) -> Result<Visit> {
@@ -112,4 +124,4 @@ fn revisit_hidden(db: &mut Db, name: &Bytes) -> Result<Visit> {
 
 /// As the store counts work: a few milliseconds.
 const STEP_BYTES: usize = 1024 * 1024;
-const MIN_PAUSE_MS: u64 = 200;
+const PAUSE_MS: u64 = 200;

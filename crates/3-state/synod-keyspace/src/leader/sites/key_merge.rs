@@ -18,24 +18,28 @@ pub(super) struct KeyChanges {
     pub members: Vec<(Member, Element)>,
 }
 
-/// Also merges the key's staged members. Returns false if that, or an expiry before it, needs further steps.
+/// Also merges the key's staged changes. Returns false if that, or an expiry before it, needs further steps.
 /// The key's database must be selected.
 pub(super) fn merge(
     db: &mut Db,
     link: LinkId,
-    KeyChanges { key, row, mut members }: KeyChanges,
+    KeyChanges { key, mut row, mut members }: KeyChanges,
     budget: &mut Budget,
 ) -> Result<bool> {
     let Some(mut record) = load_after_expiry(db, &key.1)? else { return Ok(false) };
     let mut merge = KeyMerge { link, key, had_ttl: false };
+    let (site, store) = db.site_and_store();
+    if site.staging.has_key(store, link, &merge.key)? {
+        if budget.is_spent() {
+            return Ok(false);
+        }
+        // They must follow the staged deletions.
+        site.staging.put(store, link, &merge.key, None, &std::mem::take(&mut members))?;
+        row = row.or(site.staging.take_row(store, &merge, budget)?);
+    }
     if let Some(row) = &row {
         merge.had_ttl = record.expires_at().is_some() || row[1].expires_at().is_some();
         record.merge(db, row, link);
-    }
-    let (site, store) = db.site_and_store();
-    if site.staging.has_members(store, link, &merge.key)? {
-        // They must follow the staged deletions.
-        site.staging.put(store, link, &merge.key, &std::mem::take(&mut members))?;
     }
     let is_done = step(db, record, &merge, members, budget)?;
     if !is_done {
@@ -84,7 +88,7 @@ fn step(
     update_hidden(db, &mut record)?;
     for (member, theirs) in members.into_iter().chain(staged) {
         let mut own = record.member(db, member)?;
-        if !own.element.merge(&theirs, |site| db.site.seen(site)) {
+        if !own.element.merge(&theirs, own.member.kind(), |site| db.site.seen(site)) {
             continue;
         }
         let source = if own.element == theirs { merge.link } else { 0 };
@@ -98,7 +102,7 @@ fn step(
         show_contents(db, &record, Changed::NoMember)?;
         record.save(db)?;
     } else if record.has_changed() {
-        let has_deleted = merge.had_ttl && record.recreate_tombstones(db)?;
+        let has_deleted = merge.had_ttl && record.delete_with_deadline(db)?;
         show(db, record, if has_deleted { Changed::AnyMember } else { Changed::NoMember })?;
     }
     Ok(is_last)

@@ -3,26 +3,28 @@
 //! A batch is an answer like any other, so it leaves only after the changes in it are committed.
 
 mod cleanup;
+mod first_exchange;
 mod key_merge;
 pub(super) mod loans;
 mod prefixes;
 mod receive;
 mod send;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use synod_base::ProposalId;
-use synod_resp::partition::Answer;
+use synod_base::{FormatVersion, ProposalId};
+use synod_resp::partition::{Answer, DbKey};
 use synod_resp::sites::{
     LinkId, LinkStatus, NOT_A_SITE, PartitionStatus, Position, Progress, SiteId, SiteRequest,
     SiteResponse,
 };
+use synod_storage::engine::EngineError;
 
-use super::Leader;
+use super::{Leader, fatal};
 use crate::db::Db;
 use crate::error::{Result, ensure};
 use crate::merging::index::count_after;
-use crate::merging::{Budget, Link};
+use crate::merging::{Budget, Link, OpenTombstones};
 use crate::system_trees::{CHANGES, TOMBSTONES};
 use cleanup::Cleanup;
 use prefixes::PrefixCheck;
@@ -32,6 +34,8 @@ use send::{BATCH_BYTES, BATCH_ROWS, WaitingRead};
 #[derive(Default)]
 pub(super) struct Replication {
     reads: VecDeque<WaitingRead>,
+    /// For a link without an acknowledgement, the end of the first batch that had a version vector.
+    first_vectors: BTreeMap<LinkId, u64>,
     max_batch_rows: Option<usize>,
     max_merge_rows: Option<usize>,
     pub prefix_check: Option<PrefixCheck>,
@@ -65,6 +69,16 @@ impl Leader {
         self.replication.max_batch_rows = Some(rows.max(1));
     }
 
+    /// Whether a link has brought changes to this key that are not merged yet. A simulation cannot predict
+    /// that, because it depends on which tombstones were dropped.
+    pub fn has_staged(&mut self, link: LinkId, key: &DbKey) -> Result<bool, EngineError> {
+        let find = |db: &mut Db| {
+            let (site, store) = db.site_and_store();
+            site.staging.has_key(store, link, key)
+        };
+        self.db.without_limits(find).map_err(fatal)
+    }
+
     /// Lowers the number of staged members that one step merges.
     #[cfg(test)]
     pub(crate) fn limit_merge_rows(&mut self, rows: usize) {
@@ -88,6 +102,7 @@ impl Leader {
             }
             SiteRequest::Unlink(name) => {
                 self.replication.cleanup = Cleanup::default();
+                self.replication.first_vectors.clear();
                 let (site, store) = db.site_and_store();
                 site.remove_link(store, &name).map(|()| SiteResponse::Done)?
             }
@@ -109,7 +124,11 @@ impl Leader {
         self.db.without_limits(|db| key_merge::maintain(db, self.replication.merge_budget()))?;
         self.wake()?;
         self.answer_reads()?;
-        self.db.without_limits(|db| self.replication.cleanup.run(db))?;
+        let open = match self.format >= FormatVersion::V5 {
+            true => OpenTombstones::Keep,
+            false => OpenTombstones::Drop,
+        };
+        self.db.without_limits(|db| self.replication.cleanup.run(db, open))?;
         self.publish_effects();
         let (site, store) = self.db.site_and_store();
         site.save(store)

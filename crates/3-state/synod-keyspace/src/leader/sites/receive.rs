@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use synod_base::FormatVersion;
 use synod_resp::limits::{DATABASES, MAX_KEY_BYTES};
 use synod_resp::partition::DbKey;
-use synod_resp::sites::{Batch, Change, Position, SiteResponse};
+use synod_resp::sites::{Batch, Change, LinkId, Position, SiteResponse};
 use synod_resp::slot;
 
 use super::key_merge::{self, KeyChanges};
-use super::{check_history, link_mut};
+use super::{check_history, first_exchange, link_mut};
 use crate::db::Db;
 use crate::error::{Result, ensure};
 use crate::leader::Leader;
@@ -50,31 +50,30 @@ impl Leader {
         advance(&mut self.db, batch, acknowledged).map(|()| SiteResponse::Cursor(batch.up_to))
     }
 
-    /// Merges the keys of which all changes have arrived, and stages the members of the others. Returns false
-    /// if a key needs further steps.
+    /// Merges the keys of which all changes have arrived, and stages the others. Returns false if a key needs
+    /// further steps.
     fn merge_changes(&mut self, batch: &Batch, states: Vec<State>) -> Result<bool> {
-        let (mut whole, mut partial) = (Vec::new(), BTreeMap::<DbKey, Vec<_>>::new());
-        for (change, state) in batch.changes.iter().zip(states) {
-            let key = (change.db, change.key.clone());
-            match state {
-                State::Member(member, element) => {
-                    partial.entry(key).or_default().push((member, element));
-                }
-                State::Key(row) => {
-                    let members = partial.remove(&key).unwrap_or_default();
-                    whole.push(KeyChanges { key, row: Some(row), members });
+        let (mut whole, mut staged) = group_by_key(batch, states);
+        // Release 0.3.0 would lose staged changes. If there are some, the cluster has format 5.
+        let may_stage = self.format >= FormatVersion::V5 || !self.db.site.staging.is_empty();
+        if batch.is_complete || !may_stage {
+            whole.append(&mut staged);
+        }
+        let is_first_exchange = self.track_first_exchange(batch)? && may_stage;
+        if is_first_exchange {
+            for changes in std::mem::take(&mut whole) {
+                let must_wait = |db: &mut Db| first_exchange::must_wait(db, &changes);
+                match self.db.without_limits(|db| db.with_db(changes.key.0, must_wait))? {
+                    true => staged.push(changes),
+                    false => whole.push(changes),
                 }
             }
         }
-        // Release 0.3.0 would lose staged members. If there are some, the cluster has format 5.
-        let may_stage = self.format >= FormatVersion::V5 || !self.db.site.staging.is_empty();
-        if batch.is_complete || !may_stage {
-            let without_row = |(key, members)| KeyChanges { key, row: None, members };
-            whole.extend(std::mem::take(&mut partial).into_iter().map(without_row));
-        }
 
         let (mut whole, mut budget) = (whole.into_iter(), self.replication.merge_budget());
-        while let Some(changes) = next_key(&mut self.db, batch, &mut whole)? {
+        // A sender omits a row that this site has, so a complete batch also completes all staged keys.
+        let completed = (batch.is_complete && !is_first_exchange).then_some(batch.link);
+        while let Some(changes) = next_key(&mut self.db, &mut whole, completed)? {
             let number = changes.key.0;
             let merge = |db: &mut Db| key_merge::merge(db, batch.link, changes, &mut budget);
             let is_done = self.db.without_limits(|db| db.with_db(number, merge))?;
@@ -84,33 +83,77 @@ impl Leader {
             }
         }
         // Only together with the cursor. Otherwise an older batch could complete these keys.
-        for (key, members) in partial {
-            self.db.without_limits(|db| {
-                let (site, store) = db.site_and_store();
-                site.staging.put(store, batch.link, &key, &members)
-            })?;
+        for changes in staged {
+            self.db.without_limits(|db| stage(db, batch.link, changes, is_first_exchange))?;
             self.db.end_command();
         }
         Ok(true)
     }
+
+    /// Notes the link's first version vector, and returns whether the batch precedes it. Merging the staged
+    /// keys takes many turns, and the batches that arrive meanwhile must not add to them.
+    fn track_first_exchange(&mut self, batch: &Batch) -> Result<bool> {
+        let ends = &mut self.replication.first_vectors;
+        if link_mut(&mut self.db, batch.link)?.acknowledged > 0 {
+            ends.remove(&batch.link);
+            return Ok(false);
+        } else if !batch.seen.is_empty() {
+            ends.entry(batch.link).or_insert(batch.up_to.number);
+            return Ok(false);
+        }
+        Ok(ends.get(&batch.link).is_none_or(|end| batch.up_to.number < *end))
+    }
 }
 
-/// A sender omits a row that this site has, so a complete batch also completes all staged keys.
+/// Returns the keys whose row is in the batch, and those with only members.
+fn group_by_key(batch: &Batch, states: Vec<State>) -> (Vec<KeyChanges>, Vec<KeyChanges>) {
+    let (mut whole, mut partial) = (Vec::new(), BTreeMap::<DbKey, Vec<_>>::new());
+    for (change, state) in batch.changes.iter().zip(states) {
+        let key = (change.db, change.key.clone());
+        match state {
+            State::Member(member, element) => {
+                partial.entry(key).or_default().push((member, element));
+            }
+            State::Key(row) => {
+                let members = partial.remove(&key).unwrap_or_default();
+                whole.push(KeyChanges { key, row: Some(row), members });
+            }
+        }
+    }
+    let without_row = |(key, members)| KeyChanges { key, row: None, members };
+    (whole, partial.into_iter().map(without_row).collect())
+}
+
+/// The keys of the batch, and then those that the `completed` link has staged.
 fn next_key(
     db: &mut Db,
-    batch: &Batch,
     in_batch: &mut impl Iterator<Item = KeyChanges>,
+    completed: Option<LinkId>,
 ) -> Result<Option<KeyChanges>> {
     let next = in_batch.next();
-    if next.is_some() || !batch.is_complete {
-        return Ok(next);
-    }
+    let Some(link) = completed.filter(|_| next.is_none()) else { return Ok(next) };
     let staged = db.without_limits(|db| {
         let (site, store) = db.site_and_store();
-        site.staging.first_key(store, batch.link)
+        site.staging.first_key(store, link)
     })?;
     let Some(key) = staged else { return Ok(None) };
     check_space(db).map(|()| Some(KeyChanges { key, row: None, members: Vec::new() }))
+}
+
+fn stage(
+    db: &mut Db,
+    link: LinkId,
+    mut changes: KeyChanges,
+    is_first_exchange: bool,
+) -> Result<()> {
+    if is_first_exchange {
+        db.with_db(changes.key.0, |db| first_exchange::prepare_to_stage(db, &mut changes))?;
+    }
+    let (KeyChanges { key, row, members }, (site, store)) = (changes, db.site_and_store());
+    if row.is_none() && members.is_empty() {
+        return Ok(());
+    }
+    site.staging.put(store, link, &key, row.as_ref(), &members)
 }
 
 fn check_space(db: &Db) -> Result<()> {
@@ -140,6 +183,7 @@ fn check(db: &mut Db, change: &Change) -> Result<State> {
 
 /// Moves the cursor, and takes the acknowledgement and the version vector of a complete batch.
 fn advance(db: &mut Db, batch: &Batch, acknowledged: u64) -> Result<()> {
+    let has_staged = db.site.staging.has_link(batch.link);
     let (now, link) = (db.now(), link_mut(db, batch.link)?);
     let stored_part = |link: &Link| {
         (link.cursor, link.has_copy, link.acknowledged, link.caught_up_at_ms / LAG_PRECISION_MS)
@@ -147,8 +191,10 @@ fn advance(db: &mut Db, batch: &Batch, acknowledged: u64) -> Result<()> {
     let before = stored_part(link);
     (link.cursor, link.clock_offset_ms) = (batch.up_to, batch.time_ms.wrapping_sub(now) as i64);
     if batch.is_complete {
-        (link.has_copy, link.caught_up_at_ms) = (true, now);
-        link.acknowledged = link.acknowledged.max(acknowledged);
+        (link.has_copy, link.acknowledged) = (true, link.acknowledged.max(acknowledged));
+    }
+    if batch.is_complete && !has_staged {
+        link.caught_up_at_ms = now;
     }
     let changed = (stored_part(link) != before).then(|| link.clone());
     let (site, store) = db.site_and_store();

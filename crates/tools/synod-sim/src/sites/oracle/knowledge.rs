@@ -27,6 +27,14 @@ impl Knowledge {
         self.may_count & self.may_be_cancelled
     }
 
+    /// Each set of writes that may be the uncancelled ones. `None` if there are too many to try.
+    pub fn candidates(&self) -> Option<impl Iterator<Item = Writes> + use<>> {
+        let (certain, open) = (self.uncancelled(), self.uncertain());
+        let subsets =
+            std::iter::successors(Some(open), move |set| Some(set.checked_sub(1)? & open));
+        (open.count_ones() <= MAX_UNCERTAIN_WRITES).then(|| subsets.map(move |set| certain | set))
+    }
+
     /// Records that these writes certainly count.
     pub fn add(&mut self, writes: Writes) {
         self.seen |= writes;
@@ -54,3 +62,5 @@ impl Knowledge {
         }
     }
 }
+
+const MAX_UNCERTAIN_WRITES: u32 = 8;

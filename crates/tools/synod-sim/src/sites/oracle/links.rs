@@ -1,6 +1,7 @@
 //! What links transfer according to the specification, and the checks of batches and version vectors.
 
 use std::collections::BTreeSet;
+use std::ops::BitOr;
 
 use synod_resp::sites::{Batch, Change, LinkId, Position, SiteId, VersionVector};
 
@@ -70,8 +71,10 @@ impl Oracle {
             // The row of a key follows those of its members.
             let writes = if change.member.is_empty() { !0 } else { writes };
             let now = sender.keys[key].restricted_to(writes);
+            // The tombstone of an amount changes once more, when it is closed.
             let may_have_changed = now != before[key].restricted_to(writes)
-                || now.uncertain() | (self.keys[key].forgettable & writes) != 0;
+                || now.uncertain() | (self.keys[key].forgettable & writes) != 0
+                || self.keys[key].amounts(now.may_be_cancelled) != 0;
             self.require(
                 may_have_changed && rows.insert((key, &change.member)),
                 "site-resend",
@@ -85,13 +88,14 @@ impl Oracle {
         state
     }
 
-    /// `cursor` is the site's response.
+    /// `cursor` is the site's response, and `is_staged` tells the keys that it has not merged.
     pub fn on_merge(
         &mut self,
         site: &mut SiteModel,
         batch: &Batch,
         sent: &State,
         cursor: Position,
+        is_staged: [bool; KEYS.len()],
     ) {
         let end = site.links.get_mut(&batch.link).expect("a batch for an unknown link is refused");
         let is_taken = end.cursor == batch.after;
@@ -112,12 +116,24 @@ impl Oracle {
             arrived[key] |= writes;
             is_whole[key] |= change.member.is_empty();
         }
+        for key in 0..KEYS.len() {
+            if is_whole[key] && is_staged[key] {
+                // A key may wait for the link's first version vector.
+                let what = || format!("{:?} is not merged after {batch:?}", KEYS[key]);
+                self.require(batch.seen.is_empty(), "site-vector", what);
+                self.count("keys_staged");
+                is_whole[key] = false;
+            }
+        }
         end.staged = std::array::from_fn(|key| if is_whole[key] { 0 } else { arrived[key] });
         if end.staged.iter().any(|writes| *writes != 0) {
             self.count("members_staged");
         }
         for key in (0..KEYS.len()).filter(|key| is_whole[*key]) {
-            self.on_forgotten_writes(site, batch.link, key, sent[key].restricted_to(arrived[key]));
+            let forgotten = site.links[&batch.link].forgettable[key] & site.keys[key].cancelled();
+            if forgotten & arrived[key] & sent[key].uncancelled() != 0 {
+                self.count("deleted_writes_resent");
+            }
             // Whatever the batches have left out, the site must now behave as if it had it.
             self.transfer(site, key, sent[key]);
         }
@@ -161,35 +177,32 @@ impl Oracle {
     /// The rows of this site with a cancelled write that its version vector does not cover. After a restore,
     /// the entry of the former ID never grows again, so their tombstones stay.
     pub fn uncovered_rows(&self, site: &SiteModel, vector: &VersionVector) -> u64 {
-        let mut rows = BTreeSet::new();
-        for (writer, number) in vector {
-            for (key, covered) in self.state_at(*writer, *number).iter().enumerate() {
-                let writes = self.keys[key].iter(site.keys[key].may_be_cancelled & !covered.seen);
-                rows.extend(writes.filter(|write| write.site == *writer).map(|write| {
-                    match write.element {
-                        Element::Member(kind, member) => (key, kind, member),
-                        Element::Deadline => (key, Type::String, 0),
-                    }
-                }));
-            }
-        }
-        rows.len() as u64
+        self.count_rows(|key| {
+            let uncovered = |(writer, number): (&SiteId, &u64)| {
+                self.keys[key].written_by(*writer) & !self.state_at(*writer, *number)[key].seen
+            };
+            site.keys[key].may_be_cancelled & vector.iter().map(uncovered).fold(0, BitOr::bitor)
+        })
     }
 
-    /// Writes whose tombstones may be gone get new ones when they arrive again, unless they were extended.
-    fn on_forgotten_writes(
-        &mut self,
-        site: &mut SiteModel,
-        link: LinkId,
-        key: usize,
-        sent: Knowledge,
-    ) {
-        let (history, cancelled) = (&mut self.keys[key], site.keys[key].cancelled());
-        let again = sent.may_count & site.links[&link].forgettable[key];
-        history.revivable |= history.extended_by(again, sent.may_count & !cancelled);
-        if again & sent.uncancelled() & cancelled != 0 {
-            self.count("deleted_writes_resent");
-        }
+    /// The rows with an amount from an ID that no site has any more. Nobody can close their tombstones.
+    pub fn open_rows(&self, current_ids: &[SiteId]) -> u64 {
+        self.count_rows(|key| {
+            let history = &self.keys[key];
+            let current = current_ids.iter().map(|id| history.written_by(*id));
+            history.amounts(!current.fold(0, BitOr::bitor))
+        })
+    }
+
+    fn count_rows(&self, writes_of: impl Fn(usize) -> Writes) -> u64 {
+        let rows_of = |key: usize| {
+            let rows = self.keys[key].iter(writes_of(key)).map(|write| match write.element {
+                Element::Member(kind, member) => (kind, member),
+                Element::Deadline => (Type::String, 0),
+            });
+            BTreeSet::from_iter(rows).len() as u64
+        };
+        (0..KEYS.len()).map(rows_of).sum()
     }
 
     fn transfer(&mut self, site: &mut SiteModel, key: usize, sent: Knowledge) {

@@ -6,7 +6,7 @@ use synod_resp::sites::{LinkId, SiteId};
 
 use super::knowledge::Knowledge;
 use super::links::LinkEnd;
-use super::writes::{Element, KeyHistory, Writes};
+use super::writes::{Element, KeyHistory};
 use crate::history::Violation;
 
 /// The databases and names of the keys. Everything else refers to a key by its index.
@@ -75,7 +75,7 @@ impl Oracle {
                 || history.iter(writes).all(|write| write.element == Element::Deadline)
         };
         let (mut kept, mut ended) = (0, 0);
-        match self.candidates(site, key) {
+        match site.keys[key].candidates() {
             Some(all) => {
                 all.for_each(|writes| if ends(writes) { ended |= writes } else { kept |= writes })
             }
@@ -88,21 +88,4 @@ impl Oracle {
             self.count("deadlines_applied");
         }
     }
-
-    /// Each set of writes that may be the uncancelled ones. `None` if there are too many to try.
-    pub(super) fn candidates(
-        &self,
-        site: &SiteModel,
-        key: usize,
-    ) -> Option<impl Iterator<Item = Writes> + use<>> {
-        let (history, known) = (&self.keys[key], site.keys[key]);
-        let certain = known.uncancelled();
-        let revived = history.extended_by(history.revivable & !certain, known.may_count);
-        let open = known.uncertain() | revived;
-        let subsets =
-            std::iter::successors(Some(open), move |set| Some(set.checked_sub(1)? & open));
-        (open.count_ones() <= MAX_UNCERTAIN_WRITES).then(|| subsets.map(move |set| certain | set))
-    }
 }
-
-const MAX_UNCERTAIN_WRITES: u32 = 8;

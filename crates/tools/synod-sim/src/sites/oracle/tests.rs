@@ -64,7 +64,7 @@ impl History {
         };
         edit(&mut batch);
         let sent = self.oracle.on_batch(&self.sites[from], &batch);
-        self.oracle.on_merge(&mut self.sites[1 - from], &batch, &sent, up_to);
+        self.oracle.on_merge(&mut self.sites[1 - from], &batch, &sent, up_to, Default::default());
         self
     }
 

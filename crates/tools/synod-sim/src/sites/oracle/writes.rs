@@ -13,9 +13,6 @@ pub struct KeyHistory {
     pub writes: Vec<Write>,
     /// Writes whose tombstone may have been dropped before some link was created.
     pub forgettable: Writes,
-    /// Those of them that arrived again together with a later increment of their site. They may count for
-    /// as long as such an increment does.
-    pub revivable: Writes,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -72,8 +69,7 @@ pub struct Visible {
 
 impl KeyHistory {
     pub fn select(&self, wanted: impl Fn(Element) -> bool) -> Writes {
-        let found = self.writes.iter().enumerate().filter(|(_, write)| wanted(write.element));
-        found.fold(0, |set, (index, _)| set | 1 << index)
+        self.filter(|write| wanted(write.element))
     }
 
     pub fn iter(&self, set: Writes) -> impl Iterator<Item = &Write> {
@@ -106,16 +102,22 @@ impl KeyHistory {
         if unset.any(|write| write.time_ms as i64 > latest) { NEVER } else { latest }
     }
 
-    /// Those of `writes` after which their site has made one of `increments` to the same element.
-    pub fn extended_by(&self, writes: Writes, increments: Writes) -> Writes {
-        let is_extended = |index: &usize| {
-            let Write { site, element, .. } = self.writes[*index];
-            self.iter(increments & (!1 << index)).any(|later| {
-                (later.site, later.element) == (site, element)
-                    && matches!(later.operation, Operation::Increment(_))
-            })
+    pub fn written_by(&self, site: SiteId) -> Writes {
+        self.filter(|write| write.site == site)
+    }
+
+    /// The increments and scores among these writes.
+    pub fn amounts(&self, writes: Writes) -> Writes {
+        let is_amount = |write: &Write| {
+            matches!(write.operation, Operation::Increment(_))
+                || matches!(write.element, Element::Member(Type::SortedSet, _))
         };
-        indexes(writes).filter(is_extended).fold(0, |set, index| set | 1 << index)
+        writes & self.filter(is_amount)
+    }
+
+    fn filter(&self, wanted: impl Fn(&Write) -> bool) -> Writes {
+        let found = self.writes.iter().enumerate().filter(|(_, write)| wanted(write));
+        found.fold(0, |set, (index, _)| set | 1 << index)
     }
 
     fn value(&self, uncancelled: Writes, element: Element) -> Value {
