@@ -2,7 +2,7 @@
 //! cluster recovers by itself.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
@@ -47,7 +47,15 @@ fn bytes() {
         }
         for node in &cluster.nodes {
             let mut file = File::create(node.volume.join("other/large")).unwrap();
-            while file.write_all(&[1; 1 << 16]).is_ok() {}
+            // Only what is free now. The node releases space meanwhile, and cannot work without it.
+            let disk = rustix::fs::statvfs(&node.volume).unwrap();
+            let block = vec![1; disk.f_frsize as usize];
+            for _ in 0..disk.f_bavail {
+                match file.write_all(&block) {
+                    Err(error) if error.kind() == ErrorKind::StorageFull => break,
+                    written => written.unwrap(),
+                }
+            }
         }
         None
     });
