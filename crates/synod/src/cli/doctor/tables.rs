@@ -78,7 +78,8 @@ fn quarantine(replica: &QuarantinedReplica) -> Finding {
         what: format!("The replica of {table}/{partition} on {member} is quarantined: {reason}."),
         advice: format!(
             "It is repaired automatically if an intact copy is reachable. If none is left, `synod \
-             give-up {table}/{partition}` shows what is lost."
+             give-up {table}/{partition}` shows what is lost. To use your own copy of a file, read \
+             docs/reference/failures.md first: replacing the file would delete its newer records."
         ),
     }
 }

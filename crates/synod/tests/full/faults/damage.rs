@@ -2,7 +2,8 @@
 //!
 //! A trial takes one kind of file and one way to stop, and applies each damage to a copy of the same data.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
@@ -112,8 +113,11 @@ fn serves_or_explains(cluster: &mut Cluster, file: &Path) {
     }
     if !has_served_all {
         println!("the file is put back, which shows that nothing else was lost");
-        let original = cluster.path("newest/n0").join(file);
-        fs::copy(original, cluster.nodes[0].data().join(file)).unwrap();
+        let original = fs::read(cluster.path("newest/n0").join(file)).unwrap();
+        // As the manual says, a segment file keeps what the node has appended since.
+        let mut options = File::options();
+        options.write(true).create(true).truncate(!file.starts_with("segments"));
+        options.open(cluster.nodes[0].data().join(file)).unwrap().write_all(&original).unwrap();
         cluster.nodes[0].wrapper.clear();
         cluster.start();
         cluster.verify(0);

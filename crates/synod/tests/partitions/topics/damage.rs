@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::process::Command;
 
 use synod_testkit::{http, synod};
 
@@ -147,4 +148,23 @@ fn a_survivor_with_damaged_segments_is_recovered_with_all_that_is_readable() {
     assert!(lost.contains("offsets 1 to 1\n") && lost.contains("offsets 10 to 14\n"));
     write(&brokers, 15..16, LENGTH);
     assert_offsets(&brokers, (0..1).chain(2..10).chain(15..16));
+}
+
+/// The remedy in docs/reference/failures.md.
+#[test]
+fn an_older_copy_repairs_a_single_nodes_segment_and_keeps_the_newer_records() {
+    let (mut brokers, mut client) = one_node();
+    client.create("t", "segment.bytes=10000000").unwrap();
+    let segment = fill_and_stop(&mut brokers).remove(0).remove(0);
+    let copy = brokers.cluster.folder().join("copy");
+    fs::rename(&segment, &copy).unwrap();
+    start(&mut brokers.cluster.nodes);
+    write(&brokers, 15..16, LENGTH);
+    run_until(&brokers, "doctor", "read docs/reference/failures.md first");
+    brokers.cluster.nodes[0].kill();
+    let files = [format!("if={}", copy.display()), format!("of={}", segment.display())];
+    assert!(Command::new("dd").args(files).arg("conv=notrunc").status().unwrap().success());
+    start(&mut brokers.cluster.nodes);
+    assert_has(&brokers, 16, LENGTH);
+    wait_for_quarantined(&brokers.cluster.nodes[0], 0);
 }
