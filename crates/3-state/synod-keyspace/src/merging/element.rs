@@ -63,7 +63,7 @@ impl Element {
         }
     }
 
-    /// Returns whether anything changed. `seen` is this site's version vector.
+    /// Returns whether anything changed, or must be sent again. `seen` is this site's version vector.
     pub fn merge(&mut self, other: &Element, kind: Kind, seen: impl Fn(SiteId) -> u64) -> bool {
         let mut has_changed = false;
         for theirs in &other.0 {
@@ -76,7 +76,10 @@ impl Element {
                 }
                 merged = merged.merged(&tombstone);
             }
-            if ours != Some(&merged) {
+            // The sender may have dropped our newer tombstone already, and would keep its open one forever.
+            let is_needed_again =
+                theirs.is_open_tombstone() && !merged.is_live() && !merged.is_open_tombstone();
+            if ours != Some(&merged) || is_needed_again {
                 self.put(merged);
                 has_changed = true;
             }

@@ -105,6 +105,33 @@ fn a_lost_site_leaves_only_the_tombstones_of_its_own_counters() {
 }
 
 #[test]
+fn an_edge_that_recreates_an_old_tombstone_gets_the_newer_one_again() {
+    let mut sites = (0..).map(Sites::new).find(|sites| sites.all.len() == 4).unwrap();
+    let [writer, hub, edge, away] = [0, 1, 2, 3];
+    sites.run(writer, "incr k");
+    sites.converge();
+    (0..away).for_each(|other| sites.unlink(away, other));
+    sites.unlink(writer, edge);
+    sites.run(writer, "set k new");
+    sites.run(writer, "del k");
+    while sites.send(writer, hub) {}
+    // The writer acknowledges nothing meanwhile, so the hub keeps its tombstone.
+    let exchange = |sites: &mut Sites, others: &[usize]| {
+        for other in others.repeat(8) {
+            sites.all.iter_mut().for_each(|site| site.wall_clock_ms += 1000);
+            while sites.send(other, edge) | sites.send(edge, other) {}
+        }
+    };
+    exchange(&mut sites, &[hub]);
+    assert_eq!([hub, edge].map(|site| status(&mut sites.all[site]).tombstones), [1, 0]);
+    sites.relink(away, edge);
+    exchange(&mut sites, &[hub, away]);
+    sites.collect_tombstones();
+    let left = Vec::from_iter(sites.all.iter_mut().map(|site| status(site).elements));
+    assert_eq!(left, [0; 4], "{}", sites.log);
+}
+
+#[test]
 fn the_keys_of_a_first_exchange_are_merged_in_steps_that_outlast_a_leader() {
     let mut sites = Sites::new(0);
     let away = sites.all.len() - 1;
