@@ -85,7 +85,7 @@ pub struct Batch {
     pub is_complete: bool,
     /// Empty unless the batch is complete and the sender has merged a complete batch from this link.
     pub seen: VersionVector,
-    /// Changes whenever `prefixes` or `seen` would.
+    /// Changes whenever `cursor`, `prefixes` or `seen` would.
     pub version: u64,
     /// The sender's clock, in Unix milliseconds.
     pub time_ms: u64,

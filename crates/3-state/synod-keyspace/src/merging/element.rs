@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_resp::number;
 use synod_resp::sites::SiteId;
 
-use super::Amount;
+use super::{Amount, Site};
 use crate::kind::Kind;
 
 /// At most one share per site, in order of site.
@@ -63,13 +63,13 @@ impl Element {
         }
     }
 
-    /// Returns whether anything changed, or must be sent again. `seen` is this site's version vector.
-    pub fn merge(&mut self, other: &Element, kind: Kind, seen: impl Fn(SiteId) -> u64) -> bool {
+    /// Returns whether anything changed, or must be sent again.
+    pub fn merge(&mut self, other: &Element, kind: Kind, site: &Site) -> bool {
         let mut has_changed = false;
         for theirs in &other.0 {
             let ours = self.share_of(theirs.site);
             let mut merged = ours.map_or_else(|| theirs.clone(), |ours| ours.merged(theirs));
-            if let Some(tombstone) = theirs.dropped_tombstone(ours, kind, seen(theirs.site)) {
+            if let Some(tombstone) = theirs.dropped_tombstone(ours, kind, site) {
                 // An open tombstone must be relayed to a site that can close it.
                 if ours.is_none() && !theirs.is_live() && !theirs.is_open_tombstone() {
                     continue;

@@ -28,6 +28,8 @@ pub(crate) struct Site {
     /// The ID of this leader.
     epoch: u64,
     writers: BTreeMap<SiteId, Writer>,
+    /// The maximum of the version vectors that this leader has had to confirm.
+    unconfirmed: VersionVector,
 }
 
 #[derive(Default)]
@@ -90,6 +92,7 @@ impl Site {
             saved_position: position,
             epoch,
             writers: load_tree(store, WRITERS)?,
+            unconfirmed: VersionVector::new(),
         };
         if std::mem::take(&mut site.config.is_restored) {
             let old_id = std::mem::replace(&mut site.config.id, epoch);
@@ -151,6 +154,12 @@ impl Site {
         WriteId { site: self.config.id, number: self.position.number }
     }
 
+    /// Skips to the first change number of the next generation.
+    pub fn start_generation(&mut self) {
+        let number = (self.position.number / GENERATION_SIZE + 1) * GENERATION_SIZE;
+        self.position = Position { epoch: self.epoch, number };
+    }
+
     /// Whether this partition's history contains the position. If not, its data was rolled back.
     pub fn has_reached(&self, store: &mut Store, position: Position) -> Result<bool> {
         let recent = [self.position, self.saved_position];
@@ -169,6 +178,23 @@ impl Site {
             true => self.position.number,
             false => self.writers.get(&site).map_or(0, |writer| writer.seen),
         }
+    }
+
+    /// Like [`Site::seen`], but includes the unconfirmed vectors.
+    pub fn received(&self, site: SiteId) -> u64 {
+        self.seen(site).max(self.unconfirmed.get(&site).copied().unwrap_or(0))
+    }
+
+    pub fn note_unconfirmed(&mut self, vector: &VersionVector) {
+        for (site, number) in vector {
+            self.unconfirmed.insert(*site, self.received(*site).max(*number));
+        }
+    }
+
+    /// Whether any entry of this site's version vector is in an older generation than that of the other one.
+    pub fn has_older_generation(&self, other: &VersionVector) -> bool {
+        let generation = |number: u64| number / GENERATION_SIZE;
+        other.iter().any(|(site, number)| generation(self.seen(*site)) < generation(*number))
     }
 
     pub fn version_vector(&self) -> VersionVector {
@@ -245,6 +271,8 @@ impl Site {
 const MAX_SITES: usize = 32 * 1024;
 /// The change index has keys of six bytes.
 const MAX_NUMBER: u64 = (1 << 48) - 1;
+/// Leaves room for 16 million links. A site that uses up a generation causes one needless confirmation.
+const GENERATION_SIZE: u64 = 1 << 24;
 
 fn load_cell<T: Wire + Default>(store: &mut Store, key: u8) -> Result<T> {
     let cell = store.cell(&[key])?.map(Bytes::copy_from_slice);

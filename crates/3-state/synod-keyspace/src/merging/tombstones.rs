@@ -4,7 +4,7 @@
 //! deleted. It cannot tell the sum of deleted increments, which is needed if their site extends the share.
 //! Such a tombstone is *open*, and stays until its site has it too. A neighbor of that site then *closes* it.
 
-use synod_resp::sites::{LinkId, SiteId};
+use synod_resp::sites::LinkId;
 
 use super::element::{Element, Share};
 use super::{Amount, Site, WriteId};
@@ -44,17 +44,12 @@ impl Element {
 
     /// The part of a merge that only recreates dropped tombstones, and leaves all uncancelled writes as
     /// they are. Returns whether anything changed.
-    pub fn recreate_tombstones(
-        &mut self,
-        other: &Element,
-        kind: Kind,
-        seen: impl Fn(SiteId) -> u64,
-    ) -> bool {
+    pub fn recreate_tombstones(&mut self, other: &Element, kind: Kind, site: &Site) -> bool {
         let mut has_changed = false;
         for theirs in other.0.iter().filter(|theirs| theirs.is_live()) {
             let ours = self.share_of(theirs.site);
             if ours.is_none_or(|ours| !ours.is_live() && ours.first <= theirs.first)
-                && let Some(tombstone) = theirs.dropped_tombstone(ours, kind, seen(theirs.site))
+                && let Some(tombstone) = theirs.dropped_tombstone(ours, kind, site)
             {
                 self.put(tombstone);
                 has_changed = true;
@@ -66,8 +61,14 @@ impl Element {
 
 impl Share {
     /// The tombstone that this site must have had for a share from elsewhere, if `ours` does not include it.
-    /// `seen` is the entry of the version vector for the share's site.
-    pub fn dropped_tombstone(&self, ours: Option<&Share>, kind: Kind, seen: u64) -> Option<Share> {
+    pub fn dropped_tombstone(
+        &self,
+        ours: Option<&Share>,
+        kind: Kind,
+        site: &Site,
+    ) -> Option<Share> {
+        // An unconfirmed vector is not relayed, so it cannot stand in for a tombstone that arrives.
+        let seen = if self.is_live() { site.received(self.site) } else { site.seen(self.site) };
         let (last, sum) = match &self.value {
             _ if self.last <= seen => (self.last, self.sum),
             // Format 5 keeps the tombstone if increments were deleted too.

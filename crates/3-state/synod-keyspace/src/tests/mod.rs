@@ -18,6 +18,7 @@ mod site_export;
 mod site_mesh;
 mod site_returns;
 mod site_staging;
+mod site_tokens;
 mod sites;
 mod standalone;
 

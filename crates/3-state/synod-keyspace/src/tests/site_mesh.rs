@@ -9,7 +9,7 @@ use synod_resp::{Protocol, Reply};
 
 use super::partition::Partition;
 use super::site_staging::run_when_merged;
-use super::sites::{call, read_link, status};
+use super::sites::{ROUNDS_TO_LINK, call, read_link, status};
 
 /// At first, each site is linked to every other.
 pub struct Sites {
@@ -44,7 +44,7 @@ impl Sites {
         }
         if seed.is_multiple_of(2) {
             // Otherwise the first exchange of each link coincides with the writes.
-            for (from, to) in sites.pairs().repeat(2) {
+            for (from, to) in sites.pairs().repeat(ROUNDS_TO_LINK) {
                 sites.send(from, to);
             }
         }

@@ -16,6 +16,9 @@ use super::{Both, equivalence, families, words};
 
 const LINK: u64 = 7;
 
+/// After so many batches in each direction, the sites of a new link have confirmed each other's vectors.
+pub(super) const ROUNDS_TO_LINK: usize = 6;
+
 pub(super) fn try_call(site: &mut Partition, request: SiteRequest) -> Result<SiteResponse, Bytes> {
     match site.request(Request::Site(Box::new(request))) {
         Answer::Site(response) => Ok(*response),
@@ -56,7 +59,7 @@ fn linked_with(now: u64, prefixes: BTreeSet<Bytes>) -> [Partition; 2] {
         call(&mut sites[index], SiteRequest::Link { link: LINK, name, site });
     }
     let [a, b] = &mut sites;
-    for _ in 0..2 {
+    for _ in 0..ROUNDS_TO_LINK {
         copy(a, b);
         copy(b, a);
     }

@@ -128,7 +128,7 @@ impl World {
         let origin = self.sites[other].model.id;
         let (site, oracle) = self.site(index);
         let progress = site.progress(oracle, origin);
-        oracle.check_vector(&site.model, origin, progress.seen);
+        oracle.on_token_accepted(&mut site.model, origin, progress.seen);
         for peer in &self.sites {
             // A peer that has returned to an older state has lost what it acknowledged.
             if self.sites[index].model.peer(&peer.name) == Some(peer.model.id)

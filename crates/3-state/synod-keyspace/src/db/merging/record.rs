@@ -88,9 +88,8 @@ impl KeyRecord {
 
     /// Merges another site's value and deadline.
     pub fn merge(&mut self, db: &Db, [value, deadline]: &[Element; 2], link: LinkId) {
-        let seen = |site| db.site.seen(site);
-        if self.value.merge(value, Kind::String, seen)
-            | self.deadline.merge(deadline, Kind::String, seen)
+        if self.value.merge(value, Kind::String, &db.site)
+            | self.deadline.merge(deadline, Kind::String, &db.site)
         {
             let is_theirs = self.value == *value && self.deadline == *deadline;
             self.change = Some(if is_theirs { link } else { 0 });
@@ -100,7 +99,7 @@ impl KeyRecord {
     /// Recreates the dropped tombstones of another site's value and deadline.
     pub fn recreate_tombstones(&mut self, db: &Db, row: &[Element; 2]) {
         for (own, theirs) in [&mut self.value, &mut self.deadline].into_iter().zip(row) {
-            if own.recreate_tombstones(theirs, Kind::String, |site| db.site.seen(site)) {
+            if own.recreate_tombstones(theirs, Kind::String, &db.site) {
                 self.change = Some(0);
             }
         }

@@ -21,7 +21,7 @@ pub(super) fn prepare_to_stage(db: &mut Db, changes: &mut KeyChanges) -> Result<
     let mut record = KeyRecord::load(db, &changes.key.1)?;
     for (member, theirs) in std::mem::take(&mut changes.members) {
         let (kind, mut own) = (member.kind(), record.member(db, member)?);
-        if own.element.recreate_tombstones(&theirs, kind, |site| db.site.seen(site)) {
+        if own.element.recreate_tombstones(&theirs, kind, &db.site) {
             record.save_member(db, &mut own, 0)?;
         }
         if would_change(db, &own.element, &theirs, kind) {
@@ -40,5 +40,5 @@ pub(super) fn prepare_to_stage(db: &mut Db, changes: &mut KeyChanges) -> Result<
 }
 
 fn would_change(db: &Db, own: &Element, theirs: &Element, kind: Kind) -> bool {
-    own.clone().merge(theirs, kind, |site| db.site.seen(site))
+    own.clone().merge(theirs, kind, &db.site)
 }

@@ -88,7 +88,7 @@ fn step(
     update_hidden(db, &mut record)?;
     for (member, theirs) in members.into_iter().chain(staged) {
         let mut own = record.member(db, member)?;
-        if !own.element.merge(&theirs, own.member.kind(), |site| db.site.seen(site)) {
+        if !own.element.merge(&theirs, own.member.kind(), &db.site) {
             continue;
         }
         let source = if own.element == theirs { merge.link } else { 0 };

@@ -9,6 +9,7 @@ pub(super) mod loans;
 mod prefixes;
 mod receive;
 mod send;
+mod vectors;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,6 +30,7 @@ use crate::system_trees::{CHANGES, TOMBSTONES};
 use cleanup::Cleanup;
 use prefixes::PrefixCheck;
 use send::{BATCH_BYTES, BATCH_ROWS, WaitingRead};
+use vectors::UnconfirmedVectors;
 
 /// The part of replication that ends with the leader's term.
 #[derive(Default)]
@@ -36,6 +38,7 @@ pub(super) struct Replication {
     reads: VecDeque<WaitingRead>,
     /// For a link without an acknowledgement, the end of the first batch that had a version vector.
     first_vectors: BTreeMap<LinkId, u64>,
+    unconfirmed: UnconfirmedVectors,
     max_batch_rows: Option<usize>,
     max_merge_rows: Option<usize>,
     pub prefix_check: Option<PrefixCheck>,
@@ -103,6 +106,7 @@ impl Leader {
             SiteRequest::Unlink(name) => {
                 self.replication.cleanup = Cleanup::default();
                 self.replication.first_vectors.clear();
+                self.replication.unconfirmed = UnconfirmedVectors::default();
                 let (site, store) = db.site_and_store();
                 site.remove_link(store, &name).map(|()| SiteResponse::Done)?
             }

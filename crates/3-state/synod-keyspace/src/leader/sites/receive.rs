@@ -47,7 +47,11 @@ impl Leader {
         if !self.merge_changes(batch, states)? {
             return Ok(SiteResponse::Pending);
         }
-        advance(&mut self.db, batch, acknowledged).map(|()| SiteResponse::Cursor(batch.up_to))
+        advance(&mut self.db, batch)?;
+        if batch.is_complete {
+            self.replication.unconfirmed.on_merged(&mut self.db, batch)?;
+        }
+        Ok(SiteResponse::Cursor(batch.up_to))
     }
 
     /// Merges the keys of which all changes have arrived, and stages the others. Returns false if a key needs
@@ -181,26 +185,20 @@ fn check(db: &mut Db, change: &Change) -> Result<State> {
     Ok(State::Member(Member::parse(change.member.clone()).ok_or(INVALID)?, element))
 }
 
-/// Moves the cursor, and takes the acknowledgement and the version vector of a complete batch.
-fn advance(db: &mut Db, batch: &Batch, acknowledged: u64) -> Result<()> {
+/// Moves the cursor.
+fn advance(db: &mut Db, batch: &Batch) -> Result<()> {
     let has_staged = db.site.staging.has_link(batch.link);
     let (now, link) = (db.now(), link_mut(db, batch.link)?);
-    let stored_part = |link: &Link| {
-        (link.cursor, link.has_copy, link.acknowledged, link.caught_up_at_ms / LAG_PRECISION_MS)
-    };
+    let stored_part =
+        |link: &Link| (link.cursor, link.has_copy, link.caught_up_at_ms / LAG_PRECISION_MS);
     let before = stored_part(link);
     (link.cursor, link.clock_offset_ms) = (batch.up_to, batch.time_ms.wrapping_sub(now) as i64);
-    if batch.is_complete {
-        (link.has_copy, link.acknowledged) = (true, link.acknowledged.max(acknowledged));
-    }
+    link.has_copy |= batch.is_complete;
     if batch.is_complete && !has_staged {
         link.caught_up_at_ms = now;
     }
     let changed = (stored_part(link) != before).then(|| link.clone());
     let (site, store) = db.site_and_store();
-    if batch.is_complete {
-        site.merge_version_vector(store, &batch.seen)?;
-    }
     changed.map_or(Ok(()), |link| site.put_link(store, batch.link, link))
 }
 

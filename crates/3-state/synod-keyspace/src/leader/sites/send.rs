@@ -56,6 +56,7 @@ impl Leader {
                 continue;
             }
             let batch = db.without_limits(|db| read_batch(db, &read, max_rows));
+            batch.iter().for_each(|batch| self.replication.unconfirmed.on_read(batch));
             let answer = batch.map(|batch| Answer::Site(Box::new(SiteResponse::Batch(batch))));
             self.answers.push((read.id, answer.or_else(failure_answer)?));
         }
@@ -111,8 +112,9 @@ fn read_change(db: &mut Db, row: Row) -> Result<Change> {
     Ok(Change { db: row.db, key: row.key, member, state: state.into() })
 }
 
+/// Includes the cursor, because the other site may need it to confirm a version vector.
 fn version(site_version: u64, link: &Link) -> u64 {
-    site_version.wrapping_add(link.has_copy.into())
+    site_version.wrapping_add(link.has_copy.into()).wrapping_add(link.cursor.number)
 }
 
 /// Merging a batch holds up the receiver's clients for some tens of milliseconds at most.

@@ -146,6 +146,21 @@ impl Oracle {
         batch.seen.iter().for_each(|(origin, number)| self.check_vector(site, *origin, *number));
     }
 
+    /// A site that accepts a token must also have the deletions whose tombstones were never sent to it.
+    pub fn on_token_accepted(&mut self, site: &mut SiteModel, origin: SiteId, number: u64) {
+        self.check_vector(site, origin, number);
+        for (key, theirs) in self.state_at(origin, number).iter().enumerate() {
+            let ours = &mut site.keys[key];
+            let undeleted = theirs.cancelled() & ours.uncancelled();
+            self.require(undeleted == 0, "site-token", || {
+                let (id, name) = (site.id, KEYS[key]);
+                format!("site {id} accepts {origin}-{number}, but has deleted writes to {name:?}")
+            });
+            // The next read then checks the uncertain ones.
+            ours.cancel(theirs.cancelled());
+        }
+    }
+
     /// Checks the claim that the site has the whole state that `origin` had at this change number.
     pub fn check_vector(&mut self, site: &SiteModel, origin: SiteId, number: u64) {
         if origin == site.id || number == 0 {

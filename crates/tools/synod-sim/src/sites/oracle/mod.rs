@@ -7,6 +7,7 @@
 //!   match the prediction for some subset of them.
 //! - `site-cursor`: a batch is merged that does not start at the cursor, or one that does is not.
 //! - `site-vector`: a version vector or an acknowledgement covers a change that the site lacks.
+//! - `site-token`: a site accepts a session token, and has a write that the token's site had deleted.
 //! - `site-resend`: a batch has an element twice, or one that has not changed since the cursor.
 
 mod commands;

@@ -131,6 +131,20 @@ fn a_deletion_from_before_a_link_may_be_late_until_the_vector_arrives() {
 }
 
 #[test]
+fn a_token_must_not_be_accepted_before_a_deletion_from_before_a_link() {
+    let unsure = || {
+        let relinked = counter().run(0, Command::Delete, "1").relink();
+        relinked.send_with(0, |batch| batch.seen.clear())
+    };
+    let accept = |mut history: History| {
+        history.oracle.on_token_accepted(&mut history.sites[1], 0, 2);
+        history
+    };
+    assert_site_1_reads(|| accept(unsure()), &[ABSENT], &["string -1 [10]"]);
+    assert_eq!(accept(unsure().run(1, Command::Read, "string -1 [10]")).violated(), ["site-token"]);
+}
+
+#[test]
 fn a_vector_must_not_cover_a_missing_or_uncommitted_change() {
     for (command, reply) in [(increment(1), "11"), (Command::Delete, "1")] {
         let partial = |batch: &mut Batch| (batch.is_complete, batch.changes) = (false, Vec::new());
