@@ -271,8 +271,8 @@ impl Site {
 const MAX_SITES: usize = 32 * 1024;
 /// The change index has keys of six bytes.
 const MAX_NUMBER: u64 = (1 << 48) - 1;
-/// Leaves room for 16 million links. A site that uses up a generation causes one needless confirmation.
-const GENERATION_SIZE: u64 = 1 << 24;
+/// Leaves room for a million links. If a site uses up a generation, all others confirm a vector needlessly.
+const GENERATION_SIZE: u64 = 1 << 28;
 
 fn load_cell<T: Wire + Default>(store: &mut Store, key: u8) -> Result<T> {
     let cell = store.cell(&[key])?.map(Bytes::copy_from_slice);

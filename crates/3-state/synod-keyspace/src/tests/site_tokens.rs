@@ -7,7 +7,7 @@ use synod_resp::Reply;
 use synod_resp::sites::{Progress, SiteId, SiteRequest, SiteResponse};
 
 use super::site_mesh::Sites;
-use super::sites::call;
+use super::sites::{ROUNDS_TO_LINK, call, status};
 
 #[test]
 fn a_site_that_accepts_a_token_shows_nothing_that_the_session_has_deleted() {
@@ -25,7 +25,7 @@ fn a_site_that_accepts_a_token_shows_nothing_that_the_session_has_deleted() {
             let removed = Vec::from_iter(pairs.iter().filter(is_removed));
             removed.iter().for_each(|(a, b)| sites.unlink(*a, *b));
             (0..3).for_each(|_| sessions.remove_member(&mut sites, deleter));
-            sites.all[deleter].bytes_at_rest();
+            drop_tombstones(&mut sites, deleter);
             for (a, b) in removed {
                 sites.relink(*a, *b);
                 sessions.play(&mut sites);
@@ -39,59 +39,70 @@ fn a_site_that_accepts_a_token_shows_nothing_that_the_session_has_deleted() {
 }
 
 #[test]
-fn a_token_waits_for_a_deleted_write_behind_a_link_that_lags() {
-    let (mut sites, token) = chain_with_a_deleted_write();
-    for _ in 0..10 {
-        for (from, to) in [(DELETER, MIDDLE), (MIDDLE, DELETER), (MIDDLE, END)] {
-            sites.send(from, to);
+fn a_session_that_moves_along_a_chain_waits_for_a_deleted_write_at_its_end() {
+    for count in 3..=5 {
+        let ((mut sites, mut token), last) = (chain_with_a_deleted_write(count), count - 1);
+        for site in 1..last {
+            assert!(accepts(&mut sites, site, token));
+            token = token_of(&mut sites, site);
         }
+        assert_eq!(sites.read(last, "get k"), Reply::from("old"));
+        assert!(!accepts(&mut sites, last, token));
+        sites.converge();
+        assert!(accepts(&mut sites, last, token));
+        assert_eq!(sites.read(last, "get k"), Reply::Nil);
     }
-    assert!(accepts(&mut sites, MIDDLE, token));
-    assert_eq!(sites.read(END, "get k"), Reply::from("old"));
-    assert!(!accepts(&mut sites, END, token));
-    sites.converge();
-    assert!(accepts(&mut sites, END, token));
-    assert_eq!(sites.read(END, "get k"), Reply::Nil);
 }
 
 #[test]
 fn a_cursor_that_has_passed_a_rewritten_key_confirms_no_version_vector() {
-    let (mut sites, token) = chain_with_a_deleted_write();
-    for _ in 0..10 {
-        for (from, to) in [(DELETER, MIDDLE), (MIDDLE, DELETER), (MIDDLE, END)] {
-            sites.send(from, to);
-        }
-    }
-    assert!(sites.read_batch(END, MIDDLE).is_complete);
+    let ((mut sites, token), [middle, last]) = (chain_with_a_deleted_write(3), [1, 2]);
+    assert!(sites.read_batch(last, middle).is_complete);
     // That batch is lost. The next one ends behind it, but the deleted write has moved further.
     for line in ["set k1 a", "set k2 a", "expire k 1000"] {
-        sites.run(END, line);
+        sites.run(last, line);
     }
-    sites.all[END].limit_batch_rows(1);
-    sites.send(END, MIDDLE);
-    while sites.send(MIDDLE, END) {}
-    assert_eq!(sites.read(END, "get k"), Reply::from("old"));
-    assert!(!accepts(&mut sites, END, token));
+    sites.all[last].limit_batch_rows(1);
+    sites.send(last, middle);
+    while sites.send(middle, last) {}
+    assert_eq!(sites.read(last, "get k"), Reply::from("old"));
+    assert!(!accepts(&mut sites, last, token));
 }
 
-const DELETER: usize = 0;
-const MIDDLE: usize = 1;
-const END: usize = 2;
-
-/// The first link is new. Only the site at the other end has `k`, and it has not sent it yet.
-fn chain_with_a_deleted_write() -> (Sites, Token) {
-    let mut sites = (0..).map(Sites::new).find(|sites| sites.all.len() == 3).unwrap();
+/// Site 0 has deleted `k` and dropped the tombstone before its link was created. The last site still has `k`,
+/// because it cannot send. Returns the token of the deletion.
+fn chain_with_a_deleted_write(count: usize) -> (Sites, Token) {
+    let mut sites = (0..).map(Sites::new).find(|sites| sites.all.len() == count).unwrap();
+    let last = count - 1;
     sites.all.iter_mut().for_each(|site| site.limit_batch_rows(100));
-    sites.unlink(DELETER, MIDDLE);
     sites.converge();
-    sites.run(DELETER, "set k old");
-    sites.send(DELETER, END);
-    sites.unlink(DELETER, END);
-    sites.run(DELETER, "del k");
-    sites.all[DELETER].bytes_at_rest();
-    let token = token_of(&mut sites, DELETER);
-    sites.relink(DELETER, MIDDLE);
+    sites.run(0, "set k old");
+    sites.send(0, last);
+    (1..count).for_each(|site| sites.unlink(0, site));
+    (1..count).for_each(|site| (site + 2..count).for_each(|other| sites.unlink(site, other)));
+    sites.run(0, "del k");
+    drop_tombstones(&mut sites, 0);
+    let token = token_of(&mut sites, 0);
+    sites.relink(0, 1);
+    for site in 0..last {
+        for _ in 0..ROUNDS_TO_LINK {
+            sites.send(site, site + 1);
+            if site + 1 < last {
+                sites.send(site + 1, site);
+            }
+            // The next site sees each change number of this one, before and after it has confirmed a vector.
+            if site > 0 && site + 2 <= last {
+                sites.send(site + 1, site + 2);
+            }
+        }
+    }
     (sites, token)
+}
+
+/// At a site without links.
+fn drop_tombstones(sites: &mut Sites, site: usize) {
+    sites.all[site].wall_clock_ms += 1000;
+    assert!((0..10).any(|_| status(&mut sites.all[site]).tombstones == 0), "{}", sites.log);
 }
 
 type Token = (SiteId, u64);
@@ -134,7 +145,10 @@ impl Sessions {
 
     /// All sessions whose token the site accepts read there, and take its token.
     fn move_to(&mut self, sites: &mut Sites, site: usize) {
-        let accepted = self.0.iter().filter(|(token, _)| accepts(sites, site, **token));
+        let mut vector = BTreeMap::new();
+        let accepted = self.0.iter().filter(|((issuer, number), _)| {
+            number <= vector.entry(*issuer).or_insert_with(|| progress(sites, site, *issuer).seen)
+        });
         let deleted = BTreeSet::from_iter(accepted.flat_map(|(_, deleted)| deleted).cloned());
         let shown = Vec::from_iter(sites.members(site).intersection(&deleted).cloned());
         assert!(shown.is_empty(), "{site} shows {shown:?} after {}", sites.log);

@@ -58,9 +58,8 @@ impl SiteStatus {
     }
 }
 
-/// Whether the linked site has acknowledged a change of every partition that has any. It does so only after
-/// it has received all keys of this site, and has returned the deletions that this site has missed. The
-/// result is also false while a partition's very first change is on its way.
+/// Whether every partition that has taken a change number has an acknowledgement from the linked site. It gets
+/// one only after that site has received all its keys, and has returned the deletions that it has missed.
 pub async fn has_finished_first_exchange(site: &dyn Site, other: &str) -> Result<bool, SiteError> {
     let mut has_finished = true;
     for response in call_all(site, |_| SiteRequest::Progress(0)).await? {

@@ -3,8 +3,8 @@
 //! A vector that has crossed a new link can stand for deletions whose tombstones no longer exist. The receiver
 //! may still have the deleted writes, so it must not accept session tokens for that vector, or relay it. It
 //! first *confirms* the vector: the sender takes a complete batch from it, and returns the recreated
-//! tombstones. The site at the new link then starts a generation of change numbers, from which all other
-//! sites know that they must confirm the vector too. Any other vector is taken over at once.
+//! tombstones. If the site at the new link has other links, it then starts a generation of change numbers, from
+//! which all other sites know that they must confirm the vector too. Any other vector is taken over at once.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ impl UnconfirmedVectors {
             && let Some(confirmed) = self.0.remove(&batch.link)
         {
             // This site's later tokens must stand for the deletions too.
-            match is_new(db, batch.link)? {
+            match is_new(db, batch.link)? && db.site.links.len() > 1 {
                 true => db.site.start_generation(),
                 false => _ = db.site.next_write(),
             }
