@@ -102,6 +102,31 @@ fn removing_a_link_before_its_first_exchange_warns_of_missed_deletions() {
 }
 
 #[test]
+fn a_token_waits_for_a_deleted_key_at_an_edge_that_cannot_send_it() {
+    let hub = Site::hub(1);
+    let wan = Wan::with_limit(hub.urls(), 100_000);
+    let edge = Site::dialing("edge", &wan.address);
+    edge.redis("SET m:first 1");
+    wait_until("an acknowledgement", || edge.redis("SYNOD.SYNC 1 1000") == "1");
+    let away = Site::dialing("away", &edge.urls());
+    // No batch with this key reaches the hub.
+    away.redis(&format!("SET m:gone {}", "v".repeat(200_000)));
+    wait_until("an acknowledgement", || away.redis("SYNOD.SYNC 1 1000") == "1");
+    away.run("site remove edge");
+    away.redis("DEL m:gone");
+    wait_until("collection", || away.report().tombstones == 0);
+    let await_token = format!("SYNOD.AWAIT {} 1000", away.redis("SYNOD.SEEN"));
+    away.run(&format!("site link {}", hub.urls()));
+    wait_until("the token at the hub", || hub.redis(&await_token) == "OK");
+    assert_eq!(edge.redis(&await_token), "LAGGING");
+    assert_eq!(edge.redis("EXISTS m:gone"), "1");
+
+    edge.run(&format!("site link {}", hub.urls()));
+    wait_until("the token at the edge", || edge.redis(&await_token) == "OK");
+    assert_eq!(edge.redis("EXISTS m:gone"), "0");
+}
+
+#[test]
 fn a_deleted_counter_has_only_the_new_increments_of_a_site_that_returns() {
     let hub = Site::hub(1);
     let edge = Site::dialing("edge", &hub.urls());

@@ -107,6 +107,7 @@ impl Site {
                 Reply::Error(why) if why.starts_with(b"TRYAGAIN") => None,
                 Reply::Error(why) if why.starts_with(b"UNKNOWN") && line.starts_with("GET") => None,
                 Reply::Status(text) | Reply::Bulk(text) => String::from_utf8(text.into()).ok(),
+                Reply::Error(why) if why.starts_with(b"LAGGING") => Some("LAGGING".into()),
                 Reply::Int(number) => Some(number.to_string()),
                 Reply::Nil => Some("nil".into()),
                 other => panic!("{line}: {other:?}"),

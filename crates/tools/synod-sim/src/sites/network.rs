@@ -38,6 +38,10 @@ impl Site for Connection {
             };
             if let (Ok(SiteResponse::Batch(batch)), Some(state)) = (&response, state) {
                 let (mut world, bytes) = (self.world.lock(), batch.to_bytes());
+                if world.stalled == Some(self.to) && !batch.changes.is_empty() {
+                    world.oracle.count("batches_stalled");
+                    return Err(SiteError::Unavailable("the batch took too long".into()));
+                }
                 world.record(&bytes);
                 world.sent.entry(bytes).or_insert(state);
             }

@@ -8,7 +8,7 @@ use synod_resp::sites::LinkId;
 use tokio::task::AbortHandle;
 
 use super::network::Connection;
-use super::oracle::PREFIX;
+use super::oracle::{Command, KEYS, PREFIX};
 use super::site::Backup;
 use super::world::Shared;
 
@@ -60,7 +60,7 @@ impl Operator {
     pub async fn change(&mut self) -> Result<(), SiteError> {
         let site = self.rng.usize(..self.sites);
         let other = (site + self.rng.usize(1..self.sites)) % self.sites;
-        match self.rng.u32(..8) {
+        match self.rng.u32(..10) {
             0 => self.unlink(site, other).await?,
             1 => {
                 for other in (0..self.sites).filter(|other| *other != site) {
@@ -77,11 +77,44 @@ impl Operator {
                     self.backups.insert(site, world.sites[site].backup());
                 }
             }
+            4 | 5 if self.sites > 2 => {
+                let moved = self.move_behind_stalled_site().await;
+                self.world.lock().stalled = None;
+                moved?;
+            }
             _ => {
-                self.link((site.max(other), site.min(other))).await?;
+                self.link(pair_of(site, other)).await?;
                 self.world.lock().oracle.count("late_links");
             }
         }
+        Ok(())
+    }
+
+    /// A site deletes its keys between two links, while its former neighbor has yet to relay them.
+    async fn move_behind_stalled_site(&mut self) -> Result<(), SiteError> {
+        let mut order = Vec::from_iter(0..self.sites);
+        self.rng.shuffle(&mut order);
+        let (mover, former, next) = (order[0], order[1], order[2]);
+        for other in &order[2..] {
+            self.unlink(mover, *other).await?;
+        }
+        self.link(pair_of(mover, former)).await?;
+        self.link(pair_of(former, next)).await?;
+        self.world.pause(STEP_MS).await;
+        self.world.lock().stalled = Some(former);
+        self.world.pause(STEP_MS).await;
+        self.unlink(mover, former).await?;
+        for key in 0..KEYS.len() {
+            let mut world = self.world.lock();
+            let (site, oracle) = world.site(mover);
+            site.advance_model(oracle);
+            if oracle.can_predict(&site.model, key, Command::Delete) {
+                world.execute(mover, key, Command::Delete);
+            }
+        }
+        self.world.pause(STEP_MS).await;
+        self.link(pair_of(mover, next)).await?;
+        self.world.pause(3 * STEP_MS).await;
         Ok(())
     }
 
@@ -148,6 +181,12 @@ async fn run_replicator(sender: Connection, receiver: Connection, link: LinkId) 
     match replicate(&sender, &receiver, link, 0, report).await {}
 }
 
+fn pair_of(site: usize, other: usize) -> Pair {
+    (site.max(other), site.min(other))
+}
+
 fn mesh(sites: usize) -> impl Iterator<Item = Pair> {
     (0..sites).flat_map(|high| (0..high).map(move |low| (high, low)))
 }
+
+const STEP_MS: u64 = 1_000;

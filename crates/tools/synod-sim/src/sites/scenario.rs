@@ -68,6 +68,6 @@ async fn run_phases(shared: &Shared, mut rng: Rng) {
 
 /// Coverage counters: each event must occur in some seed.
 const COUNTED: &str = "replies_exact replies_uncertain vector_checks batches_complete \
-    batches_partial batches_stale deadlines_applied deleted_writes_resent members_staged \
-    keys_staged messages_cut messages_lost requests_duplicated patches_lost clock_jumps \
-    late_links unlinks restores rollbacks";
+    batches_partial batches_stale batches_stalled deadlines_applied deleted_writes_resent \
+    members_staged keys_staged messages_cut messages_lost requests_duplicated patches_lost \
+    clock_jumps late_links unlinks restores rollbacks";

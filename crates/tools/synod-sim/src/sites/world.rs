@@ -21,6 +21,8 @@ pub struct World {
     pub clock_origins_ms: Vec<u64>,
     /// The directions in which all messages are lost.
     pub cuts: BTreeSet<(usize, usize)>,
+    /// The site whose batches are lost if they have changes, as over a slow uplink. It still receives all.
+    pub stalled: Option<usize>,
     /// How many messages are lost, and how many requests are duplicated.
     pub fault_percent: u32,
     pub max_delay_ms: u64,
@@ -56,6 +58,7 @@ impl Shared {
             sites,
             clock_origins_ms,
             cuts: BTreeSet::new(),
+            stalled: None,
             fault_percent: 0,
             max_delay_ms: pick(&mut rng, &[5, 40, 150]),
             sent: BTreeMap::new(),
