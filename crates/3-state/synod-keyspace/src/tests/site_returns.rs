@@ -132,6 +132,35 @@ fn an_edge_that_recreates_an_old_tombstone_gets_the_newer_one_again() {
 }
 
 #[test]
+fn a_closed_tombstone_replaces_the_open_one_that_a_first_exchange_has_staged() {
+    let mut sites = (0..).map(Sites::new).find(|sites| sites.all.len() == 4).unwrap();
+    let [writer, neighbor, hub, edge] = [0, 1, 2, 3];
+    for (a, b) in [(writer, hub), (writer, edge), (neighbor, edge)] {
+        sites.unlink(a, b);
+    }
+    sites.run(writer, "zadd k 1 deleted 2 kept");
+    sites.converge();
+    sites.unlink(writer, neighbor);
+    sites.run(hub, "zrem k deleted");
+    sites.collect_tombstones();
+    // The edge closes the tombstone and drops it. The hub still has the open one.
+    sites.unlink(hub, edge);
+    sites.relink(writer, edge);
+    sites.collect_tombstones();
+    sites.unlink(writer, edge);
+    sites.relink(hub, edge);
+    sites.relink(writer, neighbor);
+    // The edge sends nothing meanwhile, so its first exchange does not end.
+    for (from, to) in [(hub, edge), (writer, neighbor), (neighbor, hub)].repeat(20) {
+        sites.all[to].wall_clock_ms += 1000;
+        while sites.send(from, to) | (to != edge && sites.send(to, from)) {}
+    }
+    sites.collect_tombstones();
+    let left = Vec::from_iter(sites.all.iter_mut().map(|site| status(site).tombstones));
+    assert_eq!(left, [0; 4], "{}", sites.log);
+}
+
+#[test]
 fn the_keys_of_a_first_exchange_are_merged_in_steps_that_outlast_a_leader() {
     let mut sites = Sites::new(0);
     let away = sites.all.len() - 1;

@@ -151,7 +151,7 @@ fn stage(
     is_first_exchange: bool,
 ) -> Result<()> {
     if is_first_exchange {
-        db.with_db(changes.key.0, |db| first_exchange::prepare_to_stage(db, &mut changes))?;
+        db.with_db(changes.key.0, |db| first_exchange::prepare_to_stage(db, link, &mut changes))?;
     }
     let (KeyChanges { key, row, members }, (site, store)) = (changes, db.site_and_store());
     if row.is_none() && members.is_empty() {
