@@ -58,8 +58,9 @@ impl SiteStatus {
     }
 }
 
-/// Whether every partition that has taken a change number has an acknowledgement from the linked site. It gets
-/// one only after that site has received all its keys, and has returned the deletions that it has missed.
+/// Whether every partition that has taken a change number has an acknowledgement from the linked site. It
+/// gets one only after that site has received all its keys, and has returned the deletions that it has
+/// missed.
 pub async fn has_finished_first_exchange(site: &dyn Site, other: &str) -> Result<bool, SiteError> {
     let mut has_finished = true;
     for response in call_all(site, |_| SiteRequest::Progress(0)).await? {

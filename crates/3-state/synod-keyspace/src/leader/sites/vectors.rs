@@ -1,10 +1,11 @@
 //! Decides when a site takes over the version vector of a batch.
 //!
-//! A vector that has crossed a new link can stand for deletions whose tombstones no longer exist. The receiver
-//! may still have the deleted writes, so it must not accept session tokens for that vector, or relay it. It
-//! first *confirms* the vector: the sender takes a complete batch from it, and returns the recreated
-//! tombstones. If the site at the new link has other links, it then starts a generation of change numbers, from
-//! which all other sites know that they must confirm the vector too. Any other vector is taken over at once.
+//! A vector that has crossed a new link can stand for deletions whose tombstones no longer exist. The
+//! receiver may still have the deleted writes, so it must not accept session tokens for that vector, or relay
+//! it. It first *confirms* the vector: the sender takes a complete batch from it, and returns the recreated
+//! tombstones. If the site at the new link has other links, it then starts a generation of change numbers,
+//! from which all other sites know that they must confirm the vector too. Any other vector is taken over at
+//! once.
 
 use std::collections::BTreeMap;
 
