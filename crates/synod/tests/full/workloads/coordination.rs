@@ -47,6 +47,13 @@ pub fn cancel_tasks(from: &Target, queue: &str, end: usize) -> Result<()> {
     from.select(tasks(from, queue)?, "payload", &(0..end)).into_iter().try_for_each(cancel)
 }
 
+/// Whether several ready tasks of the queue share a key.
+pub fn has_bundle(from: &Target, queue: &str) -> Result<bool> {
+    let keys =
+        from.address.try_cli(&format!("get --prefix synod/tasks/{queue}/ready/ --keys-only"))?;
+    Ok(keys.contains('+'))
+}
+
 /// Adds 1 to a new counter.
 #[derive(Default)]
 pub struct Counters;
