@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
-use super::coordination::{cancel_tasks, has_bundle, tasks};
+use super::coordination::{cancel_outbox_tasks, tasks};
 use super::target::{array, text};
 use super::topics::{delete_records, records};
 use super::{Failure, Result, TABLE, Target, Workload, require_equal};
@@ -173,14 +173,7 @@ impl Workload for Sales {
         delete_records(from, "changes", |one| {
             inserted_row(one).is_none_or(|row| is_old(&row["sale"]))
         })?;
-        match cancel_tasks(from, "mails", self.first_kept) {
-            // An outbox stores tasks that it delivers together in one key, which a full node cannot rewrite.
-            // The next deletion cancels them.
-            Err(why) if why.message.contains("space exceeded") && has_bundle(from, "mails")? => {
-                Ok(())
-            }
-            result => result,
-        }
+        cancel_outbox_tasks(from, "mails", self.first_kept)
     }
 }
 
