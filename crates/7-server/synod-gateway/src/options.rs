@@ -45,7 +45,7 @@ impl GatewayOptions {
         GatewayOptions {
             name,
             zone: None,
-            threads: std::thread::available_parallelism().map_or(1, usize::from),
+            threads: synod_net::cores::core_count().get(),
             max_connections: 30_000,
             header_timeout: Duration::from_secs(10),
             trusted_proxies: Vec::new(),

@@ -86,7 +86,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         .with_loop(context, "sql-read-locks", server.clone().lock_windows())
         .with_named_task("sql-shutdown", server.clone().close_when_stopped());
     // With one thread, all sessions wait whenever it is preempted, and other cores stay idle.
-    let min_threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(2));
+    let min_threads = synod_net::cores::core_count().get().min(2);
     let thread_count = context.port_options.dispatcher.thread_count().max(min_threads);
     let listen = |socket| server.clone().listen(socket, thread_count);
     Ok(sockets

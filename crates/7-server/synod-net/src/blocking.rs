@@ -1,16 +1,17 @@
 //! Limits the blocking threads that clients' requests occupy, because storage and peers use the same pool.
 
-use std::num::NonZeroUsize;
 use std::sync::LazyLock;
 
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, spawn_blocking};
 
+use crate::cores::core_count;
+
 static THREADS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(client_thread_count()));
 
 /// How many threads of a process [`run_for_client`] and [`spawn_for_client`] use at most.
 pub fn client_thread_count() -> usize {
-    (2 * std::thread::available_parallelism().map_or(1, NonZeroUsize::get)).max(MIN_THREADS)
+    (2 * core_count().get()).max(MIN_THREADS)
 }
 
 /// Runs blocking work once one of the clients' threads is free.

@@ -6,6 +6,7 @@ pub mod api_error;
 pub mod audit;
 pub mod auth;
 pub mod blocking;
+pub mod cores;
 pub mod der;
 pub mod descriptors;
 pub mod expiry;

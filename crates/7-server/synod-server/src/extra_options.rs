@@ -6,12 +6,13 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use synod_base::{ConsensusProtocol, MemoryBudget};
+use synod_net::cores::core_count;
 use synod_protocol::{Listener, Protocol, SettingError, Settings};
 
 use crate::error::OptionsError;
 use crate::options::{ServerOptions, check_certificate, check_url};
 use crate::protocols::PROTOCOLS;
-use crate::threads::{core_count, has_spare_cores};
+use crate::threads::has_spare_cores;
 
 /// Further settings of a server. Start from the default and assign fields.
 #[derive(Clone, Debug)]

@@ -61,7 +61,7 @@ impl JobsOptions {
 
     /// Tasks at a time.
     pub(crate) fn slots(&self) -> u32 {
-        let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
+        let cores = || synod_net::cores::core_count().get() as u32;
         self.slots.unwrap_or_else(cores).max(1)
     }
 

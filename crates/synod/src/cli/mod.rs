@@ -223,6 +223,9 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
     {
         return failure.report();
     }
+    if let Err(error) = synod_net::cores::configured_cores() {
+        return Failure::WrongUse(error.to_string()).report();
+    }
     if cli.command.only_runs_jobs() {
         allocator::give_back_at_once();
     }

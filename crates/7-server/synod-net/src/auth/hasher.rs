@@ -177,7 +177,7 @@ fn digest_of(parts: &[&str]) -> Digest {
 
 /// How many passwords are worked on at a time.
 pub fn max_concurrent_hashes() -> usize {
-    std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
+    crate::cores::core_count().get().div_ceil(2)
 }
 
 /// Slows a client that retries in a loop, as bcrypt would.

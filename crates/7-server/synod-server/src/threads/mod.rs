@@ -8,12 +8,7 @@ pub(crate) use pool::Pool;
 pub(crate) use takeover::Takeover;
 pub(crate) use when_woken::poll_when_woken;
 
-use std::num::NonZeroUsize;
-
-/// The cores that this process may use, given its CPU affinity and its cgroup's quota.
-pub(crate) fn core_count() -> NonZeroUsize {
-    std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
-}
+use synod_net::cores::core_count;
 
 /// Whether cores are left beside the event loop, the storage engine and the kernel's network work.
 pub(crate) fn has_spare_cores() -> bool {
