@@ -71,7 +71,9 @@ impl DataFolder {
         create_dir_durably(path).map_err(unusable)?;
         fs::read_dir(path).map_err(unusable)?;
         let lock = FolderLock::take(path)?;
-        Ok(DataFolder { path: path.to_owned(), _lock: lock, _wal_lock: None })
+        // Jobs run in other working directories, and a program that embeds a node may change its own.
+        let path = std::path::absolute(path).map_err(unusable)?;
+        Ok(DataFolder { path, _lock: lock, _wal_lock: None })
     }
 
     /// The same, but only if there is nothing in it.
