@@ -4,6 +4,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use synod_resp::partition::Message;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use crate::notify::Notify;
@@ -16,7 +17,16 @@ pub(crate) struct Client {
     pub since: Instant,
     /// Notified when another task has changed `state`.
     pub notify: Notify,
+    /// Turns true when the session runs no further command, and has given up its subscriptions.
+    pub has_ended: watch::Sender<bool>,
     state: Mutex<ClientState>,
+}
+
+/// A `CLIENT UNBLOCK` that the blocked session has not acted on yet.
+pub(crate) struct Unblock {
+    pub with_error: bool,
+    /// Gets a message if the command has ended without a result, and is dropped otherwise.
+    pub done: oneshot::Sender<()>,
 }
 
 #[derive(Default)]
@@ -34,8 +44,7 @@ pub(crate) struct ClientState {
     pub is_blocked: bool,
     // This field and the following ones are written by other tasks.
     pub is_killed: bool,
-    /// Set by `CLIENT UNBLOCK`; true if the blocked command must reply with an error.
-    pub unblocked: Option<bool>,
+    pub unblocked: Option<Unblock>,
     pub messages: Vec<Message>,
     pub notices: Vec<Notice>,
     pub message_bytes: usize,
@@ -54,6 +63,7 @@ impl Client {
             addrs,
             since: Instant::now(),
             notify: Notify::default(),
+            has_ended: watch::Sender::new(false),
             state: Mutex::default(),
         }
     }

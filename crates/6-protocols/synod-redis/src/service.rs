@@ -138,7 +138,8 @@ impl RedisService {
     }
 
     pub(crate) fn clients(&self) -> Vec<Arc<Client>> {
-        locked(&self.registry).clients.values().cloned().collect()
+        let registry = locked(&self.registry);
+        registry.clients.values().filter(|client| !*client.has_ended.borrow()).cloned().collect()
     }
 
     /// Counts a connection that was closed because there are too many.

@@ -21,6 +21,7 @@ mod redis_objects;
 mod redis_pause;
 mod redis_rdb;
 mod redis_sentinel;
+mod redis_threads;
 mod redis_topology;
 mod released_shards;
 mod s3;

@@ -107,8 +107,12 @@ impl Session<'_> {
         }
         self.host.select(self.db);
         let reply = self.host.run(spec, words).await;
-        self.is_closing |=
-            spec.name == "acl|deluser" && self.host.access() == Access::Unauthenticated;
+        if spec.name == "acl|deluser" && matches!(reply, Reply::Int(1..)) {
+            self.is_closing |= self.host.access() == Access::Unauthenticated;
+            for user in &words[2..] {
+                Box::pin(self.kill(&["user".into(), user.clone()])).await?;
+            }
+        }
         if spec.name != "acl|log" || reply != Reply::OK {
             return Ok(reply);
         }

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Session, Words};
 use crate::Access;
+use crate::client::Unblock;
 use crate::partition_client::{CommandError, PartitionClient};
 
 impl Session<'_> {
@@ -22,11 +23,20 @@ impl Session<'_> {
         let done = self.wait(spec, words).await;
         let mut state = self.client.state();
         state.is_blocked = false;
-        match (state.unblocked.take(), done?) {
-            (_, Answer::Executed(executed)) => out.extend_from_slice(&executed.replies),
-            (Some(true), _) => return Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
-            _ if self.is_closing => {}
-            _ => Reply::NilArray.encode(self.protocol, out),
+        let unblock = state.unblocked.take();
+        if let Answer::Executed(executed) = done? {
+            out.extend_from_slice(&executed.replies);
+            return Ok(());
+        }
+        if let Some(Unblock { with_error, done }) = unblock {
+            // The client that asked may have disconnected.
+            _ = done.send(());
+            if with_error {
+                return Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".into());
+            }
+        }
+        if !self.is_closing {
+            Reply::NilArray.encode(self.protocol, out);
         }
         Ok(())
     }

@@ -1,17 +1,23 @@
 //! `CLIENT`: this connection, and the others of this node.
+//!
+//! Another connection may run on another thread. A command that ends or unblocks it therefore waits until it
+//! has acted, so that the caller's next command sees the effect.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_resp::commands::printable;
 use synod_resp::{Reply, number};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::{SYNTAX, Session, int, is};
-use crate::client::Client;
+use crate::client::{Client, Unblock};
 use crate::partition_client::CommandError;
 
 impl Session<'_> {
-    pub(super) fn client_command(
+    pub(super) async fn client_command(
         &mut self,
         sub: &str,
         args: &[Bytes],
@@ -23,14 +29,14 @@ impl Session<'_> {
                 return Ok(Some(self.client.state().name.clone()).filter(|n| !n.is_empty()).into());
             }
             ("list", _) => return self.list(args),
-            ("unblock", [id, how @ ..]) => return self.unblock(int(id)? as u64, how),
+            ("unblock", [id, how @ ..]) => return self.unblock(int(id)? as u64, how).await,
             ("kill", [address]) => {
                 let filters = ["addr".into(), address.clone(), "skipme".into(), "no".into()];
-                if self.kill(&filters)? == 0 {
+                if self.kill(&filters).await? == 0 {
                     return Err("ERR No such client".into());
                 }
             }
-            ("kill", _) => return self.kill(args).map(Reply::from),
+            ("kill", _) => return self.kill(args).await.map(Reply::from),
             ("setname", [name]) if name.iter().all(u8::is_ascii_graphic) => {
                 self.client.state().name = Bytes::copy_from_slice(name);
                 self.set_mode(self.mode.for_client_name(name));
@@ -68,10 +74,28 @@ impl Session<'_> {
         Ok(Reply::text(self.select(args, false)?.iter().map(|client| client.line()).collect()))
     }
 
-    fn kill(&self, args: &[Bytes]) -> Result<usize, CommandError> {
-        let chosen = self.select(args, true)?;
+    /// Closes the connections that pass all filters, and returns how many.
+    pub(super) async fn kill(&mut self, filters: &[Bytes]) -> Result<usize, CommandError> {
+        let mut chosen = self.select(filters, true)?;
+        let count = chosen.len();
+        chosen.retain(|client| client.id != self.client.id);
         chosen.iter().for_each(|client| client.kill());
-        Ok(chosen.len())
+        let service = &self.service;
+        let all_ended = async {
+            for client in &chosen {
+                // The sender is a part of `client`, so this cannot fail.
+                _ = client.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
+            }
+            service.subscriptions.wait_synced(None).await
+        };
+        tokio::select! {
+            biased;
+            _ = timeout(MAX_KILL_WAIT, all_ended) => {}
+            // Two clients may kill each other.
+            () = self.client.killed() => {}
+        }
+        self.is_closing |= chosen.len() < count;
+        Ok(count)
     }
 
     /// The clients that pass all filters.
@@ -105,18 +129,23 @@ impl Session<'_> {
         Ok(chosen)
     }
 
-    fn unblock(&self, id: u64, how: &[Bytes]) -> Result<Reply, CommandError> {
+    async fn unblock(&mut self, id: u64, how: &[Bytes]) -> Result<Reply, CommandError> {
         let with_error = match how {
             [] => false,
             [how] if is(how, "timeout") || is(how, "error") => is(how, "error"),
             _ => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
         };
-        let found = self.service.clients().into_iter().find(|c| c.id == id && c.state().is_blocked);
-        if let Some(client) = &found {
-            client.state().unblocked = Some(with_error);
-            client.notify.notify_one();
-        }
-        Ok(found.is_some().into())
+        let (done, outcome) = oneshot::channel();
+        let is_requested = self.service.client(id).is_some_and(|client| {
+            let mut state = client.state();
+            let is_waiting = state.is_blocked && state.unblocked.is_none();
+            if is_waiting {
+                state.unblocked = Some(Unblock { with_error, done });
+                client.notify.notify_one();
+            }
+            is_waiting
+        });
+        Ok((is_requested && outcome.await.is_ok()).into())
     }
 }
 
@@ -145,5 +174,8 @@ fn matches_filter(client: &Client, filter: &[u8], value: &Bytes) -> Result<bool,
         _ => return Err(SYNTAX.into()),
     })
 }
+
+/// A killed client first completes the command that it is running, which may be an endless script.
+const MAX_KILL_WAIT: Duration = Duration::from_secs(2);
 
 const TYPES: [&str; 6] = ["normal", "pubsub", "master", "primary", "replica", "slave"];

@@ -44,7 +44,7 @@ impl Session<'_> {
             "commandlog" => self.commandlog(sub, args)?,
             "latency" => self.latency(sub, args),
             "client" if sub == "no-touch" => self.no_touch(&args[0]).await?,
-            "client" => self.client_command(sub, args)?,
+            "client" => Box::pin(self.client_command(sub, args)).await?,
             "cluster" => self.cluster(sub, args).await?,
             "role" => self.role().await?,
             "pubsub" => self.local_pubsub(sub, args)?,
@@ -183,7 +183,7 @@ impl Session<'_> {
             );
         }
         if let Some(name) = name {
-            self.client_command("setname", name)?;
+            Box::pin(self.client_command("setname", name)).await?;
         }
         self.protocol = protocol;
         // A connection can be set up even while the leaders are unknown.

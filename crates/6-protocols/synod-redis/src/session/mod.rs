@@ -160,6 +160,7 @@ impl<'a> Session<'a> {
                 return;
             }
         }
+        self.end();
         drop(timeout(CLOSE_TIMEOUT, self.connection.close()).await);
     }
 
@@ -368,13 +369,21 @@ impl<'a> Session<'a> {
         all.iter().for_each(|topic| self.service.subscriptions.set(topic, &self.client, false));
         all
     }
+
+    /// Removes all that other clients can see of this one. Its last replies may still be unsent.
+    fn end(&mut self) {
+        self.unsubscribe_all();
+        self.set_monitor(false);
+        self.stop_tracking();
+        let mut state = self.client.state();
+        (state.is_blocked, state.unblocked) = (false, None);
+        self.client.has_ended.send_replace(true);
+    }
 }
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        self.unsubscribe_all();
-        self.set_monitor(false);
-        self.stop_tracking();
+        self.end();
         self.service.unregister(&self.client, self.lane);
     }
 }
