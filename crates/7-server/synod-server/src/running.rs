@@ -430,7 +430,8 @@ impl Startup<'_> {
                 .with_clock(handle.clock().clone()),
         );
         let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost)
-            .with_mandatory(self.authority.is_some());
+            .with_mandatory(self.authority.is_some())
+            .with_leader_status(node.node_loop.has_leader());
         let keep_deleted = protocols::keep_deleted(&self.extra.settings);
         let tables = synod_tables::Router::new(handle.clone()).with_keep_deleted(keep_deleted);
         let tables = node.reads.clone().attach(tables);

@@ -9,6 +9,7 @@ use synod_request::{Identity, Request, RequestError};
 use synod_state::auth::{
     AuthCommand, AuthQuestion, AuthRefusal, AuthRevision, PasswordHash, ROOT, TokenKey,
 };
+use tokio::sync::watch;
 
 use super::hasher::{FAILURE_DELAY, Hasher};
 use super::{Authenticator, tokens};
@@ -19,6 +20,7 @@ pub struct Passwords {
     authenticator: Arc<Authenticator>,
     hasher: Hasher,
     is_mandatory: bool,
+    has_leader: watch::Receiver<bool>,
     observer: OnceLock<Box<Observer>>,
 }
 
@@ -56,6 +58,7 @@ impl Passwords {
             authenticator,
             hasher: Hasher::new(cost),
             is_mandatory: false,
+            has_leader: watch::channel(true).1,
             observer: OnceLock::new(),
         }
     }
@@ -66,6 +69,13 @@ impl Passwords {
     #[must_use]
     pub fn with_mandatory(self, is_mandatory: bool) -> Self {
         Passwords { is_mandatory, ..self }
+    }
+
+    /// Lets root log in while this node has no leader, so that an operator can find out why.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_leader_status(self, has_leader: watch::Receiver<bool>) -> Self {
+        Passwords { has_leader, ..self }
     }
 
     pub(super) fn revision(&self) -> AuthRevision {
@@ -154,6 +164,14 @@ impl Passwords {
     /// Verifies the password, and returns the identity of its user. The audit log does not see it.
     #[doc(hidden)]
     pub async fn check(&self, name: &str, password: &str) -> Result<Identity, RequestError> {
+        let has_leader = *self.has_leader.borrow();
+        if name == ROOT
+            && !has_leader
+            && self.is_auth_enabled()
+            && let Some(root) = Box::pin(self.check_root_locally(password)).await?
+        {
+            return Ok(root);
+        }
         // After this linearizable read, the snapshot has every completed change.
         let question = AuthQuestion::Password { name: name.into() };
         match self.node.request(Request::AskAuth(question)).await {
@@ -161,6 +179,23 @@ impl Passwords {
             Err(error) => return Err(error),
         }
         self.verify_any(name, password, self.hashes_of(name)).await
+    }
+
+    /// Verifies root's password by this node's copy of the users. `None` if it is another one, which only a
+    /// leader can refuse, because it may be newer.
+    ///
+    /// The identity has the copy's revision. If the password has changed since, it can therefore do only what
+    /// a token from before the change can: read the stale state of nodes that have missed the change.
+    async fn check_root_locally(&self, password: &str) -> Result<Option<Identity>, RequestError> {
+        // After a restart, this read waits until the node has all the users that it had before.
+        self.node.request(Request::AskAuth(AuthQuestion::IsRoot)).await?;
+        match self.verify_any(ROOT, password, self.hashes_of(ROOT)).await {
+            Err(RequestError::Forbidden(_)) => {
+                audit::login_failed(ROOT, "the password is not the last that this node knows of");
+                Ok(None)
+            }
+            verified => verified.map(Some),
+        }
     }
 
     /// A login by this node's copy of the users, also while authentication is disabled.

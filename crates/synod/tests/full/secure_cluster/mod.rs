@@ -1,6 +1,7 @@
 //! `--secure`: the set-up, join tokens, renewals, and client certificates for single ports.
 
 mod damage;
+mod no_leader;
 pub mod nodes;
 mod ports;
 mod renewal;
