@@ -44,7 +44,7 @@ fn an_acl_file_moves_as_it_is_or_not_at_all() {
          DEL 1:cart -> NOPERM
          PUBLISH 1:cart x -> NOPERM
          AUTH secret -> OK
-         ACL LOG 1 -> count 1 reason channel context toplevel object 1:cart username app
+         ACL LOG 1 -> count 1 reason channel context toplevel object 1:cart username app <...>
          ACL SETUSER app <former -> OK
          ACL GETUSER app -> flags on passwords {HASH} commands +@all -del keys ~*:cart
          AUTH app former -> WRONGPASS"
@@ -100,7 +100,7 @@ fn an_application_cannot_reach_the_database_of_another() {
         "ACL SETUSER shop on >s ~* &* db=1 +@all -> OK
          CONFIG SET notify-keyspace-events EA -> OK",
     );
-    talk(listener, "AUTH shop s -> OK\nPSUBSCRIBE * -> psubscribe");
+    talk(listener, "AUTH shop s -> OK\nPSUBSCRIBE * -> psubscribe * 1");
     talk(admin, "SET a theirs -> OK");
     talk(
         shop,

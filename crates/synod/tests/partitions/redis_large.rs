@@ -37,7 +37,7 @@ fn script_kill_on_another_node_stops_a_script_and_rolls_it_back() {
     let script = std::thread::spawn(move || runner.receive());
     // An election would start the script again.
     wait_for("the end of the script", TIMEOUT, || {
-        talk(&mut killer, "INFO server -> # Server");
+        talk(&mut killer, "INFO server -> # Server<...>");
         killer.ask("SCRIPT KILL");
         script.is_finished().then_some(())
     });

@@ -20,8 +20,8 @@ fn used_node() -> Nodes {
 fn info_counts_what_clients_have_done() {
     let mut nodes = used_node();
     let (client, subscriber) = (&mut nodes.client(0), &mut nodes.client(0));
-    talk(subscriber, "CLIENT TRACKING ON -> OK\nSUBSCRIBE news -> subscribe");
-    talk(client, &format!("SET large {} -> OK\nGETDEL large -> x", "x".repeat(100_000)));
+    talk(subscriber, "CLIENT TRACKING ON -> OK\nSUBSCRIBE news -> subscribe news 1");
+    talk(client, &format!("SET large {0} -> OK\nGETDEL large -> {0}", "x".repeat(100_000)));
     // The reply of a connection's last write is stored too.
     talk(client, "SET a 2 -> OK");
     for (field, least, most) in [
@@ -62,8 +62,8 @@ fn slow_commands_are_logged_without_passwords() {
     talk(
         client,
         "CONFIG SET slowlog-log-slower-than -1 latency-monitor-threshold 0 -> OK
-         LATENCY LATEST -> command
-         LATENCY HISTOGRAM get -> get calls 1 histogram_usec
+         LATENCY LATEST -> command <...>
+         LATENCY HISTOGRAM get -> get calls 1 histogram_usec <...>
          LATENCY RESET -> 1
          SLOWLOG RESET -> OK
          SLOWLOG LEN -> 0",
@@ -122,7 +122,7 @@ fn memory_stats_agree_with_info_and_there_are_no_modules() {
     let nodes = Nodes::start(1);
     let mut client = nodes.client(0);
     assert_eq!(client.ask("MODULE LIST"), Reply::Array(Vec::new()));
-    talk(&mut client, "MSET a 1 b 2 -> OK\nMEMORY DOCTOR -> The keys take");
+    talk(&mut client, "MSET a 1 b 2 -> OK\nMEMORY DOCTOR -> The keys take <...>");
     let Reply::Array(stats) = client.ask("MEMORY STATS") else { panic!("not an array") };
     let has = |name: &'static str, value| {
         stats.chunks(2).any(|pair| pair == [name.into(), Reply::Int(value)])

@@ -9,9 +9,9 @@ fn a_sentinel_names_a_master_and_announces_the_next_one() {
     for listener in &mut listeners {
         talk(
             listener,
-            "SENTINEL MASTERS -> name mymaster ip 127.0.0.1 port
-             SENTINEL GET-MASTER-ADDR-BY-NAME cache -> 127.0.0.1
-             SUBSCRIBE +switch-master -> subscribe",
+            "SENTINEL MASTERS -> name mymaster ip 127.0.0.1 port <...>
+             SENTINEL GET-MASTER-ADDR-BY-NAME cache -> 127.0.0.1 <...>
+             SUBSCRIBE +switch-master -> subscribe +switch-master 1",
         );
     }
     let named = text(&nodes.client(0).call_until_executed(&["SENTINEL", "MASTER", "cache"]));

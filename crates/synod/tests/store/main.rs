@@ -35,6 +35,7 @@ mod standard_input;
 mod systemd;
 mod tasks;
 mod tasks_bad_records;
+mod tasks_compacted;
 mod tasks_model;
 mod tls;
 mod tls_cluster;

@@ -4,14 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use synod::client::{Embedded, Kv, Remote, RemoteOptions};
-use synod::server::{Server, ServerOptions, read_jobs};
+use synod::server::{Server, ServerOptions};
 use synod::tasks::{Limits, NewTask, Queue, Task, TaskCounts, TaskError, TaskState, WorkerOptions};
-use synod_base::Revision;
-use synod_client::{ClientError, retry_if_compacted};
-use synod_request::kv::{Command, PutRequest, Refusal};
-use synod_request::{Request, RequestError};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::etcd::Etcd;
 use tempfile::TempDir;
@@ -38,43 +33,6 @@ async fn tasks_are_done_over_an_etcd() {
     let folder = TempDir::new().unwrap();
     let Some(etcd) = Etcd::start(folder.path()) else { return };
     all(&Remote::new(&[etcd.endpoint()], RemoteOptions::default()).unwrap()).await;
-}
-
-#[tokio::test]
-async fn tasks_and_jobs_are_read_although_a_compaction_removes_the_first_revision() {
-    let data = TempDir::new().unwrap();
-    let server = Server::start(ServerOptions::new(data.path(), "n1")).unwrap();
-    let kv = Embedded::new(server.node().clone());
-    let queue = Queue::new(&kv, "mails").unwrap();
-    let id = queue.submit(NewTask::new("first")).await.unwrap();
-    assert_eq!(with_compaction(&kv, || queue.counts()).await.unwrap().ready, 1);
-    assert_eq!(with_compaction(&kv, || queue.list(TaskState::Ready, 9)).await.unwrap().len(), 1);
-    assert!(with_compaction(&kv, || queue.get(&id)).await.unwrap().is_some());
-    with_compaction(&kv, || read_jobs(&kv)).await.unwrap();
-    server.stop().unwrap();
-}
-
-#[tokio::test]
-async fn a_read_that_every_compaction_interrupts_ends_with_advice() {
-    let compacted = || RequestError::Refused(Refusal::Compacted { compacted: Revision(7) });
-    let read = || async { Err::<(), _>(ClientError::Request(compacted())) };
-    let error = retry_if_compacted(read, |error| Some(error)).await.unwrap_err().to_string();
-    assert!(error.contains("each of 5 attempts") && error.contains("--keep-history"), "{error}");
-}
-
-/// Compacts the revision at which a read has made its first request.
-async fn with_compaction<F: Future>(kv: &Embedded, start: impl Fn() -> F) -> F::Output {
-    // On a busy machine, the node can answer every request before this thread waits for it.
-    let mut reads = std::iter::repeat_with(|| Box::pin(start())).take(100_000);
-    let read = reads.find_map(|mut read| (&mut read).now_or_never().is_none().then_some(read));
-    let read = read.expect("some read waits for the node");
-    // The request may be answered after the first of these writes.
-    for _ in 0..3 {
-        let put = PutRequest { key: "other".into(), ..PutRequest::default() };
-        let revision = kv.put(put).await.unwrap().0.revision;
-        kv.node().request(Request::Write(Command::Compact { revision })).await.unwrap();
-    }
-    read.await
 }
 
 async fn all<K: Kv>(kv: &K) {

@@ -171,7 +171,11 @@ impl Client {
 
     /// The same, where nobody may listen.
     pub fn try_connect(port: u16) -> io::Result<Client> {
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+        Client::over(TcpStream::connect((Ipv4Addr::LOCALHOST, port))?)
+    }
+
+    /// Uses a connection that is already open.
+    pub fn over(stream: TcpStream) -> io::Result<Client> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
@@ -271,15 +275,28 @@ pub fn text(reply: &Reply) -> String {
     }
 }
 
-/// Each line is a command, an arrow, and how its reply begins.
+/// Each line is a command, an arrow, and its whole reply. For an error, its first words suffice, such as the
+/// code. In a reply that is not predictable, `<...>` stands for any text.
 #[track_caller]
 pub fn talk(client: &mut Client, lines: &str) {
     for line in lines.lines() {
         let (command, wanted) = line.trim().split_once(" -> ").expect("it has an arrow");
-        let printed = text(&client.call_until_executed(&Vec::from_iter(command.split(' '))));
-        assert!(printed.starts_with(wanted), "{command}: {printed:.300}");
+        let reply = client.call_until_executed(&Vec::from_iter(command.split(' ')));
+        let printed = text(&reply);
+        let is_error = matches!(reply, Reply::Error(_));
+        let is_expected =
+            fits(wanted, &printed) || is_error && fits(&format!("{wanted} {ANY_TEXT}"), &printed);
+        assert!(is_expected, "{command:.300}: expected {wanted:.300}, but got {printed:.600}");
     }
 }
+
+fn fits(pattern: &str, text: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once(ANY_TEXT) else { return pattern == text };
+    let Some(text) = text.strip_prefix(prefix) else { return false };
+    (0..=text.len()).any(|start| text.get(start..).is_some_and(|end| fits(rest, end)))
+}
+
+const ANY_TEXT: &str = "<...>";
 
 /// A value whose parts cannot be reordered unnoticed.
 pub fn large_value(mebibytes: usize) -> Vec<u8> {

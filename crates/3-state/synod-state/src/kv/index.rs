@@ -190,6 +190,8 @@ impl KeyIndex {
         let mut live = self.live.range::<[u8], _>(bounds).peekable();
         let mut deleted = with_deleted.then(|| self.deleted.range::<[u8], _>(bounds).peekable());
         std::iter::from_fn(move || {
+            #[cfg(test)]
+            tests::STEPS.set(tests::STEPS.get() + 1);
             let Some(deleted) = &mut deleted else { return live.next() };
             let first = deleted.next_if(|own| live.peek().is_none_or(|other| own.0 < other.0));
             first.or_else(|| live.next())
@@ -321,7 +323,19 @@ fn bounds(range: &KeyRange) -> Option<Bounds<'_>> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::sync::Arc;
+
+    use synod_storage::engine::MemoryEngine;
+
     use super::*;
+    use crate::kv::{Command, DeleteRangeRequest, Kv, PutRequest, TxnOp, TxnRequest};
+    use crate::tests::{apply, everything};
+
+    thread_local! {
+        /// Counts the steps of this thread's iterations over keys.
+        pub(super) static STEPS: Cell<usize> = const { Cell::new(0) };
+    }
 
     fn event_ref(revision: i64, kind: EventKind) -> EventRef {
         EventRef::new(EventId { revision: Revision(revision), sub: 0 }, kind, &KeyValue::default())
@@ -360,16 +374,30 @@ mod tests {
 
     #[test]
     fn only_a_range_at_an_older_revision_visits_deleted_keys() {
-        use EventKind::{Delete, Put};
-        let (mut index, state) = (KeyIndex::default(), history(&[(2, Put)]).state);
-        let events = [(b"ka", Put), (b"kb", Put), (b"kc", Put), (b"kb", Delete), (b"kc", Delete)];
-        for (revision, (key, kind)) in (2..).zip(events.into_iter().chain([(b"kc", Put)])) {
-            index.record(key, event_ref(revision, kind), state);
+        let engine = Arc::new(MemoryEngine::new());
+        let mut kv = Kv::open(engine.clone()).unwrap();
+        let mut steps_of = |command: Command| {
+            STEPS.set(0);
+            apply(&mut kv, &*engine, &command).unwrap();
+            STEPS.get()
+        };
+        let put = |key: String| Command::Put(PutRequest { key: key.into(), ..Default::default() });
+        let range = KeyRange::prefix("queue/");
+        let delete = Command::DeleteRange(DeleteRangeRequest { range, ..Default::default() });
+        let read_at = |revision| {
+            let success = vec![TxnOp::Range(everything(Revision(revision)))];
+            Command::Txn(TxnRequest { success, ..Default::default() })
+        };
+        for number in 0..1000 {
+            steps_of(put(format!("queue/{number}")));
         }
-        let all = KeyRange::prefix("k");
-        let at = |at| Vec::from_iter(index.range(&all, Revision(at)).map(|(key, _)| key[1]));
-        assert_eq!(at(7), b"ac");
-        assert_eq!(at(4), b"abc");
+        steps_of(delete.clone());
+        steps_of(put("queue/last".into()));
+
+        // One step finds the live key, and one the end.
+        assert_eq!(steps_of(read_at(0)), 2);
+        assert_eq!(steps_of(read_at(500)), 1002);
+        assert_eq!(steps_of(delete), 2);
     }
 
     #[test]

@@ -41,7 +41,7 @@ fn clients_that_together_or_alone_exceed_the_share_take_turns() {
 fn subscribers_that_do_not_read_are_disconnected_and_one_that_reads_gets_everything() {
     let nodes = Nodes::start_with(1, BUDGET);
     let mut subscribers = [(); 20].map(|()| nodes.client(0));
-    subscribers.iter_mut().for_each(|client| talk(client, "subscribe c -> subscribe"));
+    subscribers.iter_mut().for_each(|client| talk(client, "subscribe c -> subscribe c 1"));
     let (mut publisher, text) = (nodes.client(0), "x".repeat(50_000));
     // Half of what a single subscriber may fall behind.
     for _ in 0..320 {
