@@ -12,6 +12,7 @@ mod coordination;
 mod etcd;
 mod files;
 mod gateway;
+mod login;
 mod mysql;
 mod redis;
 mod settings;
@@ -31,7 +32,10 @@ use crate::sql_support::Server;
 pub use address::{Address, PROTOCOLS};
 pub use client::{Client, in_parallel};
 pub use gateway::Backend;
+pub use login::Login;
+pub use redis::connect as connect_to_redis;
 pub use target::Target;
+pub use topics::connect as connect_to_kafka;
 pub use writers::Writers;
 
 pub const TABLE: &str = "orders";
@@ -171,7 +175,13 @@ pub fn prepare_apis(cli: Cli, address: &Address, database: &Server) -> Vec<Kind>
     }
     cli("feeds create sales --table sales --topic changes");
     cli("tasks partitions mails 2");
-    eventually("the bucket", || address::request(&address.s3, "PUT", "/bucket", ""));
+    if let Some(login) = &address.login {
+        let key = address.objects("access-keys create root --json").remove(0);
+        let key =
+            ["access_key_id", "secret_access_key"].map(|name| target::text(&key, name).into());
+        login.access_key.set(key).expect("the workloads are prepared once");
+    }
+    eventually("the bucket", || address.s3_request("PUT", "/bucket", ""));
     mysql::prepare(cli, address, database);
     [&prepare_basic(cli), FURTHER].concat()
 }

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::port::Ports;
 use crate::process::Process;
-use crate::{TIMEOUT, synod, wait_for};
+use crate::{TIMEOUT, configuration, synod, wait_for};
 
 /// A node: its name, its ports, its folder, and the process if one runs.
 #[derive(Debug)]
@@ -51,11 +51,16 @@ impl Node {
         self.folder.join(&self.name)
     }
 
-    /// What starts it.
+    /// The command that starts it, in the test's configuration.
     pub fn command(&self) -> Command {
         let server = synod(&["server", "--stop-with-stdin", "--name", &self.name]);
         let mut command = wrapped(&self.wrapper, server);
-        command.arg("--data").arg(self.data());
+        configuration::add_data_flag(&mut command, &self.data());
+        if !self.arguments.iter().any(|argument| argument.starts_with("--wal-dir"))
+            && let Some(wal_dir) = configuration::wal_dir(&self.data())
+        {
+            command.arg("--wal-dir").arg(wal_dir);
+        }
         command.args(["--listen-client", &self.client(), "--listen-peer", &self.peer()]);
         command.args(&self.arguments);
         command

@@ -10,6 +10,7 @@ pub mod apache_kafka;
 pub mod certificates;
 pub mod clients;
 pub mod cluster;
+pub mod configuration;
 pub mod etcd;
 pub mod etcdctl;
 pub mod greeting;
@@ -31,6 +32,7 @@ pub mod s3_port;
 pub mod shell;
 pub mod slow_disk;
 pub mod text;
+pub mod tls_tunnel;
 pub mod unpack;
 pub mod web_client;
 

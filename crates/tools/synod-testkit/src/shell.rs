@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::{TIMEOUT, binary, leave_out};
+use crate::{TIMEOUT, binary, configuration, leave_out};
 
 /// The text of a file, by its path in the repository.
 pub fn page(path: &str) -> String {
@@ -84,6 +84,7 @@ impl Shell {
         symlink(binary().canonicalize().unwrap(), debug.join("synod")).unwrap();
 
         bash.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
+        bash.envs(configuration::variables());
         bash.env("HOME", directory.path()).env("TMPDIR", directory.path());
         // Makes redis-cli format its replies as it does in a terminal.
         bash.env("FAKETTY", "1");

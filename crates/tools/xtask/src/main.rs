@@ -35,6 +35,12 @@ enum Command {
     Bench(launch::Forwarded),
     /// Check format, project rules, lints and tests. Changes no file.
     Check(check::Arguments),
+    /// Print the configuration that a seed chooses for a step of .ci/run, as arguments of `env`.
+    Configuration {
+        step: String,
+        #[arg(long, env = "SYNOD_SEED")]
+        seed: Option<u32>,
+    },
     /// Search the real binary for faults under damage, power loss, exhaustion and age.
     Faults(test::faults::Arguments),
     /// Format the code and apply the lints' suggestions.
@@ -83,6 +89,7 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Bench(arguments) => launch::bench(&arguments),
         Command::Check(arguments) => check::check(&arguments),
+        Command::Configuration { step, seed } => test::configuration::print_for_step(&step, seed),
         Command::Faults(arguments) => test::faults::faults(&arguments),
         Command::Fix => check::fix(),
         Command::Licenses { directory, features } => {

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use synod_resp::Reply;
-use synod_testkit::redis;
 
 use super::cluster::Cluster;
 use super::node::Node;
 use super::trial::Trial;
-use crate::workloads::{Address, Failure, eventually, retry};
+use crate::workloads::{Address, Failure, connect_to_redis, eventually, retry};
 
 /// Many entries pass through a collection that keeps one. Finding that one must not get more expensive.
 #[test]
@@ -30,7 +29,7 @@ fn reads_after_deletions() {
     address.cli("tables create queue");
     let last = json!({ "write": [{ "put": 1_000_000_000, "value": "waiting" }] });
     eventually("the last row", || address.post("tables/queue/txn", &last));
-    let mut redis = redis::Client::connect(address.redis_port);
+    let mut redis = node.redis();
     redis.call_until_executed(&["ZADD", "set", "inf", "last"]);
     redis.call_until_executed(&["HSET", "hash", "last", "waiting"]);
     let mut cost = || {
@@ -71,7 +70,7 @@ fn add_and_delete(address: &Address, read: &str, first: usize) {
         "HGETALL" => ["HSET hash N job", "HDEL hash N"],
         _ => ["SET N job", "DEL N"],
     };
-    let mut redis = redis::Client::connect(address.redis_port);
+    let mut redis = connect_to_redis(address).unwrap();
     for step in steps {
         for number in first..first + 1000 {
             redis.send(&Vec::from_iter(step.replace('N', &number.to_string()).split(' ')));

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use synod_testkit::cluster::wrapped;
 use synod_testkit::synod;
 
-use super::cluster::{Cluster, copy, remove};
+use super::cluster::{Cluster, copy};
 use super::disk::Disk;
 use super::file_damage::{BACKUP_FILES, DAMAGES, Damage, files, files_of_kind};
 use super::trial::Trial;
@@ -71,7 +71,7 @@ fn power_loss() {
     }
     for count in [trial.random.usize(1..40), trial.random.usize(40..200), usize::from(u16::MAX)] {
         cluster.kill();
-        remove(&cluster.nodes[0].data());
+        cluster.nodes[0].erase();
         let disk = Disk::of(&mut cluster.nodes[0]);
         disk.cut_before_sync(count, "*");
         let (restored, cut) = (location.restore(&cluster, &location.path), disk.take_cut());
@@ -116,7 +116,7 @@ pub struct Location {
 
 impl Location {
     fn create(&self, cluster: &Cluster, wrapper: &[String]) -> Result<(), String> {
-        let create = synod(&["backups", "create", "--endpoints", &cluster.nodes[0].address.client]);
+        let create = synod(&cluster.nodes[0].address.arguments("backups create"));
         let mut create = wrapped(wrapper, create);
         create.args(self.is_incremental.then_some("--incremental"));
         run(create.arg(&self.path).args(&self.key_flag))
@@ -126,7 +126,7 @@ impl Location {
     pub fn restore(&self, cluster: &Cluster, source: &Path) -> Result<(), String> {
         let time = format!("--restore-time={}", std::time::UNIX_EPOCH.elapsed().unwrap().as_secs());
         cluster.nodes.iter().try_for_each(|node| {
-            remove(&node.data());
+            node.erase();
             let mut restore = node.command(&["backups", "restore", &cluster.members_flag(), &time]);
             run(restore.arg(source).args(&self.key_flag))
         })

@@ -2,13 +2,17 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::{fs, mem};
 
+use synod_testkit::configuration;
 use tempfile::TempDir;
 
 use super::node::Node;
 use crate::sql_support::Server;
-use crate::workloads::{self, Client, Failure, Kind, Result, Writers, eventually, in_parallel};
+use crate::workloads::{
+    self, Client, Failure, Kind, Login, Result, Writers, eventually, in_parallel,
+};
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
@@ -33,6 +37,12 @@ impl Cluster {
             "--max-request-bytes=3000000",
         ]);
         cluster.add_flags(flags);
+        if configuration::is_secure() {
+            let login = Arc::new(Login::create(cluster.directory.path()));
+            let key = format!("--authority-key={}", login.authority_key.display());
+            cluster.add_flags(&["--secure", &key]);
+            cluster.nodes.iter_mut().for_each(|node| node.address.secure(&login));
+        }
         cluster
     }
 
@@ -157,13 +167,13 @@ impl Cluster {
 
     /// Copies the data directories of the stopped nodes.
     pub fn save(&self, image: &str) {
-        self.nodes.iter().for_each(|node| copy(&node.data(), &self.path(image).join(&node.name)));
+        self.nodes.iter().for_each(|node| node.save(&self.path(image).join(&node.name)));
     }
 
     /// Kills the nodes, and returns their data directories to a saved state.
     pub fn load(&mut self, image: &str) {
         self.kill();
-        self.nodes.iter().for_each(|node| copy(&self.path(image).join(&node.name), &node.data()));
+        self.nodes.iter().for_each(|node| node.load(&self.path(image).join(&node.name)));
     }
 }
 

@@ -7,10 +7,12 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use synod_testkit::{TIMEOUT, redis, wait_for};
+use synod_testkit::{TIMEOUT, configuration, wait_for};
 
 use super::cluster::Cluster;
-use super::file_damage::{DAMAGES, Damage, MEMBER_FILES, NODE_FILES, files, files_of_kind};
+use super::file_damage::{
+    DAMAGES, Damage, MEMBER_FILES, NODE_FILES, SECURE_FILES, files, files_of_kind,
+};
 use super::power_loss::{WRITES_UNTIL_BYPASS, bypassing_client};
 use super::trial::Trial;
 use crate::workloads::{Failure, Kind, eventually, retry};
@@ -29,7 +31,8 @@ const STARTS: usize = 3;
 
 fn run(size: usize, kinds: &[&str], check: fn(&mut Cluster, &Path)) {
     let (mut trial, mut cluster) = (Trial::new(), Cluster::new(size, &[]));
-    let (kind, crashes) = (trial.choose(kinds), trial.choose(&[false, true]));
+    let kinds = [kinds, if configuration::is_secure() { SECURE_FILES } else { &[] }].concat();
+    let (kind, crashes) = (trial.choose(&kinds), trial.choose(&[false, true]));
     prepare_images(&mut cluster, kind, crashes);
     cluster.add_flags(&["--scrub-every=2s"]);
     let [older, newest] = ["older/n0", "newest/n0"].map(|image| cluster.path(image));
@@ -62,7 +65,7 @@ fn run(size: usize, kinds: &[&str], check: fn(&mut Cluster, &Path)) {
 /// Saves the data directories at two points in time.
 fn prepare_images(cluster: &mut Cluster, kind: &str, crashes: bool) {
     cluster.populate();
-    redis::Client::connect(cluster.nodes[0].address.redis_port).call_until_executed(&["BGSAVE"]);
+    cluster.nodes[0].redis().call_until_executed(&["BGSAVE"]);
     wait_for("dump.rdb", TIMEOUT, || cluster.nodes[0].data().join("dump.rdb").metadata().ok());
     cluster.add_bulk_data();
     cluster.stop();

@@ -71,11 +71,11 @@ __attribute__((constructor)) static void initialize(void) {
     bad_offset = read_control("unreadable", bad_id);
 }
 
-// Returns whether this is a file or directory of the volume.
+// Returns whether this is a file, directory or symbolic link of the volume.
 static bool identify(int fd, struct file *file) {
     struct statx *stat = &file->stat;
     if (!volume || statx(fd, "", AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, stat) != 0) return false;
-    if (!S_ISREG(stat->stx_mode) && !S_ISDIR(stat->stx_mode)) return false;
+    if (!S_ISREG(stat->stx_mode) && !S_ISDIR(stat->stx_mode) && !S_ISLNK(stat->stx_mode)) return false;
     // The time of birth distinguishes the uses of one inode number.
     long long born = stat->stx_btime.tv_sec * 1000000000LL + stat->stx_btime.tv_nsec;
     sprintf(file->id, "%llu-%lld", stat->stx_ino, stat->stx_mask & STATX_BTIME ? born : 0);
@@ -131,11 +131,11 @@ static bool save_entries(const struct file *directory) {
     bool is_stable = true;
     for (struct dirent *entry; is_stable && (entry = readdir(entries));) {
         if (!strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..")) continue;
-        require(entry->d_type == DT_REG || entry->d_type == DT_DIR, "only files and directories are supported");
+        require(entry->d_type == DT_REG || entry->d_type == DT_DIR || entry->d_type == DT_LNK, "a special file");
         struct file child;
-        int fd = openat(dirfd(entries), entry->d_name, O_PATH | O_CLOEXEC);
+        int fd = openat(dirfd(entries), entry->d_name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
         is_stable = identify(fd, &child);
-        if (is_stable && entry->d_type == DT_REG)
+        if (is_stable && entry->d_type != DT_DIR)
             is_stable = linkat(AT_FDCWD, child.link, state, child.id, AT_SYMLINK_FOLLOW) == 0 || errno == EEXIST;
         if (is_stable) fprintf(list, "%c %s %s\n", entry->d_type == DT_DIR ? 'd' : 'f', child.id, entry->d_name);
         close(fd);

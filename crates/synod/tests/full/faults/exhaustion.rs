@@ -2,7 +2,7 @@
 //! cluster recovers by itself.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,7 +16,10 @@ use synod_testkit::test_name;
 
 use super::cluster::{Cluster, remove};
 use super::trial::Trial;
-use crate::workloads::{Backend, Client, Failure, eventually, in_parallel, retry};
+use crate::workloads::{
+    Backend, Client, Failure, Result, connect_to_kafka, connect_to_redis, eventually, in_parallel,
+    retry,
+};
 
 /// The workloads that take large values.
 const FILLERS: [&str; 8] =
@@ -119,7 +122,7 @@ fn descriptors() {
 
     trial.announce(&format!("the descriptors, used up on the {port} port"));
     let connect = |_| TcpStream::connect_timeout(&address.parse().unwrap(), Duration::from_secs(3));
-    let idle = Vec::from_iter((0..700).map(connect).map_while(Result::ok));
+    let idle = Vec::from_iter((0..700).map(connect).map_while(io::Result::ok));
     assert!(idle.len() >= 600, "only {} connections were made", idle.len());
     in_parallel(&mut connected, |client| {
         client.require_writes(25);
@@ -148,9 +151,8 @@ fn memory() {
     let before = cluster.nodes[0].process().resident_bytes();
 
     trial.announce(&format!("the memory, used up by readers of {kind}"));
-    let (address, request) = large_read(&client);
     let stalled = Vec::from_iter((0..100).map(|_| {
-        let mut stream = TcpStream::connect(&address).unwrap();
+        let (mut stream, request) = eventually("a connection", || large_read(&client));
         stream.write_all(&request.repeat(20)).unwrap();
         stream
     }));
@@ -167,27 +169,30 @@ fn memory() {
     cluster.finish();
 }
 
-/// A request for this client's values, and the port to send it to.
-fn large_read(Client { kind, target, .. }: &Client) -> (String, Vec<u8>) {
+/// A new connection, and a request for this client's values to send over it.
+fn large_read(Client { kind, target, .. }: &Client) -> Result<(TcpStream, Vec<u8>)> {
     let (address, key) = (&target.address, target.key(9));
-    let http = |port: &String, line: String, body: &str| {
-        let headers = format!("Host: {port}\r\nContent-Length: {}", body.len());
-        (port.clone(), format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").into_bytes())
+    let http = |port: &str, method: &str, path: &str, body: &str| {
+        let credentials = address.credentials(port, method, path)?;
+        let headers = format!("{credentials}Host: {port}\r\nContent-Length: {}", body.len());
+        let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
+        Ok((address.connect(port)?, request.into_bytes()))
     };
     match kind.name {
         "etcd" => {
             let all_keys = r#"{"key": "AA==", "range_end": "AA=="}"#;
-            http(&address.client, "POST /v3/kv/range".into(), all_keys)
+            http(&address.client, "POST", "/v3/kv/range", all_keys)
         }
-        "rows" => http(&address.client, "GET /synod/v1/tables/orders/rows".into(), ""),
-        "consul-keys" => http(&address.client, format!("GET /v1/kv/{}?recurse", target.name), ""),
-        "s3" => http(&address.s3, format!("GET /bucket/{key}"), ""),
-        "redis-strings" => {
-            (format!("127.0.0.1:{}", address.redis_port), format!("GET {key}\r\n").into())
+        "rows" => http(&address.client, "GET", "/synod/v1/tables/orders/rows", ""),
+        "consul-keys" => {
+            http(&address.client, "GET", &format!("/v1/kv/{}?recurse", target.name), "")
         }
+        "s3" => http(&address.s3, "GET", &format!("/bucket/{key}"), ""),
+        "redis-strings" => Ok((connect_to_redis(address)?.stream, format!("GET {key}\r\n").into())),
         _ => {
             let fetch = encode_request(&fetch_request(&target.name, 0), 11, 1);
-            (address.kafka.clone(), [&(fetch.len() as u32).to_be_bytes(), &fetch[..]].concat())
+            let frame = [&(fetch.len() as u32).to_be_bytes(), &fetch[..]].concat();
+            Ok((connect_to_kafka(address, &address.kafka)?.0, frame))
         }
     }
 }

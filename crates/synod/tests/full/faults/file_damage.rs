@@ -32,6 +32,9 @@ pub const NODE_FILES: &[&str] = &[
 /// A member of a larger cluster also has these.
 pub const MEMBER_FILES: &[&str] = &["peer-urls.txt"];
 
+/// A node with `--secure` also has these.
+pub const SECURE_FILES: &[&str] = &["pki/client/*", "pki/*"];
+
 pub const BACKUP_FILES: &[&str] = &["*.backup", "pieces/*.piece"];
 
 /// Files that are empty, or exist only during an operation, so that a trial cannot count on them.
@@ -48,7 +51,7 @@ const TEMPORARY_FILES: &[&str] = &[
 
 /// The relative paths of a directory's files of one kind, newest last. Fails if any file is of no known kind.
 pub fn files_of_kind(directory: &Path, kind: &str) -> Vec<PathBuf> {
-    let kinds = [TEMPORARY_FILES, NODE_FILES, MEMBER_FILES, BACKUP_FILES].concat();
+    let kinds = [TEMPORARY_FILES, NODE_FILES, MEMBER_FILES, SECURE_FILES, BACKUP_FILES].concat();
     let mut files = files(directory);
     files.retain(|file| match kinds.iter().find(|own| matches(own, file.to_str().unwrap())) {
         Some(own) => *own == kind && directory.join(file).metadata().unwrap().len() > 0,
@@ -64,6 +67,8 @@ pub fn files(directory: &Path) -> Vec<PathBuf> {
     for name in fs::read_dir(directory).unwrap().map(|own| PathBuf::from(own.unwrap().file_name()))
     {
         match directory.join(&name) {
+            // This link leads from a dedicated WAL directory back to the data directory.
+            path if path.is_symlink() && name == Path::new("owner") => {}
             path if path.is_dir() => all.extend(files(&path).iter().map(|file| name.join(file))),
             _ => all.push(name),
         }

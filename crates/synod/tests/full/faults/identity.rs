@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use synod_testkit::{TIMEOUT, wait_for};
 
 use super::backups::Location;
-use super::cluster::{Cluster, copy, remove};
+use super::cluster::Cluster;
 use super::file_damage::files;
+use super::node::Node;
 use super::trial::Trial;
 use crate::workloads::{Failure, retry};
 
@@ -33,7 +34,7 @@ fn directories() {
     cluster.nodes[0].address.cli("put owner earlier");
     cluster.stop();
     cluster.save("earlier");
-    cluster.nodes.iter().for_each(|node| remove(&node.data()));
+    cluster.nodes.iter().for_each(Node::erase);
     cluster.populate();
     for image in ["older", "newest"] {
         cluster.write(2);
@@ -46,9 +47,9 @@ fn directories() {
     let wrong = 0..sources.len();
     for (index, source) in wrong.clone().zip(sources) {
         cluster.nodes[index].kill();
-        let data = cluster.nodes[index].data();
-        fs::rename(&data, data.with_extension("own")).unwrap();
-        source.iter().for_each(|source| copy(&cluster.path(source), &data));
+        let node = &cluster.nodes[index];
+        node.save(&cluster.path("correct").join(&node.name));
+        source.map_or_else(|| node.erase(), |source| node.load(&cluster.path(source)));
     }
     if others_restart {
         cluster.kill();
@@ -72,10 +73,13 @@ fn directories() {
         cluster.nodes[2].require_problem(&["n0"]);
         for (index, source) in wrong.zip(sources) {
             cluster.nodes[index].kill();
-            let data = cluster.nodes[index].data();
+            let node = &cluster.nodes[index];
             let is_stored = |file: &PathBuf| file.starts_with("engine/coordination/tables");
-            assert!(source.is_none() || files(&data).iter().any(is_stored), "the data was deleted");
-            copy(&data.with_extension("own"), &data);
+            assert!(
+                source.is_none() || files(&node.data()).iter().any(is_stored),
+                "the data was deleted"
+            );
+            node.load(&cluster.path("correct").join(&node.name));
         }
     }
     let is_foreign = sources.iter().flatten().any(|source| source.starts_with("earlier"));
@@ -114,7 +118,7 @@ fn other_systems() {
     for (system, names) in systems {
         trial.check(&format!("the data directory of {system}"), |_| {
             node.kill();
-            remove(&node.data());
+            node.erase();
             let paths = Vec::from_iter(names.iter().map(|name| node.data().join(name)));
             for path in &paths {
                 fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -148,7 +152,7 @@ fn backup_location() {
     let own = backups(&location.path);
 
     trial.announce(&format!("a shared backup location; the same configuration: {is_recreated}"));
-    cluster.nodes.iter().for_each(|node| remove(&node.data()));
+    cluster.nodes.iter().for_each(Node::erase);
     let mut second = Cluster::new(size, flags);
     let other = if is_recreated { &mut cluster } else { &mut second };
     other.start();

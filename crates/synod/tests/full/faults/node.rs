@@ -1,6 +1,7 @@
 //! A node with all its ports open, which may refuse to start or stop by itself.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -8,15 +9,16 @@ use serde_json::Value;
 use synod_testkit::cluster::wrapped;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{TIMEOUT, synod, wait_for};
+use synod_testkit::{TIMEOUT, configuration, redis, synod, wait_for};
 
-use crate::workloads::{Address, Failure, PROTOCOLS, Result, eventually};
+use super::cluster::{copy, remove};
+use crate::workloads::{Address, Failure, PROTOCOLS, Result, connect_to_redis, eventually};
 
 pub struct Node {
     pub name: String,
     pub address: Address,
     pub peer: String,
-    /// It contains the data directory.
+    /// It contains the data directory, and any directory of `--wal-dir`.
     pub volume: PathBuf,
     pub flags: Vec<String>,
     /// A program, with arguments, that becomes the server.
@@ -32,6 +34,8 @@ impl Node {
         let listeners = (0..).zip(PROTOCOLS.into_iter().chain(["client", "peer"]));
         let flags = listeners.map(|(at, name)| format!("--listen-{name}={}", ports.address(at)));
         let volume = directory.join(&name);
+        let wal_dir = format!("--wal-dir={}", volume.join(WAL_DIR).display());
+        let flags = flags.chain(configuration::has_wal_dir().then_some(wal_dir));
         fs::create_dir(&volume).unwrap();
         Node {
             name,
@@ -49,10 +53,44 @@ impl Node {
         self.volume.join("data")
     }
 
+    /// Copies the stopped node's data directory. The copy contains the log, wherever the node keeps it.
+    pub fn save(&self, image: &Path) {
+        copy(&self.data(), image);
+        let wal = image.join("wal");
+        if wal.is_symlink() {
+            fs::remove_file(&wal).unwrap();
+            copy(&self.volume.join(WAL_DIR), &wal);
+            fs::remove_file(wal.join("owner")).unwrap();
+        }
+    }
+
+    /// Gives the stopped node the data that it or another node has saved.
+    pub fn load(&self, image: &Path) {
+        self.erase();
+        copy(image, &self.data());
+        if configuration::has_wal_dir() {
+            let (link, wal_dir) = (self.data().join("wal"), self.volume.join(WAL_DIR));
+            fs::rename(&link, &wal_dir).unwrap();
+            symlink(&wal_dir, link).unwrap();
+            symlink(self.data(), wal_dir.join("owner")).unwrap();
+        }
+    }
+
+    /// Removes the stopped node's data and log.
+    pub fn erase(&self) {
+        remove(&self.data());
+        remove(&self.volume.join(WAL_DIR));
+    }
+
+    /// Waits for a connection to its Redis port.
+    pub fn redis(&self) -> redis::Client {
+        eventually("the Redis port", || connect_to_redis(&self.address))
+    }
+
     /// A command of the binary that works on this node's data directory.
     pub fn command(&self, words: &[&str]) -> Command {
         let mut command = wrapped(&self.wrapper, synod(words));
-        command.args(["--name", &self.name]).arg("--data").arg(self.data());
+        configuration::add_data_flag(command.args(["--name", &self.name]), &self.data());
         command
     }
 
@@ -129,3 +167,5 @@ impl Node {
         });
     }
 }
+
+const WAL_DIR: &str = "wal-disk";

@@ -122,7 +122,7 @@ fn snapshots() {
 fn first_start() {
     let (mut trial, mut cluster) = (Trial::new(), Cluster::new(1, &[]));
     for _ in 0..10 {
-        super::cluster::remove(&cluster.nodes[0].data());
+        cluster.nodes[0].erase();
         cluster.clients.clear();
         cluster.add_clients(&[Kind::named("etcd")]);
         cut_during_start(&mut trial, &mut cluster);

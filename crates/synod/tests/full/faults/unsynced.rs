@@ -27,11 +27,11 @@ pub enum Loss {
 
 pub const LOSSES: [Loss; 4] = [Loss::All, Loss::Torn, Loss::Contents, Loss::Entries];
 
-/// For each name, `f ID` or `d ID`.
+/// For each name, `f ID` or `d ID`. A symbolic link counts as a file that never changes.
 type Entries = BTreeMap<String, String>;
 
 pub fn id(path: &Path) -> String {
-    let metadata = path.metadata().unwrap();
+    let metadata = path.symlink_metadata().unwrap();
     let born = metadata.created().map_or(0, |at| at.duration_since(UNIX_EPOCH).unwrap().as_nanos());
     format!("{}-{born}", metadata.ino())
 }
@@ -55,11 +55,12 @@ fn save_entries(directory: &Path, state: &Path, extension: &str) {
     let mut lines = String::new();
     for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
         let (path, name) = (entry.path(), entry.file_name());
-        let (id, kind) = (id(&path), if path.is_dir() { 'd' } else { 'f' });
+        let is_directory = entry.file_type().unwrap().is_dir();
+        let (id, kind) = (id(&path), if is_directory { 'd' } else { 'f' });
         lines += &format!("{kind} {id} {}\n", name.display());
-        if path.is_dir() {
+        if is_directory {
             save_entries(&path, state, extension);
-        } else if !state.join(&id).exists() {
+        } else if state.join(&id).symlink_metadata().is_err() {
             fs::hard_link(path, state.join(id)).unwrap();
         }
     }

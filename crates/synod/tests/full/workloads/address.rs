@@ -3,12 +3,13 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
+use std::sync::Arc;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_testkit::port::Ports;
-use synod_testkit::{TIMEOUT, refused, succeed, synod};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, tls_tunnel};
 
-use super::{Failure, Result};
+use super::{Failure, Login, Result};
 
 /// The ports besides the client port, as in `--listen-redis`.
 pub const PROTOCOLS: [&str; 5] = ["redis", "kafka", "mysql", "s3", "gateway"];
@@ -22,13 +23,37 @@ pub struct Address {
     pub mysql: String,
     pub s3: String,
     pub gateway: String,
+    /// Only a secure cluster has one.
+    pub login: Option<Arc<Login>>,
+    /// The command line's flags for this node.
+    flags: Vec<String>,
 }
 
 impl Address {
     /// The ports are in the order of [`PROTOCOLS`].
     pub fn new(client: String, ports: &Ports) -> Address {
         let [kafka, mysql, s3, gateway] = [1, 2, 3, 4].map(|index| ports.address(index));
-        Address { client, redis_port: ports.number(0), kafka, mysql, s3, gateway }
+        let (redis_port, flags) = (ports.number(0), vec![format!("--endpoints={client}")]);
+        Address { client, redis_port, kafka, mysql, s3, gateway, login: None, flags }
+    }
+
+    /// From now on, all requests use TLS and are root's.
+    pub fn secure(&mut self, login: &Arc<Login>) {
+        self.flags.push(format!("--cacert={}", login.ca_file.display()));
+        self.flags.push(format!("--user={}", login.user()));
+        self.login = Some(login.clone());
+    }
+
+    /// Connects to a port of any node of the cluster.
+    pub fn connect(&self, port: &str) -> Result<TcpStream> {
+        let stream = match &self.login {
+            Some(login) => tls_tunnel::connect(port, &login.tls),
+            None => TcpStream::connect(port),
+        };
+        let stream = stream.map_err(Failure::rejected)?;
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
+        Ok(stream)
     }
 
     /// Runs a command of the binary under test, and returns its standard output.
@@ -66,14 +91,54 @@ impl Address {
         refused(&self.arguments(command), 1)
     }
 
-    fn arguments<'a>(&'a self, command: &'a str) -> Vec<&'a str> {
-        command.split(' ').chain(["--endpoints", &self.client]).collect()
+    /// The words of a command, and the flags that lead it to this node.
+    pub fn arguments<'a>(&'a self, command: &'a str) -> Vec<&'a str> {
+        command.split(' ').chain(self.flags.iter().map(String::as_str)).collect()
     }
 
-    /// A [`request`] to the client port. A relative path is below `/synod/v1`.
+    /// Sends a request to the client port once. A relative path is below `/synod/v1`. Returns the response's
+    /// body, or `None` for an object or lease that does not exist.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Result<Option<String>> {
         let base = if path.starts_with('/') { "" } else { "/synod/v1/" };
-        request(&self.client, method, &format!("{base}{path}"), body)
+        self.send(&self.client, &self.client, method, &format!("{base}{path}"), body)
+    }
+
+    /// The same for the S3 port.
+    pub fn s3_request(&self, method: &str, path: &str, body: &str) -> Result<Option<String>> {
+        self.send(&self.s3, &self.s3, method, path, body)
+    }
+
+    /// The same for the start page of a service behind the gateway.
+    pub fn gateway_request(&self, service: &str) -> Result<Option<String>> {
+        self.send(&self.gateway, service, "GET", "/", "")
+    }
+
+    /// The header lines that identify the sender of a request to this port.
+    pub fn credentials(&self, port: &str, method: &str, path: &str) -> Result<String> {
+        Ok(match &self.login {
+            Some(login) if port == self.s3 => login.s3_headers(port, method, path),
+            Some(login) if path.starts_with("/v3/kv/") => {
+                let user = json!({ "name": "root", "password": login.password });
+                let reply = self.post("/v3/auth/authenticate", &user).map_err(Failure::rejected)?;
+                format!("Authorization: {}\r\n", reply["token"].as_str().unwrap())
+            }
+            Some(login) if port == self.client => login.basic_header(),
+            _ => String::new(),
+        })
+    }
+
+    fn send(
+        &self,
+        port: &str,
+        host: &str,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<Option<String>> {
+        let (credentials, length) = (self.credentials(port, method, path)?, body.len());
+        let headers =
+            format!("{credentials}Host: {host}\r\nConnection: close\r\nContent-Length: {length}");
+        exchange(self.connect(port)?, &format!("{method} {path}"), &headers, body)
     }
 
     /// The same for something that exists, with a response in JSON.
@@ -96,21 +161,12 @@ impl Address {
     }
 }
 
-/// Sends a request once. Returns the response's body, or `None` for an object or lease that does not exist.
-pub fn request(address: &str, method: &str, path: &str, body: &str) -> Result<Option<String>> {
-    request_for_host(address, address, &format!("{method} {path}"), body)
-}
-
-pub fn request_for_host(
-    address: &str,
-    host: &str,
+fn exchange(
+    mut stream: TcpStream,
     line: &str,
+    headers: &str,
     body: &str,
 ) -> Result<Option<String>> {
-    let mut stream = TcpStream::connect(address).map_err(Failure::rejected)?;
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    stream.set_write_timeout(Some(TIMEOUT)).unwrap();
-    let headers = format!("Host: {host}\r\nConnection: close\r\nContent-Length: {}", body.len());
     // A server that refuses a large body responds before it has read it.
     let sent = stream.write_all(format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes());
     let mut response = Vec::new();

@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::slice;
 
 use synod_base::Revision;
-use synod_client::{ClientError, Consistency, Happened, Kv, Remote};
+use synod_client::{
+    Access, ClientError, Consistency, Credentials, Happened, Kv, Remote, RemoteOptions,
+};
 use synod_request::kv::{DeleteRangeRequest, KeyRange, PutRequest, RangeRequest};
 use synod_testkit::load;
 use tokio::runtime::Runtime;
@@ -63,7 +65,12 @@ struct Connection(Remote, Runtime);
 impl Connection {
     fn open(target: &Target) -> Connection {
         let (runtime, endpoints) = (load::runtime(), slice::from_ref(&target.address.client));
-        Connection(runtime.block_on(async { load::remote(endpoints) }), runtime)
+        let login = target.address.login.as_ref();
+        let root = |password| Credentials { user: "root".into(), password };
+        let tls = login.map(|login| login.tls.clone());
+        let access = Access { tls, credentials: login.map(|login| root(login.password.clone())) };
+        let connect = async { Remote::with_access(endpoints, RemoteOptions::default(), &access) };
+        Connection(runtime.block_on(connect).unwrap(), runtime)
     }
 
     fn call<T>(

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use super::address::request;
 use super::target::{array, read_each, text};
 use super::{Failure, Result, Target, Workload};
 
@@ -15,7 +14,7 @@ pub type Objects = Uploads<true>;
 impl<const IS_S3: bool> Uploads<IS_S3> {
     fn send(to: &Target, method: &str, number: usize, body: &str) -> Result<Option<String>> {
         match IS_S3 {
-            true => request(&to.address.s3, method, &format!("/bucket/{}", to.key(number)), body),
+            true => to.address.s3_request(method, &format!("/bucket/{}", to.key(number)), body),
             false => to.address.request(method, &format!("files/{}", to.key(number)), body),
         }
     }
@@ -54,7 +53,7 @@ impl Workload for BucketSettings {
     fn write(&mut self, to: &Target, number: usize) -> Result<()> {
         let bucket = to.key(number);
         let put = |target: &str, body: &str| {
-            request(&to.address.s3, "PUT", &format!("/{bucket}{target}"), body)
+            to.address.s3_request("PUT", &format!("/{bucket}{target}"), body)
         };
         for (target, body) in [
             ("", ""),
@@ -73,7 +72,7 @@ impl Workload for BucketSettings {
         read_each(numbers, |number| {
             let bucket = from.key(number);
             let get =
-                |target: &str| request(&from.address.s3, "GET", &format!("/{bucket}{target}"), "");
+                |target: &str| from.address.s3_request("GET", &format!("/{bucket}{target}"), "");
             let Some(policy) = get("?policy")? else { return Ok(0) };
             assert_eq!(policy, POLICY, "wrong answer: the policy of {bucket}");
             for (target, part) in
@@ -89,7 +88,7 @@ impl Workload for BucketSettings {
     fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()> {
         for bucket in numbers.map(|number| from.key(number)) {
             for target in ["?policy", "/due", "/kept", ""] {
-                request(&from.address.s3, "DELETE", &format!("/{bucket}{target}"), "")?;
+                from.address.s3_request("DELETE", &format!("/{bucket}{target}"), "")?;
             }
         }
         Ok(())

@@ -9,7 +9,6 @@ use std::thread;
 
 use serde_json::json;
 
-use super::address::request_for_host;
 use super::target::array;
 use super::{Result, Target, Workload, require_equal};
 
@@ -27,7 +26,7 @@ impl Workload for Routes {
         let services = array(from.address.get("services")?["services"].take());
         let numbers = from.numbers(services.iter().map(|name| name.as_str().unwrap()));
         for host in numbers.iter().map(|number| from.key(*number)) {
-            let response = request_for_host(&from.address.gateway, &host, "GET /", "")?;
+            let response = from.address.gateway_request(&host)?;
             require_equal(&host, response.as_deref(), Some("hello"))?;
         }
         Ok(numbers)

@@ -56,6 +56,10 @@ impl Workload for Transactions {
 }
 
 fn connect(address: &Address) -> Result<Client> {
-    Client::open(&format!("mysql://root:any@{}/{DATABASE}", address.mysql))
+    let (user, options) = match &address.login {
+        Some(login) => (login.user(), format!("?ssl-ca={}", login.ca_file.display())),
+        None => ("root:any".to_owned(), String::new()),
+    };
+    Client::open(&format!("mysql://{user}@{}/{DATABASE}{options}", address.mysql))
         .map_err(Failure::rejected)
 }

@@ -6,7 +6,7 @@ use synod_resp::Reply;
 use synod_testkit::redis::Client;
 
 use super::target::read_each;
-use super::{Failure, Result, Target, Workload, require_equal};
+use super::{Address, Failure, Result, Target, Workload, require_equal};
 
 /// `SET` of a new key.
 #[derive(Default)]
@@ -95,8 +95,7 @@ struct Connection(Option<Client>);
 
 impl Connection {
     fn call(&mut self, to: &Target, command: &[&str]) -> Result<Reply> {
-        let connect = || Client::try_connect(to.address.redis_port).map_err(Failure::rejected);
-        let mut client = self.0.take().map_or_else(connect, Ok)?;
+        let mut client = self.0.take().map_or_else(|| connect(&to.address), Ok)?;
         let reply = client.try_call(command).map_err(Failure::unknown)?;
         self.0 = Some(client);
         let Reply::Error(error) = reply else { return Ok(reply) };
@@ -106,6 +105,18 @@ impl Connection {
 
     fn delete_keys(&mut self, from: &Target, mut numbers: Range<usize>) -> Result<()> {
         numbers.try_for_each(|number| self.call(from, &["DEL", &from.key(number)]).map(drop))
+    }
+}
+
+/// Connects, and logs in if the cluster is secure.
+pub fn connect(address: &Address) -> Result<Client> {
+    let stream = address.connect(&format!("127.0.0.1:{}", address.redis_port))?;
+    let mut client = Client::over(stream).map_err(Failure::rejected)?;
+    let Some(login) = &address.login else { return Ok(client) };
+    match client.try_call(&["AUTH", "root", &login.password]).map_err(Failure::rejected)? {
+        Reply::Error(why) if why.starts_with(b"WRONGPASS") => panic!("wrong answer: {why:?}"),
+        Reply::Error(why) => Err(Failure::rejected(why)),
+        _ => Ok(client),
     }
 }
 

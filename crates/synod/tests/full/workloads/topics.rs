@@ -3,18 +3,16 @@
 //! A Kafka client asks its own node for the leader or the coordinator, and then connects to that broker.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpStream;
 use std::ops::Range;
 
 use serde_json::{Value, json};
 use synod_kafka_wire::batch::BatchEncoder;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, Record, Request};
-use synod_testkit::TIMEOUT;
 use synod_testkit::kafka_connection::{Connection, produce_request};
 
 use super::target::{read_each, text};
-use super::{Failure, Result, Target, Workload};
+use super::{Address, Failure, Result, Target, Workload};
 
 /// Produces to a topic with the client's name, and remembers the offset of each write.
 #[derive(Default)]
@@ -26,7 +24,7 @@ impl Workload for KafkaRecords {
         let record =
             Record { value: Some(to.value(number).into()), timestamp: -1, ..Record::default() };
         let request = produce_request(&to.name, BatchEncoder::default().encode(&[record]));
-        let produced = &call(&broker, &request)?.topics[0].partitions[0];
+        let produced = &call(to, &broker, &request)?.topics[0].partitions[0];
         check(produced.error)?;
         self.0.insert(number, produced.base_offset);
         Ok(())
@@ -36,10 +34,12 @@ impl Workload for KafkaRecords {
         let broker = leader(from, &from.name, 0)?;
         let earliest = ListOffsetsPartition { timestamp: -2, ..Default::default() };
         let topics = ByTopic::one(from.name.as_str(), earliest);
-        let listed = call(&broker, &ListOffsetsRequest { topics, ..Default::default() })?;
+        let listed = call(from, &broker, &ListOffsetsRequest { topics, ..Default::default() })?;
         let start = &listed.topics[0].partitions[0];
         check(start.error)?;
-        let records = connect(&broker)?.read(&from.name, start.offset).map_err(Failure::unknown)?;
+        let records = connect(&from.address, &broker)?
+            .read(&from.name, start.offset)
+            .map_err(Failure::unknown)?;
         let number = |record: Record| {
             let number = from.number(str::from_utf8(&record.value.unwrap()).unwrap()).unwrap();
             let offset = self.0.get(&number);
@@ -66,14 +66,14 @@ impl Workload for KafkaOffsets {
         let (group_id, topics) = (to.key(number), ByTopic::one("posted", partition));
         let request =
             OffsetCommitRequest { group_id, generation: -1, topics, ..Default::default() };
-        check(call(&broker, &request)?.topics[0].partitions[0].error)
+        check(call(to, &broker, &request)?.topics[0].partitions[0].error)
     }
 
     fn read(&self, from: &Target, numbers: Range<usize>) -> Result<Vec<usize>> {
         read_each(numbers, |number| {
             let group = OffsetFetchGroup { group_id: from.key(number), ..Default::default() };
             let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-            let group = &call(&coordinator(from, number)?, &request)?.groups[0];
+            let group = &call(from, &coordinator(from, number)?, &request)?.groups[0];
             check(group.error)?;
             let Some(topic) = group.topics.first() else { return Ok(0) };
             assert_eq!(topic.partitions[0].offset, number as i64, "wrong answer: {from:?}");
@@ -84,7 +84,7 @@ impl Workload for KafkaOffsets {
     fn delete(&mut self, from: &Target, mut numbers: Range<usize>) -> Result<()> {
         numbers.try_for_each(|number| {
             let request = DeleteGroupsRequest { group_ids: vec![from.key(number)] };
-            match call(&coordinator(from, number)?, &request)?.groups[0].error {
+            match call(from, &coordinator(from, number)?, &request)?.groups[0].error {
                 ErrorCode::GROUP_ID_NOT_FOUND => Ok(()),
                 error => check(error),
             }
@@ -133,7 +133,7 @@ pub fn delete_records(from: &Target, topic: &str, is_old: impl Fn(&Value) -> boo
 fn delete_before(from: &Target, topic: &str, index: i32, offset: i64) -> Result<()> {
     let topics = ByTopic::one(topic, DeleteRecordsPartition { index, offset });
     let request = DeleteRecordsRequest { topics, timeout_ms: 9_000 };
-    check(call(&leader(from, topic, index)?, &request)?.topics[0].partitions[0].error)
+    check(call(from, &leader(from, topic, index)?, &request)?.topics[0].partitions[0].error)
 }
 
 fn check(error: ErrorCode) -> Result<()> {
@@ -144,7 +144,7 @@ fn leader(target: &Target, topic: &str, partition: i32) -> Result<String> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic.into()), topic_id: 0 }]);
     let request =
         MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-    let reply = call(&target.address.kafka, &request)?;
+    let reply = call(target, &target.address.kafka, &request)?;
     check(reply.topics[0].error)?;
     let leader = reply.topics[0].partitions[partition as usize].leader_id;
     let broker = reply.brokers.iter().find(|broker| broker.node_id == leader);
@@ -154,16 +154,34 @@ fn leader(target: &Target, topic: &str, partition: i32) -> Result<String> {
 
 fn coordinator(target: &Target, number: usize) -> Result<String> {
     let request = FindCoordinatorRequest { keys: vec![target.key(number)], ..Default::default() };
-    let found = call(&target.address.kafka, &request)?.coordinators.remove(0);
+    let found = call(target, &target.address.kafka, &request)?.coordinators.remove(0);
     check(found.error).map(|()| format!("{}:{}", found.host, found.port))
 }
 
-fn call<R: Request>(broker: &str, request: &R) -> Result<R::Response> {
-    connect(broker)?.try_call(request).ok_or_else(|| Failure::unknown("the connection was closed"))
+fn call<R: Request>(target: &Target, broker: &str, request: &R) -> Result<R::Response> {
+    let response = connect(&target.address, broker)?.try_call(request);
+    response.ok_or_else(|| Failure::unknown("the connection was closed"))
 }
 
-fn connect(broker: &str) -> Result<Connection> {
-    let stream = TcpStream::connect(broker).map_err(Failure::rejected)?;
-    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-    Ok(Connection(stream))
+/// Connects to any broker of the node's cluster, and logs in if that is secure.
+pub fn connect(address: &Address, broker: &str) -> Result<Connection> {
+    let mut connection = Connection(address.connect(broker)?);
+    if let Some(login) = &address.login {
+        let closed = || Failure::rejected("the connection was closed during the login");
+        connection
+            .try_call(&SaslHandshakeRequest { mechanism: "PLAIN".into() })
+            .ok_or_else(closed)?;
+        let auth_bytes = format!("\0root\0{}", login.password).into();
+        let response =
+            connection.try_call(&SaslAuthenticateRequest { auth_bytes }).ok_or_else(closed)?;
+        // Clients do not repeat a login after this error.
+        assert_ne!(
+            response.error,
+            ErrorCode::SASL_AUTHENTICATION_FAILED,
+            "{:?}",
+            response.error_message
+        );
+        check(response.error).map_err(Failure::rejected)?;
+    }
+    Ok(connection)
 }

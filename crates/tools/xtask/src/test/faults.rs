@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
+use super::configuration::Chooser;
 use super::listing::{self, Test};
 use super::queue::{self, MAX_TEST_MINUTES, Outcome};
 use super::report;
@@ -54,6 +55,7 @@ pub fn faults(arguments: &Arguments) -> Result<()> {
     trials.retain(|test| arguments.selects(&test.name));
     ensure!(!trials.is_empty(), "no trial has such a name");
     let first_seed = arguments.seed.unwrap_or_else(|| RandomState::new().hash_one(0) as u32);
+    let chooser = Chooser::load()?;
     let logs = target().join("faults");
     fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
     println!("xtask: seeds from {first_seed}; the output of each trial is in {}", logs.display());
@@ -73,7 +75,7 @@ pub fn faults(arguments: &Arguments) -> Result<()> {
     };
     let work = || {
         while let Some((index, seed)) = next() {
-            let outcome = arguments.run(&trials[index], seed, &logs)?;
+            let outcome = arguments.run(&trials[index], seed, &chooser, &logs)?;
             lock()[index].add(&outcome);
         }
         anyhow::Ok(())
@@ -101,17 +103,23 @@ impl Arguments {
             && (self.filters.is_empty() || self.filters.iter().any(|own| name.contains(own)))
     }
 
-    fn run(&self, trial: &Test, seed: u32, logs: &Path) -> Result<Outcome> {
+    fn run(&self, trial: &Test, seed: u32, chooser: &Chooser, logs: &Path) -> Result<Outcome> {
         let (name, minutes) = (&trial.name, if self.soak { self.minutes } else { 0 });
         let switches = ["SYNOD_TEST_FULL", "SYNOD_TEST_REQUIRE_MOUNT", "RUST_TEST_NOCAPTURE"];
         let mut environment = Vec::from(switches.map(|name| (name, "1".to_owned())));
         environment.push(("SYNOD_SEED", seed.to_string()));
         environment.push(("SYNOD_SOAK_MINUTES", minutes.to_string()));
-        let outcome = queue::run_one(trial, &environment, MAX_TEST_MINUTES + minutes)?;
+        let configuration = chooser.choose(Some(seed), &trial.id());
+        let outcome =
+            queue::run_one(trial, &environment, configuration, MAX_TEST_MINUTES + minutes)?;
         let log = logs.join(format!("{}-{seed}.log", name.replace("::", "-")));
         fs::write(&log, &outcome.output).with_context(|| format!("cannot write {log:?}"))?;
         if outcome.has_passed {
-            println!("ok {:4} s  {name} {seed}", outcome.elapsed.as_secs());
+            println!(
+                "ok {:4} s  {name} {seed}  {}",
+                outcome.elapsed.as_secs(),
+                outcome.configuration
+            );
         } else {
             let selection = match self.soak {
                 true => format!("--soak --minutes {minutes}"),
@@ -119,7 +127,7 @@ impl Arguments {
             };
             report::print_failure(
                 &outcome,
-                &format!("cargo xtask faults {selection} --seed {seed}"),
+                &format!("{}cargo xtask faults {selection} --seed {seed}", chooser.replay_prefix()),
             );
         }
         Ok(outcome)

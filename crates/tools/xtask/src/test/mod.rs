@@ -1,8 +1,10 @@
 //! `cargo xtask test`: runs the Rust tests of the gate, or of one area.
 //!
-//! `listing` builds and lists all tests, `tiers` assigns them by `.ci/tiers.toml`, `queue` runs them, and
-//! `report` prints their results and times. `.ci/run` installs the clients first.
+//! `listing` builds and lists all tests, `tiers` assigns them by `.ci/tiers.toml`, `configuration` chooses
+//! the settings of their nodes, `queue` runs them, and `report` prints their results and times. `.ci/run`
+//! installs the clients first.
 
+pub mod configuration;
 pub mod faults;
 mod listing;
 mod queue;
@@ -15,6 +17,7 @@ use std::hash::{BuildHasher, RandomState};
 use anyhow::{Context, Result, ensure};
 
 use crate::step::{root, target};
+use configuration::Chooser;
 use tiers::{Assignment, Tier, Tiers};
 
 /// Which tests to run.
@@ -58,6 +61,8 @@ pub fn test(arguments: &Arguments) -> Result<()> {
     ensure!(area == GATE || areas.contains(&area), "the areas are: {}", areas.join(", "));
 
     let mut selected = tiers.assign(listing::build_and_list()?)?;
+    let chooser = Chooser::load()?;
+    chooser.check_pins(&Vec::from_iter(selected.iter().map(|assignment| assignment.test.id())))?;
     selected.retain(|assignment| arguments.selects(assignment));
     ensure!(!selected.is_empty(), "no test of {area} has such a name");
     if arguments.list {
@@ -71,24 +76,24 @@ pub fn test(arguments: &Arguments) -> Result<()> {
     if python.exists() && std::env::var_os("SYNOD_TEST_PYTHON").is_none() {
         environment.push(("SYNOD_TEST_PYTHON", python.display().to_string()));
     }
-    let setting = |name: &&str| Some(format!("{name}={} ", std::env::var(name).ok()?));
-    let settings = String::from_iter(SERVER_VARIABLES.iter().filter_map(setting));
+    let mut settings = chooser.replay_prefix();
+    if let Ok(server) = std::env::var("SYNOD_TEST_SQL_SERVER") {
+        settings += &format!("SYNOD_TEST_SQL_SERVER={server} ");
+    }
     let mut replay = format!("{settings}cargo xtask test {area}");
     if let Some(seed) = seed {
         environment.extend(SEED_VARIABLES.map(|name| (name, seed.to_string())));
         replay += &format!(" --seed {seed}");
     }
     println!("xtask: {} tests; replay with: {replay}", selected.len());
-    let outcomes = queue::run(&selected, &environment, &report::print_progress)?;
+    let configure = |id: &str| chooser.choose(seed, id);
+    let outcomes = queue::run(&selected, &environment, &configure, &report::print_progress)?;
     let name = if arguments.filters.is_empty() { area } else { "filtered" };
     report::save_times(&outcomes, &target().join(format!("test-times/{name}.tsv")))?;
     report::summarize(&outcomes, &replay)
 }
 
 const GATE: &str = "gate";
-
-/// Steps of `.ci/run` repeat tests with these, so a replay needs them too.
-const SERVER_VARIABLES: [&str; 2] = ["SYNOD_CONSENSUS", "SYNOD_TEST_SQL_SERVER"];
 
 /// Every variable from which a test takes its seed.
 const SEED_VARIABLES: [&str; 5] = [

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use wait4::Wait4;
 
+use super::configuration::Configuration;
 use super::listing::Test;
 use super::tiers::{Assignment, Tier};
 use crate::step::program;
@@ -18,6 +19,7 @@ use crate::step::program;
 pub(super) struct Outcome {
     pub id: String,
     pub has_passed: bool,
+    pub configuration: Configuration,
     pub elapsed: Duration,
     pub cpu_time: Duration,
     /// Its stdout and stderr.
@@ -30,6 +32,7 @@ type Environment<'a> = &'a [(&'a str, String)];
 pub(super) fn run(
     assignments: &[Assignment],
     environment: Environment,
+    configure: &(dyn Fn(&str) -> Configuration + Sync),
     on_outcome: &(dyn Fn(&Outcome) + Sync),
 ) -> Result<Vec<Outcome>> {
     let (exclusive, mut shared): (Vec<_>, Vec<_>) =
@@ -44,7 +47,8 @@ pub(super) fn run(
         let queue = Mutex::new(tests.into_iter());
         let next = || queue.lock().expect("taking a test cannot panic").next();
         let run = |one: &Assignment| {
-            run_one(&one.test, environment, MAX_TEST_MINUTES).inspect(on_outcome)
+            run_one(&one.test, environment, configure(&one.test.id()), MAX_TEST_MINUTES)
+                .inspect(on_outcome)
         };
         thread::scope(|scope| {
             let start = |_| scope.spawn(|| Vec::from_iter(std::iter::from_fn(next).map(run)));
@@ -60,7 +64,12 @@ pub(super) fn concurrency(per_core: usize) -> Result<usize> {
     Ok((per_core * thread::available_parallelism()?.get()).min(MAX_CONCURRENCY))
 }
 
-pub(super) fn run_one(test: &Test, environment: Environment, max_minutes: u64) -> Result<Outcome> {
+pub(super) fn run_one(
+    test: &Test,
+    environment: Environment,
+    configuration: Configuration,
+    max_minutes: u64,
+) -> Result<Outcome> {
     // A pipe would stay open as long as any process that the test left behind.
     let mut log = tempfile::tempfile().context("cannot create a file for a test's output")?;
     // It kills the test's whole process group, so also its servers.
@@ -69,6 +78,12 @@ pub(super) fn run_one(test: &Test, environment: Environment, max_minutes: u64) -
     command.arg(&test.executable).args(["--exact", &test.name]);
     command.current_dir(&test.package_dir).env("CARGO_MANIFEST_DIR", &test.package_dir);
     command.envs(environment.iter().cloned());
+    for (variable, value) in &configuration.0 {
+        match value {
+            Some(value) => command.env(variable, value),
+            None => command.env_remove(variable),
+        };
+    }
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log.try_clone()?);
     let started = Instant::now();
     let ended = command.spawn().and_then(|mut child| child.wait4());
@@ -82,6 +97,7 @@ pub(super) fn run_one(test: &Test, environment: Environment, max_minutes: u64) -
         id: test.id(),
         // The harness also succeeds if the test is ignored, or calls `exit(0)`.
         has_passed: ended.status.success() && output.contains("test result: ok. 1 passed"),
+        configuration,
         elapsed: started.elapsed(),
         cpu_time: ended.rusage.utime + ended.rusage.stime,
         output,
@@ -116,7 +132,9 @@ mod tests {
                 area: "a".into(),
                 is_exclusive,
             });
-            let outcomes = run(&both, &[("VERDICT_OF_CHILD", verdict.into())], &|_| ()).unwrap();
+            let configure =
+                |_: &str| Configuration(vec![("VERDICT_OF_CHILD", Some(verdict.into()))]);
+            let outcomes = run(&both, &[], &configure, &|_| ()).unwrap();
             Vec::from_iter(outcomes.iter().map(|outcome| outcome.has_passed))
         };
         let name = thread::current().name().unwrap().to_owned();

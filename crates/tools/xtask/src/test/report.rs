@@ -25,10 +25,10 @@ pub(super) fn print_list(assignments: &[Assignment]) -> Result<()> {
 
 /// Prints a test that failed or was slow, as soon as it ends.
 pub(super) fn print_progress(outcome: &Outcome) {
-    let Outcome { id, output, .. } = outcome;
+    let Outcome { id, output, configuration, .. } = outcome;
     let [elapsed, cpu] = [outcome.elapsed, outcome.cpu_time].map(|time| time.as_secs_f64());
     if !outcome.has_passed {
-        println!("FAILED {elapsed:5.1} s, CPU {cpu:5.1} s  {id}\n{output}");
+        println!("FAILED {elapsed:5.1} s, CPU {cpu:5.1} s  {id}  {configuration}\n{output}");
     } else if outcome.elapsed.max(outcome.cpu_time) >= SLOW {
         println!("ok     {elapsed:5.1} s, CPU {cpu:5.1} s  {id}");
     }
@@ -72,6 +72,10 @@ pub(super) fn summarize(outcomes: &[Outcome], replay: &str) -> Result<()> {
 
 pub(super) fn print_failure(outcome: &Outcome, replay: &str) {
     println!("\nFAILED; replay with: {replay}");
+    let configuration = outcome.configuration.to_string();
+    if !configuration.is_empty() {
+        println!("    configuration: {configuration}");
+    }
     let panic = outcome.output.lines().skip_while(|line| !line.contains(" panicked at "));
     panic.take(PANIC_LINES).for_each(|line| println!("    {line:.400}"));
 }
