@@ -1,4 +1,4 @@
-# docker build --build-arg SYNOD_COMMIT="$(git rev-parse --short HEAD)" -t synod:0.4.0 .
+# docker build --build-arg SYNOD_COMMIT="$(git rev-parse --short HEAD)" -t synod:0.5.0 .
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -7,7 +7,7 @@ RUN cargo run --locked -p xtask -- licenses target/licenses
 ARG SYNOD_COMMIT
 RUN cargo build --locked --release -p synod && strip target/release/synod
 
-# docker build --target minio -t synod-minio:0.4.0 .
+# docker build --target minio -t synod-minio:0.5.0 .
 # It takes the place of MinIO's image, so it runs as root and has what health checks call.
 FROM debian:bookworm-slim AS minio
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl \

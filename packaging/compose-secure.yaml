@@ -24,6 +24,10 @@ x-node: &node
   healthcheck:
     # The metrics port has no TLS.
     test: [CMD, env, -u, SYNOD_CLIENT_CONFIG, synod, health, "--endpoints=http://127.0.0.1:2381"]
+    # These are the image's values, which podman drops when the test is replaced.
+    interval: 10s
+    timeout: 5s
+    start_period: 60s
   entrypoint:
     - synod
     - server
@@ -33,6 +37,7 @@ x-node: &node
     - --listen-peer=0.0.0.0:2380
     - --listen-redis=0.0.0.0:6379
     - --keep-history=24h
+    - --job-commands=${SYNOD_JOB_COMMANDS:-false}
 
 services:
   n1:

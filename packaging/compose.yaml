@@ -21,6 +21,7 @@ x-node: &node
     - --listen-peer=0.0.0.0:2380
     - --listen-redis=0.0.0.0:6379
     - --keep-history=24h
+    - --job-commands=${SYNOD_JOB_COMMANDS:-false}
     - --insecure
 
 services:

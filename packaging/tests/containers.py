@@ -1,4 +1,4 @@
-"""Runs a container's command without a container engine.
+"""Runs the chart's containers as processes, which its tests can pause and cut off. `engine` runs the image.
 
 A container gets a network namespace with a new address, a DNS name, the Dockerfile's user and
 environment, and a read-only root that holds this machine's /usr and the binary under test.
@@ -11,7 +11,7 @@ import signal
 import tempfile
 from pathlib import Path
 
-from processes import ROOT, SYNOD, IsolatedTest, Process, run, wait_for
+from processes import NODE_VARIABLES, ROOT, SYNOD, IsolatedTest, Process, run, wait_for
 
 GATEWAY = "192.0.2.1"
 
@@ -23,7 +23,6 @@ def instruction(name: str) -> str:
 
 
 ENTRYPOINT: list[str] = json.loads(instruction("ENTRYPOINT"))
-HEALTH_CHECK: list[str] = json.loads(instruction("HEALTHCHECK").partition("CMD")[2])
 
 
 def new_volume() -> Path:
@@ -94,7 +93,7 @@ class Container:
             *["nsenter", f"--net=/run/netns/{self.namespace}"],
             *["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', host.partition(".")[0]],
             *["chroot", f"--userspec={instruction('USER')}", str(root)],
-            *["env", "-i", "PATH=/usr/local/bin:/usr/bin:/bin", instruction("ENV")],
+            *["env", "-i", "PATH=/usr/local/bin:/usr/bin:/bin", instruction("ENV"), *NODE_VARIABLES],
             *[f"{name}={value}" for name, value in env.items()],
         ]
         self.process = Process(network.test, *self.enter, *command)

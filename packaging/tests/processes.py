@@ -16,6 +16,13 @@ TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 SYNOD = Path(os.environ.get("SYNOD_BIN", TARGET / "debug/synod")).resolve()
 TOOLS = TARGET / "clients"
 TIMEOUT_SECONDS = 180
+# Nodes in containers do not inherit the test's environment, so they are given these explicitly.
+NODE_VARIABLES = [
+    f"{name}={os.environ[name]}"
+    for name in ["SYNOD_CORES", "SYNOD_CONSENSUS", "SYNOD_MEMORY_BUDGET"]
+    if name in os.environ
+]
+UNSHARE = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
 
 T = TypeVar("T")
 
@@ -81,8 +88,12 @@ class IsolatedTest(unittest.TestCase):
 def main() -> None:
     """Runs the calling file's tests in new network, mount and PID namespaces. This needs root."""
     if sys.argv[1:2] != ["--isolated"] or os.getpid() != 1:
-        unshare = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
-        os.execvp("unshare", [*unshare, sys.executable, "-B", sys.argv[0], "--isolated", *sys.argv[1:]])
+        os.execvp("unshare", [*UNSHARE, sys.executable, "-B", sys.argv[0], "--isolated", *sys.argv[1:]])
+    run_tests()
+
+
+def run_tests() -> None:
+    """Prepares the new namespaces, runs the tests in them, and exits."""
     # This also hides the machine's systemd.
     run("mount", "-t", "tmpfs", "none", "/run")
     run("ip", "link", "set", "lo", "up")
