@@ -23,6 +23,14 @@ fn the_shard_map_of_9d10359_finds_every_row_and_keeps_foreign_keys_and_programs(
     check_release("9d10359", [31133, 31134], check_catalog_format_2);
 }
 
+#[test]
+fn the_shard_map_of_d34be9ce_finds_every_row_and_keeps_its_schema_changes() {
+    check_release("d34be9ce", [31633, 31634], |port| {
+        check_catalog_format_2(port);
+        check_schema_changes(port, 31634);
+    });
+}
+
 /// The ports are those in the URLs of the shard map. `check_more` gets the router's port.
 fn check_release(commit: &str, shard_ports: [u16; 2], check_more: fn(u16)) {
     let archive = fixture("released").join(commit).join("sql.tar.zst");
@@ -63,6 +71,18 @@ fn check_catalog_format_2(port: u16) {
     assert!(query(port, book).unwrap_err().contains("ERROR 1452"));
     run(&format!("DELETE FROM authors; INSERT INTO authors VALUES ('Åsa'); {book}"));
     assert_eq!(run("SELECT title FROM titles"), "NEW\n");
+}
+
+/// `odd_shard` is the port of the server that has the odd IDs.
+fn check_schema_changes(port: u16, odd_shard: u16) {
+    let run = |statements: &str| query(port, statements).unwrap();
+    assert_eq!(run("SELECT value FROM readings WHERE id = 1"), "0.1\n");
+    assert_eq!(run("SELECT value FROM readings WHERE id = 2"), "0.2\n");
+    run("ALTER TABLE altered ADD note TEXT; INSERT INTO altered VALUES (2, 2.5, 'new')");
+    assert_eq!(run("SELECT * FROM altered ORDER BY id"), "1\t1.00\tNULL\n2\t2.50\tnew\n");
+    // The name of a dropped table keeps its rule.
+    run("CREATE TABLE dropped (id INT PRIMARY KEY); INSERT INTO dropped VALUES (1), (2)");
+    assert_eq!(query(odd_shard, "SELECT id FROM dropped").unwrap(), "1\n");
 }
 
 fn check_table(port: u16, table: &str) {

@@ -53,6 +53,7 @@ fill_data() {
     http POST /v3/auth/user/grant '{"user":"ann","role":"reader"}'
     redis acl setuser bob on '>hunter2' '~cart:*' +@all
     fill_format4
+    fill_format5
 }
 
 fill_tables() {
@@ -128,7 +129,9 @@ fill_routes() {
     printf '%s\n' '[[route]]' 'name = "site"' 'host = "shop.example.com"' 'service = "web"' \
         'rate_limit = { requests = 100, per = "1s" }' \
         '[[route]]' 'name = "moved"' 'host = "old.example.com"' 'allow_clients = ["127.0.0.0/8"]' \
-        'redirect = { to = "https://shop.example.com/", status = 301 }' >routes.toml
+        'redirect = { to = "https://shop.example.com/", status = 301 }' \
+        '[[route]]' 'name = "admin"' 'host = "admin.example.com"' 'service = "web"' \
+        'forward_auth = { addresses = ["127.0.0.1:9"], path = "/auth", login = "/start" }' >routes.toml
     "$synod" gateway apply routes.toml
 }
 
@@ -167,6 +170,7 @@ read_data() {
     redis auth ann wrong
     redis auth bob hunter2
     read_format4
+    read_format5
 }
 
 read_redis() {
@@ -242,6 +246,7 @@ write_data() {
     http POST /v3/auth/user/add '{"name":"cleo","password":"secret"}' '{}'
     http POST /v3/auth/user/grant '{"user":"ann","role":"redis:bob"}' '{}'
     write_format4
+    write_format5
 }
 
 # Prints a command that must succeed on $input. Its output is for people, and is not recorded.

@@ -21,10 +21,10 @@ s3_send() {
 }
 
 # s3 METHOD PATH [BODY]: prints a request for the bytes in $range, and the stored headers and the body of
-# its reply, as one line of JSON.
+# its reply, as one line of JSON. The request is signed unless $is_anonymous is set.
 s3() {
     local path
-    path=$(presign "$1" "$2")
+    if [ "${is_anonymous:-}" ]; then path=$2; else path=$(presign "$1" "$2"); fi
     curl -sSf -X "$1" -H Content-Type: ${range:+-H "Range: $range"} --data-raw "${3:-}" -o body \
         -w '%{header_json}' "http://$s3$path" >headers
     jq -cS --arg method "$1" --arg s3 "$path" --arg body "${3:-}" --arg range "${range:-}" --rawfile text body '
@@ -55,6 +55,11 @@ records() {
 tasks() {
     http GET "$api/tasks/$1?state=$2" '' \
         '{ready, later, running, dead, tasks: .tasks | map({payload, priority, attempt, traceparent})}'
+}
+
+quotas() {
+    http GET $api/quotas '' \
+        '{usage: {"$includes": .usage | map(select(.quota_bytes) | {kind, name, quota_bytes}) | sort}}'
 }
 
 # order NUMBER: a transaction over two tables, with a record and a task. Waits for their delivery.
@@ -159,8 +164,7 @@ read_format4() {
     for state in ready later dead; do tasks crawl $state; done
     output . tasks partitions crawl --json
     http GET $api/feeds '' '{feeds: .feeds | map({name, table, prefix, topic, format, tombstones, may_differ})}'
-    http GET $api/quotas '' \
-        '{usage: {"$includes": .usage | map(select(.quota_bytes) | {kind, name, quota_bytes}) | sort}}'
+    quotas
     for path in /photos/cat.png /photos/album/ '/photos?cors' '/empty?location'; do s3 GET "$path"; done
     range=bytes=5242870-5242949 s3 GET /photos/video
     stored_file photos/video

@@ -269,7 +269,13 @@ fn a_damaged_backup_and_flags_that_do_not_apply_change_nothing() {
 fn keys_are_restored_from_the_backups_of_released_versions() {
     let mut server = Server::start(1);
     fs::write(server.op.cluster.folder().join("key"), format!("{:064}", 4)).unwrap();
-    for backup in ["761868b/backup", "9d10359/backup", "9d10359/incremental --key-file key"] {
+    for backup in [
+        "761868b/backup",
+        "9d10359/backup",
+        "9d10359/incremental --key-file key",
+        "d34be9ce/backup",
+        "d34be9ce/incremental --key-file key",
+    ] {
         let backup = format!("{}/{backup}", fixture("released").display());
         server.restore(&format!("{backup} --prefix s"));
         server.talk("GET string:50 -> v50\nSISMEMBER set m300 -> 1\nFLUSHALL -> OK");

@@ -7,6 +7,7 @@ mod names;
 mod names_e6f3728;
 mod nodes;
 mod replay;
+mod secure;
 mod wal_bypass;
 
 use std::fs;
@@ -18,8 +19,9 @@ use synod_testkit::redis::Client;
 use synod_testkit::{TIMEOUT, fixture, http, succeed, synod, wait_for};
 
 use credentials::credentials_and_kafka_settings_still_apply;
-use nodes::Nodes;
+use nodes::{Flags, Nodes};
 use replay::{Recording, check_cli_answers, check_reads, to_json};
+use secure::a_secure_node_accepts_its_clients_and_its_join_token;
 
 /// `module(commit, base port): check, ..;` makes a test of each check, which takes the `Release`.
 macro_rules! releases {
@@ -61,6 +63,21 @@ releases! {
         linked_sites_exchange_their_unsent_changes_and_new_ones,
         credentials_and_kafka_settings_still_apply,
         a_crashed_node_recovers_the_extents_of_its_wal;
+    from_d34be9ce("d34be9ce", 31600):
+        every_command_and_flag_still_exists,
+        every_http_route_still_exists,
+        a_stopped_node_keeps_its_data_and_metrics,
+        a_crashed_cluster_keeps_its_data,
+        a_backup_restores_all_data,
+        an_encrypted_incremental_backup_restores_all_data,
+        linked_sites_exchange_their_unsent_changes_and_new_ones,
+        credentials_and_kafka_settings_still_apply,
+        a_crashed_node_recovers_the_extents_of_its_wal,
+        deleted_tables_and_topics_come_back_but_expired_rows_do_not,
+        an_interrupted_move_from_etcd_can_be_finished,
+        an_interrupted_move_from_redis_continues,
+        segment_files_are_found_in_subdirectories,
+        a_secure_node_accepts_its_clients_and_its_join_token;
 }
 
 #[test]
@@ -108,8 +125,29 @@ fn bulk_data_bypasses_a_wal_of_format_3(release: Release) {
 }
 
 fn a_crashed_node_recovers_the_extents_of_its_wal(release: Release) {
-    let nodes = Nodes::start(release, "extents", &EXTENTS);
-    check_reads(&release.file("extents.jsonl"), &nodes.addresses()[0]);
+    replay_on(release, "extents", &EXTENTS, &[]);
+}
+
+fn deleted_tables_and_topics_come_back_but_expired_rows_do_not(release: Release) {
+    replay_on(release, "deleted", &DELETED, &["--keep-deleted=36500d"]);
+}
+
+fn an_interrupted_move_from_etcd_can_be_finished(release: Release) {
+    replay_on(release, "etcd-move", &ETCD_MOVE, &[]);
+}
+
+fn an_interrupted_move_from_redis_continues(release: Release) {
+    replay_on(release, "redis-move", &REDIS_MOVE, &[]);
+}
+
+fn segment_files_are_found_in_subdirectories(release: Release) {
+    replay_on(release, "segments", &SEGMENTS, &[]);
+}
+
+/// Opens a fixture, and repeats the requests in the file of the same name.
+fn replay_on(release: Release, fixture: &str, offsets: &[u16], flags: Flags) {
+    let nodes = Nodes::start_with(release, fixture, offsets, flags);
+    check_reads(&release.file(&format!("{fixture}.jsonl")), &nodes.addresses()[0]);
 }
 
 fn a_backup_restores_all_data(release: Release) {
@@ -217,3 +255,8 @@ const THREE: [u16; 3] = [12, 14, 16];
 const SITES: [u16; 2] = [22, 24];
 const CREDENTIALS: [u16; 1] = [36];
 const EXTENTS: [u16; 1] = [38];
+const DELETED: [u16; 1] = [40];
+const ETCD_MOVE: [u16; 1] = [46];
+const REDIS_MOVE: [u16; 1] = [48];
+const SEGMENTS: [u16; 1] = [50];
+const SECURE: [u16; 1] = [52];

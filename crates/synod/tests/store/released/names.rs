@@ -85,3 +85,5 @@ mod names_26bc4fb;
 mod names_761868b;
 #[path = "names_9d10359.rs"]
 mod names_9d10359;
+#[path = "names_d34be9ce.rs"]
+mod names_d34be9ce;

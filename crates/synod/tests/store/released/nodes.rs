@@ -15,11 +15,15 @@ use super::Release;
 pub struct Nodes {
     processes: Vec<Process>,
     members: Vec<Member>,
+    /// Further flags of each server.
+    flags: Flags,
     /// Keeps other tests off the peer and client ports.
     _claim: Box<dyn Any>,
     /// Declared last, so that it is removed after the processes have exited.
     directory: TempDir,
 }
+
+pub type Flags = &'static [&'static str];
 
 struct Member {
     name: String,
@@ -41,6 +45,11 @@ pub struct Address {
 impl Nodes {
     /// Extracts a fixture, starts a node for each offset of a peer port, and waits until all are ready.
     pub fn start(release: Release, fixture: &str, offsets: &[u16]) -> Nodes {
+        Nodes::start_with(release, fixture, offsets, &[])
+    }
+
+    /// The same with further flags.
+    pub fn start_with(release: Release, fixture: &str, offsets: &[u16], flags: Flags) -> Nodes {
         let peer_ports = Vec::from_iter(offsets.iter().map(|offset| release.base_port + offset));
         // Up to four tests need the same ports. As in `Ports`, the UDP port is their lock.
         let claim = wait_for("the recorded ports", 10 * TIMEOUT, || {
@@ -48,7 +57,7 @@ impl Nodes {
         });
         let directory = TempDir::new().unwrap();
         unpack(&release.file(&format!("{fixture}.tar.zst")), directory.path());
-        Nodes::start_in(directory, fixture, &peer_ports, Box::new(claim))
+        Nodes::start_in(directory, fixture, &peer_ports, flags, Box::new(claim))
     }
 
     /// Restores the newest backup in a location as a single node, and starts it.
@@ -61,13 +70,14 @@ impl Nodes {
         restore.arg(location).args(flags).arg("--data").arg(directory.path().join("restored/n1"));
         let output = restore.output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        Nodes::start_in(directory, "restored", &[peer_port], Box::new(ports))
+        Nodes::start_in(directory, "restored", &[peer_port], &[], Box::new(ports))
     }
 
     fn start_in(
         directory: TempDir,
         fixture: &str,
         peer_ports: &[u16],
+        flags: Flags,
         claim: Box<dyn Any>,
     ) -> Nodes {
         let member = |(&peer_port, number): (&u16, u32)| {
@@ -76,7 +86,7 @@ impl Nodes {
             Member { name, data, peer_port, ports: Ports::claim(3) }
         };
         let members = peer_ports.iter().zip(1..).map(member).collect();
-        let mut nodes = Nodes { processes: Vec::new(), members, _claim: claim, directory };
+        let mut nodes = Nodes { processes: Vec::new(), members, flags, _claim: claim, directory };
         nodes.start_all();
         nodes
     }
@@ -103,8 +113,8 @@ impl Nodes {
     }
 
     fn start_all(&mut self) {
-        let logs = self.directory.path();
-        self.processes = self.members.iter().map(|member| member.start(logs)).collect();
+        let (logs, flags) = (self.directory.path(), self.flags);
+        self.processes = self.members.iter().map(|member| member.start(logs, flags)).collect();
         for process in &mut self.processes {
             process.wait_for_output(|output| output.contains(" ready"));
         }
@@ -112,9 +122,9 @@ impl Nodes {
 }
 
 impl Member {
-    fn start(&self, logs: &Path) -> Process {
+    fn start(&self, logs: &Path, flags: Flags) -> Process {
         let mut command = synod(&["server", "--stop-with-stdin", "--name", &self.name]);
-        command.arg("--data").arg(&self.data);
+        command.args(flags).arg("--data").arg(&self.data);
         command.args(["--listen-client", &self.address().client]);
         command.args(["--listen-peer", &format!("127.0.0.1:{}", self.peer_port)]);
         command.args(["--listen-redis", &self.ports.address(0)]);
