@@ -5,7 +5,9 @@
 mod cluster;
 mod from_761868b;
 mod from_9d10359;
+mod from_d34be9ce;
 mod joining;
+mod sales;
 
 use std::fs;
 
