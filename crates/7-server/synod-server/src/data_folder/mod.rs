@@ -146,7 +146,8 @@ impl DataFolder {
     fn identity_or_reset(&self) -> Result<Option<Identity>, FolderError> {
         match Identity::load(&self.path)? {
             Some(identity) if identity.stage == Stage::Started => Ok(Some(identity)),
-            Some(_) => {
+            Some(unfinished) => {
+                wal_dir::clear_unfinished(&self.path, &unfinished)?;
                 self.remove_own()?;
                 Ok(None)
             }

@@ -152,6 +152,17 @@ pub(super) fn check_linked_is_empty(data: &Path) -> Result<(), FolderError> {
     }
 }
 
+/// Deletes the log that an interrupted first start has begun in the dedicated directory, if there is one. A
+/// log with the label of another data directory stays.
+pub(super) fn clear_unfinished(data: &Path, identity: &Identity) -> Result<(), FolderError> {
+    let Some(path) = linked(data) else { return Ok(()) };
+    if wal_label::has_other(data, identity, &path)? {
+        return Ok(());
+    }
+    clear_linked(data).map_err(|source| FolderError::Unusable { path: path.clone(), source })?;
+    wal_label::replace(&path, None)
+}
+
 /// Deletes the log in the dedicated directory, if there is one. It fails for the log of another directory.
 pub(super) fn clear_linked(data: &Path) -> io::Result<()> {
     let Some(path) = linked(data) else { return Ok(()) };

@@ -28,6 +28,13 @@ pub(super) fn check(data: &Path, wal: &Path) -> Result<(), FolderError> {
     }
 }
 
+/// Whether the log in `wal` has a label that another data directory of this member has given it.
+pub(super) fn has_other(data: &Path, identity: &Identity, wal: &Path) -> Result<bool, FolderError> {
+    let (own, member) = (own_label(data, identity)?, member_prefix(identity));
+    let found = labels(wal).map_err(unusable(wal))?;
+    Ok(found.iter().any(|name| name.starts_with(&member) && Some(name) != own.as_ref()))
+}
+
 /// Labels the log of `data` as its own.
 pub(super) fn store(data: &Path, identity: &Identity) -> Result<(), FolderError> {
     replace(&wal_path(data), own_label(data, identity)?.as_deref())

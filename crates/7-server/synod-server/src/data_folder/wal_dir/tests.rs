@@ -212,3 +212,19 @@ fn an_outdated_label_does_not_keep_a_node_from_its_own_log() {
     DirectoryIds::generate().store(&data).unwrap();
     assert_eq!(restart(&data), Ok(()));
 }
+
+#[test]
+fn an_interrupted_first_start_is_repeated_unless_the_log_has_another_label() {
+    for has_other_label in [false, true] {
+        let (_root, data, wal) = node(Stage::Starting);
+        let identity = Identity::load(&data).unwrap().unwrap();
+        set_wal_dir(&data, &wal).unwrap();
+        DataFolder::open(&data).unwrap().store(&identity).unwrap();
+        write(&wal, FIRST, "begun");
+        if has_other_label {
+            write(&wal, "label-0000000000000001-0000000000000002-0000000000000003", "");
+        }
+        assert_eq!(set_wal_dir(&data, &wal).is_err(), has_other_label);
+        assert_eq!(log(&wal), if has_other_label { "begun" } else { "" });
+    }
+}
