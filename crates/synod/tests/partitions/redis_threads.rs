@@ -31,7 +31,7 @@ fn a_killed_or_unblocked_client_pops_no_later_element() {
 }
 
 #[test]
-fn the_clients_of_a_deleted_user_are_gone_when_the_reply_arrives() {
+fn a_deleted_user_receives_and_pops_nothing_after_the_reply() {
     let (nodes, mut admin) = start();
     for _ in 0..synod_features::by_tier(3, 30) {
         talk(&mut admin, "ACL SETUSER ann on >secret ~* &* +@all -> OK");

@@ -110,7 +110,7 @@ impl Session<'_> {
         if spec.name == "acl|deluser" && matches!(reply, Reply::Int(1..)) {
             self.is_closing |= self.host.access() == Access::Unauthenticated;
             for user in &words[2..] {
-                Box::pin(self.kill(&["user".into(), user.clone()])).await?;
+                Box::pin(self.end_waits_of(user)).await?;
             }
         }
         if spec.name != "acl|log" || reply != Reply::OK {

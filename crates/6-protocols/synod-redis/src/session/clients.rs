@@ -74,8 +74,19 @@ impl Session<'_> {
         Ok(Reply::text(self.select(args, false)?.iter().map(|client| client.line()).collect()))
     }
 
+    /// Disconnects a deleted user's subscribers, and ends its blocked commands. Its other connections learn
+    /// of the deletion with their next command.
+    pub(super) async fn end_waits_of(&mut self, user: &Bytes) -> Result<(), CommandError> {
+        let filters = ["user".into(), user.clone(), "type".into(), "pubsub".into()];
+        self.kill(&filters).await?;
+        for client in self.select(&filters[..2], true)? {
+            self.unblock(client.id, &[]).await?;
+        }
+        Ok(())
+    }
+
     /// Closes the connections that pass all filters, and returns how many.
-    pub(super) async fn kill(&mut self, filters: &[Bytes]) -> Result<usize, CommandError> {
+    async fn kill(&mut self, filters: &[Bytes]) -> Result<usize, CommandError> {
         let mut chosen = self.select(filters, true)?;
         let count = chosen.len();
         chosen.retain(|client| client.id != self.client.id);
