@@ -71,7 +71,7 @@ fn clients_and_operators_are_told_the_same_slots() {
     let nodes = Nodes::start_with(1, &["--advertise-redis", "cache.invalid:7"]);
     let at = nodes.endpoints();
     nodes.create_table(4);
-    talk(&mut nodes.client(0), "CLUSTER SLOTS -> 0 16383 cache.invalid 7");
+    talk(&mut nodes.client(0), "CLUSTER SLOTS -> 0 16383 cache.invalid 7 <...>");
     let printed = succeed(&["locate", "redis", "foo", "--endpoints", &at]);
     assert!(printed.contains("2, by slot: 12182, among the slots 8192 to 12287"), "{printed}");
     let (_, printed) = http::get(&at, "/synod/v1/tables/redis/locate/foo").unwrap();
@@ -190,7 +190,7 @@ fn a_command_with_an_invalid_rule_changes_nothing() {
           ACL DELUSER ann root -> ERR
           ACL USERS -> ann root
           ACL GETUSER bob -> Nil
-          ACL GETUSER ann -> flags on passwords  commands +@all keys ~a* %R~b\* channels
+          ACL GETUSER ann -> flags on passwords  commands +@all keys ~a* %R~b\* channels &a* %R&b\* <...>
           ACL LIST -> user ann on ~a* %R~b\* resetchannels &a* %R&b\* +@all user root on ~* &* +@all",
     );
 }
@@ -274,7 +274,7 @@ fn command_rules_apply_in_order_and_also_in_scripts_and_transactions() {
         "ACL SETUSER shop -@write +incr -> OK
          ACL SETUSER shop resetkeys ~a* -> OK
          ACL GETUSER shop -> flags on passwords  commands +@all -@dangerous +config|get \
-            -del -@write +incr keys
+            -del -@write +incr keys ~a* <...>
          ACL SETUSER idle on >i ~* -> OK",
     );
     talk(

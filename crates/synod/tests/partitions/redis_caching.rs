@@ -6,7 +6,7 @@ use synod_testkit::redis::{Client, Nodes, talk, text};
 
 fn tracking_client(nodes: &Nodes, node: usize, options: &str) -> Client {
     let mut client = nodes.client(node);
-    talk(&mut client, &format!("HELLO 3 -> Map\nCLIENT TRACKING {options} -> OK"));
+    talk(&mut client, &format!("HELLO 3 -> Map(<...>)\nCLIENT TRACKING {options} -> OK"));
     client
 }
 

@@ -167,7 +167,10 @@ fn large_values_functions_and_pending_ids_of_deleted_entries_move_both_ways() {
     let client = &mut source.client();
     assert_eq!(client.call(&["EVAL", fill, "0"]), Reply::Nil);
     assert_eq!(text(&client.call(&["FUNCTION", "LOAD", library])), "l");
-    talk(client, "XGROUP CREATE x g 0 -> OK\nXREADGROUP GROUP g c COUNT 3 STREAMS x > -> x");
+    talk(
+        client,
+        "XGROUP CREATE x g 0 -> OK\nXREADGROUP GROUP g c COUNT 3 STREAMS x > -> x 1-0 f <...> 3-0 f <...>",
+    );
     talk(client, "XDEL x 2 12000 -> 2\nSETRANGE b 3000000 x -> 3000001\nEXPIRE h 9000 -> 1");
     let moving = Move::new(format!("redis://{}", source.address()));
     moving.finish(moving.start("follow"));

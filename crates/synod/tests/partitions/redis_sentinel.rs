@@ -26,5 +26,5 @@ fn a_sentinel_names_a_master_and_announces_the_next_one() {
             break port;
         }
     };
-    talk(&mut Client::connect(port), "ROLE -> master\nSET found yes -> OK");
+    talk(&mut Client::connect(port), "ROLE -> master 0<...>\nSET found yes -> OK");
 }

@@ -30,7 +30,8 @@ pub fn check_values(client: &mut Client, mebibytes: usize) {
     let parts = large.chunks(64 << 10);
     parts.clone().for_each(|part| client.send(&[&b"APPEND"[..], b"k", part]));
     parts.for_each(|_| assert_eq!(client.receive(), Reply::status("QUEUED")));
-    talk(client, "EXEC -> 65536 131072");
+    let lengths = (64 << 10..=large.len()).step_by(64 << 10).map(|length| length.to_string());
+    talk(client, &format!("EXEC -> {}", Vec::from_iter(lengths).join(" ")));
     assert_value(client, "GET k", &large);
 }
 
