@@ -22,18 +22,22 @@ pub fn add_data_flag(command: &mut Command, data: &Path) {
     match std::env::var("SYNOD_TEST_DATA").as_deref() {
         Err(_) | Ok("absolute") => command.arg(data),
         Ok("relative") => command.arg(name).current_dir(parent),
-        Ok("linked") => {
-            let link = data.with_extension("link");
-            if !data.exists() {
-                fs::create_dir_all(data).unwrap();
-            }
-            if !link.is_symlink() {
-                symlink(name, &link).unwrap();
-            }
-            command.arg(link)
-        }
+        Ok("linked") => command.arg(create_link(data).unwrap()),
         Ok(other) => panic!("SYNOD_TEST_DATA must be absolute, relative or linked, not {other}"),
     };
+}
+
+/// If `--data` is a link, creates it and its target unless they exist, and returns it.
+pub fn create_link(data: &Path) -> Option<PathBuf> {
+    std::env::var("SYNOD_TEST_DATA").ok().filter(|form| form == "linked")?;
+    let link = data.with_extension("link");
+    if !data.exists() {
+        fs::create_dir_all(data).unwrap();
+    }
+    if !link.is_symlink() {
+        symlink(data.file_name().unwrap(), &link).unwrap();
+    }
+    Some(link)
 }
 
 /// The value of `--wal-dir` for a node with this data directory, if the configuration has that flag.

@@ -36,7 +36,8 @@ fn a_power_loss_undoes_exactly_what_was_not_synced() {
         (Loss::Entries, "empty=e kept=newer moved=m removed=r"),
     ] {
         let cluster = Cluster::new(1, &[]);
-        let volume = &cluster.nodes[0].volume;
+        let volume = &cluster.path("volume");
+        fs::create_dir(volume).unwrap();
         let disk = Disk::new(volume);
         let mut shell = wrapped(&disk.wrapper(), Command::new("sh"));
         assert!(shell.args(["-ec", script]).current_dir(volume).status().unwrap().success());

@@ -37,6 +37,8 @@ impl Node {
         let wal_dir = format!("--wal-dir={}", volume.join(WAL_DIR).display());
         let flags = flags.chain(configuration::has_wal_dir().then_some(wal_dir));
         fs::create_dir(&volume).unwrap();
+        // A power loss must not undo what the operator has prepared.
+        configuration::create_link(&volume.join("data"));
         Node {
             name,
             address: Address::new(ports.address(count), &ports),
@@ -80,6 +82,7 @@ impl Node {
     pub fn erase(&self) {
         remove(&self.data());
         remove(&self.volume.join(WAL_DIR));
+        configuration::create_link(&self.data());
     }
 
     /// Waits for a connection to its Redis port.
@@ -142,7 +145,10 @@ impl Node {
         let Some(mut process) = self.process.take() else { return String::new() };
         process.kill();
         let log = process.stderr();
-        log.lines().for_each(|line| println!("    {}: {line:.600}", self.name));
+        let is_routine = |line: &str| line.contains(" INFO audit: ");
+        log.lines()
+            .filter(|line| !is_routine(line))
+            .for_each(|line| println!("    {}: {line:.600}", self.name));
         assert!(!log.contains(" panicked at "), "{} has panicked", self.name);
         log
     }
