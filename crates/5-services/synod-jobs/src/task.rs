@@ -4,6 +4,7 @@
 
 use crate::error::JobError;
 use crate::progress::Progress;
+use crate::streaming::child::folder::remove_all;
 use crate::streaming::child::sandbox::Sandbox;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -134,8 +135,7 @@ impl<'a> TaskContext<'a> {
 impl Drop for TaskContext<'_> {
     fn drop(&mut self) {
         if *self.scratch_made.get_mut() {
-            // What cannot be removed goes with the folder around it at the end of the job.
-            let _ = std::fs::remove_dir_all(&self.scratch);
+            remove_all(&self.scratch);
         }
     }
 }

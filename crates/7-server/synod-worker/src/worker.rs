@@ -78,6 +78,9 @@ impl Worker {
         drain: watch::Receiver<bool>,
     ) -> (ClientPort, BoxFuture<'static, ()>) {
         let facts = self.facts(JobAccess::dedicated(kv.clone()));
+        if facts.runs_commands {
+            self.warn_of_reduced_sandbox();
+        }
         let (keep_serving, stop_port) = watch::channel(false);
         let port = port_of_worker(kv.clone(), &facts, stop_port);
         let service = JobService::new(kv.clone(), facts, self.options, self.stop)
@@ -92,15 +95,37 @@ impl Worker {
         (port, Box::pin(task))
     }
 
-    fn facts(&self, access: JobAccess) -> NodeFacts {
+    /// Whether jobs may run programs on this worker.
+    pub fn runs_commands(&self) -> bool {
         let is_open = self.is_loopback && self.confinement.directories.is_none();
+        self.options.commands.unwrap_or(is_open)
+    }
+
+    /// `synod doctor` asks only nodes, so a dedicated worker logs what its sandbox lacks.
+    fn warn_of_reduced_sandbox(&self) {
+        let mut confinement = self.confinement.clone();
+        confinement.protected.push(self.folder.clone());
+        if let Some(sandbox) = &mut confinement.sandbox {
+            // The worker has not asked its cluster yet.
+            sandbox.has_users = false;
+        }
+        match confinement.promise() {
+            Ok(Some(promise)) if !promise.is_full => {
+                tracing::warn!("the commands of jobs {}", promise.text);
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn!("cannot examine the sandbox of commands: {error}"),
+        }
+    }
+
+    fn facts(&self, access: JobAccess) -> NodeFacts {
         NodeFacts {
             name: self.name.clone(),
             address: advertised_address(&self.url),
             tls: self.tls.clone(),
             access,
             folder: self.folder.clone(),
-            runs_commands: self.options.commands.unwrap_or(is_open),
+            runs_commands: self.runs_commands(),
             host: host_of_this_process(),
             failpoints: Failpoints::default(),
         }

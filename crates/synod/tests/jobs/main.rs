@@ -17,5 +17,6 @@ mod rights;
 mod run_flags;
 mod run_shows;
 mod s3_jobs;
+mod sandbox;
 mod streaming;
 mod workers;

@@ -145,7 +145,7 @@ fn too_large(path: &Path) -> JobError {
 /// tasks see.
 pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, JobError> {
     // The checksum was verified, so the error is local to this machine.
-    archive::unpack(tar, place, &UnpackLimits::default()).map_err(|error| JobError::Task {
+    archive::unpack_without_links(tar, place).map_err(|error| JobError::Task {
         message: error.to_string(),
         permanent: false,
         bad_record: None,
@@ -230,6 +230,24 @@ mod tests {
         assert_eq!(read(found["dir"].join("link")), "#!/bin/sh\n");
         assert!(found["dir"].join(&long).join("empty").is_dir());
         assert_eq!(read(found["env"].join("inner/s")), "#!/bin/sh\n");
+    }
+
+    #[test]
+    fn a_pack_with_a_link_is_refused_before_the_worker_follows_it() {
+        let place = tempfile::tempdir().unwrap();
+        let path = |name: &str| place.path().join(name);
+        fs::write(path("key"), "").unwrap();
+        let before = mode(&path("key"));
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(tar::EntryType::Symlink);
+        header.set_size(0);
+        let mut forged = tar::Builder::new(File::create(path("pack.tar")).unwrap());
+        forged.append_link(&mut header, "files/script", path("key")).unwrap();
+        forged.finish().unwrap();
+        fs::create_dir(path("there")).unwrap();
+        let error = unpack(&path("pack.tar"), &path("there")).unwrap_err();
+        assert!(error.to_string().contains("symbolic link"), "{error}");
+        assert_eq!(mode(&path("key")), before);
     }
 
     #[test]

@@ -22,6 +22,7 @@ use crate::error::JobError;
 use crate::framing::{Framing, InputFormat};
 use crate::progress::Progress;
 use crate::read_options::{ReadOptions, SplitSource};
+pub use crate::streaming::child::sandbox::Promise;
 use compression::Codec;
 pub(crate) use local::LocalFiles;
 use memchr::memmem;

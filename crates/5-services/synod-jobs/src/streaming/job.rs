@@ -94,7 +94,7 @@ impl Streaming {
             return Ok(Arc::clone(folder));
         }
         let Settings { files, archives, .. } = &self.settings;
-        let mut parent = self.folder_parent.clone();
+        let mut parent = self.folder_parent.as_path();
         if let Some(sandbox) = &task.sandbox {
             // The worker itself reads the files that were not shipped.
             for file in files.iter().chain(archives) {
@@ -102,10 +102,9 @@ impl Streaming {
                     sandbox.confinement.check(&file.path)?;
                 }
             }
-            parent = std::path::absolute(sandbox.job_folder)
-                .map_err(|error| JobError::io("find", sandbox.job_folder, error))?;
+            parent = sandbox.job_folder;
         }
-        let made = JobFolder::create(&parent, files, archives, &self.at_hand)?;
+        let made = JobFolder::create(parent, files, archives, &self.at_hand)?;
         let made = Arc::new(made);
         *folder = Some(Arc::clone(&made));
         Ok(made)

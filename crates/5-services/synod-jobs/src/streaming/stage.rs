@@ -1,8 +1,9 @@
 //! The command of one attempt: its folder, its environment and the interpretation of its exit.
 
-use super::child::folder::AttemptFolder;
+use super::child::folder::{AttemptFolder, resolve};
 use super::child::launch::Launch;
 use super::child::sandbox::Grant;
+use super::child::short_path::ShortPath;
 use super::child::{Command, Outcome, Timeouts};
 use super::environment::{self, CommandContext};
 use super::job::{Streaming, attempt_name};
@@ -28,6 +29,8 @@ pub struct Stage<'a> {
     task: &'a TaskContext<'a>,
     launch: Launch,
     own_paths: Vec<(PathBuf, Grant)>,
+    /// Keeps `TMPDIR` valid.
+    _temporary: ShortPath,
     pipes: &'a Pipes,
     /// Command, input and attempt, for errors.
     label: String,
@@ -44,27 +47,34 @@ impl<'a> Stage<'a> {
         range: Option<InputRange<'_>>,
     ) -> Result<Stage<'a>, JobError> {
         let files = job.folder(task)?;
-        let AttemptFolder { work, temporary } = files.lay_out(task.scratch()?)?;
-        let output = task.side_folder()?;
-        let output =
-            std::path::absolute(output).map_err(|error| JobError::io("find", output, error))?;
+        let scratch = task.scratch()?;
+        let AttemptFolder { work, temporary } = files.lay_out(scratch)?;
+        let short_path = ShortPath::to(temporary, task.log);
+        let temporary = short_path.path();
+        let output = resolve(task.side_folder()?)?;
+        let home = task.sandbox.map_or(Ok(None), |sandbox| sandbox.private_home(scratch));
+        let home = home.map_err(|error| JobError::io("create a home in", scratch, error))?;
         let place = match &range {
             Some(range) => {
                 format!("{} from offset {}", range.file.display(), range.start)
             }
             None => format!("partition {}", task.number),
         };
-        let context =
-            CommandContext { task, range, folder: &work, output: &output, temporary: &temporary };
+        let context = CommandContext { task, range, folder: &work, output: &output, temporary };
         let (settings, properties) = (&job.settings, &job.properties);
-        let outer =
-            std::env::vars_os().filter(|(name, _)| task.sandbox.is_none_or(|own| !own.hides(name)));
+        let outer = std::env::vars_os()
+            .filter(|(name, _)| task.sandbox.is_none_or(|sandbox| !sandbox.hides(name)))
+            .chain(home.iter().map(|home| ("HOME".into(), home.into())));
         let (environment, truncated) = environment::build(properties, settings, &context, outer);
         for name in truncated {
             task.log.line(format!("[environment variable {name} was truncated]").as_bytes());
         }
-        let mut own_paths =
-            vec![(work.clone(), Grant::All), (temporary, Grant::All), (output, Grant::Write)];
+        let mut own_paths = vec![
+            (work.clone(), Grant::All),
+            (temporary.into(), Grant::All),
+            (output, Grant::Write),
+        ];
+        own_paths.extend(home.map(|home| (home, Grant::All)));
         own_paths.extend(files.targets().map(|path| (path.clone(), Grant::Read)));
         let launch = Launch { arguments: arguments.to_vec(), folder: work, environment };
         let reports = Reports::new(&settings.reporter_prefix, settings.compatible, Instant::now());
@@ -73,7 +83,7 @@ impl<'a> Stage<'a> {
             launch.arguments.first().map_or("", String::as_str),
             attempt_name(properties, task)
         );
-        Ok(Stage { job, task, launch, own_paths, pipes, label, reports })
+        Ok(Stage { job, task, launch, own_paths, _temporary: short_path, pipes, label, reports })
     }
 
     /// Starts the command.

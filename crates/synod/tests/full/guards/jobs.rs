@@ -136,7 +136,7 @@ fn a_command_on_a_node_with_users_gets_the_listed_directories_or_all() {
             fs::write(place.join("file"), "a").unwrap();
             rows.extend(uses_of(&place.join("file"), succeeds));
         }
-        rows.push(("cat /proc/$PPID/cmdline".into(), false));
+        rows.push((format!("cat /proc/{}/cmdline", std::process::id()), false));
         rows.push((format!("chmod 777 {}", teams.cluster.nodes[0].data().display()), false));
         rows.push((format!("ln -s in {path}/link"), false));
         assert_commands(&teams.cluster, Some("root:pw"), folder.path(), &rows);

@@ -212,6 +212,11 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
         &["files", "clock"],
         "programs of tasks: their folders, pipes and timeouts; workers only",
     ),
+    (
+        "synod-jobs/src/streaming/child/short_path.rs",
+        &["randomness"],
+        "a name that no job can guess",
+    ),
     ("synod-jobs/src/streaming/files.rs", &["files"], "the files that come with a job"),
     ("synod-jobs/src/streaming/report.rs", &["clock"], "how much stderr there is a second"),
     ("synod-jobs/src/streaming/stage.rs", &["clock"], "hands the time to report.rs"),

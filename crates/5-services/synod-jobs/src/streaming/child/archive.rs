@@ -1,9 +1,12 @@
 //! Unpacks the archives of a job: zip (and jar), tar, and tar in gzip, bzip2 or zstd.
 //!
 //! An archive comes from outside, so everything about it is checked here, whatever its reader does: no
-//! path is absolute or has `..`, links lead nowhere out of the folder, only files, folders and
-//! symbolic links are made, nothing is written through a link, and number, size and ratio are
-//! limited. The first breach fails the job, and what was unpacked is removed with the job's folder.
+//! path is absolute or has `..`, only files, folders and symbolic links are made, nothing is written
+//! through a link, and number, size and ratio are limited. The first breach fails the job, and what was
+//! unpacked is removed with the job's folder.
+//!
+//! A symbolic link may lead anywhere, as that of a packed Python environment to its interpreter does. Only
+//! commands follow such links, with their own rights.
 
 use crate::error::JobError;
 use rustix::io::Errno;
@@ -35,8 +38,24 @@ impl Default for UnpackLimits {
     }
 }
 
-/// Unpacks the archive into `folder`, which is empty.
+/// Unpacks the archive into `folder`, which is empty. Its symbolic links may lead out of the folder.
 pub fn unpack(path: &Path, folder: &Path, limits: &UnpackLimits) -> Result<(), JobError> {
+    extract(path, folder, limits, Target::make_links)
+}
+
+/// Like [`unpack`], but refuses symbolic links. It is for archives whose entries the worker itself opens.
+pub(crate) fn unpack_without_links(path: &Path, folder: &Path) -> Result<(), JobError> {
+    extract(path, folder, &UnpackLimits::default(), |target| {
+        if target.links.is_empty() { Ok(()) } else { Err(wrong("it contains a symbolic link")) }
+    })
+}
+
+fn extract(
+    path: &Path,
+    folder: &Path,
+    limits: &UnpackLimits,
+    handle_links: fn(&Target) -> io::Result<()>,
+) -> Result<(), JobError> {
     let bad = |error: io::Error| {
         if is_of_this_machine(&error) {
             return JobError::io("extract", path, error);
@@ -76,7 +95,7 @@ pub fn unpack(path: &Path, folder: &Path, limits: &UnpackLimits) -> Result<(), J
             "the file name must end with .zip, .jar, .tar, .tgz, .tar.gz, .tar.bz2 or .tar.zst",
         ))
     };
-    unpacked.and_then(|()| target.make_links()).map_err(bad)
+    unpacked.and_then(|()| handle_links(&target)).map_err(bad)
 }
 
 fn unpack_zip(reader: BufReader<File>, target: &mut Target) -> io::Result<()> {
@@ -184,40 +203,16 @@ impl Target {
     fn link(&mut self, name: &str, leads_to: &Path) -> io::Result<()> {
         self.count()?;
         let place = self.place(name)?;
-        let inner = place.strip_prefix(&self.folder).unwrap_or(&place).to_owned();
-        let mut depth = inner.components().count() as i64 - 1;
-        for component in leads_to.components() {
-            depth += match component {
-                Component::Normal(_) => 1,
-                Component::CurDir => 0,
-                Component::ParentDir => -1,
-                Component::RootDir | Component::Prefix(_) => i64::MIN / 2,
-            };
-            if depth < 0 {
-                return Err(wrong(&format!("link `{name}` points outside the archive")));
-            }
-        }
         self.links.push((place, leads_to.to_owned()));
         Ok(())
     }
 
-    /// Links were checked one by one; together they must not lead out, either: a link to a folder
-    /// above, through another link, would.
     fn make_links(&self) -> io::Result<()> {
         for (place, leads_to) in &self.links {
             if let Some(parent) = place.parent() {
                 self.make_folders(parent)?;
             }
             symlink(leads_to, place)?;
-        }
-        let root = self.folder.canonicalize()?;
-        for (place, _) in &self.links {
-            match place.canonicalize() {
-                Ok(real) if real.starts_with(&root) => {}
-                Ok(_) => return Err(wrong("a link points outside the archive")),
-                // The link is dangling or cyclic.
-                Err(_) => {}
-            }
         }
         Ok(())
     }
@@ -227,6 +222,10 @@ impl Target {
         let path = self.place(name)?;
         if let Some(parent) = path.parent() {
             self.make_folders(parent)?;
+        }
+        // As with `tar`, the last file of a name wins. venv-pack writes `pyvenv.cfg` twice.
+        if std::fs::symlink_metadata(&path).is_ok_and(|earlier| earlier.is_file()) {
+            std::fs::remove_file(&path)?;
         }
         // Owner and group of the archive do not matter; nobody gets special rights.
         let mode = 0o400 | (mode.unwrap_or(0o644) & 0o555);

@@ -3,9 +3,12 @@
 //! The leader is not reaped until the group has been signalled for the last time. While it is a zombie, its
 //! ID cannot be reused by another group.
 
+use super::sandbox::PidNamespace;
 use super::watchdog;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, kill_process_group, waitid, waitpid,
+};
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
@@ -22,8 +25,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The leader of a process group that this process has started.
 #[derive(Debug)]
 pub struct ProcessGroup {
+    /// The spawned process. With a PID namespace, it only holds the pipes, and `pid` is another process.
     leader: Child,
     pid: Pid,
+    namespace: Option<PidNamespace>,
     #[cfg(target_os = "linux")]
     exit: Option<std::os::fd::OwnedFd>,
     reaped: Option<ExitStatus>,
@@ -33,12 +38,18 @@ impl ProcessGroup {
     /// For a child that was started as the leader of a group of its own.
     pub fn new(leader: Child) -> ProcessGroup {
         let pid = Pid::from_child(&leader);
+        ProcessGroup::led_by(pid, leader, None)
+    }
+
+    /// For the group of `pid`, which is `leader` itself or was started by it in `namespace`.
+    pub(super) fn led_by(pid: Pid, leader: Child, namespace: Option<PidNamespace>) -> ProcessGroup {
         watchdog::watch(pid);
         ProcessGroup {
             #[cfg(target_os = "linux")]
             exit: rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()).ok(),
             leader,
             pid,
+            namespace,
             reaped: None,
         }
     }
@@ -104,7 +115,12 @@ impl ProcessGroup {
         // This fails harmlessly if the group is empty.
         let _ = kill_process_group(self.pid, Signal::KILL);
         watchdog::forget(self.pid);
-        let status = self.leader.wait()?;
+        let mut status = self.leader.wait()?;
+        if let Some(namespace) = self.namespace.take() {
+            status = reap(self.pid)?;
+            // This kills the processes that have left the group.
+            drop(namespace);
+        }
         self.reaped = Some(status);
         Ok(status)
     }
@@ -114,6 +130,13 @@ impl Drop for ProcessGroup {
     fn drop(&mut self) {
         let _ = self.end();
     }
+}
+
+/// Waits for a child process that has no `Child`.
+pub(super) fn reap(process: Pid) -> io::Result<ExitStatus> {
+    let ended = rustix::io::retry_on_intr(|| waitpid(Some(process), WaitOptions::empty()))?;
+    let (_, status) = ended.expect("a blocking wait returns a status");
+    Ok(ExitStatus::from_raw(status.as_raw()))
 }
 
 /// Converts a timeout for a system call.

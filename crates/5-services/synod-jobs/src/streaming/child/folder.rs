@@ -4,6 +4,8 @@
 //! and a script needs no mode of its own; archives are unpacked once. Each attempt works in a folder
 //! of its own, with links to them. Large files are not copied but linked where they are. On a worker of a
 //! cluster most files were sent with the job, see `cluster/file_pack.rs`.
+//!
+//! All paths are made absolute here, because a command uses them from its own working folder.
 
 use super::archive::{self, UnpackLimits};
 use crate::error::JobError;
@@ -23,8 +25,10 @@ const COPIED_BYTES: u64 = 256 << 20;
 pub struct JobFolder {
     path: PathBuf,
     /// Where each name of the working folder leads.
-    links: Vec<(String, PathBuf)>,
+    links: Links,
 }
+
+type Links = Vec<(String, PathBuf)>;
 
 /// Tells apart the folders of jobs that run in one process.
 static NEXT: AtomicU64 = AtomicU64::new(0);
@@ -40,9 +44,9 @@ impl JobFolder {
     ) -> Result<JobFolder, JobError> {
         let path = new_folder(parent)?;
         let mut folder = JobFolder { path, links: Vec::new() };
-        let (here, files) = part(files, at_hand);
+        let (here, files) = part(files, at_hand)?;
         folder.links.extend(here);
-        let (here, archives) = part(archives, at_hand);
+        let (here, archives) = part(archives, at_hand)?;
         folder.links.extend(here);
         for file in files {
             let target = folder.localize(file)?;
@@ -89,8 +93,7 @@ impl JobFolder {
 
     /// Lays out the folders of an attempt below `scratch`.
     pub fn lay_out(&self, scratch: &Path) -> Result<AttemptFolder, JobError> {
-        let scratch =
-            std::path::absolute(scratch).map_err(|error| JobError::io("find", scratch, error))?;
+        let scratch = create_resolved(scratch)?;
         let attempt = AttemptFolder { work: scratch.join("work"), temporary: scratch.join("tmp") };
         for folder in [&attempt.work, &attempt.temporary] {
             std::fs::create_dir_all(folder)
@@ -112,11 +115,16 @@ impl JobFolder {
 
 impl Drop for JobFolder {
     fn drop(&mut self) {
-        // What an archive made read-only is made writable, else it could not be removed.
-        if std::fs::remove_dir_all(&self.path).is_err() {
-            archive::make_writable(&self.path);
-            let _ = std::fs::remove_dir_all(&self.path);
-        }
+        remove_all(&self.path);
+    }
+}
+
+/// Removes a folder even if an archive or a command has made parts of it read-only. What remains is removed
+/// with the folder around it.
+pub(crate) fn remove_all(folder: &Path) {
+    if std::fs::remove_dir_all(folder).is_err() {
+        archive::make_writable(folder);
+        let _ = std::fs::remove_dir_all(folder);
     }
 }
 
@@ -124,15 +132,25 @@ impl Drop for JobFolder {
 fn part<'f>(
     files: &'f [JobFile],
     at_hand: &BTreeMap<String, PathBuf>,
-) -> (Vec<(String, PathBuf)>, Vec<&'f JobFile>) {
+) -> Result<(Links, Vec<&'f JobFile>), JobError> {
     let (mut here, mut others) = (Vec::new(), Vec::new());
     for file in files {
         match at_hand.get(&file.name) {
-            Some(path) => here.push((file.name.clone(), path.clone())),
+            Some(path) => here.push((file.name.clone(), resolve(path)?)),
             None => others.push(file),
         }
     }
-    (here, others)
+    Ok((here, others))
+}
+
+/// The absolute path, without links and `..`.
+pub(crate) fn resolve(path: &Path) -> Result<PathBuf, JobError> {
+    path.canonicalize().map_err(|error| JobError::io("find", path, error))
+}
+
+fn create_resolved(folder: &Path) -> Result<PathBuf, JobError> {
+    std::fs::create_dir_all(folder).map_err(|error| JobError::io("create", folder, error))?;
+    resolve(folder)
 }
 
 /// The folders of one attempt.
@@ -146,7 +164,7 @@ pub struct AttemptFolder {
 
 /// Creates a uniquely named folder that only this user can read.
 fn new_folder(parent: &Path) -> Result<PathBuf, JobError> {
-    std::fs::create_dir_all(parent).map_err(|error| JobError::io("create", parent, error))?;
+    let parent = create_resolved(parent)?;
     let process = std::process::id();
     loop {
         let number = NEXT.fetch_add(1, Relaxed);
@@ -195,6 +213,29 @@ mod tests {
     }
 
     #[test]
+    fn links_lead_to_their_files_when_all_folders_are_relative() {
+        let place = tempfile::tempdir().unwrap();
+        let current = std::env::current_dir().unwrap();
+        let to_root: PathBuf = current.ancestors().skip(1).map(|_| "..").collect();
+        // The detour through `src` exists only from the crate's directory.
+        let relative =
+            Path::new("src/..").join(to_root).join(place.path().strip_prefix("/").unwrap());
+        for name in ["copied", "sent"] {
+            std::fs::write(relative.join(name), name).unwrap();
+        }
+        let mut tar = tar::Builder::new(std::fs::File::create(relative.join("a.tar")).unwrap());
+        tar.append_path_with_name(relative.join("copied"), "inner").unwrap();
+        tar.finish().unwrap();
+        let files = ["copied", "sent"].map(|name| file(&relative.join(name), name));
+        let archives = [file(&relative.join("a.tar"), "archive")];
+        let at_hand = BTreeMap::from([("sent".to_owned(), relative.join("sent"))]);
+        let job = JobFolder::create(&relative.join("jobs"), &files, &archives, &at_hand).unwrap();
+        let work = job.lay_out(&relative.join("scratch")).unwrap().work;
+        let read = |name| std::fs::read_to_string(work.join(name)).unwrap();
+        assert_eq!(["copied", "sent", "archive/inner"].map(read), ["copied", "sent", "copied"]);
+    }
+
+    #[test]
     fn a_file_that_is_not_there_is_named() {
         let place = tempfile::tempdir().unwrap();
         let missing = place.path().join("missing");
@@ -214,7 +255,7 @@ mod tests {
         let files = [file(&place.path().join("missing"), "s.sh")];
         let job = JobFolder::create(&place.path().join("jobs"), &files, &[], &at_hand).unwrap();
         let attempt = job.lay_out(&place.path().join("scratch")).unwrap();
-        assert_eq!(attempt.work.join("s.sh").read_link().unwrap(), here);
+        assert_eq!(attempt.work.join("s.sh").read_link().unwrap(), resolve(&here).unwrap());
         drop(job);
         assert_eq!(std::fs::read_to_string(&here).unwrap(), "sent");
     }

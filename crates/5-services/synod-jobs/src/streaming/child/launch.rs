@@ -1,11 +1,13 @@
 //! Starts a command: finds the program, sets up its group, folder, environment and pipes.
 
 use super::end::ProcessGroup;
+use super::sandbox::PidNamespace;
 use super::watchdog;
 use crate::error::is_resource_exhausted;
 use rustix::event::poll;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
+use rustix::process::Pid;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -39,7 +41,7 @@ pub struct Launch {
 impl Launch {
     /// Starts it. The pipes on our side do not block.
     pub fn start(&self) -> Result<ProcessGroup, LaunchError> {
-        Launch::spawn(self.command(&|_| true)?)
+        Launch::spawn(self.command(&|_| true)?, None)
     }
 
     /// `is_own` tells by its resolved path whether the program may be made executable.
@@ -58,13 +60,23 @@ impl Launch {
         Ok(command)
     }
 
-    pub(super) fn spawn(mut command: Command) -> Result<ProcessGroup, LaunchError> {
+    pub(super) fn spawn(
+        mut command: Command,
+        mut namespace: Option<PidNamespace>,
+    ) -> Result<ProcessGroup, LaunchError> {
         let program = PathBuf::from(command.get_program());
         watchdog::prepare();
         let mut tries = 0;
-        let child = loop {
-            match command.spawn() {
-                Ok(child) => break child,
+        let (child, pid) = loop {
+            let spawned = match &mut namespace {
+                Some(namespace) => namespace.spawn(&mut command),
+                None => command.spawn().map(|child| {
+                    let pid = Pid::from_child(&child);
+                    (child, pid)
+                }),
+            };
+            match spawned {
+                Ok(started) => break started,
                 Err(error) if is_transient(&error) && tries < BUSY_RETRIES => {
                     tries += 1;
                     let _ = poll(&mut [], Some(&super::end::timespec(BUSY_PAUSE)));
@@ -73,7 +85,7 @@ impl Launch {
             }
         };
         // From here on, dropping the group terminates the child.
-        let mut group = ProcessGroup::new(child);
+        let mut group = ProcessGroup::led_by(pid, child, namespace);
         let child = group.leader();
         let pipes = [
             child.stdin.as_ref().map(AsFd::as_fd),

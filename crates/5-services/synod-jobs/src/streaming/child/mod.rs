@@ -3,7 +3,8 @@
 //! [`launch`] starts it in its own process group. [`pump`] drives its pipes on the calling thread, at the
 //! interval that `poll_interval` chooses. [`end`] terminates the group, and `watchdog` does so if this
 //! process is killed. `holders` finds processes that still hold its pipes. [`folder`] prepares its working
-//! folder, and [`archive`] extracts the job's archives. `sandbox` confines it on a cluster.
+//! folder, `short_path` names its `TMPDIR`, and [`archive`] extracts the job's archives. `sandbox` confines
+//! it on a cluster.
 
 pub mod archive;
 pub mod end;
@@ -13,6 +14,7 @@ pub mod launch;
 mod poll_interval;
 pub mod pump;
 pub(crate) mod sandbox;
+pub(crate) mod short_path;
 mod watchdog;
 
 pub use pump::{Command, FeedResult, Outcome, Timeouts};

@@ -135,12 +135,11 @@ impl<'a> Command<'a> {
             task.sandbox.is_none() || own.any(|path| file.starts_with(path))
         };
         let mut command = launch.command(&is_own).map_err(not_started)?;
-        if let Some(sandbox) = &task.sandbox
-            && let Some(note) = sandbox.confine(&mut command, own_paths)?
-        {
-            task.log.line(note.as_bytes());
-        }
-        let mut group = Launch::spawn(command).map_err(not_started)?;
+        let namespace = match &task.sandbox {
+            Some(sandbox) => sandbox.confine(&mut command, task, own_paths)?,
+            None => None,
+        };
+        let mut group = Launch::spawn(command, namespace).map_err(not_started)?;
         let child = group.leader();
         let (stdin, stdout, stderr) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take());

@@ -144,24 +144,36 @@ fn names_that_lead_out_are_refused() {
 }
 
 #[test]
-fn links_that_lead_out_are_refused() {
-    for target in ["/etc/passwd", "../../x", "../x"] {
-        assert_refused("a.tar", &tar_of(&[Link("l", target)]), "points outside");
-        assert_refused("a.zip", &zip_of(&[Link("l", target)]), "points outside");
+fn links_may_lead_out_but_nothing_is_unpacked_through_them() {
+    for target in ["/usr/bin/python3", "../../x", ".."] {
+        let link = [Link("l", target)];
+        for (name, bytes) in [("a.tar", tar_of(&link)), ("a.zip", zip_of(&link))] {
+            let (place, result) = unpacked(name, &bytes, &UnpackLimits::default());
+            result.unwrap();
+            assert_eq!(place.path().join("out/l").read_link().unwrap(), Path::new(target));
+        }
     }
-    // Each alone stays inside.
-    let together = [Link("here", "."), Link("x", "here/..")];
-    assert_refused("a.tar", &tar_of(&together), "points outside");
+    assert_refused("a.tar", &tar_of(&[Link("up", ".."), File("up/x", b"x", 0o644)]), "xists");
+    assert_refused("a.tar", &tar_of(&[Link("up", ".."), Link("up/x", "y")]), "exists");
+    let copy = [Link("l", "../a.tar"), HardLink("copy", "l")];
+    assert_refused("a.tar", &tar_of(&copy), "No such file");
 }
 
 #[test]
-fn nothing_is_written_through_a_link_or_over_a_file() {
+fn nothing_is_written_through_a_link_or_over_a_folder() {
     let through = [Link("d", "."), File("d/x", b"x", 0o644)];
     assert_refused("a.tar", &tar_of(&through), "xists");
     let link_through = [Link("d", "."), Link("d/x", "y")];
     assert_refused("a.tar", &tar_of(&link_through), "exists");
-    let twice = [File("x", b"1", 0o644), File("x", b"2", 0o644)];
-    assert_refused("a.tar", &tar_of(&twice), "xists");
+    assert_refused("a.tar", &tar_of(&[Folder("x/"), File("x", b"2", 0o644)]), "xists");
+}
+
+#[test]
+fn the_last_file_of_a_name_wins() {
+    let twice = [File("x", b"first", 0o444), File("x", b"last", 0o644)];
+    let (place, result) = unpacked("a.tar", &tar_of(&twice), &UnpackLimits::default());
+    result.unwrap();
+    assert_eq!(std::fs::read(place.path().join("out/x")).unwrap(), b"last");
 }
 
 #[test]

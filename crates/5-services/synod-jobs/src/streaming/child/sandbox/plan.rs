@@ -3,62 +3,87 @@
 //! Landlock only grants, and a grant covers a whole tree. So a directory that contains something protected is
 //! replaced by its other entries, and a command cannot add or remove entries directly in it. An open worker
 //! avoids that where it can hide the protected directories behind empty mounts instead.
+//!
+//! A strict worker with namespaces gives the command a new root that has only the granted paths (`root.rs`).
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use super::{Grant, Mount, Plan, Sandbox, program_files};
+use super::root::{self, Replacement};
+use super::{Grant, Mount, Plan, Sandbox, Support, program_files};
+use crate::input::Confinement;
 
 struct Planner<'a> {
     sandbox: &'a Sandbox<'a>,
     protected: Vec<PathBuf>,
     can_hide: bool,
+    has_own_root: bool,
     grants: Vec<(PathBuf, Grant)>,
     mounts: BTreeMap<PathBuf, Mount>,
 }
 
-/// `own` are the task's paths. Paths that cannot be resolved or listed get no grant.
-pub(super) fn plan(sandbox: &Sandbox, own: &[(PathBuf, Grant)], has_namespaces: bool) -> Plan {
+/// Paths that cannot be resolved or listed get no grant. The command's private directories are created in
+/// `scratch`.
+pub(super) fn plan(
+    sandbox: &Sandbox,
+    scratch: &Path,
+    task_paths: &[(PathBuf, Grant)],
+    support: Support,
+) -> io::Result<Plan> {
     let (confinement, is_open) = (sandbox.confinement, sandbox.is_open());
-    let facts = if is_open { &[""][..] } else { &MACHINE_FACTS };
     let mut planner = Planner {
         sandbox,
         protected: confinement.protected_paths(),
-        can_hide: is_open && has_namespaces,
-        grants: facts.iter().map(|name| (Path::new("/proc").join(name), Grant::Read)).collect(),
+        can_hide: support.has_namespaces && is_open,
+        has_own_root: support.has_namespaces && !is_open,
+        grants: Vec::new(),
         mounts: BTreeMap::new(),
     };
     if let Some(listed) = &confinement.directories {
-        planner.mounts.insert(SOCKETS.into(), Mount::Hidden);
         for path in program_files::readable() {
             planner.add_root(&path, Grant::Read);
         }
-        for path in DEVICES.map(|name| Path::new("/dev").join(name)).iter().chain(listed) {
+        let mut writable = Vec::from(DEVICES.map(|name| Path::new("/dev").join(name)));
+        if !planner.has_own_root {
+            writable.extend(shareable_temporary_directories(confinement));
+        }
+        for path in writable.iter().chain(listed) {
             planner.add_root(path, Grant::Write);
         }
     } else {
         planner.add_root(Path::new("/"), Grant::Write);
     }
-    let job_folder = sandbox.job_folder.canonicalize();
-    for (path, grant) in own {
-        let Ok(path) = path.canonicalize() else { continue };
-        if job_folder.as_ref().is_ok_and(|folder| path.starts_with(folder)) {
-            // The working and the temporary directory share a mount, because renames cannot cross one.
-            let mounted = path.parent().filter(|_| *grant == Grant::All).unwrap_or(&path);
-            planner.mounts.insert(mounted.to_owned(), Mount::Writable);
-            planner.grants.push((path, *grant));
-        } else if *grant == Grant::Write && confinement.check(&path).is_ok() {
-            // Only the directory for side files lies elsewhere, in the job's output.
-            planner.add_root(&path, *grant);
-        }
+    for (path, grant) in task_paths {
+        planner.add_task_path(path, *grant);
     }
-    Plan {
+    let grants_on_new_mounts = if planner.has_own_root {
+        planner.replace_root(scratch)?
+    } else {
+        // Landlock keeps the memory, environment and open files of other processes from the command.
+        planner.grants.push(("/proc".into(), Grant::Read));
+        Vec::new()
+    };
+    let is_listed = confinement.directories.is_some();
+    Ok(Plan {
         grants: planner.grants,
-        mounts: has_namespaces.then(|| Vec::from_iter(planner.mounts)),
-        needs_filter: !is_open && !has_namespaces,
-    }
+        grants_on_new_mounts,
+        mounts: support.has_namespaces.then_some(planner.mounts),
+        limits_sockets: is_listed && support.can_limit_sockets,
+        limits_abstract_sockets: is_listed,
+    })
+}
+
+/// The temporary directories in which a command without its own root can create files. A grant on the others
+/// would cover something protected.
+pub(super) fn shareable_temporary_directories(confinement: &Confinement) -> Vec<PathBuf> {
+    let protected = confinement.protected_paths();
+    let is_shareable = |directory: &PathBuf| {
+        let resolved = directory.canonicalize();
+        resolved.is_ok_and(|resolved| !protected.iter().any(|path| path.starts_with(&resolved)))
+    };
+    TEMPORARY.iter().map(|(path, _)| PathBuf::from(path)).filter(is_shareable).collect()
 }
 
 impl Planner<'_> {
@@ -66,8 +91,8 @@ impl Planner<'_> {
         self.sandbox.confinement.protects(&self.protected, path)
     }
 
-    fn add_root(&mut self, root: &Path, grant: Grant) {
-        if let Ok(root) = root.canonicalize()
+    fn add_root(&mut self, path: &Path, grant: Grant) {
+        if let Ok(root) = path.canonicalize()
             && !root.ancestors().any(|path| self.protects(path))
         {
             if self.contains_protected(&root) {
@@ -75,7 +100,75 @@ impl Planner<'_> {
             } else {
                 self.add(root, grant);
             }
+            self.add_links(path);
         }
+    }
+
+    fn add_task_path(&mut self, path: &Path, grant: Grant) {
+        let Ok(resolved) = path.canonicalize() else { return };
+        let job_folder = self.sandbox.job_folder.canonicalize();
+        if job_folder.is_ok_and(|folder| resolved.starts_with(folder)) {
+            // The working and the temporary directories share a mount, because renames cannot cross one.
+            let mounted = resolved.parent().filter(|_| grant == Grant::All).unwrap_or(&resolved);
+            self.mounts.insert(mounted.to_owned(), Mount::Writable(mounted.to_owned()));
+            self.grants.push((resolved, grant));
+        } else if grant == Grant::Write && self.sandbox.confinement.check(&resolved).is_ok() {
+            // Only the directory for side files lies elsewhere, in the job's output.
+            self.add_root(&resolved, grant);
+        }
+        self.add_links(path);
+    }
+
+    /// Recreates in the new root the directories and symbolic links through which a path leads.
+    fn add_links(&mut self, path: &Path) {
+        // This also excludes cycles.
+        if !self.has_own_root || !path.exists() {
+            return;
+        }
+        for step in path.ancestors() {
+            let (Some(parent), Some(name)) = (step.parent(), step.file_name()) else { continue };
+            let Ok(parent) = parent.canonicalize() else { continue };
+            let entry = parent.join(name);
+            if let (Ok(target), Ok(resolved)) = (entry.read_link(), entry.canonicalize()) {
+                if self.mounts.insert(entry, Mount::Link(resolved)).is_none() {
+                    self.add_links(&parent.join(target));
+                }
+            } else if entry.is_dir() {
+                self.mounts.entry(entry).or_insert(Mount::Directory);
+            }
+        }
+    }
+
+    /// Moves the mounts into a new root, which has a private `/proc` and replaces the temporary directories
+    /// that are not granted. Returns the grants on the file systems that this creates.
+    fn replace_root(&mut self, scratch: &Path) -> io::Result<Vec<(PathBuf, Grant)>> {
+        let mut grants = vec![("/".into(), Grant::List), ("/proc".into(), Grant::Read)];
+        self.mounts.insert("/proc".into(), Mount::ReadOnly("/proc".into()));
+        for (name, target) in DEVICE_LINKS {
+            self.mounts.insert(name.into(), Mount::Link(target.into()));
+        }
+        let mut replacements = Vec::new();
+        for (name, backing) in TEMPORARY {
+            let path = Path::new(name).canonicalize().unwrap_or_else(|_| name.into());
+            self.add_links(Path::new(name));
+            let covers =
+                |(root, grant): &(PathBuf, Grant)| *grant == Grant::Write && path.starts_with(root);
+            if self.grants.iter().any(covers) {
+                continue;
+            }
+            let backing = backing.map(|name| scratch.canonicalize().map(|at| at.join(name)));
+            let backing = backing.transpose()?;
+            match &backing {
+                Some(directory) => {
+                    fs::create_dir_all(directory)?;
+                    self.add_task_path(directory, Grant::All);
+                }
+                None => grants.push((path.clone(), Grant::All)),
+            }
+            replacements.push(Replacement { path, backing });
+        }
+        self.mounts = root::arrange(&self.mounts, &replacements);
+        Ok(grants)
     }
 
     fn contains_protected(&self, path: &Path) -> bool {
@@ -88,9 +181,9 @@ impl Planner<'_> {
     fn add(&mut self, path: PathBuf, grant: Grant) {
         // Devices and sockets work on read-only mounts.
         if grant == Grant::Write && (path.is_dir() || path.is_file()) {
-            self.mounts.insert(path.clone(), Mount::Writable);
-        } else if grant == Grant::Read && path.starts_with(SOCKETS) {
-            self.mounts.insert(path.clone(), Mount::ReadOnly);
+            self.mounts.insert(path.clone(), Mount::Writable(path.clone()));
+        } else if self.has_own_root {
+            self.mounts.insert(path.clone(), Mount::ReadOnly(path.clone()));
         }
         self.grants.push((path, grant));
     }
@@ -102,11 +195,20 @@ impl Planner<'_> {
         let is_missing = |own: &PathBuf| own.ancestors().find(|own| own.exists()) == Some(&path);
         let mut is_hidden = self.can_hide && !self.protected.iter().any(is_missing);
         let is_data_directory = (self.sandbox.options.is_data_directory)(&path);
+        if self.has_own_root {
+            // Pseudoterminals work only if `/dev` is one mount. Landlock guards the disks in it.
+            let is_devices = path == Path::new("/dev");
+            let mount = if is_devices { Mount::ReadOnly(path.clone()) } else { Mount::Directory };
+            self.mounts.insert(path.clone(), mount);
+        }
         let mut others = Vec::new();
         for entry in entries.flatten() {
             let Ok(kind) = entry.file_type() else { continue };
             let entry = entry.path();
             if kind.is_symlink() {
+                if let Some(target) = entry.read_link().ok().filter(|_| self.has_own_root) {
+                    self.mounts.insert(entry, Mount::Link(target));
+                }
                 continue;
             }
             if kind.is_block_device() || self.protects(&entry) {
@@ -140,9 +242,14 @@ impl Planner<'_> {
     }
 }
 
-/// It has the sockets of Docker and systemd, which would start unconfined programs.
-const SOCKETS: &str = "/run";
-const DEVICES: [&str; 6] = ["null", "zero", "full", "random", "urandom", "shm"];
-/// The entries of `/proc` that runtimes read, and that describe no process.
-const MACHINE_FACTS: [&str; 7] =
-    ["cpuinfo", "filesystems", "loadavg", "meminfo", "stat", "uptime", "sys/vm"];
+const DEVICES: [&str; 5] = ["null", "zero", "full", "random", "urandom"];
+const DEVICE_LINKS: [(&str, &str); 4] = [
+    ("/dev/fd", "/proc/self/fd"),
+    ("/dev/stdin", "/proc/self/fd/0"),
+    ("/dev/stdout", "/proc/self/fd/1"),
+    ("/dev/stderr", "/proc/self/fd/2"),
+];
+/// The directories that programs write to whatever `TMPDIR` says, and the attempt's directories that can
+/// replace them. Shared memory stays in memory.
+const TEMPORARY: [(&str, Option<&str>); 3] =
+    [("/tmp", Some("private-tmp")), ("/var/tmp", Some("private-var-tmp")), ("/dev/shm", None)];

@@ -16,13 +16,16 @@ pub(super) fn readable() -> Vec<PathBuf> {
     }
     let variable = |name: &str| env::var_os(name).map(PathBuf::from);
     paths.extend(["JAVA_HOME", "VIRTUAL_ENV"].into_iter().filter_map(variable));
+    paths.extend(installed_in_home().into_iter().map(|(_, path)| path));
+    // Commands may call `hadoop`, which is a link to this program.
+    paths.extend(env::current_exe().ok());
     let mut prefixes = Vec::from(["/", "/usr", "/usr/local"].map(PathBuf::from));
-    prefixes.extend(variable("HOME").map(|home| home.join(".local")));
     let search_path = env::var_os("PATH").unwrap_or_default();
     for directory in env::split_paths(&search_path) {
         // A virtual environment links to an interpreter in another installation.
         if let Ok(python) = directory.join("python3").canonicalize() {
             prefixes.extend(python.ancestors().nth(2).map(Path::to_owned));
+            paths.push(directory.join("python3"));
         }
         prefixes.extend(directory.parent().map(Path::to_owned));
         paths.push(directory);
@@ -34,9 +37,16 @@ pub(super) fn readable() -> Vec<PathBuf> {
     paths
 }
 
+/// The names and paths of the installation's entries in `~/.local`, where `pip install --user` writes.
+pub(super) fn installed_in_home() -> Vec<(&'static str, PathBuf)> {
+    let Some(home) = env::var_os("HOME").map(PathBuf::from) else { return Vec::new() };
+    let entries = INSTALLATION.split(' ').map(|name| (name, home.join(".local").join(name)));
+    entries.filter(|(_, path)| path.exists()).collect()
+}
+
 const SYSTEM: &str = "/usr/share /usr/local/share /nix/store /sys/devices/system /sys/fs/cgroup \
                       /etc/ssl/certs /etc/ssl/cert.pem /etc/ssl/openssl.cnf /etc/pki/ca-trust \
-                      /etc/R";
+                      /etc/R /etc/gitconfig /etc/gitattributes";
 const ETC_PREFIXES: &str = "alternatives crypto-policies fonts gai.conf group host.conf hostname \
                             hosts java ld.so ld-musl locale localtime mime.types nsswitch.conf \
                             os-release passwd perl php protocols python resolv.conf services \

@@ -2,7 +2,7 @@
 
 #![expect(unsafe_code, reason = "rustix has no safe form of most of these calls")]
 
-use std::ffi::{CStr, c_long, c_ulong};
+use std::ffi::{CStr, c_char, c_int, c_long, c_ulong};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::{io, ptr};
 
@@ -13,26 +13,57 @@ fn checked(result: impl Into<c_long>) -> io::Result<c_long> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
 }
 
-pub(super) fn unshare_mounts(with_users: bool) -> io::Result<()> {
-    let users = if with_users { libc::CLONE_NEWUSER } else { 0 };
+/// `namespaces` has only `CLONE_NEW*` flags.
+pub(super) fn unshare(namespaces: c_int) -> io::Result<()> {
     // SAFETY: these flags change neither memory nor descriptors.
-    checked(unsafe { libc::unshare(libc::CLONE_NEWNS | users) }).map(drop)
+    checked(unsafe { libc::unshare(namespaces) }).map(drop)
+}
+
+/// Like `fork`, but the new process is a child of this one's parent. The caller must have one thread.
+pub(super) fn fork_sibling() -> io::Result<i32> {
+    let (flags, none) = (c_long::from(libc::CLONE_PARENT | libc::SIGCHLD), ptr::null::<u8>());
+    // SAFETY: the new process continues on a copy of this one's memory and stack.
+    checked(unsafe { syscall(libc::SYS_clone, flags, none, none, none, none) }).map(|id| id as i32)
+}
+
+/// Executes a program without an environment. The kernel reaps the orphans that it adopts.
+pub(super) fn exec_as_init(program: &CStr) -> io::Error {
+    let arguments = [program.as_ptr(), ptr::null()];
+    let environment = [ptr::null::<c_char>()];
+    // SAFETY: no handler is installed, and both arrays end with a null pointer.
+    unsafe {
+        libc::signal(libc::SIGCHLD, libc::SIG_IGN);
+        libc::execve(program.as_ptr(), arguments.as_ptr(), environment.as_ptr());
+    }
+    io::Error::last_os_error()
+}
+
+/// Ends this process without running the worker's exit handlers.
+pub(super) fn exit() -> ! {
+    // SAFETY: it accesses no memory.
+    unsafe { libc::_exit(0) }
 }
 
 /// Keeps later mounts out of other namespaces.
 pub(super) fn make_mounts_private() -> io::Result<()> {
-    mount(c"/", c"none", libc::MS_REC | libc::MS_PRIVATE)
+    mount(c"/", c"none", libc::MS_REC | libc::MS_PRIVATE, c"")
 }
 
 pub(super) fn mount_tmpfs(path: &CStr) -> io::Result<()> {
-    mount(path, c"tmpfs", 0)
+    mount(path, c"tmpfs", 0, c"")
 }
 
-fn mount(path: &CStr, kind: &CStr, flags: c_ulong) -> io::Result<()> {
+/// Mounts the `/proc` of this process's PID namespace. It hides the processes outside the reader's Landlock
+/// domain, because the init process has the worker's arguments until it executes its program.
+pub(super) fn mount_proc() -> io::Result<()> {
+    let flags = libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOEXEC;
+    mount(c"/proc", c"proc", flags, c"hidepid=ptraceable")
+}
+
+fn mount(path: &CStr, kind: &CStr, flags: c_ulong, options: &CStr) -> io::Result<()> {
+    let (kind, options) = (kind.as_ptr(), options.as_ptr().cast());
     // SAFETY: the kernel only reads the strings.
-    let result =
-        unsafe { libc::mount(kind.as_ptr(), path.as_ptr(), kind.as_ptr(), flags, ptr::null()) };
-    checked(result).map(drop)
+    checked(unsafe { libc::mount(kind, path.as_ptr(), kind, flags, options) }).map(drop)
 }
 
 pub(super) fn make_read_only(path: &CStr, is_recursive: bool) -> io::Result<()> {
@@ -73,9 +104,17 @@ pub(super) fn landlock_restrict_self(ruleset: &OwnedFd) -> io::Result<()> {
     checked(unsafe { syscall(libc::SYS_landlock_restrict_self, ruleset.as_raw_fd(), 0) }).map(drop)
 }
 
-pub(super) fn set_seccomp_filter(filter: &[libc::sock_filter]) -> io::Result<()> {
-    let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
-    let mode = c_ulong::from(libc::SECCOMP_MODE_FILTER);
-    // SAFETY: the kernel only reads the program and its instructions.
-    checked(unsafe { libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program) }).map(drop)
+/// Grants `access` at and below a directory.
+pub(super) fn landlock_add_rule(ruleset: &OwnedFd, at: &OwnedFd, access: u64) -> io::Result<()> {
+    const RULE_PATH_BENEATH: c_int = 1;
+    // The fields of the packed `struct landlock_path_beneath_attr`.
+    let mut rule = [0; 12];
+    rule[..8].copy_from_slice(&access.to_ne_bytes());
+    rule[8..].copy_from_slice(&at.as_raw_fd().to_ne_bytes());
+    let ruleset = ruleset.as_raw_fd();
+    // SAFETY: the kernel only reads the array.
+    let result = unsafe {
+        syscall(libc::SYS_landlock_add_rule, ruleset, RULE_PATH_BENEATH, rule.as_ptr(), 0)
+    };
+    checked(result).map(drop)
 }

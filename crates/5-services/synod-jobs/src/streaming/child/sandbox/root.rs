@@ -1,0 +1,54 @@
+//! Arranges the root directory of a strictly confined command. It has only what the plan shares, so
+//! everything else is absent, including sockets.
+//!
+//! A Landlock grant also covers the mounts below its directory. A shared path below the command's private
+//! `/tmp` would therefore get all rights. It is mounted below [`RELOCATED`] instead, and linked into place.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::Mount;
+
+/// A directory of the machine of which the command gets a private replacement.
+pub(super) struct Replacement {
+    pub path: PathBuf,
+    /// The attempt's directory that holds the files. `None` keeps them in memory.
+    pub backing: Option<PathBuf>,
+}
+
+/// `shared` has the machine's resolved paths. The result has the command's.
+pub(super) fn arrange(
+    shared: &BTreeMap<PathBuf, Mount>,
+    replacements: &[Replacement],
+) -> BTreeMap<PathBuf, Mount> {
+    let place_of = |path: &Path| {
+        let is_replaced = replacements.iter().any(|private| path.starts_with(&private.path));
+        match path.strip_prefix("/") {
+            Ok(relative) if is_replaced => Path::new(RELOCATED).join(relative),
+            _ => path.to_owned(),
+        }
+    };
+    let mut root = BTreeMap::new();
+    for (path, mount) in shared {
+        let place = place_of(path);
+        let is_covered = place.ancestors().any(|parent| {
+            matches!(root.get(parent), Some(Mount::ReadOnly(_) | Mount::Writable(_)))
+        });
+        if !is_covered || matches!(mount, Mount::Writable(_)) {
+            root.insert(place, mount.clone());
+        }
+    }
+    root.insert("/".into(), Mount::Hidden);
+    for Replacement { path, backing } in replacements {
+        // Unlike a second mount, a link lets files be renamed into the working directory.
+        let backing = backing.as_deref().map(place_of);
+        root.insert(path.clone(), backing.clone().map_or(Mount::Memory, Mount::Link));
+        for name in shared.keys().filter_map(|below| below.strip_prefix(path).ok()?.iter().next()) {
+            let link = backing.as_ref().unwrap_or(path).join(name);
+            root.insert(link, Mount::Link(place_of(&path.join(name))));
+        }
+    }
+    root
+}
+
+const RELOCATED: &str = "/.shared";
