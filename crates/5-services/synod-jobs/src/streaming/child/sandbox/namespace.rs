@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, Mode, OFlags};
 use rustix::io::Errno;
-use rustix::process::{chdir, chroot, getegid, geteuid, setpgid};
+use rustix::process::{chdir, chroot, getegid, geteuid, getpid, setpgid};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 
 use super::system_calls::{
@@ -172,21 +172,22 @@ impl Init {
 
     /// Starts the init process and the command's process, and exits. It returns `Ok` only in the latter.
     fn start_processes(&self) -> io::Result<()> {
-        if self.fork_and_report()? {
+        if self.fork_and_report(1)? {
             dup2_stdin(&self.input)?;
             dup2_stdout(&self.output)?;
             dup2_stderr(&self.output)?;
             return Err(exec_as_init(&self.program));
         }
-        if self.fork_and_report()? {
+        // Scripts name shared files by `$$`. No other process gets this one's ID while the command runs.
+        if self.fork_and_report(getpid().as_raw_nonzero().get())? {
             return Ok(setpgid(None, None)?);
         }
         exit()
     }
 
     /// Returns `true` in the new process.
-    fn fork_and_report(&self) -> io::Result<bool> {
-        let id = fork_sibling()?;
+    fn fork_and_report(&self, inner_id: i32) -> io::Result<bool> {
+        let id = fork_sibling(inner_id)?;
         if id != 0 {
             rustix::io::write(&self.reports, &id.to_ne_bytes())?;
         }

@@ -19,11 +19,16 @@ pub(super) fn unshare(namespaces: c_int) -> io::Result<()> {
     checked(unsafe { libc::unshare(namespaces) }).map(drop)
 }
 
-/// Like `fork`, but the new process is a child of this one's parent. The caller must have one thread.
-pub(super) fn fork_sibling() -> io::Result<i32> {
-    let (flags, none) = (c_long::from(libc::CLONE_PARENT | libc::SIGCHLD), ptr::null::<u8>());
-    // SAFETY: the new process continues on a copy of this one's memory and stack.
-    checked(unsafe { syscall(libc::SYS_clone, flags, none, none, none, none) }).map(|id| id as i32)
+/// Like `fork`, but the new process is a child of this one's parent, and has `inner_id` in its own PID
+/// namespace. The caller must have one thread.
+pub(super) fn fork_sibling(inner_id: i32) -> io::Result<i32> {
+    let (flags, ids) =
+        (libc::CLONE_PARENT as u64, (&raw const inner_id).expose_provenance() as u64);
+    // The fields of `struct clone_args`, up to `set_tid` and `set_tid_size`.
+    let arguments = [flags, 0, 0, 0, 0, 0, 0, 0, ids, 1];
+    // SAFETY: the kernel only reads the arguments. The new process continues on a copy of this one's stack.
+    let result = unsafe { syscall(libc::SYS_clone3, arguments.as_ptr(), size_of_val(&arguments)) };
+    checked(result).map(|id| id as i32)
 }
 
 /// Executes a program without an environment. The kernel reaps the orphans that it adopts.

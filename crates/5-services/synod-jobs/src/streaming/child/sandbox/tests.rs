@@ -229,6 +229,13 @@ fn a_command_in_a_pid_namespace_ends_as_any_other_and_leaves_no_process() {
 }
 
 #[test]
+fn commands_in_different_pid_namespaces_have_different_ids() {
+    let Some(support) = with_namespaces() else { return };
+    let machine = Machine::new("/tmp", Worker::WithDirectories, support);
+    assert_eq!([(); 2].map(|()| machine.run("mkdir $R/in/$$")), [0, 0]);
+}
+
+#[test]
 fn a_command_inherits_s3_credentials_unless_they_reach_backups() {
     for (backups, is_in_s3) in [("/backups", false), ("s3://b/backups", true)] {
         let confinement = Confinement { protected: vec![backups.into()], ..Confinement::default() };
