@@ -52,6 +52,8 @@ impl SmallDisk {
         node.arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
         node.wrapper = vec!["nsenter".to_owned(), "-t".to_owned(), holder.id().to_string()];
         node.wrapper.extend(enter.iter().map(|&flag| flag.to_owned()));
+        // Entering a mount namespace changes the working directory.
+        node.wrapper.extend(["env".into(), "-C".into(), folder.path().display().to_string()]);
         Some(SmallDisk { holder, node, folder })
     }
 
