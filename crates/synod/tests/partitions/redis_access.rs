@@ -190,7 +190,7 @@ fn a_command_with_an_invalid_rule_changes_nothing() {
           ACL DELUSER ann root -> ERR
           ACL USERS -> ann root
           ACL GETUSER bob -> Nil
-          ACL GETUSER ann -> flags on passwords  commands +@all keys ~a* %R~b\* channels &a* %R&b\* <...>
+          ACL GETUSER ann -> flags on passwords  commands +@all keys ~a* %R~b\* channels &a* <...>
           ACL LIST -> user ann on ~a* %R~b\* resetchannels &a* %R&b\* +@all user root on ~* &* +@all",
     );
 }

@@ -46,7 +46,8 @@ fn an_acl_file_moves_as_it_is_or_not_at_all() {
          AUTH secret -> OK
          ACL LOG 1 -> count 1 reason channel context toplevel object 1:cart username app <...>
          ACL SETUSER app <former -> OK
-         ACL GETUSER app -> flags on passwords {HASH} commands +@all -del keys ~*:cart <...> commands -@all +get keys %R~price <...>
+         ACL GETUSER app -> flags on passwords {HASH} commands +@all -del keys ~*:cart \
+            <...> commands -@all +get keys %R~price <...>
          AUTH app former -> WRONGPASS"
         ),
     );

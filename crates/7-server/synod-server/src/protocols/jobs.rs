@@ -73,4 +73,5 @@ fn issuer(context: &ServerContext<'_>) -> TokenIssuer {
     TokenIssuer::new(context.node.clone(), context.passwords.clone())
 }
 
-const ACCESS_KEY: &str = "synod/jobs/";
+/// The finding names the weak points of a node, so a right to submit jobs does not suffice to read it.
+const ACCESS_KEY: &str = "synod/sandbox";
