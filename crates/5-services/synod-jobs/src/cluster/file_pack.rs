@@ -164,10 +164,13 @@ pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, Job
         let unpacked = place.join("unpacked").join(&name);
         let made = fs::create_dir_all(&unpacked);
         made.map_err(|error| JobError::io("create", &unpacked, error))?;
-        for packed in entries_of(&folder)? {
-            archive::unpack(&packed, &unpacked, &UnpackLimits::default())?;
-            fs::remove_file(&packed).map_err(|error| JobError::io("remove", &packed, error))?;
-        }
+        // A second archive would meet the links of the first.
+        let Ok([packed]) = <[PathBuf; 1]>::try_from(entries_of(&folder)?) else {
+            let message = format!("the job's files must have exactly one archive named {name}");
+            return Err(JobError::Task { message, permanent: true, bad_record: None });
+        };
+        archive::unpack(&packed, &unpacked, &UnpackLimits::default())?;
+        fs::remove_file(&packed).map_err(|error| JobError::io("remove", &packed, error))?;
         found.insert(name, unpacked);
     }
     Ok(found)

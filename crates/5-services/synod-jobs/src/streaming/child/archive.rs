@@ -196,8 +196,13 @@ impl Target {
         let leads_to =
             leads_to.to_str().ok_or_else(|| wrong("an entry name is not valid UTF-8"))?;
         let source = self.place(leads_to)?;
-        let mode = std::fs::symlink_metadata(&source)?.permissions().mode();
-        self.file(name, Some(mode), &mut File::open(&source)?)
+        // The worker opens the source with its own rights, so no symbolic link may lead to it.
+        source.parent().map_or(Ok(()), |parent| self.make_folders(parent))?;
+        let found = std::fs::symlink_metadata(&source)?;
+        if !found.is_file() {
+            return Err(wrong(&format!("hard link `{name}` does not lead to a file")));
+        }
+        self.file(name, Some(found.permissions().mode()), &mut File::open(&source)?)
     }
 
     fn link(&mut self, name: &str, leads_to: &Path) -> io::Result<()> {

@@ -160,6 +160,19 @@ fn links_may_lead_out_but_nothing_is_unpacked_through_them() {
 }
 
 #[test]
+fn a_hard_link_is_not_read_through_the_links_of_an_earlier_archive() {
+    let links = tar_of(&[Link("up", ".."), Link("file", "../a.tar")]);
+    for source in ["up/a.tar", "file"] {
+        let (place, result) = unpacked("a.tar", &links, &UnpackLimits::default());
+        result.unwrap();
+        let (second, out) = (place.path().join("b.tar"), place.path().join("out"));
+        std::fs::write(&second, tar_of(&[HardLink("copy", source)])).unwrap();
+        unpack(&second, &out, &UnpackLimits::default()).unwrap_err();
+        assert!(!out.join("copy").exists(), "{source}");
+    }
+}
+
+#[test]
 fn nothing_is_written_through_a_link_or_over_a_folder() {
     let through = [Link("d", "."), File("d/x", b"x", 0o644)];
     assert_refused("a.tar", &tar_of(&through), "xists");
