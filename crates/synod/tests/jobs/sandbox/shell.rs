@@ -11,6 +11,7 @@ cat /proc/self/stat > /dev/null
 echo true > script; chmod +x script; touch -d 2001-01-01 script; ./script
 test ! -e ~/.gitconfig; mkdir ~/.cache
 ln script "$TMPDIR/on-the-same-mount"
+find "$TMPDIR" -type f | grep -q on-the-same-mount; test ! -L /tmp
 perl -MIO::Socket -e 'my $path = "$ENV{TMPDIR}/" . "s" x 32;
     my $listener = IO::Socket::UNIX->new(Local => $path, Listen => 1) or die $!;
     -S $path and IO::Socket::UNIX->new($path) or die $!'

@@ -71,6 +71,19 @@ enum Mount {
     Link(PathBuf),
 }
 
+impl Mount {
+    /// Whether it shows something else at `path` than the machine has there.
+    fn replaces(&self, path: &Path) -> bool {
+        match self {
+            Mount::Hidden | Mount::Memory => true,
+            Mount::Writable(source) => {
+                path.canonicalize().is_ok_and(|resolved| resolved != *source)
+            }
+            _ => false,
+        }
+    }
+}
+
 /// The paths are resolved.
 struct Plan {
     grants: Vec<(PathBuf, Grant)>,

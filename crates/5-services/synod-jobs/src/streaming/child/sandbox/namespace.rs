@@ -36,7 +36,7 @@ struct MountPoint {
     mount: Mount,
     /// The source of a shared tree, or the target of a link. Otherwise it is empty.
     source: CString,
-    /// Inside a hidden directory: the entries to create, and whether each is a directory.
+    /// Inside a hidden or replaced directory: the entries to create, and whether each is a directory.
     missing: Vec<(CString, bool)>,
     tree: Option<OwnedFd>,
 }
@@ -124,7 +124,7 @@ impl MountPoint {
         let is_mount = |parent: &&Path| all.get(*parent).is_some_and(|at| *at != Mount::Directory);
         let mut missing = Vec::new();
         if let Some(above) = path.ancestors().skip(1).find(is_mount)
-            && all[above] == Mount::Hidden
+            && all[above].replaces(above)
         {
             for entry in path.ancestors().take_while(|entry| *entry != above) {
                 if entry != path || !matches!(mount, Mount::Link(_)) {

@@ -53,7 +53,8 @@ pub(super) fn plan(
             planner.add_root(path, Grant::Write);
         }
     } else {
-        planner.add_root(Path::new("/"), Grant::Write);
+        // An administrator gains nothing by making the worker follow a link.
+        planner.add_root(Path::new("/"), if is_open { Grant::All } else { Grant::Write });
     }
     for (path, grant) in task_paths {
         planner.add_task_path(path, *grant);
@@ -158,12 +159,14 @@ impl Planner<'_> {
             }
             let backing = backing.map(|name| scratch.canonicalize().map(|at| at.join(name)));
             let backing = backing.transpose()?;
+            let has_shared_entry = root::shared_entries(&self.mounts, &path).next().is_some();
+            let grant = if has_shared_entry { Grant::Write } else { Grant::All };
             match &backing {
                 Some(directory) => {
                     fs::create_dir_all(directory)?;
-                    self.add_task_path(directory, Grant::All);
+                    self.grants.push((directory.clone(), grant));
                 }
-                None => grants.push((path.clone(), Grant::All)),
+                None => grants.push((path.clone(), grant)),
             }
             replacements.push(Replacement { path, backing });
         }
@@ -180,7 +183,7 @@ impl Planner<'_> {
 
     fn add(&mut self, path: PathBuf, grant: Grant) {
         // Devices and sockets work on read-only mounts.
-        if grant == Grant::Write && (path.is_dir() || path.is_file()) {
+        if matches!(grant, Grant::Write | Grant::All) && (path.is_dir() || path.is_file()) {
             self.mounts.insert(path.clone(), Mount::Writable(path.clone()));
         } else if self.has_own_root {
             self.mounts.insert(path.clone(), Mount::ReadOnly(path.clone()));

@@ -27,6 +27,11 @@ pub(super) fn readable() -> Vec<PathBuf> {
             prefixes.extend(python.ancestors().nth(2).map(Path::to_owned));
             paths.push(directory.join("python3"));
         }
+        // Go needs its whole installation, which has another layout.
+        if let Ok(go) = directory.join("go").canonicalize() {
+            let root = go.ancestors().nth(2).filter(|root| root.join("src/runtime").is_dir());
+            paths.extend(root.map(Path::to_owned));
+        }
         prefixes.extend(directory.parent().map(Path::to_owned));
         paths.push(directory);
     }
@@ -46,7 +51,7 @@ pub(super) fn installed_in_home() -> Vec<(&'static str, PathBuf)> {
 
 const SYSTEM: &str = "/usr/share /usr/local/share /nix/store /sys/devices/system /sys/fs/cgroup \
                       /etc/ssl/certs /etc/ssl/cert.pem /etc/ssl/openssl.cnf /etc/pki/ca-trust \
-                      /etc/R /etc/gitconfig /etc/gitattributes";
+                      /var/lib/gems /etc/R /etc/gitconfig /etc/gitattributes";
 const ETC_PREFIXES: &str = "alternatives crypto-policies fonts gai.conf group host.conf hostname \
                             hosts java ld.so ld-musl locale localtime mime.types nsswitch.conf \
                             os-release passwd perl php protocols python resolv.conf services \

@@ -3,6 +3,8 @@
 //!
 //! A Landlock grant also covers the mounts below its directory. A shared path below the command's private
 //! `/tmp` would therefore get all rights. It is mounted below [`RELOCATED`] instead, and linked into place.
+//! Only a shared directory directly in `/tmp` stays where it is, because `find`, `tar` and `cp` would not
+//! follow the link. That `/tmp` then gets no more rights than the directory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,13 +18,25 @@ pub(super) struct Replacement {
     pub backing: Option<PathBuf>,
 }
 
+/// The writable directories of the machine that lie directly in this one.
+pub(super) fn shared_entries<'a>(
+    shared: &'a BTreeMap<PathBuf, Mount>,
+    directory: &'a Path,
+) -> impl Iterator<Item = &'a PathBuf> {
+    let is_entry = move |path: &&PathBuf| path.parent() == Some(directory);
+    shared.keys().filter(is_entry).filter(|path| matches!(shared[*path], Mount::Writable(_)))
+}
+
 /// `shared` has the machine's resolved paths. The result has the command's.
 pub(super) fn arrange(
     shared: &BTreeMap<PathBuf, Mount>,
     replacements: &[Replacement],
 ) -> BTreeMap<PathBuf, Mount> {
     let place_of = |path: &Path| {
-        let is_replaced = replacements.iter().any(|private| path.starts_with(&private.path));
+        let is_replaced = replacements.iter().any(|private| {
+            path.starts_with(&private.path)
+                && !shared_entries(shared, &private.path).any(|entry| path.starts_with(entry))
+        });
         match path.strip_prefix("/") {
             Ok(relative) if is_replaced => Path::new(RELOCATED).join(relative),
             _ => path.to_owned(),
@@ -40,12 +54,10 @@ pub(super) fn arrange(
     }
     root.insert("/".into(), Mount::Hidden);
     for Replacement { path, backing } in replacements {
-        // Unlike a second mount, a link lets files be renamed into the working directory.
-        let backing = backing.as_deref().map(place_of);
-        root.insert(path.clone(), backing.clone().map_or(Mount::Memory, Mount::Link));
+        root.insert(path.clone(), backing.clone().map_or(Mount::Memory, Mount::Writable));
         for name in shared.keys().filter_map(|below| below.strip_prefix(path).ok()?.iter().next()) {
-            let link = backing.as_ref().unwrap_or(path).join(name);
-            root.insert(link, Mount::Link(place_of(&path.join(name))));
+            let entry = path.join(name);
+            root.entry(entry.clone()).or_insert_with(|| Mount::Link(place_of(&entry)));
         }
     }
     root

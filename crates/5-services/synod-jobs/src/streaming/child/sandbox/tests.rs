@@ -129,7 +129,6 @@ fn check_guards(machine: &Machine) {
             "cat ../../../wal/1 || cat /proc/$WORKER/root/$R/etc/key || cat /proc/$WORKER/environ",
             "mv $R/a $R/a2 || mv $R/a/data $R/a/c || mkdir $R/b/later || mkdir $R/a/data/new",
             "unshare -Urm umount -l $R/a/data",
-            "ln -s a $R/in/link",
         ]
         .map(String::from),
     );
@@ -147,6 +146,7 @@ fn check_guards(machine: &Machine) {
         ("cat own $R/listed/a > $R/in/b && ln ../tmp/own linked", true),
         ("chmod +x own $R/in/a && touch -d 2001-01-01 own && flock own true", true),
         ("cat /proc/self/stat /proc/meminfo /dev/fd/0 < own", true),
+        ("ln -s a $R/in/link", worker == Worker::Open),
         ("echo > $R/a/new", has_namespaces && worker == Worker::Open),
         ("cat $R/b/other", worker != Worker::WithDirectories),
         ("cat /proc/$WORKER/cmdline", !is_isolated),
@@ -165,14 +165,37 @@ fn a_strict_command_gets_private_temporary_directories_even_around_the_nodes_fil
         for worker in [Worker::WithUsers, Worker::WithDirectories] {
             let machine = Machine::new(parent, worker, support);
             machine.check(&[
-                ("mkdir $R.d && echo > $R.d/a && mv $R.d/a $R.a && ln -s $R.a $R.link", true),
+                ("mkdir $R.d && echo > $R.d/a && mv $R.d/a $R.a", true),
                 ("echo > $R/in/b", true),
+                ("test ! -L ${R%/*} && test ! -L $R/in", true),
                 // The rights on the private directory must not reach the shared one below it.
                 ("ln -s a $R/in/link || cat $R/etc/key", false),
             ]);
+            // Without listed directories, the machine's other entries are shared in place.
+            if worker == Worker::WithDirectories {
+                machine.check(&[("ln -s a $R.link", true)]);
+            }
             assert!(machine.at("in/b").exists());
             assert!(!Path::new(&format!("{}.d", machine.root.path().display())).exists());
         }
+    }
+}
+
+#[test]
+fn a_listed_directory_directly_in_a_temporary_one_is_no_link_and_takes_none() {
+    let supports = with_namespaces().into_iter().chain([without_namespaces()]);
+    for (support, parent) in supports.flat_map(|support| [(support, "/tmp"), (support, "/dev/shm")])
+    {
+        let machine = Machine::new("/var/tmp", Worker::WithDirectories, support);
+        let listed = tempfile::tempdir_in(parent).unwrap();
+        fs::remove_file(machine.at("listed")).unwrap();
+        symlink(listed.path(), machine.at("listed")).unwrap();
+        let listed = listed.path().display();
+        machine.check(&[
+            (format!("echo > {listed}/a && find {listed} -type f | grep ."), true),
+            (format!("rm $(mktemp -p {parent})"), true),
+            (format!("ln -s a {listed}/link || ln -s a $R/listed/link"), false),
+        ]);
     }
 }
 
