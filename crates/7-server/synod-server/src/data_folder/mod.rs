@@ -146,8 +146,8 @@ impl DataFolder {
     fn identity_or_reset(&self) -> Result<Option<Identity>, FolderError> {
         match Identity::load(&self.path)? {
             Some(identity) if identity.stage == Stage::Started => Ok(Some(identity)),
-            Some(unfinished) => {
-                wal_dir::clear_unfinished(&self.path, &unfinished)?;
+            Some(_) => {
+                wal_dir::clear_unfinished(&self.path)?;
                 self.remove_own()?;
                 Ok(None)
             }
@@ -168,7 +168,7 @@ impl DataFolder {
         let lost = || FolderError::LostIdentity { path: self.path.clone() };
         let stored = Identity::load(&self.path)?.ok_or_else(lost)?;
         let started = Identity { stage: Stage::Started, ..stored.clone() };
-        match wal_label::store(&self.path, &stored).and_then(|()| self.store(&started)) {
+        match self.store(&started).and_then(|()| wal_label::store(&self.path, &started)) {
             // A node must be able to restart on a full disk.
             Err(error) if stored.stage == Stage::Started => {
                 tracing::warn!("cannot keep two copies of the identity, or label the log: {error}");

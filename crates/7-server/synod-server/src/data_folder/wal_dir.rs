@@ -142,25 +142,25 @@ pub(super) fn lock_linked(data: &Path) -> Result<Option<LockedFile>, FolderError
     linked(data).map(|path| lock(&path)).transpose()
 }
 
-/// Keeps a first start from adopting a log that it finds in the dedicated directory.
+/// Keeps a first start from adopting a log that it finds in the dedicated directory. It removes the label
+/// that a deleted log has left there.
 pub(super) fn check_linked_is_empty(data: &Path) -> Result<(), FolderError> {
     let Some(path) = linked(data) else { return Ok(()) };
     match segments(&path) {
-        Ok(segments) if segments.is_empty() => Ok(()),
+        Ok(segments) if segments.is_empty() => wal_label::replace(&path, None),
         Ok(_) => Err(FolderError::NotEmpty { path }),
         Err(source) => Err(FolderError::Unusable { path, source }),
     }
 }
 
 /// Deletes the log that an interrupted first start has begun in the dedicated directory, if there is one. A
-/// log with the label of another data directory stays.
-pub(super) fn clear_unfinished(data: &Path, identity: &Identity) -> Result<(), FolderError> {
+/// labelled log stays: its node has started, so `data` is an older copy or belongs to another node.
+pub(super) fn clear_unfinished(data: &Path) -> Result<(), FolderError> {
     let Some(path) = linked(data) else { return Ok(()) };
-    if wal_label::has_other(data, identity, &path)? {
+    if wal_label::exists(&path)? {
         return Ok(());
     }
-    clear_linked(data).map_err(|source| FolderError::Unusable { path: path.clone(), source })?;
-    wal_label::replace(&path, None)
+    clear_linked(data).map_err(|source| FolderError::Unusable { path, source })
 }
 
 /// Deletes the log in the dedicated directory, if there is one. It fails for the log of another directory.

@@ -28,11 +28,9 @@ pub(super) fn check(data: &Path, wal: &Path) -> Result<(), FolderError> {
     }
 }
 
-/// Whether the log in `wal` has a label that another data directory of this member has given it.
-pub(super) fn has_other(data: &Path, identity: &Identity, wal: &Path) -> Result<bool, FolderError> {
-    let (own, member) = (own_label(data, identity)?, member_prefix(identity));
-    let found = labels(wal).map_err(unusable(wal))?;
-    Ok(found.iter().any(|name| name.starts_with(&member) && Some(name) != own.as_ref()))
+/// Whether the log in `wal` has a label. It gets one after its node's first start, before the node serves.
+pub(super) fn exists(wal: &Path) -> Result<bool, FolderError> {
+    Ok(!labels(wal).map_err(unusable(wal))?.is_empty())
 }
 
 /// Labels the log of `data` as its own.

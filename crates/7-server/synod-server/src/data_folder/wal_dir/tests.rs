@@ -214,17 +214,18 @@ fn an_outdated_label_does_not_keep_a_node_from_its_own_log() {
 }
 
 #[test]
-fn an_interrupted_first_start_is_repeated_unless_the_log_has_another_label() {
-    for has_other_label in [false, true] {
+fn an_interrupted_first_start_is_repeated_but_an_older_copy_of_the_data_deletes_no_log() {
+    for has_started in [false, true] {
         let (_root, data, wal) = node(Stage::Starting);
-        let identity = Identity::load(&data).unwrap().unwrap();
+        let unfinished = Identity::load(&data).unwrap().unwrap();
         set_wal_dir(&data, &wal).unwrap();
-        DataFolder::open(&data).unwrap().store(&identity).unwrap();
+        DataFolder::open(&data).unwrap().store(&unfinished).unwrap();
         write(&wal, FIRST, "begun");
-        if has_other_label {
-            write(&wal, "label-0000000000000001-0000000000000002-0000000000000003", "");
+        if has_started {
+            start_with_new_directory_id(&data);
+            DataFolder::open(&data).unwrap().store(&unfinished).unwrap();
         }
-        assert_eq!(set_wal_dir(&data, &wal).is_err(), has_other_label);
-        assert_eq!(log(&wal), if has_other_label { "begun" } else { "" });
+        assert_eq!(set_wal_dir(&data, &wal).is_err(), has_started);
+        assert_eq!(log(&wal), if has_started { "begun" } else { "" });
     }
 }
