@@ -1,41 +1,37 @@
 //! A prefix of a bucket as a [`Folder`]. A new file is a multipart upload, because its size is unknown.
 
-use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path as Key;
-use object_store::{Error, MultipartId, ObjectStoreExt, PutPayload};
+use object_store::{Error, ObjectStoreExt};
+use synod_jobs::{JobError, Progress};
 use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
 
 use super::Buckets;
 use super::bucket::Bucket;
+use super::multipart::{Identity, MultipartUpload};
 use super::name::ObjectName;
 use super::reading::ObjectReader;
 use crate::stores::{Folder, NewFile};
 
-#[derive(Clone)]
 struct BucketFolder {
     bucket: Arc<Bucket>,
     runtime: Handle,
     prefix: ObjectName,
 }
 
-struct Upload {
-    folder: BucketFolder,
-    key: Key,
-    id: MultipartId,
+struct NewObject {
+    upload: MultipartUpload,
+    /// The next part.
     buffer: Vec<u8>,
-    sending: VecDeque<JoinHandle<Result<PartId, Error>>>,
-    sent: Vec<PartId>,
-    is_finished: bool,
 }
 
 impl Buckets {
-    pub(crate) fn folder(&self, url: &str) -> io::Result<Box<dyn Folder>> {
+    pub(crate) fn folder(mut self, url: &str) -> io::Result<Box<dyn Folder>> {
+        // A job repeats the task whose request has failed, but a backup would start from the beginning.
+        self.limits.http.resends_unanswered = true;
         let prefix = ObjectName::parse_output(Path::new(url)).map_err(io::Error::other)?;
         let (bucket, runtime) = self.bucket(Path::new(url), &prefix).map_err(io::Error::other)?;
         Ok(Box::new(BucketFolder { bucket, runtime, prefix }))
@@ -74,11 +70,9 @@ impl Folder for BucketFolder {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn NewFile>> {
-        let key = self.key(name)?;
-        let id = self.run(self.bucket.client.create_multipart(&key))?;
-        let (buffer, sending, sent) = Default::default();
-        let folder = self.clone();
-        Ok(Box::new(Upload { folder, key, id, buffer, sending, sent, is_finished: false }))
+        let (store, key) = ((self.bucket.clone(), self.runtime.clone()), self.key(name)?);
+        let upload = MultipartUpload::start(store, self.prefix.path(), key, Identity::new(None));
+        Ok(Box::new(NewObject { upload: upload.map_err(JobError::into_io)?, buffer: Vec::new() }))
     }
 
     fn put(&self, name: &str, contents: Vec<u8>) -> io::Result<()> {
@@ -90,36 +84,22 @@ impl Folder for BucketFolder {
     }
 }
 
-impl Upload {
+impl NewObject {
     /// Parts grow, so that the 10,000 that S3 allows hold more than its largest object.
     fn part_bytes(&self) -> usize {
-        FIRST_PART_BYTES << (self.sent.len() / PARTS_PER_SIZE).min(9)
+        FIRST_PART_BYTES << (self.upload.part_count() / PARTS_PER_SIZE).min(9)
     }
 
-    fn send_part(&mut self) {
-        let (bucket, key, id) = (self.folder.bucket.clone(), self.key.clone(), self.id.clone());
-        let number = self.sent.len() + self.sending.len();
-        let part = PutPayload::from(std::mem::take(&mut self.buffer));
-        let send = async move { bucket.client.put_part(&key, &id, number, part).await };
-        self.sending.push_back(self.folder.runtime.spawn(send));
-    }
-
-    fn wait_until_sending(&mut self, count: usize) -> io::Result<()> {
-        while self.sending.len() > count
-            && let Some(part) = self.sending.pop_front()
-        {
-            let result = self.folder.runtime.block_on(part)?;
-            self.sent.push(self.folder.run(async { result })?);
-        }
-        Ok(())
+    fn send_part(&mut self) -> io::Result<()> {
+        let part = std::mem::take(&mut self.buffer);
+        self.upload.send(part, &Progress::new()).map_err(JobError::into_io)
     }
 }
 
-impl Write for Upload {
+impl Write for NewObject {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.buffer.len() >= self.part_bytes() {
-            self.send_part();
-            self.wait_until_sending(PARTS_AT_ONCE - 1)?;
+            self.send_part()?;
         }
         let taken = bytes.len().min(self.part_bytes() - self.buffer.len());
         self.buffer.extend_from_slice(&bytes[..taken]);
@@ -131,28 +111,12 @@ impl Write for Upload {
     }
 }
 
-impl NewFile for Upload {
+impl NewFile for NewObject {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
-        self.send_part();
-        self.wait_until_sending(0)?;
-        let parts = std::mem::take(&mut self.sent);
-        self.folder
-            .run(self.folder.bucket.client.complete_multipart(&self.key, &self.id, parts))?;
-        self.is_finished = true;
-        Ok(())
-    }
-}
-
-impl Drop for Upload {
-    fn drop(&mut self) {
-        if !self.is_finished {
-            self.sending.iter().for_each(JoinHandle::abort);
-            // An upload that is not aborted stays invisible.
-            drop(self.folder.run(self.folder.bucket.client.abort_multipart(&self.key, &self.id)));
-        }
+        self.send_part()?;
+        self.upload.complete(&Progress::new()).map_err(JobError::into_io)
     }
 }
 
 const FIRST_PART_BYTES: usize = 8 << 20;
 const PARTS_PER_SIZE: usize = 1000;
-const PARTS_AT_ONCE: usize = 4;

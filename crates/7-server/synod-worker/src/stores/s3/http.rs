@@ -37,7 +37,7 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Connections that nobody uses are closed after this: servers close theirs, too.
 const IDLE_LIMIT: Duration = Duration::from_secs(20);
 
-/// Response timeouts.
+/// Response timeouts, and what follows a lost response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// From the first byte of a request to the first of its answer; a part of an upload is a request.
@@ -48,6 +48,9 @@ pub(super) struct Limits {
     pub completion: Duration,
     /// Between chunks of that response. The store sends whitespace meanwhile, at an unspecified interval.
     pub completion_piece: Duration,
+    /// Whether a request is sent once more if its response is lost. The client alone does not do that for a
+    /// deletion, or if noticing the loss took longer than its retry timeout.
+    pub resends_unanswered: bool,
 }
 
 impl Default for Limits {
@@ -57,6 +60,7 @@ impl Default for Limits {
             piece: Duration::from_secs(12),
             completion: Duration::from_secs(600),
             completion_piece: Duration::from_secs(60),
+            resends_unanswered: false,
         }
     }
 }
@@ -128,12 +132,20 @@ impl<C: Connect + Clone + std::fmt::Debug + Send + Sync + 'static> HttpService f
         let is_listing = request.method() == Method::GET && query.contains("list-type=2");
         let is_post = request.method() == Method::POST;
         let completes = is_post && query.contains("uploadId=");
-        let asked = self.client.request(request);
         let (head, body) = if completes {
+            let asked = self.client.request(request);
             let all = exchange(asked, limits.completion, limits.completion_piece);
             within(limits.completion, all).await?
         } else {
-            exchange(asked, limits.answer, limits.piece).await?
+            let send =
+                |request| exchange(self.client.request(request), limits.answer, limits.piece);
+            match send(request.clone()).await {
+                Err(error) if limits.resends_unanswered && is_unanswered(&error) => {
+                    tracing::info!("repeating a request to the object store: {error}");
+                    send(request).await?
+                }
+                answer => answer?,
+            }
         };
         let (mut head, mut body) = status::of(is_post, head, body);
         if is_listing && head.status.is_success() {
@@ -180,6 +192,14 @@ async fn whole(mut body: Incoming, limit: Duration) -> Result<Bytes, HttpError> 
             bytes.extend_from_slice(&piece);
         }
     }
+}
+
+/// Whether the store was reached, but its response did not arrive in full.
+fn is_unanswered(error: &HttpError) -> bool {
+    matches!(
+        error.kind(),
+        HttpErrorKind::Request | HttpErrorKind::Timeout | HttpErrorKind::Interrupted
+    )
 }
 
 /// Classifies a request that got no response, for the client's retry logic.

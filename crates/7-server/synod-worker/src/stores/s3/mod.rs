@@ -10,6 +10,7 @@ mod folder;
 mod http;
 mod keys;
 mod listing;
+mod multipart;
 mod name;
 mod reading;
 mod settings;

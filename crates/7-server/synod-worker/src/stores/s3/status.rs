@@ -1,8 +1,8 @@
 //! Corrects misleading response statuses, because the client acts on the status alone.
 //!
-//! S3 has two such cases. A slow request gets 200 at once, then whitespace, and finally perhaps an error in
-//! the body. And 409 does not describe the object's state (412 does), but means that another request for it
-//! is in progress.
+//! S3 has three such cases. A slow request gets 200 at once, then whitespace, and finally perhaps an error in
+//! the body. 409 does not describe the object's state (412 does), but means that another request for it is in
+//! progress. And 400 also stands for some errors that pass, such as a timeout.
 
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -10,7 +10,10 @@ use hyper::http::response::Parts;
 
 /// The answer with the status that it should have had.
 pub(super) fn of(is_post: bool, mut head: Parts, mut body: Bytes) -> (Parts, Bytes) {
-    if head.status == StatusCode::CONFLICT {
+    let is_transient = head.status == StatusCode::BAD_REQUEST
+        && error_code(String::from_utf8_lossy(&body).trim_start())
+            .is_some_and(|code| TRANSIENT_CODES.contains(&code));
+    if is_transient || head.status == StatusCode::CONFLICT {
         // The client retries this status.
         head.status = StatusCode::SERVICE_UNAVAILABLE;
     }
@@ -48,6 +51,18 @@ fn status_of(code: &str) -> StatusCode {
     }
 }
 
+/// The codes with the status 400 that say nothing against the request itself.
+const TRANSIENT_CODES: [&str; 8] = [
+    "RequestTimeout",
+    "IncompleteBody",
+    "PriorRequestNotComplete",
+    "RequestLimitExceeded",
+    "SlowDown",
+    "Throttling",
+    "ThrottlingException",
+    "KMS.ThrottlingException",
+];
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -73,6 +88,12 @@ mod tests {
     fn what_an_object_holds_is_no_verdict() {
         let object = " <Error><Code>SlowDown</Code></Error>";
         assert_eq!(status(200, false, object), (200, Bytes::from(object)));
+    }
+
+    #[test]
+    fn a_bad_request_is_tried_again_only_if_its_code_is_transient() {
+        assert_eq!(status(400, false, "<Error><Code>RequestTimeout</Code></Error>").0, 503);
+        assert_eq!(status(400, false, "<Error><Code>InvalidArgument</Code></Error>").0, 400);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What stores answer rarely: to keys with narrow rights, to two at a time, after minutes; and keys of all
 //! kinds.
 
+mod folders;
 mod server;
 
 use std::collections::BTreeSet;
