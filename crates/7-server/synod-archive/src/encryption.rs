@@ -12,6 +12,7 @@ use bytes::Bytes;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::{hkdf, hmac};
+use synod_base::readable::hex;
 
 use crate::envelope::Input;
 use crate::error::BackupError;
@@ -49,6 +50,28 @@ impl BackupKey {
 impl fmt::Debug for BackupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BackupKey").finish_non_exhaustive()
+    }
+}
+
+/// Identifies the key of a backup, or that it has none. It is in the file's header, and is not secret.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct KeyId(pub(crate) Option<Bytes>);
+
+impl KeyId {
+    /// The ID of the backups that are saved with this key, or without one.
+    #[must_use]
+    pub fn of(key: Option<&BackupKey>) -> Self {
+        KeyId(key.map(BackupKey::id))
+    }
+}
+
+/// Shows `none`, or the first eight hexadecimal digits.
+impl fmt::Display for KeyId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Some(id) => write!(f, "{:.8}", hex(id)),
+            None => f.write_str("none"),
+        }
     }
 }
 

@@ -30,7 +30,7 @@ mod tests;
 pub use claims::{Claim, Claims};
 pub use copies::end_series_if_copied;
 pub use download::{BACKUP_PATH, BackupRequest, Download, Message};
-pub use encryption::BackupKey;
+pub use encryption::{BackupKey, KeyId};
 pub use error::BackupError;
 pub use format::{BlockEncoder, Manifest, Part, Reader, Record};
 pub use incremental::{Collected, Source, VIEWS_PATH, ViewRead, ViewRequest};

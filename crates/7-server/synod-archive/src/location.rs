@@ -9,7 +9,7 @@ use std::sync::Arc;
 use synod_worker::{Folder, open_bucket_folder};
 
 use crate::directory::Directory;
-use crate::encryption::BackupKey;
+use crate::encryption::{BackupKey, KeyId};
 use crate::envelope::{Envelope, Input};
 use crate::error::BackupError;
 use crate::format::{Manifest, Reader};
@@ -165,6 +165,13 @@ impl Location {
         Ok(self.files()?.iter().map(|file| self.path_of(&file.name)).collect())
     }
 
+    /// Reads the ID of the key from the backup with this path or name. That needs no key.
+    #[doc(hidden)]
+    pub fn key_id_of(&self, path: &str) -> Result<KeyId, BackupError> {
+        let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
+        Ok(KeyId(self.envelope_of(name)?.key_id))
+    }
+
     /// Whether it has a backup with this cluster ID in its name.
     #[doc(hidden)]
     pub fn has_cluster(&self, cluster: u64) -> Result<bool, BackupError> {
@@ -177,6 +184,15 @@ impl Location {
     fn manifest_of(&self, name: &str) -> Result<Manifest, BackupError> {
         let (envelope, input, _) = self.open_file(name)?;
         Ok(envelope.reader(input, self.key.as_ref())?.manifest)
+    }
+
+    pub(crate) fn envelope_of(&self, name: &str) -> Result<Envelope, BackupError> {
+        let (envelope, body, _) = self.open_file(name)?;
+        if envelope == Envelope::default() {
+            // A file with a damaged signature, or in a later format, also seems to have no envelope.
+            envelope.reader(body, None)?;
+        }
+        Ok(envelope)
     }
 
     /// Returns the file's envelope, its body and its size.
@@ -208,6 +224,14 @@ pub(crate) fn check_name(name: &str, reader: &Reader) -> Result<(), BackupError>
         return Err(reader.damaged(why));
     }
     Ok(())
+}
+
+/// Deletes a file, unless another retention has been faster.
+pub(crate) fn delete(folder: &dyn Folder, name: &str) -> io::Result<()> {
+    match folder.delete(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
 fn open_folder(location: &str) -> io::Result<Arc<dyn Folder>> {

@@ -1,12 +1,14 @@
-//! Deletes old backups. Only newer backups of the same series replace one, and only if they are intact.
-//! `incremental/retention.rs` then deletes the unused pieces.
+//! Deletes old backups. Only newer backups of the same series and with the same key replace one, and only if
+//! they are intact. Having no key counts as a key. `incremental/retention.rs` then deletes the unused pieces.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 
 use crate::claims::Claims;
+use crate::encryption::KeyId;
 use crate::error::BackupError;
 use crate::incremental::{Entry, PieceReader, Pieces};
-use crate::location::{Location, check_name};
+use crate::location::{Location, check_name, delete};
 use crate::name::{self, Series};
 use crate::order::{self, BackupFile};
 
@@ -16,24 +18,38 @@ pub struct Pruned {
     pub deleted: Vec<String>,
     /// These stay, and do not count among the kept ones. With `BackupError::Io`, one may be intact.
     pub damaged: Vec<(String, BackupError)>,
+    /// The number of expired backups that stay, because their replacements need another key to be verified.
+    pub other_key_count: usize,
+    /// The number of deleted backups whose encrypted replacements were checked only by their headers.
+    pub unverified_count: usize,
+}
+
+/// Which backups stay.
+struct Policy<'a> {
+    keep: usize,
+    claims: &'a Claims,
+    /// Whether an encrypted backup that cannot be decrypted counts as intact if its header is.
+    trusts_headers: bool,
 }
 
 impl Location {
     /// Deletes a cluster's scheduled backups except the newest `keep` and the newest `keep` complete ones,
     /// and the unfinished files that killed nodes left before the newest. Returns their paths. Damaged ones
-    /// do not count, and each timeline counts on its own.
+    /// do not count, and each timeline and each key counts on its own.
     pub fn prune(&self, cluster: u64, keep: usize) -> Result<Vec<String>, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
-        for (series, own) in order::by_series(&files, name::scheduled_series) {
+        let policy =
+            Policy { keep, claims: &Claims::default(), trusts_headers: self.key.is_none() };
+        for (series, files) in order::by_series(&files, name::scheduled_series) {
             if series.cluster == cluster {
-                self.prune_scheduled(series, &own, keep, &mut pruned)?;
+                self.prune_scheduled(series, &files, &policy, &mut pruned)?;
             }
         }
         Ok(pruned.deleted)
     }
 
     /// Like [`Location::prune`], for the backups that the owner has taken. `saved` is the path of its last.
-    /// Those of `claims` stay in addition.
+    /// Those of `claims` stay in addition, and so do all that the location's key does not open.
     #[doc(hidden)]
     pub fn prune_own(
         &self,
@@ -43,11 +59,12 @@ impl Location {
     ) -> Result<Pruned, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
         let (_, own_series) = self.own_series(&files)?;
+        let policy = Policy { keep, claims, trusts_headers: false };
         for (series, own) in order::by_series(&files, name::scheduled_series) {
             // If the listing failed while it was named, it may sort as old, and must not be deleted at once.
             let is_newest = own.last().is_some_and(|newest| self.path_of(&newest.name) == saved);
             if Some(series) == own_series && is_newest {
-                self.prune_scheduled(series, &claims.unclaimed(&own), keep, &mut pruned)?;
+                self.prune_scheduled(series, &own, &policy, &mut pruned)?;
             }
         }
         Ok(pruned)
@@ -57,8 +74,10 @@ impl Location {
     #[doc(hidden)]
     pub fn prune_all(&self, keep: usize) -> Result<Pruned, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
-        for (_, own) in order::by_series(&files, name::series) {
-            self.delete_expired(&own, keep, &mut pruned)?;
+        let policy =
+            Policy { keep, claims: &Claims::default(), trusts_headers: self.key.is_none() };
+        for (_, files) in order::by_series(&files, name::series) {
+            self.prune_series(&files, &policy, &mut pruned)?;
         }
         Ok(pruned)
     }
@@ -67,23 +86,77 @@ impl Location {
         &self,
         series: Series,
         files: &[&BackupFile],
-        keep: usize,
+        policy: &Policy<'_>,
         pruned: &mut Pruned,
     ) -> Result<(), BackupError> {
-        self.delete_expired(files, keep, pruned)?;
-        let newest = files.last().map(|file| file.sequence);
+        self.prune_series(files, policy, pruned)?;
+        let newest = policy.claims.unclaimed(files).last().map(|file| file.sequence);
         let is_abandoned = |stem: &str| {
             name::scheduled_series(stem) == Some(series) && name::sequence(stem) <= newest
         };
         for (name, _) in self.folder.list()? {
             if name.strip_suffix(".part").is_some_and(is_abandoned) {
-                self.folder.delete(&name)?;
+                delete(&*self.folder, &name)?;
                 pruned.deleted.push(self.path_of(&name));
             }
         }
         Ok(())
     }
 
+    fn prune_series(
+        &self,
+        files: &[&BackupFile],
+        policy: &Policy<'_>,
+        pruned: &mut Pruned,
+    ) -> Result<(), BackupError> {
+        if files.len() <= policy.keep {
+            return Ok(());
+        }
+        let readable = [KeyId::of(None), KeyId::of(self.key.as_ref())];
+        for (key_id, files) in self.by_key(files, pruned) {
+            let files = policy.claims.unclaimed(&files);
+            if readable.contains(&key_id) {
+                self.delete_expired(&files, policy.keep, pruned)?;
+            } else if policy.trusts_headers {
+                let earlier_count = pruned.deleted.len();
+                self.delete_expired(&files, policy.keep, pruned)?;
+                pruned.unverified_count += pruned.deleted.len() - earlier_count;
+            } else {
+                pruned.other_key_count += order::expired(&files, policy.keep, |_| true).len();
+            }
+        }
+        Ok(())
+    }
+
+    /// Groups sorted files by their keys. A file that may be intact, but whose key is unknown, is left out.
+    fn by_key<'a>(
+        &self,
+        files: &[&'a BackupFile],
+        pruned: &mut Pruned,
+    ) -> BTreeMap<KeyId, Vec<&'a BackupFile>> {
+        let mut identified = Vec::new();
+        for file in files {
+            match self.key_id_of(&file.name) {
+                Ok(key_id) => identified.push((*file, Some(key_id))),
+                Err(error @ (BackupError::Io(_) | BackupError::NewerFormat(_))) => {
+                    pruned.add_damaged(self.path_of(&file.name), error);
+                }
+                // No key opens a file with a damaged header, so it expires among those of the newest key.
+                Err(_) => identified.push((*file, None)),
+            }
+        }
+        let newest = identified.iter().rev().find_map(|(_, key_id)| key_id.clone());
+        let mut groups = BTreeMap::<KeyId, Vec<_>>::new();
+        for (file, key_id) in identified {
+            groups
+                .entry(key_id.or_else(|| newest.clone()).unwrap_or_default())
+                .or_default()
+                .push(file);
+        }
+        groups
+    }
+
+    /// All of `files` have one series and one key.
     fn delete_expired(
         &self,
         files: &[&BackupFile],
@@ -100,14 +173,23 @@ impl Location {
         let mut verifier = Verifier { location: self, skipped, complete_count: 0, read_bytes: 0 };
         let expired = order::expired(files, keep, |name| {
             let Err(error) = verifier.verify(name) else { return true };
-            pruned.damaged.push((self.path_of(name), error));
+            pruned.add_damaged(self.path_of(name), error);
             false
         });
         for name in expired {
-            self.folder.delete(name)?;
+            delete(&*self.folder, name)?;
             pruned.deleted.push(self.path_of(name));
         }
         Ok(())
+    }
+}
+
+impl Pruned {
+    /// A backup that another retention has just deleted is not damaged.
+    fn add_damaged(&mut self, path: String, error: BackupError) {
+        if !matches!(&error, BackupError::Io(error) if error.kind() == ErrorKind::NotFound) {
+            self.damaged.push((path, error));
+        }
     }
 }
 
@@ -130,8 +212,8 @@ impl Verifier<'_> {
             PieceReader::new(pieces.clone(), sizes)?;
         }
         let mut reader = match envelope.reader(body, pieces.key.as_ref()) {
-            // Retention also runs without the key, and after it has changed.
-            Err(BackupError::NeedsKey | BackupError::WrongKey) => return Ok(()),
+            // Only a policy that trusts headers gets here without the key.
+            Err(BackupError::NeedsKey) => return Ok(()),
             reader => reader?,
         };
         check_name(name, &reader)?;

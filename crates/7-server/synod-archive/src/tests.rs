@@ -1,5 +1,6 @@
 //! The file format and the retention of backups.
 
+mod keys;
 mod owners;
 
 use std::io::Cursor;

@@ -13,11 +13,9 @@ use synod_base::readable::hex;
 use synod_client::system_time_ms;
 use synod_worker::Folder;
 
-use super::pieces::PieceSizes;
 use crate::encryption::random;
-use crate::envelope::Envelope;
 use crate::error::BackupError;
-use crate::location::Location;
+use crate::location::{Location, delete};
 use crate::name::SUFFIX;
 
 /// The result of [`Location::delete_unused_pieces`].
@@ -42,10 +40,10 @@ impl Location {
             if unused.is_empty() {
                 break;
             }
-            let used = self.pieces_of(name).map_err(|error| {
+            let envelope = self.envelope_of(name).map_err(|error| {
                 io::Error::other(format!("no piece was deleted, because of {name}: {error}"))
             })?;
-            used.keys().for_each(|piece| _ = unused.remove(piece));
+            envelope.pieces.unwrap_or_default().keys().for_each(|piece| _ = unused.remove(piece));
         }
         // A deleted backup must not return without its pieces after a power failure.
         self.folder.sync()?;
@@ -66,15 +64,6 @@ impl Location {
         }
         // A listing is not atomic: it can miss both a new backup and the marker that was deleted after it.
         Ok((names == list()?.collect()).then_some(names))
-    }
-
-    fn pieces_of(&self, name: &str) -> Result<PieceSizes, BackupError> {
-        let (envelope, body, _) = self.open_file(name)?;
-        if envelope == Envelope::default() {
-            // It could be a damaged one, or one in a later format.
-            envelope.reader(body, None)?;
-        }
-        Ok(envelope.pieces.unwrap_or_default())
     }
 }
 
@@ -135,14 +124,6 @@ impl Drop for Marker<'_> {
 fn marker_time_ms(name: &str) -> Option<u64> {
     let (id, time) = name.trim_end_matches(".part").strip_suffix(MARKER_SUFFIX)?.split_once('-')?;
     time.parse().ok().filter(|_| id.len() == 24)
-}
-
-/// Another retention may have been faster.
-fn delete(folder: &dyn Folder, name: &str) -> io::Result<()> {
-    match folder.delete(name) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
 }
 
 const MARKER_SUFFIX: &str = ".running";

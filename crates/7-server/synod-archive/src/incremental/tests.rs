@@ -276,6 +276,23 @@ fn backups_with_different_keys_share_nothing_and_open_only_with_their_own() {
 }
 
 #[test]
+fn retention_keeps_the_pieces_of_the_last_backup_of_each_key() {
+    let mut f = Fixture::new(None);
+    let keys = [Some(1), None, Some(2)].map(|byte| byte.map(|byte| BackupKey([byte; 32])));
+    let saved = keys.map(|key| {
+        f.key = key.clone();
+        f.save();
+        f.state.files.values_mut().for_each(|file| *file = noise(10_000));
+        (key, f.save().path, f.state.clone())
+    });
+    assert!(matches!(f.keep(1), Ok(Collected::Deleted { count: 3, .. })));
+    for (key, path, state) in saved {
+        f.key = key;
+        assert!(f.read(&path).unwrap() == state);
+    }
+}
+
+#[test]
 fn a_reader_that_wants_nothing_still_gets_all_metadata() {
     let mut f = Fixture::new(None);
     f.state.files.extend((5..=200).map(|number| (number, noise(1))));

@@ -223,3 +223,38 @@ fn an_unrecorded_backup_does_not_make_a_new_cluster_pass_for_an_upgraded_one() {
     Cluster { is_full: true, ..new.clone() }.run(&backups, [2]);
     assert_eq!(new.run(&backups, 3..=5), [1, 2, 4, 5]);
 }
+
+/// Takes a scheduled backup with a key, and keeps one. The key 0 stands for none. Returns the backup's path.
+fn run_with_key(cluster: &Cluster, backups: &Scheduled, second: u64, key: u8) -> String {
+    let location = cluster.at(backups).with_key((key > 0).then_some(BackupKey([key; 32])));
+    let file = Cursor::new(parts(1, 1000 * second).concat());
+    let path = location.save(file, Trigger::Schedule, &mut |_, _| {}).unwrap().path;
+    location.prune_own(&path, 1, &Claims::decode(&cluster.inherited, second)).unwrap();
+    path
+}
+
+#[test]
+fn nodes_with_different_keys_or_none_keep_the_newest_backup_of_each() {
+    let (backups, cluster) = (Scheduled::new(), Cluster::default());
+    let mut newest = std::collections::BTreeMap::new();
+    for (key, second) in [1, 1, 2, 0, 0, 2, 1, 2, 2, 0].into_iter().zip(1..) {
+        newest.insert(key, run_with_key(&cluster, &backups, second, key));
+        let mut expected = Vec::from_iter(newest.values().cloned());
+        expected.sort();
+        assert_eq!(cluster.at(&backups).paths().unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_node_without_the_key_deletes_no_encrypted_backup_and_a_claim_holds_for_each_key() {
+    let (backups, mut cluster) = (Scheduled::new(), Cluster::default());
+    let first = run_with_key(&cluster, &backups, 1, 1);
+    run_with_key(&cluster, &backups, 2, 2);
+    cluster.start(Claim { last_seconds: 2, keep: 1, interval: Duration::from_secs(5) }, 2);
+    run_with_key(&cluster, &backups, 3, 1);
+    // The claim has ended.
+    run_with_key(&cluster, &backups, 20, 0);
+    assert!(std::fs::exists(&first).unwrap());
+    run_with_key(&cluster, &backups, 21, 1);
+    assert!(!std::fs::exists(&first).unwrap());
+}

@@ -92,7 +92,7 @@ enum Command {
     Prune {
         /// Directory or s3://BUCKET/PREFIX
         location: String,
-        /// First delete all but the newest N backups of each cluster, manual or scheduled
+        /// First delete all but the newest N backups of each cluster and key, manual or scheduled
         #[arg(long, value_name = "N")]
         keep: Option<NonZeroUsize>,
         #[command(flatten)]
@@ -220,6 +220,16 @@ fn prune(location: &str, keep: Option<NonZeroUsize>, key: Option<BackupKey>) -> 
     let pruned = opened.prune_all(keep.map_or(usize::MAX, NonZeroUsize::get)).map_err(failed)?;
     for (path, error) in pruned.damaged {
         eprintln!("synod: warning: {} does not count for --keep: {error}", plain(&path));
+    }
+    if pruned.other_key_count > 0 {
+        let backups = counted(pruned.other_key_count, "old backup");
+        eprintln!("synod: warning: kept {backups} with another key; give that key to prune them");
+    }
+    if pruned.unverified_count > 0 {
+        eprintln!(
+            "synod: warning: only the headers of the encrypted backups that stay were checked; \
+             give --key-file to verify them before older ones are deleted"
+        );
     }
     for path in pruned.deleted {
         writeln!(out, "deleted {}", plain(&path))?;
