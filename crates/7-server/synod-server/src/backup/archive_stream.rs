@@ -57,6 +57,13 @@ impl Backups {
         self.spawn(|backups, out| Box::pin(async move { backups.send(request, out).await }))
     }
 
+    /// Fails unless a backup could now capture every partition in full. This reads no data.
+    pub(crate) async fn check_partitions(&self) -> Result<(), TableError> {
+        let (capture, ()) = self.router.capture(fastrand::u64(..), |_| ()).await?;
+        self.router.release(&capture).await;
+        Ok(())
+    }
+
     /// Runs `send` until the node stops. Its error becomes the last message.
     pub(super) fn spawn(
         &self,

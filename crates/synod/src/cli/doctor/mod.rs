@@ -1,6 +1,7 @@
 //! `synod doctor`: queries the nodes, the store (`work.rs`), the partitions (`tables.rs`) and the checks of
 //! protocols (`checks.rs`), and prints the findings. It writes nothing.
 
+mod backup_keys;
 mod checks;
 pub(super) mod nodes;
 mod released;
@@ -54,6 +55,7 @@ impl Doctor {
         })?;
         let mut findings = examination.findings();
         findings.extend(others.into_iter().flatten());
+        findings.extend(backup_keys::findings(&examination.nodes));
         findings.extend(Versions::of(&examination).and_then(|versions| versions.reminder()));
         findings.sort_by_key(|finding| !finding.is_problem);
         let printed = self.print(&examination, &findings);

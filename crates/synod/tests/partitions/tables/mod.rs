@@ -1,5 +1,6 @@
 //! Tables from the command line: rows, ranges that split and merge, nodes that come and go.
 
+mod backup_schedules;
 mod backups;
 mod catalog;
 mod commands;

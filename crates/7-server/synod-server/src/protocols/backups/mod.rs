@@ -2,6 +2,7 @@
 
 mod console;
 mod host;
+mod key_report;
 mod location_report;
 mod schedule;
 mod status;
@@ -30,6 +31,7 @@ use super::ServerContext;
 use super::tables::permissions;
 use crate::backup::Backups;
 use crate::settings::{BACKUP_INCREMENTAL, BACKUP_KEY_FILE};
+use key_report::KeyReport;
 use location_report::LocationReport;
 use schedule::Scheduler;
 use status::BackupStatus;
@@ -51,6 +53,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             key_file,
             engine_path: context.folder.engine_path(),
             report: context.metrics.with(LocationReport::new),
+            keys: context.metrics.with(KeyReport::new),
             kv,
             backups: backups.clone(),
             status: status.clone(),

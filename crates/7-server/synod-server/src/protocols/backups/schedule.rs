@@ -1,5 +1,8 @@
 //! Takes a backup whenever the last scheduled one is older than the interval. A lock in the key-value store
 //! selects one of the nodes that have a schedule. If that node fails, the next one takes the backup.
+//!
+//! A failed backup stays due. A partial one is repeated as soon as it can be complete, and not before: more
+//! partial backups would displace the older ones, and with them the history of the other partitions.
 
 use std::convert::Infallible;
 use std::io;
@@ -13,7 +16,7 @@ use synod_archive::{
     Listed, Location, PARTIAL_BACKUP_KEY, Pruned, SCHEDULED_BACKUP_KEY, Trigger,
     end_series_if_copied,
 };
-use synod_base::lock;
+use synod_base::{Backoff, lock};
 use synod_client::background::LoopStatus;
 use synod_client::single_node::while_locked;
 use synod_client::{ClientError, Embedded, Kv, OwnershipError};
@@ -22,6 +25,7 @@ use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
 
+use super::key_report::KeyReport;
 use super::location_report::LocationReport;
 use super::status::{BackupStatus, time_in};
 use crate::backup::Backups;
@@ -33,6 +37,7 @@ pub(super) struct Scheduler {
     pub key_file: Option<PathBuf>,
     pub engine_path: PathBuf,
     pub report: LocationReport,
+    pub keys: KeyReport,
     pub kv: Embedded,
     pub backups: Backups,
     pub status: BackupStatus,
@@ -41,6 +46,15 @@ pub(super) struct Scheduler {
     pub has_inherited: AtomicBool,
     /// With the time of its backup. The next backup ends it, whichever node takes that.
     pub retention: Mutex<Option<(Duration, LoopStatus)>>,
+}
+
+/// When the next backup is to be taken.
+#[derive(Clone, Copy)]
+enum Due {
+    Now,
+    /// The newest backup is partial, and the next regular one is not near.
+    WhenComplete,
+    In(Duration),
 }
 
 #[derive(Debug, Error)]
@@ -57,30 +71,44 @@ enum ScheduleError {
 
 impl Scheduler {
     pub async fn run(self) {
+        tokio::select! {
+            never = self.keys.watch_key(self.key_file.clone()) => match never {},
+            never = Box::pin(self.take_backups()) => match never {},
+        }
+    }
+
+    async fn take_backups(&self) -> Infallible {
         let attempts = LoopStatus::new("backups");
         let longest_wait = self.schedule.interval.min(MAX_WAIT);
+        let mut retries = Backoff::new(FIRST_RETRY_DELAY, longest_wait);
         loop {
             let _attempt = attempts.long_attempt();
             // A copy's first backup may be taken by a member that has never taken one.
             if let Err(error) = Box::pin(self.check_for_copy()).await {
                 tracing::debug!("cannot record the data directory: {error}");
             }
-            let wait = match self.time_until_due().await {
-                Ok(Duration::ZERO) => match self.take_turn().await {
+            let wait = match self.due().await {
+                Ok(due @ (Due::Now | Due::WhenComplete)) => match self.take_turn().await {
+                    Ok(()) if matches!(due, Due::Now) => {
+                        attempts.succeed();
+                        retries.reset();
+                        LOCK_RETRY_INTERVAL
+                    }
                     Ok(()) => {
                         attempts.succeed();
-                        LOCK_RETRY_INTERVAL
+                        retries.next_delay()
                     }
                     Err(error) => {
                         self.status.failures.inc();
                         let location = &self.schedule.location;
                         tracing::warn!("the scheduled backup to {location} failed: {error}");
                         attempts.fail(format!("{location}: {error}"));
-                        longest_wait
+                        retries.next_delay()
                     }
                 },
-                Ok(wait) => {
+                Ok(Due::In(wait)) => {
                     attempts.succeed();
+                    retries.reset();
                     wait.min(longest_wait)
                 }
                 Err(error) => {
@@ -136,20 +164,28 @@ impl Scheduler {
     }
 
     async fn update_report(&self) -> Result<(), ScheduleError> {
-        let (location, kv, report) =
-            (self.schedule.location.clone(), self.kv.clone(), self.report.clone());
-        let update = move || report.update(&Location::open(&location)?.with_owner(kv));
+        let (location, kv) = (self.schedule.location.clone(), self.kv.clone());
+        let (report, keys) = (self.report.clone(), self.keys.clone());
+        let update = move || {
+            let location = Location::open(&location)?.with_owner(kv);
+            keys.count_backups(&location)?;
+            report.update(&location)
+        };
         Ok(spawn_blocking(update).await??)
     }
 
-    async fn time_until_due(&self) -> Result<Duration, ClientError> {
+    async fn due(&self) -> Result<Due, ClientError> {
         let last =
             Duration::from_secs(time_in(self.kv.get(SCHEDULED_BACKUP_KEY).await?.1.as_ref()));
         lock(&self.retention).take_if(|(time, _)| *time < last);
         let now = self.now().await?;
         // A time far in the future comes from a wrong clock, and must not stop all backups.
         let wait = last.saturating_add(self.schedule.interval).saturating_sub(now);
-        Ok(if wait > self.schedule.interval.saturating_mul(2) { Duration::ZERO } else { wait })
+        if wait.is_zero() || wait > self.schedule.interval.saturating_mul(2) {
+            return Ok(Due::Now);
+        }
+        let is_partial = time_in(self.kv.get(PARTIAL_BACKUP_KEY).await?.1.as_ref()) > 0;
+        Ok(if is_partial && wait > MAX_WAIT { Due::WhenComplete } else { Due::In(wait) })
     }
 
     /// Takes the backup, unless another node does so first.
@@ -157,7 +193,12 @@ impl Scheduler {
         let has_started = AtomicBool::new(false);
         let mut backup = Box::pin(async {
             has_started.store(true, Relaxed);
-            if self.time_until_due().await?.is_zero() { self.take_backup().await } else { Ok(()) }
+            let is_due = match self.due().await? {
+                Due::Now => true,
+                Due::WhenComplete => Box::pin(self.can_be_complete()).await,
+                Due::In(_) => false,
+            };
+            if is_due { self.take_backup().await } else { Ok(()) }
         });
         match while_locked(&self.kv, LOCK_NAME, LOCK_TTL_SECONDS, &mut backup).await {
             // A backup that has lost the lock is still valid, and its thread cannot be cancelled.
@@ -165,6 +206,13 @@ impl Scheduler {
             Err(OwnershipError::SessionLost) => Ok(()),
             result => result?,
         }
+    }
+
+    async fn can_be_complete(&self) -> bool {
+        let checked = self.backups.check_partitions().await;
+        checked
+            .inspect_err(|why| tracing::info!("cannot repeat the partial backup yet: {why}"))
+            .is_ok()
     }
 
     async fn take_backup(&self) -> Result<(), ScheduleError> {
@@ -193,7 +241,7 @@ impl Scheduler {
                 Ok(location.prune_own(&path, keep.get(), &claims)?)
             });
             match pruned {
-                Ok(Pruned { deleted, damaged }) => {
+                Ok(Pruned { deleted, damaged, .. }) => {
                     deleted.iter().for_each(|old| tracing::info!("deleted the backup {old}"));
                     damaged.iter().for_each(|(path, error)| tracing::warn!("{path}: {error}"));
                     let (unreadable, corrupt): (Vec<_>, Vec<_>) =
@@ -251,5 +299,8 @@ const LOCK_NAME: &[u8] = b"synod/backup/lock";
 const LOCK_TTL_SECONDS: i64 = 15;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Also the delay after a failure, unless the interval is shorter.
+/// The delay after a failure. It doubles up to [`MAX_WAIT`] or the interval.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// The longest time between two checks whether a backup is due.
 const MAX_WAIT: Duration = Duration::from_secs(60);
