@@ -13,6 +13,7 @@ mod exhaustion;
 mod file_damage;
 mod identity;
 mod node;
+mod operator;
 mod power_loss;
 mod trial;
 mod unsynced;

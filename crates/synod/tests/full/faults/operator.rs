@@ -1,0 +1,4 @@
+//! The operator's commands under the workloads' writes: to their end, interrupted, repeated, and with a node
+//! restarted meanwhile.
+
+mod backups;
