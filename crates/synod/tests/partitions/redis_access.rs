@@ -279,7 +279,7 @@ fn command_rules_apply_in_order_and_also_in_scripts_and_transactions() {
     );
     talk(
         shop,
-        "EXEC -> NOPERM
+        "EXEC -> NOPERM No permissions to run command 'set'
          INCR a -> 2
          CLIENT TRACKING ON BCAST -> NOPERM
          CLIENT TRACKING ON BCAST PREFIX a -> OK

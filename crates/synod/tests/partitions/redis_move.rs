@@ -179,7 +179,7 @@ fn large_values_functions_and_pending_ids_of_deleted_entries_move_both_ways() {
     talk(synod, "FCALL f 0 -> 7\nXACK x g 1 -> 1\nSADD s new -> 1\nDEL b -> 1");
     synod.call(&["FUNCTION", "LOAD", "REPLACE", &library.replace('7', "8")]);
     moving.finish(copier);
-    talk(client, "FCALL f 0 -> 8\nXPENDING x g -> 2 2-0 3-0\nSCARD s -> 12001\nDBSIZE -> 5");
+    talk(client, "FCALL f 0 -> 8\nXPENDING x g -> 2 2-0 3-0 c 2\nSCARD s -> 12001\nDBSIZE -> 5");
     moving.run("back --replace", 1, "already");
     talk(client, "SADD s newer -> 1");
     moving.run("verify", 1, "key s: the values differ");
