@@ -27,12 +27,6 @@ fn a_killed_or_unblocked_client_pops_no_later_element() {
         block(&mut worker, &id, &mut admin);
         let replies = pipeline(&mut admin, &format!("{command} {id}\nRPUSH jobs a\nLPOP jobs"));
         assert_eq!(replies, ["1", "1", "a"], "{command}");
-
-        let (mut worker, id) = connect(&nodes);
-        block(&mut worker, &id, &mut admin);
-        let replies =
-            pipeline(&mut admin, &format!("MULTI\n{command} {id}\nRPUSH jobs a\nEXEC\nLPOP jobs"));
-        assert_eq!(replies[3..], ["1 1", "a"], "{command} in a transaction");
     }
 }
 

@@ -1,6 +1,5 @@
 //! `MULTI`, `EXEC` and `WATCH`. The key commands of a transaction run atomically. Connection-level commands
-//! run afterwards, and their replies are inserted in order. Those that stop another client run first, unless
-//! keys are watched, so that it gets nothing that the transaction pushes or publishes.
+//! run afterwards, and their replies are inserted in order.
 
 use std::collections::BTreeMap;
 
@@ -114,12 +113,6 @@ impl Session<'_> {
         }
         let partition_client = self.partition_client().await?;
         self.broadcast_scripts(&partition_client, &sent).await?;
-        let mut early_replies = BTreeMap::new();
-        for (index, (spec, words)) in all.iter().enumerate() {
-            if watched.is_empty() && matches!(spec.name, "client|kill" | "client|unblock") {
-                self.run_queued(spec, words, early_replies.entry(index).or_default()).await;
-            }
-        }
         let mut batch = self.batch(Mode::Exec(watched), sent);
         let partition = partition_client.common_partition(keys.iter().map(|key| &key.1));
         let answer = match partition {
@@ -136,7 +129,7 @@ impl Session<'_> {
         let mut rest = replies.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
         Reply::begin_array(all.len(), out);
         let mut has_changed_tracking = false;
-        for (index, (spec, words)) in all.into_iter().enumerate() {
+        for (spec, words) in all {
             has_changed_tracking |= spec.name == "client|tracking";
             if has_changed_tracking {
                 self.invalidate_read(spec, &words);
@@ -146,29 +139,20 @@ impl Session<'_> {
             if !spec.is(LOCAL) {
                 self.log_denials(&[spec], theirs);
                 out.extend_from_slice(theirs);
-            } else if let Some(reply) = early_replies.get(&index) {
-                out.extend_from_slice(reply);
+            } else if let Err(refusal) = self.authorize(spec, &words) {
+                refusal.encode(self.protocol, out);
             } else if out.len() > replies.len() + MAX_CALL_BYTES && !is_sent(spec) {
                 Reply::error("ERR the transaction's replies are too large")
                     .encode(self.protocol, out);
-            } else {
-                self.run_queued(spec, &words, out).await;
+            } else if let Err(error) = self.run_local(spec, &words, out).await {
+                // The transaction was done, and must not be sent again.
+                let is_client_error = matches!(error, CommandError::Refused(_));
+                let error = if is_client_error { error } else { error.into_unknown() };
+                self.error_reply(error).encode(self.protocol, out);
             }
         }
         self.reset_caching();
         Ok(())
-    }
-
-    /// Runs a connection-level command of a transaction. Its failure is only its own reply.
-    async fn run_queued(&mut self, spec: &'static Spec, words: &[Bytes], out: &mut Vec<u8>) {
-        if let Err(refusal) = self.authorize(spec, words) {
-            refusal.encode(self.protocol, out);
-        } else if let Err(error) = Box::pin(self.run_local(spec, words, out)).await {
-            // The client must not send the transaction again.
-            let is_client_error = matches!(error, CommandError::Refused(_));
-            let error = if is_client_error { error } else { error.into_unknown() };
-            self.error_reply(error).encode(self.protocol, out);
-        }
     }
 }
 
