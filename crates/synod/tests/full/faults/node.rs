@@ -174,4 +174,5 @@ impl Node {
     }
 }
 
-const WAL_DIR: &str = "wal-disk";
+/// With this name, the patterns of syncs match the log in either place.
+const WAL_DIR: &str = "wal";
