@@ -2,7 +2,7 @@
 //!
 //! The path of a Unix socket has at most 107 bytes, and programs such as Python's `multiprocessing` create
 //! theirs below `TMPDIR`. A folder deep in a data directory is therefore reached through a link in `/tmp`.
-//! The link leads to the folder's parent, because `find`, `tar` and `cp` do not follow one that they are given.
+//! It leads to the folder's parent, because `find`, `tar` and `cp` do not follow a link that they are given.
 
 use crate::task::TaskLog;
 use std::hash::{BuildHasher, RandomState};
