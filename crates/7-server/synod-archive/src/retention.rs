@@ -142,7 +142,10 @@ impl Location {
                     pruned.add_damaged(self.path_of(&file.name), error);
                 }
                 // No key opens a file with a damaged header, so it expires among those of the newest key.
-                Err(_) => identified.push((*file, None)),
+                Err(error) => {
+                    pruned.add_damaged(self.path_of(&file.name), error);
+                    identified.push((*file, None));
+                }
             }
         }
         let newest = identified.iter().rev().find_map(|(_, key_id)| key_id.clone());
@@ -178,7 +181,9 @@ impl Location {
         });
         for name in expired {
             delete(&*self.folder, name)?;
-            pruned.deleted.push(self.path_of(name));
+            let path = self.path_of(name);
+            pruned.damaged.retain(|(damaged, _)| *damaged != path);
+            pruned.deleted.push(path);
         }
         Ok(())
     }
@@ -187,7 +192,9 @@ impl Location {
 impl Pruned {
     /// A backup that another retention has just deleted is not damaged.
     fn add_damaged(&mut self, path: String, error: BackupError) {
-        if !matches!(&error, BackupError::Io(error) if error.kind() == ErrorKind::NotFound) {
+        let is_gone =
+            matches!(&error, BackupError::Io(error) if error.kind() == ErrorKind::NotFound);
+        if !is_gone && self.damaged.iter().all(|(known, _)| *known != path) {
             self.damaged.push((path, error));
         }
     }

@@ -65,6 +65,15 @@ fn a_backup_with_a_damaged_header_replaces_none_and_expires_with_the_newest_key(
 }
 
 #[test]
+fn a_backup_with_a_damaged_header_is_reported_once_while_it_stays() {
+    let backups = Scheduled::new();
+    let paths = save_all(&backups, &[1, 1, 2, 2]);
+    flip(&paths[1], |_| 0);
+    let pruned = open(&backups, 1).prune_all(3).unwrap();
+    assert_eq!(Vec::from_iter(pruned.damaged.into_iter().map(|(path, _)| path)), paths[1..2]);
+}
+
+#[test]
 fn a_backup_whose_key_cannot_be_determined_stays_and_is_reported() {
     let backups = Scheduled::new();
     let paths = save_all(&backups, &[1, 2, 0]);

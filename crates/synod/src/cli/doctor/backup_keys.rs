@@ -50,7 +50,8 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
             counted(count, "backup"),
             describe_key(id)
         ),
-        advice: "Retention keeps the last backups of every key. Delete them when nobody needs them; \
+        advice: "Retention keeps the last backups of every key. Delete them only when the current key \
+                 has a backup and nobody needs them; \
                  `synod backups list LOCATION --key-file FILE` shows which ones a key opens."
             .into(),
     }));
