@@ -103,12 +103,12 @@ impl Address {
         self.send(&self.client, &self.client, method, &format!("{base}{path}"), body)
     }
 
-    /// The same for the S3 port.
+    /// Sends a request to the S3 port once, with the result of [`Address::request`].
     pub fn s3_request(&self, method: &str, path: &str, body: &str) -> Result<Option<String>> {
         self.send(&self.s3, &self.s3, method, path, body)
     }
 
-    /// The same for the start page of a service behind the gateway.
+    /// Asks the gateway once for the start page of a service.
     pub fn gateway_request(&self, service: &str) -> Result<Option<String>> {
         self.send(&self.gateway, service, "GET", "/", "")
     }

@@ -31,7 +31,7 @@ fn the_longest_retention_of_any_node_applies_and_expired_arrivals_are_reported()
     assert_eq!(f.start_offsets("kept"), [0, 0]);
 
     let report = wait_for("the finding", TIMEOUT, || {
-        Some(doctor(&f)).filter(|own| own.contains("topic lost received"))
+        Some(doctor(&f)).filter(|report| report.contains("topic lost received"))
     });
     assert!(!report.contains("topic kept received"), "{report}");
     let mut nodes = f.cluster.nodes.iter_mut();
