@@ -48,7 +48,7 @@ impl Nodes {
         Nodes::start_with(release, fixture, offsets, &[])
     }
 
-    /// The same with further flags.
+    /// Starts the nodes of a fixture with further flags.
     pub fn start_with(release: Release, fixture: &str, offsets: &[u16], flags: Flags) -> Nodes {
         let peer_ports = Vec::from_iter(offsets.iter().map(|offset| release.base_port + offset));
         // Up to four tests need the same ports. As in `Ports`, the UDP port is their lock.
