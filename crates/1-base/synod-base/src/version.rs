@@ -18,8 +18,10 @@ impl FormatVersion {
     pub const V4: Self = FormatVersion(4);
     /// Release 0.4.0: deleted tables and topics are kept.
     pub const V5: Self = FormatVersion(5);
+    /// Release 0.5.0: restores into a running cluster, copies of a cluster.
+    pub const V6: Self = FormatVersion(6);
     /// The newest that this program supports.
-    pub const CURRENT: Self = Self::V5;
+    pub const CURRENT: Self = Self::V6;
 }
 
 /// What a node assumes until it knows its cluster's format.
