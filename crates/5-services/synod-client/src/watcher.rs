@@ -39,6 +39,12 @@ impl Watcher {
         }
     }
 
+    /// Whether its first connection has ended, so that further events may come from another server.
+    #[doc(hidden)]
+    pub fn has_lost_stream(&self) -> bool {
+        matches!(&self.source, Source::Remote(watch) if watch.has_lost_stream)
+    }
+
     /// Returns the next batch. An error ends the watch. Cancel-safe.
     pub async fn next(&mut self) -> Result<WatchBatch, ClientError> {
         match &mut self.source {

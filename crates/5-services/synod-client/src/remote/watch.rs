@@ -24,6 +24,7 @@ pub(crate) struct RemoteWatch {
     /// Its start revision is where to resume.
     spec: WatchSpec,
     stream: Stream,
+    pub has_lost_stream: bool,
 }
 
 #[derive(Debug)]
@@ -56,7 +57,12 @@ impl RemoteWatch {
         let retry = Retry::for_request(count, first, RetryPolicy::Idempotent, Instant::now());
         let (start_revision, stream) = open_in(&remote, &spec, retry).await?;
         spec.start_revision = start_revision;
-        Ok(RemoteWatch { remote, spec, stream: Stream::Open(Box::new(stream)) })
+        Ok(RemoteWatch {
+            remote,
+            spec,
+            stream: Stream::Open(Box::new(stream)),
+            has_lost_stream: false,
+        })
     }
 
     pub fn request_progress(&self) {
@@ -123,6 +129,7 @@ impl RemoteWatch {
             // Try the failed endpoint last.
             self.remote.avoid(lost.endpoint);
         }
+        self.has_lost_stream = true;
         self.reopen();
     }
 

@@ -208,7 +208,14 @@ fn a_finish_is_refused_if_it_would_take_too_long_or_the_keys_differ() {
             (Some(1), expected)
         );
     }
+    moving.old.run(&["del", "a"]);
+    moving.old.run(&["put", "e", "1"]);
+    assert!(refused(&moving.words("follow"), 1).contains("differs from its copy in 3 keys"));
+    moving.old.run(&["compact", "--physical", "5"]);
+    let output = synod(&moving.words("follow")).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("copy in 1 key"), "{output:?}");
     moving.new.fail(&["put", "d", "1"]);
     succeed(&moving.words("finish --force"));
+    assert_eq!(moving.new.run(&["get", "a"]), "a\n1\n");
     moving.new.run(&["put", "d", "1"]);
 }

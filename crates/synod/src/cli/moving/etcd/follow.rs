@@ -1,6 +1,7 @@
 //! `synod move follow` for etcd: copies what a snapshot has beyond Synod's position, and then watches.
 //!
-//! It returns to the snapshot whenever a watch cannot continue from the position.
+//! It returns to the snapshot whenever a watch cannot continue from the position. `history.rs` checks each
+//! snapshot and each connection of the watch before anything from it is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -17,6 +18,7 @@ use synod_state::kv::follow::{FollowCommand, FollowRefusal, FollowStatus, Step, 
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use super::history;
 use super::source::{Etcd, EtcdError, count_keys, has_code};
 use super::target::{RETRY_INTERVAL, Synod, is_transient, refused};
 use super::verify::Keys;
@@ -38,13 +40,17 @@ pub(in crate::cli::moving) fn follow(command: &Follow) -> Outcome {
             false => runtime.block_on(Box::pin(follower.watch())),
         };
         match outcome {
+            Ok(()) => continue,
             Err(EtcdError::Request(error)) if is_transient(&error) => {
                 eprintln!("synod: etcd: {error}; trying again");
-                std::thread::sleep(RETRY_INTERVAL);
-                runtime.block_on(follower.send(&FollowCommand::Status))?;
             }
-            outcome => outcome?,
+            Err(EtcdError::Synod(error)) if is_transient(&error) => {
+                eprintln!("synod: {error}; trying again");
+            }
+            Err(error) => return Err(error.into()),
         }
+        std::thread::sleep(RETRY_INTERVAL);
+        runtime.block_on(follower.send(&FollowCommand::Status))?;
     }
     runtime.block_on(Box::pin(super::renewals::pass_on(&follower.etcd, &follower.synod)))?;
     Ok(writeln!(std::io::stdout(), "the move is finished")?)
@@ -61,6 +67,14 @@ struct Follower {
     step_bytes: usize,
     /// etcd's sub revision of the last event that was added to a step.
     last_sub: u32,
+}
+
+/// Why a watch has ended.
+enum End {
+    /// The move is finished, or the connection has ended.
+    Closed,
+    /// etcd has left out a revision.
+    Gap,
 }
 
 impl Follower {
@@ -108,6 +122,9 @@ impl Follower {
         if newest.max(compacted) < copied.0 {
             return Err(failed(WENT_BACK));
         }
+        if self.status.position.partial.is_none() {
+            runtime.block_on(history::check_snapshot(&snapshot, &self.synod, copied.0))?;
+        }
         runtime.block_on(self.flush(Some(copied.1)))?;
         // A watch may start at the compacted revision, which must therefore get only its own deletions.
         let deleted_at =
@@ -145,23 +162,27 @@ impl Follower {
         Ok(())
     }
 
-    async fn copied_keys(&self) -> Result<BTreeSet<Bytes>, Failure> {
+    async fn copied_keys(&self) -> Result<BTreeSet<Bytes>, EtcdError> {
         let mut keys = Keys::copied(&self.synod.remote, self.status.revision);
         let mut names = BTreeSet::new();
-        while let Some(kv) = keys.next().await? {
+        while let Some(kv) = keys.next().await.map_err(EtcdError::Synod)? {
             names.insert(kv.key);
         }
         Ok(names)
     }
 
-    /// Returns when the move is finished, or a snapshot is needed.
+    /// Returns when the move is finished, the connection has ended, or a snapshot is needed.
     async fn watch(&mut self) -> Result<(), EtcdError> {
         match self.apply_changes().await {
             Err(EtcdError::Request(ClientError::WatchCanceled { compact_revision, .. }))
                 if compact_revision > Revision(0) => {}
+            Err(EtcdError::Request(ClientError::Request(RequestError::Refused(
+                Refusal::Compacted { .. },
+            )))) => {}
             // The response is too large.
             Err(EtcdError::Request(error)) if has_code(&error, "OutOfRange") => {}
-            outcome => outcome?,
+            Ok(End::Gap) => {}
+            outcome => return outcome.map(drop),
         }
         if !self.status.position.is_finished {
             eprintln!("etcd cannot send the next changes; catching up from a snapshot");
@@ -170,28 +191,30 @@ impl Follower {
         Ok(())
     }
 
-    async fn apply_changes(&mut self) -> Result<(), EtcdError> {
-        self.show_lag().await?;
+    async fn apply_changes(&mut self) -> Result<End, EtcdError> {
+        self.source_revision().await?;
         // One revision early, because some versions of etcd omit the deletions of a compacted revision.
         let start_revision = self.status.revision;
         let spec = WatchSpec { range: KeyRange::prefix(""), start_revision, ..Default::default() };
         let mut watcher = self.etcd.remote.watch(spec).await?;
+        Box::pin(history::check_server(&self.etcd, &self.synod, start_revision)).await?;
+        self.show_lag().await?;
         let (mut revision, mut shown) = (start_revision, Instant::now());
         let mut ttls: BTreeMap<LeaseId, Option<i64>> = BTreeMap::new();
-        while !self.status.position.is_finished {
+        while !self.status.position.is_finished && !watcher.has_lost_stream() {
             if shown.elapsed() >= REPORT_INTERVAL {
                 self.show_lag().await?;
                 self.copy_compaction().await?;
                 (shown, ttls) = (Instant::now(), BTreeMap::new());
             }
             let mut next = timeout(IDLE_INTERVAL, watcher.next()).await.ok();
-            while let Some(batch) = next.take() {
+            while let Some(batch) = next.take().filter(|_| !watcher.has_lost_stream()) {
                 for event in batch?.events.into_iter().map(|watched| watched.event) {
                     let sub = match event.kv.mod_revision {
                         own if own <= start_revision => continue,
                         own if own == revision => self.last_sub + 1,
                         own if own == revision.next() => 0,
-                        _ => return Ok(()),
+                        _ => return Ok(End::Gap),
                     };
                     revision = event.kv.mod_revision;
                     let ttl = match ttls.get(&event.kv.lease) {
@@ -208,7 +231,7 @@ impl Follower {
             }
             self.flush(None).await?;
         }
-        Ok(())
+        Ok(End::Closed)
     }
 
     async fn show_lag(&self) -> Result<(), EtcdError> {
@@ -283,8 +306,8 @@ fn failed(why: &str) -> EtcdError {
     EtcdError::Other(Failure::Failed(why.into()))
 }
 
-const WENT_BACK: &str = "etcd is at an older revision than its copy; if it was restored from a \
-                         backup, move it to a new cluster";
+const WENT_BACK: &str = "etcd is at an older revision than its copy; keep the copy with `synod \
+                         move finish --force`, or move etcd to a new cluster";
 const STEP_BYTES: usize = 1024 * 1024;
 /// A step takes no further responses of the watch once it has this many.
 const STEP_EVENTS: usize = 1000;

@@ -3,6 +3,7 @@
 
 mod finish;
 mod follow;
+mod history;
 mod renewals;
 mod source;
 mod target;

@@ -23,6 +23,8 @@ pub(in crate::cli::moving) struct Etcd {
 /// Keeps etcd's errors apart, because the usual advice for a [`ClientError`] is about Synod.
 pub enum EtcdError {
     Request(ClientError),
+    /// A request to Synod has failed.
+    Synod(ClientError),
     Other(Failure),
 }
 
@@ -112,6 +114,7 @@ impl From<EtcdError> for Failure {
     fn from(error: EtcdError) -> Self {
         let text = match error {
             EtcdError::Request(error) => output::plain(&error.to_string()),
+            EtcdError::Synod(error) => return error.into(),
             EtcdError::Other(failure) => return failure,
         };
         let hint = if text.contains("permission denied") || text.contains("user name is empty") {

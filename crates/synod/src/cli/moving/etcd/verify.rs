@@ -28,24 +28,33 @@ pub(in crate::cli::moving) fn verify(command: &Verify) -> Outcome {
 pub struct Comparison {
     pub revision: i64,
     keys: u64,
-    differences: u64,
+    pub differences: u64,
     examples: Vec<String>,
 }
 
 pub(super) async fn compare(etcd: &Etcd, synod: &Synod) -> Result<Comparison, Failure> {
     let header = etcd.header().await?;
     synod.wait_for(header).await?;
-    let mut comparison = Comparison { revision: header.revision.0, ..Comparison::default() };
-    let mut old_keys = Keys::new(&etcd.remote, header.revision);
-    let mut new_keys = Keys::new(&synod.remote, header.revision);
+    Ok(compare_at(etcd, synod, header.revision).await?)
+}
+
+/// Synod must have copied this revision.
+pub(super) async fn compare_at(
+    etcd: &Etcd,
+    synod: &Synod,
+    revision: Revision,
+) -> Result<Comparison, EtcdError> {
+    let mut comparison = Comparison { revision: revision.0, ..Comparison::default() };
+    let mut old_keys = Keys::new(&etcd.remote, revision);
+    let mut new_keys = Keys::new(&synod.remote, revision);
     let mut meter = ProgressMeter::new("verify", None, output::count);
     let (mut old, mut new, mut order) = (None, None, Ordering::Equal);
     loop {
         if order.is_le() {
-            old = old_keys.next().await.map_err(EtcdError::Request)?;
+            old = old_keys.next().await?;
         }
         if order.is_ge() {
-            new = new_keys.next().await?;
+            new = new_keys.next().await.map_err(EtcdError::Synod)?;
         }
         let Some(key) = old.iter().chain(&new).map(|kv| &kv.key).min() else {
             return Ok(comparison);
