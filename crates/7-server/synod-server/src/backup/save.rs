@@ -1,8 +1,8 @@
 //! Saves a snapshot. The file gets its final name only when it is complete and synced.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use synod_backup::{HashCheck, Snapshot};
@@ -40,7 +40,8 @@ pub async fn save_snapshot(mut snapshot: RemoteSnapshot, path: &Path) -> Result<
     Ok(bytes)
 }
 
-/// A file that is removed unless it gets its name.
+/// A file that is removed unless it gets its name. It is locked, because a second command that wrote to it
+/// could damage it after its check.
 struct PartFile {
     path: PathBuf,
     file: File,
@@ -51,10 +52,7 @@ impl PartFile {
         let mut name = path.as_os_str().to_owned();
         name.push(".part");
         let path = PathBuf::from(name);
-        // Keys and values are nobody else's business.
-        let options =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        match options {
+        match open_locked(&path) {
             Ok(file) => Ok(PartFile { path, file }),
             Err(source) => Err(SaveError::Unwritable { path, source }),
         }
@@ -75,7 +73,25 @@ impl PartFile {
 
 impl Drop for PartFile {
     fn drop(&mut self) {
-        // After the renaming there is none.
-        drop(fs::remove_file(&self.path));
+        // After the renaming, the name may belong to another command.
+        if has_name(&self.file, &self.path) {
+            drop(fs::remove_file(&self.path));
+        }
     }
+}
+
+fn open_locked(path: &Path) -> io::Result<File> {
+    // Keys and values are nobody else's business.
+    let file =
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    match file.try_lock() {
+        Ok(()) if has_name(&file, path) => file.set_len(0).map(|()| file),
+        Err(TryLockError::Error(error)) => Err(error),
+        _ => Err(io::Error::other("another command is writing this file")),
+    }
+}
+
+fn has_name(file: &File, path: &Path) -> bool {
+    let (Ok(open), Ok(named)) = (file.metadata(), fs::metadata(path)) else { return false };
+    open.ino() == named.ino()
 }

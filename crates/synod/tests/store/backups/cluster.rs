@@ -103,6 +103,24 @@ fn a_folder_that_holds_something_is_not_overwritten() {
 }
 
 #[test]
+fn a_snapshot_leaves_the_files_of_a_running_command_alone() {
+    let folder = TempDir::new().unwrap();
+    let mut node = Node::new("old", folder.path());
+    node.start();
+    node.wait_ready();
+    let (file, part) = (path(folder.path(), "back.db"), path(folder.path(), "back.db.part"));
+    let create = ["snapshots", "create", &file, "--endpoints", &node.client()];
+    fs::write(&part, vec![1; 1_000_000]).unwrap();
+    let running = fs::File::open(&part).unwrap();
+    running.lock().unwrap();
+    assert!(refused(&create, 1).contains("another command is writing"));
+    assert_eq!(fs::metadata(&part).unwrap().len(), 1_000_000);
+    running.unlock().unwrap();
+    succeed(&create);
+    succeed(&["snapshots", "describe", &file]);
+}
+
+#[test]
 fn as_json_a_snapshot_comes_in_lines_that_say_how_much_is_left() {
     if !is_installed("curl") {
         return;
