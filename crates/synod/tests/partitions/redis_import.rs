@@ -359,9 +359,35 @@ fn an_interrupted_import_leaves_no_half_key_and_the_next_one_clears_up() {
         });
     });
     import(file, &by_relay, &[], 1, &["imported 0 keys", "run again"]);
-    assert_eq!([target.run("EXISTS list"), target.run("DBSIZE")], [0, 1].map(Reply::Int));
+    assert_eq!([target.run("EXISTS list"), target.run("DBSIZE")], [0, 2].map(Reply::Int));
     import(file, &target.url(), &[], 0, &["imported 1 key"]);
     assert_eq!([target.run("LLEN list"), target.run("DBSIZE")], [3000, 1].map(Reply::Int));
+}
+
+#[test]
+fn an_import_fails_if_another_has_deleted_its_temporary_key() {
+    let file = file_of(&[&record("list", &Value::List(vec![vec![0; 1000].into(); 3000]))]);
+    let (file, target) = (file.to_str().unwrap(), target());
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let by_relay = relay.local_addr().unwrap().to_string();
+    let server = TcpStream::connect(&target.address).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| import(file, &by_relay, &["--replace"], 1, &["beside another import"]));
+        let (client, _) = relay.accept().unwrap();
+        let (mut replies, mut to_client) = (&server, client.try_clone().unwrap());
+        scope.spawn(move || io::copy(&mut replies, &mut to_client));
+        let mut chunk = vec![0; 1 << 20];
+        while let length @ 1.. = (&client).read(&mut chunk).unwrap() {
+            if chunk[..length].windows(6).any(|word| word == b"RENAME") {
+                // This import deletes the first one's temporary key, and does not replace the old value.
+                target.run("SET list old");
+                import(file, &target.url(), &[], 0, &["existed already"]);
+            }
+            (&server).write_all(&chunk[..length]).unwrap();
+        }
+        server.shutdown(Shutdown::Both).unwrap();
+    });
+    assert_eq!([target.run("STRLEN list"), target.run("DBSIZE")], [3, 1].map(Reply::Int));
 }
 
 #[test]

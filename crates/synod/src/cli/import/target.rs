@@ -1,9 +1,10 @@
 //! [`Target`]: writes records to a server so that every key appears whole or not at all.
 //!
 //! A small key is one `RESTORE`. A large one is built as a [`TemporaryKey`] under another name, and renamed.
+//! Each run has its own such name, and the next run deletes it together with the key that points to it.
 //! The merging keys of a site refuse both, and are then written by the script `merging.lua`.
 
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{BuildHasher, DefaultHasher, Hasher, RandomState};
 use std::mem;
 use std::ops::RangeInclusive;
 
@@ -42,6 +43,8 @@ pub struct Target {
 /// A large key that is being built.
 struct TemporaryKey {
     name: String,
+    /// The key whose value is `name`, unless another run has interfered.
+    pointer: String,
     length: usize,
     /// The command that must answer `length` in the end.
     measure: Option<&'static str>,
@@ -109,7 +112,7 @@ impl Target {
 
     fn remove_temporary(&mut self) -> Outcome {
         if let Some(temporary) = self.temporary.take() {
-            self.connection.call(&["UNLINK", &temporary.name])?;
+            self.connection.call(&["UNLINK", &temporary.name, &temporary.pointer])?;
         }
         Ok(())
     }
@@ -124,7 +127,7 @@ impl Target {
             }
         }
         for (key, payload) in &merging {
-            self.send_merging(key, Some(payload));
+            self.send_merging(&temporary_name(&key.name), key, Some(payload));
         }
         for (key, _) in &merging {
             let reply = self.connection.reply()?;
@@ -134,8 +137,8 @@ impl Target {
     }
 
     /// Without a payload, the temporary key must have the value.
-    fn send_merging(&mut self, key: &Key, payload: Option<&[u8]>) {
-        let (temporary, at) = (temporary_name(&key.name), key.expires_at.unwrap_or(0).to_string());
+    fn send_merging(&mut self, temporary: &str, key: &Key, payload: Option<&[u8]>) {
+        let at = key.expires_at.unwrap_or(0).to_string();
         let mut words = vec![&b"EVAL"[..], MERGING_SCRIPT, b"2", temporary.as_bytes(), &key.name];
         words.extend([if self.replace { &b"1"[..] } else { b"0" }, at.as_bytes()]);
         words.extend(payload);
@@ -203,13 +206,7 @@ impl Target {
                     return Ok(self.restore(key, payload)?);
                 }
             }
-            let name = temporary_name(&key.name);
-            self.call(&["UNLINK", &name])?;
-            let is_kept = !self.replace
-                && self.call(&[b"EXISTS".as_slice(), &key.name[..]])? != Reply::Int(0);
-            unless(is_kept, Reason::Existed)?;
-            self.temporary =
-                Some(TemporaryKey { name, length: 0, measure: large_values::measure(value) });
+            self.begin_temporary(key, value)?;
         }
         let Some(temporary) = &mut self.temporary else { return Ok(()) };
         temporary.length += value.length();
@@ -222,7 +219,33 @@ impl Target {
         if let Some(measure) = measure {
             unless(self.call(&[measure, &name])? != Reply::from(length), Reason::Disturbed)?;
         }
+        self.require_undisturbed()?;
         self.publish(&name, key)
+    }
+
+    fn begin_temporary(&mut self, key: &Key, value: &Value) -> Result<(), Stop> {
+        // Version 0.4 builds the value under the prefix itself.
+        let prefix = temporary_name(&key.name);
+        let pointer = format!("{prefix}:run");
+        let former = match self.call(&["GET", &pointer])? {
+            Reply::Bulk(name) if name.starts_with(prefix.as_bytes()) => name,
+            _ => prefix.clone().into(),
+        };
+        self.call(&[b"UNLINK", pointer.as_bytes(), &former[..]])?;
+        let is_kept =
+            !self.replace && self.call(&[b"EXISTS".as_slice(), &key.name[..]])? != Reply::Int(0);
+        unless(is_kept, Reason::Existed)?;
+        let name = format!("{prefix}:{:016x}", RandomState::new().hash_one(0));
+        self.call(&["SET", &pointer, &name])?;
+        let measure = large_values::measure(value);
+        self.temporary = Some(TemporaryKey { name, pointer, length: 0, measure });
+        Ok(())
+    }
+
+    fn require_undisturbed(&mut self) -> Result<(), Stop> {
+        let Some(TemporaryKey { name, pointer, .. }) = &self.temporary else { return Ok(()) };
+        let (name, pointer) = (Reply::bulk(name), pointer.clone());
+        unless(self.call(&["GET", &pointer])? != name, Reason::Disturbed)
     }
 
     /// `None` if the server does not tell. The value is then built with ordinary commands.
@@ -296,11 +319,13 @@ impl Target {
         let mut reply =
             self.connection.call(&[rename.as_bytes(), temporary.as_bytes(), &key.name])?;
         if is_merging_error(&reply) {
-            self.send_merging(key, None);
+            self.send_merging(temporary, key, None);
             reply = self.connection.reply()?;
         }
         match reply {
-            Reply::Error(why) if why == "ERR no such key" => Err(Stop::Key(Reason::Expired)),
+            Reply::Error(why) if why == "ERR no such key" => {
+                self.require_undisturbed().and(Err(Stop::Key(Reason::Expired)))
+            }
             Reply::Int(0) => Err(Stop::Key(Reason::Existed)),
             reply => self.check_reply(reply).map(|_| self.summary.keys += 1),
         }
@@ -319,8 +344,8 @@ fn is_past(time: Option<u64>) -> bool {
     time.is_some_and(|time| time <= synod_client::system_time_ms())
 }
 
-/// In the key's slot, so that renaming stays in one partition; the same in every run, so that the next one
-/// removes what an interrupted one has left.
+/// The start of all temporary names of a key. It is in the key's slot, so that renaming stays in one
+/// partition, and the same in every run, so that the next one finds what an interrupted one has left.
 fn temporary_name(key: &[u8]) -> String {
     let (mut hasher, slot, mut tag) = (DefaultHasher::new(), slot::of_key(key), 0_u32);
     hasher.write(key);
