@@ -3,7 +3,7 @@
 use synod_testkit::apache_kafka::{ApacheKafka, run_tool};
 use synod_testkit::etcd::Etcd;
 use synod_testkit::etcdctl::Etcdctl;
-use synod_testkit::redis::RealRedis;
+use synod_testkit::redis::{Nodes, RealRedis, talk, text};
 use synod_testkit::{succeed, synod};
 
 fn assert_unsupported(url: &str, expected: &[&str]) {
@@ -27,6 +27,54 @@ fn redis_is_checked_for_commands_databases_and_settings() {
         client.ask(line);
     }
     assert_unsupported(&url, &["with 2 keys", "databases from 16 on: 20", "commands: PFDEBUG"]);
+}
+
+#[test]
+fn redis_is_checked_for_what_the_way_back_needs() {
+    let settings = ["--rename-command", "FLUSHALL", "", "--rename-command", "CONFIG", ""];
+    let limits = ["--maxmemory", "8mb", "--repl-backlog-size", "10mb"];
+    let Some(redis) = RealRedis::start(&[&settings[..], &limits].concat()) else { return };
+    redis.client().ask("ACL SETUSER default -eval");
+    let report = succeed(&["move", "check", &format!("redis://{}", redis.address())]);
+    for finding in [
+        "which the server refuses: CONFIG GET, CONFIG SET, EVAL\n",
+        "unless an ACL denies them: FLUSHALL, CONFIG\n",
+        "replication backlog of: 10.0 MiB",
+    ] {
+        assert!(report.contains(finding), "{report}");
+    }
+}
+
+#[test]
+fn redis_gets_a_limit_that_holds_its_keys_in_synod() {
+    for command in [
+        "'ZADD', key, i, 100000 + i",
+        "'SADD', key, 100000 + i",
+        "'RPUSH', key, 100000 + i",
+        "'HSET', key, 'f' .. i, i",
+        "'XADD', key, '*', 'temperature', i",
+    ] {
+        let Some(redis) = RealRedis::start(&["--repl-diskless-sync-delay", "0"]) else { return };
+        let (url, mut old) = (format!("redis://{}", redis.address()), redis.client());
+        let fill = format!(
+            "for key = 1, 3000 do for i = 1, 50 do redis.call({command}) end end
+            local bytes = 0
+            for key = 1, 3000 do bytes = bytes + redis.call('MEMORY', 'USAGE', key) end
+            return bytes"
+        );
+        // The keys take exactly the limit, as in a full cache.
+        let bytes = text(&old.call(&["EVAL", &fill, "0"]));
+        talk(&mut old, &format!("CONFIG SET maxmemory {bytes} -> OK"));
+        let report = succeed(&["move", "check", &url]);
+        let limit = report.split_once(": maxmemory ").and_then(|(_, rest)| rest.split_once("mb"));
+        let limit = limit.expect(&report).0.parse::<f64>().unwrap() * 1024.0 * 1024.0;
+        let nodes = Nodes::start(1);
+        succeed(&["import", "redis", &url, "--to", &nodes.address(0)]);
+        let used = nodes.client(0).info("used_memory");
+        // Redis reserves room in a small stream, and the check never lowers the limit.
+        let most = 2.0 * used.max(bytes.parse().unwrap());
+        assert!(used < limit && limit < most, "{command}: {used} bytes, but {report}");
+    }
 }
 
 #[test]

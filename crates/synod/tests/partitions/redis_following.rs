@@ -48,9 +48,22 @@ fn a_new_full_copy_leaves_no_key_that_the_source_has_deleted() {
     both.run("follow", 1);
     talk(&mut new, "KEYS * -> own");
     both.in_sync("follow --replace").kill();
-    talk(&mut old, "RENAME deleted added -> OK\nDEBUG CHANGE-REPL-ID -> OK");
-    let mut first = both.in_sync("follow");
+    talk(&mut old, "RENAME deleted added -> OK\nCONFIG SET repl-backlog-size 16kb -> OK");
+    for _ in 0..3 {
+        assert_eq!(text(&old.call(&["SET", "large", &"x".repeat(100_000)])), "OK");
+    }
+    let mut follower = both.in_sync("follow");
+    assert!(follower.stdout().contains("copying everything again"), "{}", follower.stdout());
     talk(&mut new, "MGET own deleted added kept -> Nil Nil 1 1");
+    follower.kill();
+
+    // After a restart of the source, one key that differs may be a lost write.
+    talk(&mut old, "DEBUG CHANGE-REPL-ID -> OK\nINCR added -> 2");
+    both.run("follow --replace", 1);
+    talk(&mut new, "GET added -> 1");
+    talk(&mut old, "DECR added -> 1\nSET new 1 -> OK");
+    let mut first = both.in_sync("follow");
+    talk(&mut new, "GET new -> 1");
 
     let _second = both.in_sync("follow");
     talk(&mut old, "INCR kept -> 2");
@@ -64,7 +77,7 @@ fn a_new_full_copy_leaves_no_key_that_the_source_has_deleted() {
 }
 
 #[test]
-fn verify_finds_one_difference_in_a_million_keys_in_both_directions() {
+fn verify_finds_one_difference_in_a_million_keys_and_finish_repairs_it_in_both_directions() {
     let Some(both) = Sides::start(1) else { return };
     let mut old = both.redis.client();
     old.call(&["DEBUG", "POPULATE", synod_features::by_tier("20000", "1000000")]);
@@ -76,15 +89,16 @@ fn verify_finds_one_difference_in_a_million_keys_in_both_directions() {
         old.call(&["EVAL", script, "0", value]);
         talk(&mut old, &format!("CONFIG SET {fence} -> QUEUED\nEXEC -> OK Nil OK"));
     };
-    for direction in ["follow", "back --replace"] {
+    for (direction, value) in [("follow", "newer"), ("back --replace", "stray")] {
         let mut follower = both.in_sync(direction);
-        plant("value:12346");
+        plant(value);
         let report = both.run("verify", 1);
         assert!(report.contains("key:12345") && report.matches("key:").count() == 1, "{report}");
-        both.run(FINISH, 1);
-        plant("value:12345");
-        both.run(FINISH, 0);
+        assert!(both.run(FINISH, 0).contains("to be copied again: 1 key"));
         assert!(follower.wait(TIMEOUT).success());
+        for mut client in [both.redis.client(), both.nodes.client(0)] {
+            talk(&mut client, "GET key:12345 -> newer\nTTL key:12345 -> -1");
+        }
     }
 }
 

@@ -1,6 +1,9 @@
 //! `synod move` with Sentinel, a cluster, TLS, users and large values, and what it refuses.
 //! `redis_following.rs` has the tests under load.
 
+mod repairs;
+mod way_back;
+
 use std::process::Command;
 
 use synod_resp::Reply;

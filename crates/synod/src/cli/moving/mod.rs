@@ -119,9 +119,12 @@ struct Finish {
 struct Back {
     #[command(flatten)]
     source: Source,
-    /// Delete the data that the server already has
+    /// Delete the data that the server already has; for a copy from Synod, see --discard-copy
     #[arg(long)]
     replace: bool,
+    /// Overwrite the copy from an earlier run, even if Synod has lost writes since then
+    #[arg(long)]
+    discard_copy: bool,
     #[command(flatten)]
     target: Target,
 }

@@ -4,6 +4,7 @@ mod consul;
 mod etcd;
 mod kafka;
 mod redis;
+mod redis_sizes;
 mod report;
 
 use std::time::Duration;

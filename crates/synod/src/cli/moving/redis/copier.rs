@@ -60,6 +60,10 @@ impl Copier {
         Ok((lowest, highest))
     }
 
+    pub fn connections(&mut self) -> Vec<&mut Connection> {
+        self.0.iter_mut().map(|(connection, _)| connection).collect()
+    }
+
     pub fn disconnect(&mut self) -> Outcome {
         self.0.iter_mut().try_for_each(|(connection, id)| kill(connection, id))
     }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use synod_rdb::{Piece, Record, Value};
 
+use super::dump::{Name, parse_database};
 use super::record_file::RecordFile;
 use crate::cli::import::shown;
 use crate::cli::{Failure, Outcome};
@@ -36,8 +37,32 @@ pub struct Report {
     pub keys: u64,
     /// Keys that were not compared, because they are being copied again.
     pub changing: u64,
+    /// Keys that Redis lacks because of its own eviction policy. They are no differences.
+    pub evicted: u64,
     pub differences: u64,
     pub examples: Vec<String>,
+    #[serde(skip)]
+    pub only_in_synod: u64,
+    #[serde(skip)]
+    pub only_in_redis: u64,
+    /// The keys that differ, up to [`MAX_LISTED_KEYS`].
+    #[serde(skip)]
+    pub names: Vec<Name>,
+}
+
+/// What a Redis that receives a copy has evicted.
+#[derive(Clone, Copy, Default)]
+pub struct Evictions {
+    pub count: u64,
+    /// Whether its policy spares keys without an expiry time.
+    pub is_volatile: bool,
+}
+
+impl Report {
+    /// Whether `names` has every difference.
+    pub fn is_listed(&self) -> bool {
+        self.names.len() as u64 == self.differences
+    }
 }
 
 impl Comparison {
@@ -79,8 +104,8 @@ impl Comparison {
         self.files[(hash(name) % FILES) as usize].push(&record)
     }
 
-    pub fn finish(self) -> Result<Report, Failure> {
-        let mut report = Report::default();
+    pub fn finish(self, evictions: Evictions) -> Result<Report, Failure> {
+        let (mut report, no_expiry) = (Report::default(), hash(None::<u64>).to_le_bytes());
         for file in self.files {
             let mut keys = HashMap::<(Bytes, Bytes), [Option<[u8; 16]>; 3]>::new();
             file.read(&mut |record| {
@@ -98,12 +123,27 @@ impl Comparison {
                         report.changing += 1;
                         continue;
                     }
+                    (None, Some(hashes))
+                        if report.evicted < evictions.count
+                            && !database.is_empty()
+                            && !(evictions.is_volatile && hashes[8..] == no_expiry) =>
+                    {
+                        report.evicted += 1;
+                        continue;
+                    }
                     (None, _) => "only in Synod",
                     (_, None) => "only in Redis",
                     (Some(one), Some(other)) if one[..8] == other[..8] => "the expiry times differ",
                     _ => "the values differ",
                 };
                 report.differences += 1;
+                report.only_in_synod += u64::from(redis.is_none());
+                report.only_in_redis += u64::from(synod.is_none());
+                if report.names.len() < MAX_LISTED_KEYS && !database.is_empty() {
+                    // The name is a slice of a whole chunk of the file.
+                    let name = Bytes::copy_from_slice(&name);
+                    report.names.push((parse_database(&database)?, name));
+                }
                 if report.examples.len() < MAX_EXAMPLES {
                     report.examples.push(match database.is_empty() {
                         true => format!("library {}: {what}", shown(&name)),
@@ -118,8 +158,8 @@ impl Comparison {
 }
 
 /// A sum, so that it depends neither on the order of elements nor on their division into pieces.
-#[derive(Default)]
-struct Digest {
+#[derive(Default, Hash)]
+pub struct Digest {
     sum: u64,
     count: u64,
 }
@@ -130,7 +170,7 @@ impl Digest {
         self.count += 1;
     }
 
-    fn add_piece(&mut self, piece: &Piece, cutoff_ms: u64) {
+    pub fn add_piece(&mut self, piece: &Piece, cutoff_ms: u64) {
         match &piece.value {
             Value::String(bytes) => self.add(hyperloglog_registers(bytes).ok_or(bytes)),
             Value::List(items) => items.iter().for_each(|item| self.add((self.count, item))),
@@ -191,6 +231,7 @@ fn hyperloglog_registers(string: &[u8]) -> Option<Vec<u8>> {
     (body.is_empty() && registers.len() == REGISTERS).then_some(registers)
 }
 
+pub const MAX_LISTED_KEYS: usize = 10_000;
 const FILES: u64 = 128;
 const MAX_EXAMPLES: usize = 20;
 const REGISTERS: usize = 16_384;
@@ -211,7 +252,24 @@ mod tests {
                 comparison.take(side, &piece).unwrap();
             }
         }
-        comparison.finish().unwrap().equal
+        comparison.finish(Evictions::default()).unwrap().equal
+    }
+
+    #[test]
+    fn a_missing_key_counts_as_evicted_only_if_the_policy_and_the_count_allow_it() {
+        for (count, is_volatile, evicted) in
+            [(0, false, 0), (1, false, 1), (9, false, 3), (9, true, 1)]
+        {
+            let mut comparison = Comparison::new(0).unwrap();
+            for (name, expires_at) in [("a", None), ("b", None), ("c", Some(1))] {
+                let key = Key { database: 0, name: name.into(), expires_at };
+                let piece =
+                    Piece { key, value: Value::String("v".into()), is_first: true, is_last: true };
+                comparison.take(Side::Synod, &Record::Piece(piece)).unwrap();
+            }
+            let report = comparison.finish(Evictions { count, is_volatile }).unwrap();
+            assert_eq!((report.evicted, report.differences), (evicted, 3 - evicted));
+        }
     }
 
     #[test]

@@ -63,6 +63,14 @@ impl Fence {
         &mut self.servers[..self.master_count]
     }
 
+    pub fn connections(&mut self) -> Vec<&mut Connection> {
+        self.servers.iter_mut().map(|server| &mut server.connection).collect()
+    }
+
+    pub fn require_unchanged(&mut self) -> Outcome {
+        self.masters().iter_mut().try_for_each(Server::require_unchanged)
+    }
+
     pub fn had_mode(&self, mode: Mode) -> bool {
         self.servers[..self.master_count].iter().any(|server| server.mode == mode)
     }
@@ -87,40 +95,28 @@ impl Fence {
         Ok(())
     }
 
-    /// Blocked clients and subscribers would otherwise wait forever.
     pub fn disconnect_waiting_clients(&mut self) -> Outcome {
-        for Server { connection, .. } in &mut self.servers {
-            for line in text(&checked(connection, &["CLIENT", "LIST"])?).lines() {
-                if let (Some(id), Some(flags)) = (attribute(line, "id"), attribute(line, "flags"))
-                    && flags.contains(['b', 'P'])
-                {
-                    kill(connection, id)?;
-                }
-            }
-        }
-        Ok(())
+        self.connections().into_iter().try_for_each(disconnect_waiting_clients)
     }
 }
 
 impl Server {
     fn open(address: &Address) -> Result<Server, Failure> {
         let mut connection = Connection::open(address)?;
-        let settings = checked(&mut connection, &["CONFIG", "GET", "min-replicas-*"])?;
-        let Ok(value) = text(entry(&settings, SETTING)).parse::<u64>() else {
-            return Err(connection.failure(format!("does not have the setting {SETTING}")));
-        };
-        let is_disabled = text(entry(&settings, MAX_LAG)) == "0";
-        let value = if is_disabled { 0 } else { value };
-        let mode = match value / MODE_STEP {
-            0 => Mode::Writable,
-            2 => Mode::Receiving,
-            _ => Mode::Stopped,
-        };
-        Ok(Server { connection, mode, own_replicas: value % MODE_STEP, is_disabled })
+        let (mode, own_replicas, is_disabled) = read_mode(&mut connection)?;
+        Ok(Server { connection, mode, own_replicas, is_disabled })
     }
 
     pub fn value(&self, mode: Mode) -> String {
         (mode as u64 * MODE_STEP + self.own_replicas).to_string()
+    }
+
+    /// An operator who resets the setting has given up the move, and clients may have written since.
+    pub fn require_unchanged(&mut self) -> Outcome {
+        if read_mode(&mut self.connection)?.0 == self.mode {
+            return Ok(());
+        }
+        Err(self.connection.failure(format!("has had its {SETTING} changed")))
     }
 
     fn set(&mut self, mode: Mode) -> Outcome {
@@ -131,6 +127,36 @@ impl Server {
         }
         Ok(())
     }
+}
+
+/// Blocked clients and subscribers of the side that clients leave would otherwise wait forever. Those that
+/// wait for one of Synod's locks or tasks stay, because these do not move.
+pub fn disconnect_waiting_clients(connection: &mut Connection) -> Outcome {
+    for line in text(&checked(connection, &["CLIENT", "LIST"])?).lines() {
+        if let (Some(id), Some(flags)) = (attribute(line, "id"), attribute(line, "flags"))
+            && flags.contains(['b', 'P'])
+            && !attribute(line, "cmd").is_some_and(|command| command.starts_with("synod."))
+        {
+            kill(connection, id)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the mode, the server's own number of replicas, and whether the setting is turned off.
+fn read_mode(connection: &mut Connection) -> Result<(Mode, u64, bool), Failure> {
+    let settings = checked(connection, &["CONFIG", "GET", "min-replicas-*"])?;
+    let Ok(value) = text(entry(&settings, SETTING)).parse::<u64>() else {
+        return Err(connection.failure(format!("does not have the setting {SETTING}")));
+    };
+    let is_disabled = text(entry(&settings, MAX_LAG)) == "0";
+    let value = if is_disabled { 0 } else { value };
+    let mode = match value / MODE_STEP {
+        0 => Mode::Writable,
+        2 => Mode::Receiving,
+        _ => Mode::Stopped,
+    };
+    Ok((mode, value % MODE_STEP, is_disabled))
 }
 
 const MAX_LAG: &str = "min-replicas-max-lag";

@@ -7,11 +7,13 @@
 use std::time::{Duration, Instant};
 
 use super::copier::{Copier, NOT_RUNNING};
-use super::fence::{Fence, Mode};
+use super::fence::{Fence, Mode, SETTING, disconnect_waiting_clients};
+use super::heartbeat::keep_alive;
 use super::position::{Position, wait_for};
-use super::synod_port::Synod;
+use super::repair::{Repair, mark_as_changed};
+use super::synod_port::{Status, Synod};
 use super::topology::{Master, Topology, write_count};
-use super::verify::{catch_up, require_equal, while_following, without_offset};
+use super::verify::{catch_up, report_differences, require_equal, without_offset};
 use super::{checked, failed, message, report, warn};
 use crate::cli::import::{Connection, users};
 use crate::cli::moving::Finish;
@@ -22,7 +24,10 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
     let mut synod = Synod::connect(&command.target)?;
     let status = synod.status()?;
     if command.force && !status.is_copy() {
-        return failed("Synod is not following, so there is nothing to force");
+        return failed(format!(
+            "Synod is not following, so there is nothing to force; to use Redis as it is, stop \
+             `synod move back` and reset its {SETTING}"
+        ));
     } else if command.force {
         synod.checked(&["SYNOD.MOVE", "FINISH", &status.copy])?;
         report("finished without verifying: Synod accepts writes");
@@ -34,15 +39,19 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
         );
     }
     let (masters, max_pause) = (topology.masters()?, command.max_pause);
-    let mut switch = Switch { topology, masters, synod, max_pause, copy: status.copy.clone() };
+    let copy = status.copy.clone();
+    let mut switch = Switch { topology, masters, synod, max_pause, copy, repair: None };
     let mut is_back = status.is_frozen;
     if status.is_copy() && command.stop_writes {
         switch.forward()?;
     } else if status.is_copy() {
         switch.forward_without_fence()?;
     } else {
-        let fence = Fence::open(&switch.masters)?;
-        if fence.had_mode(Mode::Receiving) {
+        let mut fence = Fence::open(&switch.masters)?;
+        // A copier fences Redis only when it has Synod's snapshot.
+        if fence.had_mode(Mode::Receiving)
+            || (!is_back && command.stop_writes && Copier::find(&switch.masters)?.is_some())
+        {
             if !command.stop_writes {
                 return failed("the way back needs --stop-writes");
             }
@@ -55,10 +64,31 @@ pub(in crate::cli::moving) fn finish(command: &Finish) -> Outcome {
         } else if !is_back && command.stop_writes && fence.had_mode(Mode::Writable) {
             return failed("the move was finished earlier, but this Redis accepts writes; stop it");
         } else {
+            if is_back {
+                require_moved_back(&mut switch.synod, &switch.masters, &fence)?;
+            }
+            // An interrupted run may have left out the last steps.
+            if is_back && command.stop_writes {
+                switch.disconnect_synod_clients();
+                fence.save(Mode::Writable)?;
+            } else if command.stop_writes {
+                fence.disconnect_waiting_clients()?;
+            }
             report("the move is already finished");
         }
     }
     if command.copy_users { switch.copy_users(is_back) } else { Ok(()) }
+}
+
+/// Fails unless Redis has taken over from a Synod that is frozen. It may have restarted in between.
+pub fn require_moved_back(synod: &mut Synod, masters: &[Master], fence: &Fence) -> Outcome {
+    let advice = "to copy again, run `synod move abandon` and then `synod move back`";
+    if fence.had_mode(Mode::Stopped) {
+        return failed(format!("both sides reject writes; reset {SETTING} in Redis, or {advice}"));
+    } else if masters.iter().all(|master| master.keys() == 0) && synod.keys()? > 0 {
+        return failed(format!("Synod has been moved back, but Redis is empty; {advice}"));
+    }
+    Ok(())
 }
 
 struct Switch {
@@ -68,55 +98,78 @@ struct Switch {
     max_pause: Duration,
     /// Identifies the copy that is verified. Synod refuses to finish with another.
     copy: String,
+    /// It exists if the copy in Synod may differ from the source.
+    repair: Option<Repair>,
 }
 
 impl Switch {
     fn forward(&mut self) -> Outcome {
-        require_equal(&while_following(&mut self.synod, &self.masters)?)?;
+        self.repair = Repair::if_needed(&mut self.synod, &self.masters)?;
         self.require_same_masters()?;
         let mut fence = Fence::open(&self.masters)?;
-        until_quick(self.max_pause, &mut || catch_up(&mut self.synod, &self.masters))?;
+        keep_alive(fence.connections(), || {
+            until_quick(self.max_pause, &mut || {
+                catch_up(&mut self.synod, &self.masters)?;
+                self.repair.as_mut().map_or(Ok(()), Repair::narrow)
+            })
+        })?;
         let began = Instant::now();
         let switched = self.switch_forward(&mut fence, began);
         let resumed = on_masters(&mut fence, &["CLIENT", "UNPAUSE"]);
         switched?;
         let paused = began.elapsed().as_millis();
         report(format!("finished: Synod accepts writes; writes paused for {paused} ms"));
-        resumed.and(fence.save(Mode::Stopped)).and(fence.disconnect_waiting_clients())
+        resumed.and(fence.disconnect_waiting_clients())
     }
 
     fn switch_forward(&mut self, fence: &mut Fence, began: Instant) -> Outcome {
         on_masters(fence, &["CLIENT", "PAUSE", &self.max_pause.as_millis().to_string(), "WRITE"])?;
         self.drain(fence, began)?;
         self.require_same_masters()?;
-        if let Err(failure) = fence.set(Some(Mode::Stopped)).and_then(|()| self.drain(fence, began))
-        {
+        let drained = fence.set(Some(Mode::Stopped)).and_then(|()| self.drain(fence, began));
+        let deadline = began + self.max_pause;
+        if let Err(failure) = drained.and_then(|status| self.make_exact(&status, Some(deadline))) {
             fence.set(None).unwrap_or_else(|failure| warn(message(failure)));
             return Err(failure);
         }
+        // Both sides would accept writes if Redis restarted without the fence after the next step.
+        fence.save(Mode::Stopped).map_err(interrupted)?;
         self.synod.checked(&["SYNOD.MOVE", "FINISH", &self.copy]).map(drop).map_err(interrupted)
     }
 
-    fn drain(&mut self, fence: &mut Fence, began: Instant) -> Outcome {
+    fn drain(&mut self, fence: &mut Fence, began: Instant) -> Result<Status, Failure> {
         let ends = fence.masters().iter_mut().map(|own| Position::of_master(&mut own.connection));
         let ends = ends.collect::<Result<Vec<_>, _>>()?;
         let status = wait_for(&mut self.synod, &self.masters, &ends, Some(began + self.max_pause))?;
         if status.copy == self.copy {
-            Ok(())
+            Ok(status)
         } else {
             failed("the copy has started over; try again")
         }
     }
 
+    /// Copies the keys that differ. The status must be from after the follower has caught up.
+    fn make_exact(&mut self, status: &Status, deadline: Option<Instant>) -> Outcome {
+        match &mut self.repair {
+            Some(repair) => repair.complete(deadline),
+            None if status.is_inexact => {
+                failed("a key has differed since the comparison; try again")
+            }
+            None => Ok(()),
+        }
+    }
+
     fn forward_without_fence(&mut self) -> Outcome {
         let (began, writes) = (Instant::now(), write_count(&self.masters)?);
-        require_equal(&while_following(&mut self.synod, &self.masters)?)?;
+        self.repair = Repair::if_needed(&mut self.synod, &self.masters)?;
         std::thread::sleep(MIN_QUIET_TIME.saturating_sub(began.elapsed()));
         catch_up(&mut self.synod, &self.masters)?;
         self.require_same_masters()?;
         if write_count(&self.masters)? != writes {
             return failed("clients are still writing to Redis; stop them, or use --stop-writes");
         }
+        let status = self.synod.status()?;
+        self.make_exact(&status, None)?;
         self.synod.checked(&["SYNOD.MOVE", "FINISH", &self.copy])?;
         report("finished: Synod accepts writes; stop Redis, whose writes are no longer copied");
         if write_count(&self.masters)? == writes {
@@ -134,11 +187,9 @@ impl Switch {
             // An interrupted run may have frozen only some partitions.
             self.synod.checked(&["SYNOD.MOVE", "FREEZE"])?;
         }
-        require_equal(&without_offset(&mut self.synod, &self.masters, copier.as_mut())?)?;
-        let mut began = Instant::now();
+        keep_alive(fence.connections(), || self.verify_back(copier.as_mut(), is_frozen))?;
+        let began = Instant::now();
         if let Some(copier) = &mut copier {
-            until_quick(self.max_pause, &mut || copier.catch_up(self.synod.address().timeout))?;
-            began = Instant::now();
             let frozen = self.freeze(copier);
             let resumed = self.synod.checked(&["CLIENT", "UNPAUSE"]);
             frozen?;
@@ -147,7 +198,38 @@ impl Switch {
         fence.set(Some(Mode::Writable)).map_err(interrupted)?;
         let paused = began.elapsed().as_millis();
         report(format!("finished: Redis accepts writes; writes paused for {paused} ms"));
-        fence.save(Mode::Writable)
+        let saved = fence.save(Mode::Writable);
+        self.disconnect_synod_clients();
+        saved
+    }
+
+    /// Returns when both sides are equal, and the copier is close behind.
+    fn verify_back(&mut self, copier: Option<&mut Copier>, is_frozen: bool) -> Outcome {
+        let Switch { synod, masters, max_pause, .. } = self;
+        let Some(copier) = copier else {
+            // Nothing is copied again, because clients may already have written to Redis.
+            return require_equal(&without_offset(synod, masters, None)?).or_else(|failure| {
+                let advice = "to overwrite Redis, run `synod move abandon` and `synod move back`";
+                failed(format!("{}; {advice}", message(failure)))
+            });
+        };
+        let mut result = without_offset(synod, masters, Some(&mut *copier))?;
+        if !result.equal && result.is_listed() && !is_frozen {
+            report_differences(&result);
+            keep_alive(copier.connections(), || mark_as_changed(synod, &result.names))?;
+            result = without_offset(synod, masters, Some(&mut *copier))?;
+        }
+        require_equal(&result)?;
+        until_quick(*max_pause, &mut || copier.catch_up(synod.address().timeout))
+    }
+
+    /// A node that is down has no clients, so a failure does not fail the move.
+    fn disconnect_synod_clients(&self) {
+        for node in self.synod.connect_to_all() {
+            if let Err(failure) = node.and_then(|mut node| disconnect_waiting_clients(&mut node)) {
+                warn(format!("{}; blocked clients may still wait there", message(failure)));
+            }
+        }
     }
 
     fn freeze(&mut self, copier: &mut Copier) -> Outcome {

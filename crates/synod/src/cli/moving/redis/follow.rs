@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use super::position::Position;
 use super::replica::Replica;
 use super::stream::{Applier, End};
-use super::synod_port::Synod;
+use super::synod_port::{Status, Synod};
 use super::topology::{Master, Topology};
-use super::{failed, first_copy, in_parallel, locked, message, report, text, warn};
+use super::verify::compare_snapshots;
+use super::{failed, field, first_copy, in_parallel, locked, message, report, text, warn};
 use crate::cli::import::ProgressMeter;
 use crate::cli::moving::Follow;
 use crate::cli::output::{count, counted, duration, size};
@@ -61,6 +62,12 @@ impl Follower {
         if !masters[0].address.login.is_empty() && self.applier.synod.address().login.is_empty() {
             warn("the source has a password, but Synod asks for none; see `finish --copy-users`");
         }
+        let memory = text(&self.applier.synod.checked(&["INFO", "memory"])?);
+        if field(&memory, "maxmemory").parse().is_ok_and(|limit: u64| limit > 0) {
+            warn(
+                "Synod's maxmemory may stop the copy, which evicts nothing; set it after the finish",
+            );
+        }
         if status.state != "none" || status.is_frozen {
             self.begin()?;
         } else if !self.replace && self.applier.synod.keys()? > 0 {
@@ -96,19 +103,13 @@ impl Follower {
 
     fn copy(&mut self, masters: &[Master]) -> Result<Vec<(Position, Option<Replica>)>, Failure> {
         let (began, keys) = (Instant::now(), masters.iter().map(Master::keys).sum::<u64>());
-        let status = self.applier.synod.status()?;
-        let copied = self.applier.synod.keys()?;
-        let has_restarted = !status.positions.values().all(|at| is_known(masters, at));
-        // A source that has restarted without its data leaves Synod with the only copy.
-        if has_restarted && keys < copied - copied / (10 * masters.len() as u64) {
-            return failed(format!(
-                "the source has restarted with {keys} keys, and Synod has {copied}; keep Synod's \
-                 with `synod move finish --force`, or delete them with `synod move abandon`"
-            ));
-        }
         // Synod is emptied only when all masters have agreed to send their data.
         let replicas = in_parallel(masters, |master| Replica::full_sync(&master.address, true));
         let mut replicas = replicas.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let status = self.applier.synod.status()?;
+        if status.state == "following" {
+            self.check_replacement(&status, &mut replicas)?;
+        }
         if self.applier.token.is_empty() {
             self.begin()?;
         }
@@ -141,12 +142,32 @@ impl Follower {
         Ok(replicas.into_iter().map(|replica| (replica.position.clone(), Some(replica))).collect())
     }
 
+    /// Receives all snapshots before they replace a complete copy, which is the only one if the source fails
+    /// meanwhile. They may replace it if the source has kept all writes that it sent, or if nothing is lost.
+    fn check_replacement(&mut self, status: &Status, replicas: &mut [Replica]) -> Outcome {
+        let (masters, synod) = (self.topology.masters()?, &mut self.applier.synod);
+        if status.positions.values().all(|at| masters.iter().any(|master| master.includes(at))) {
+            return replicas.iter_mut().try_for_each(|new| new.preview_snapshot(&mut |_| Ok(())));
+        }
+        let mut copy = Replica::of_synod(synod.address())?;
+        let result = compare_snapshots(synod, &masters, replicas, &mut copy)?;
+        match result.differences - result.only_in_redis {
+            0 => Ok(()),
+            lost => failed(format!(
+                "the source has restarted or failed over, and may have lost writes; a new copy \
+                 would change or delete {} in Synod; {ONLY_COPY}",
+                counted(lost, "key")
+            )),
+        }
+    }
+
     /// Returns why a new copy is needed.
     fn stream(
         &mut self,
         masters: Vec<Master>,
         starts: Vec<(Position, Option<Replica>)>,
     ) -> Result<String, Failure> {
+        self.applier.share_token()?;
         let shard = |master| Shard { master: Mutex::new(master), applied_offset: Mutex::default() };
         let (shards, ending) = (Vec::from_iter(masters.into_iter().map(shard)), Ending::new());
         thread::scope(|scope| {
@@ -226,9 +247,7 @@ impl Shard {
             };
             let resume = || Replica::resume(&master.address, &at).transpose();
             let end = match first.take().map(Ok).or_else(resume) {
-                Some(Ok(replica)) => {
-                    applier.follow(replica, &mut at, !master.slots.is_empty(), &continues)?
-                }
+                Some(Ok(replica)) => applier.follow(replica, &mut at, &master, &continues)?,
                 Some(Err(failure)) => End::Disconnected(message(failure)),
                 None => End::NeedsCopy(format!(
                     "{} cannot continue at Synod's position (see its repl-backlog-size)",
@@ -265,5 +284,7 @@ fn warn_once(why: String, reported: &mut String) {
     }
 }
 
+const ONLY_COPY: &str =
+    "keep Synod's copy with `synod move finish --force`, or delete it with `synod move abandon`";
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

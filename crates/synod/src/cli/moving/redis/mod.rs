@@ -4,14 +4,22 @@
 
 mod back;
 mod changes;
+mod claim;
 mod copier;
+mod destination;
 mod digest;
+mod dump;
 mod fence;
 mod finish;
 mod first_copy;
 mod follow;
+mod heartbeat;
+mod key_names;
+pub(super) mod needs;
 mod position;
+mod recopy;
 mod record_file;
+mod repair;
 mod replica;
 mod restore;
 mod spool;
@@ -19,12 +27,13 @@ mod stream;
 mod synod_port;
 mod topology;
 mod verify;
+mod witness;
 
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ScopedJoinHandle};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use synod_resp::Reply;
 
@@ -125,6 +134,15 @@ fn total(info: &str, name: &str, is_wanted: fn(&str) -> bool) -> u64 {
 
 fn key_count(info: &str) -> u64 {
     total(info, "keys", |field| field.starts_with("db"))
+}
+
+/// The numbers of the databases that have keys, from `INFO keyspace`.
+fn databases(info: &str) -> impl Iterator<Item = &str> {
+    info.lines().filter_map(|line| Some(line.strip_prefix("db")?.split_once(':')?.0))
+}
+
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -30,9 +30,14 @@ impl Position {
     /// The end of a master's stream.
     pub fn of_master(connection: &mut Connection) -> Result<Position, Failure> {
         let info = text(&checked(connection, &["INFO", "replication"])?);
-        let (id, offset) = (field(&info, "master_replid"), field(&info, "master_repl_offset"));
+        Position::in_info(&info, connection)
+    }
+
+    /// The same from this connection's reply to `INFO replication`.
+    pub fn in_info(info: &str, connection: &Connection) -> Result<Position, Failure> {
+        let (id, offset) = (field(info, "master_replid"), field(info, "master_repl_offset"));
         let position = Position::parse(&format!("{id} {offset}"));
-        let position = position.filter(|_| field(&info, "role") == "master");
+        let position = position.filter(|_| field(info, "role") == "master");
         position.ok_or_else(|| connection.failure("is no longer a master"))
     }
 }

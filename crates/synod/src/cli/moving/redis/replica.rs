@@ -108,6 +108,16 @@ impl Replica {
         if end == mark { Ok(()) } else { Err(refuse("its end mark is missing".into())) }
     }
 
+    /// Like `read_snapshot`, but the snapshot stays on disk and can be read again.
+    pub fn preview_snapshot(&mut self, take: &mut dyn FnMut(Record) -> Outcome) -> Outcome {
+        let spool = self.input.get_ref().clone();
+        spool.keep();
+        self.read_snapshot(take)?;
+        spool.rewind();
+        self.input = BufReader::with_capacity(READ_BYTES, spool);
+        Ok(())
+    }
+
     /// Appends what has arrived of the stream, after a short wait for it. Returns its length.
     pub fn read_stream(&mut self, out: &mut BytesMut) -> Result<usize, Failure> {
         if self.input.buffer().is_empty() && !self.input.get_ref().wait(STREAM_WAIT) {

@@ -1,6 +1,7 @@
 //! [`Spool`]: a pipe between two threads whose buffer is on disk, so that the writer never waits.
 //!
-//! It consists of temporary files without names. Each is freed when it has been read.
+//! It consists of temporary files without names. Each is freed when it has been read, unless the reader
+//! wants to read it again.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -18,7 +19,9 @@ pub struct Spool(Arc<(Mutex<State>, Condvar)>);
 struct State {
     /// Each with its length.
     segments: VecDeque<(File, u64)>,
-    /// In the first segment.
+    /// Whether segments stay after they were read. Otherwise `read_segment` is 0.
+    is_kept: bool,
+    read_segment: usize,
     read_offset: u64,
     unread_bytes: u64,
     /// Why nothing more will be written.
@@ -45,6 +48,17 @@ impl Spool {
         self.0.1.notify_one();
     }
 
+    /// Keeps all bytes until [`Spool::rewind`]. None may have been freed yet.
+    pub fn keep(&self) {
+        locked(&self.0.0).is_kept = true;
+    }
+
+    pub fn rewind(&self) {
+        let mut state = locked(&self.0.0);
+        (state.is_kept, state.read_segment, state.read_offset) = (false, 0, 0);
+        state.unread_bytes = state.segments.iter().map(|(_, length)| length).sum();
+    }
+
     pub fn has_reader(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
@@ -63,11 +77,15 @@ impl Read for Spool {
         let mut state = locked(&self.0.0);
         if state.unread_bytes == 0 {
             return Err(io::Error::other(state.end.clone().unwrap_or_default()));
-        } else if state.read_offset == state.segments[0].1 {
-            state.segments.pop_front();
+        } else if state.read_offset == state.segments[state.read_segment].1 {
+            if state.is_kept {
+                state.read_segment += 1;
+            } else {
+                state.segments.pop_front();
+            }
             state.read_offset = 0;
         }
-        let (file, end) = &state.segments[0];
+        let (file, end) = &state.segments[state.read_segment];
         let length = (end - state.read_offset).min(buffer.len() as u64);
         file.read_exact_at(&mut buffer[..length as usize], state.read_offset)?;
         state.read_offset += length;
@@ -89,6 +107,18 @@ mod tests {
         sent.chunks(7).for_each(|part| spool.append(part).unwrap());
         spool.close("gone".into());
         assert_eq!(spool.read_to_end(&mut read).unwrap_err().to_string(), "gone");
+        assert_eq!(read, sent);
+    }
+
+    #[test]
+    fn kept_bytes_are_read_again_after_a_rewind() {
+        let (mut spool, sent, mut read) = (Spool::default(), Vec::from_iter(0..100_u8), vec![]);
+        spool.keep();
+        sent.chunks(7).for_each(|part| spool.append(part).unwrap());
+        spool.close("gone".into());
+        spool.read_exact(&mut [0; 45]).unwrap();
+        spool.rewind();
+        spool.read_to_end(&mut read).unwrap_err();
         assert_eq!(read, sent);
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A batch ends only between commands, and never inside `MULTI`.
 
+use std::borrow::Cow;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -9,9 +10,11 @@ use bytes::{Bytes, BytesMut};
 use synod_resp::{Parser, Reply, encode_request, number};
 
 use super::position::{Hold, POLL_INTERVAL, Position};
+use super::recopy::Recopier;
 use super::replica::Replica;
-use super::synod_port::{Synod, refusal};
-use super::{failed, message};
+use super::synod_port::{INEXACT, Synod, TOKEN, refusal};
+use super::topology::Master;
+use super::{failed, message, warn};
 use crate::cli::import::shown;
 use crate::cli::{Failure, Outcome};
 
@@ -43,6 +46,27 @@ impl Applier {
         Applier { synod: self.synod.for_background(), token: self.token.clone(), name }
     }
 
+    /// An applier for `finish`, which uses the token of the running follower.
+    pub fn beside_follower(synod: &mut Synod) -> Result<Applier, Failure> {
+        let token = synod.status()?.token;
+        if token.is_empty() {
+            return failed("to copy keys again, run `synod move follow` of this version");
+        }
+        Ok(Applier { synod: synod.duplicate(), token, name: TOKEN.into() })
+    }
+
+    /// Stores the token for [`Applier::beside_follower`].
+    pub fn share_token(&mut self) -> Outcome {
+        let old = self.synod.status()?.token;
+        self.named(TOKEN.into()).apply(&old, &self.token, 0, &[])?
+    }
+
+    /// Writes whole keys for `finish`. Unlike commands, they may be written twice.
+    pub fn write(&mut self, payload: &[u8]) -> Outcome {
+        let token = self.token.clone();
+        self.apply(&token, &token, 0, payload)?
+    }
+
     /// The inner failure means that Synod has refused the batch, and applied none of it.
     pub fn apply(
         &mut self,
@@ -64,7 +88,7 @@ impl Applier {
         &mut self,
         mut replica: Replica,
         at: &mut Position,
-        is_shard: bool,
+        master: &Master,
         continues: &dyn Fn(u64) -> bool,
     ) -> Result<End, Failure> {
         // The ID changes with a failover.
@@ -73,6 +97,7 @@ impl Applier {
         let (mut parser, mut input, mut payload) = (Parser::default(), BytesMut::new(), Vec::new());
         let (mut received, mut database, mut applied) = (at.offset, at.database, Instant::now());
         let (mut is_held, mut is_in_multi) = (false, false);
+        let (is_shard, mut recopier) = (!master.slots.is_empty(), Recopier::new(master));
         while continues(at.offset) {
             replica.acknowledge(at.offset);
             if is_held {
@@ -110,7 +135,7 @@ impl Applier {
                 boundaries.push(Boundary { payload_bytes: 0, offset, database: at.database });
             }
             if let Some(last) = boundaries.last() {
-                self.commit(at, &payload, 0, &boundaries)?;
+                self.commit(at, &payload, 0, &boundaries, &mut recopier)?;
                 payload.drain(..last.payload_bytes);
                 applied = Instant::now();
             }
@@ -125,18 +150,54 @@ impl Applier {
         payload: &[u8],
         start: usize,
         boundaries: &[Boundary],
+        recopier: &mut Recopier<'_>,
     ) -> Outcome {
         let Boundary { payload_bytes, offset, database } = boundaries[boundaries.len() - 1];
         let to = Position { id: at.id.clone(), offset, database };
-        let batch = &payload[start..payload_bytes];
-        match self.apply(&at.to_string(), &to.to_string(), at.database, batch)? {
+        let mut batch = Cow::Borrowed(&payload[start..payload_bytes]);
+        if recopier.is_ahead_of(at.offset) {
+            let (mut filtered, mut start, mut database) = (Vec::new(), start, at.database);
+            for end in boundaries {
+                let part = &payload[start..end.payload_bytes];
+                recopier.filter(part, database, end.offset, &mut filtered)?;
+                (start, database) = (end.payload_bytes, end.database);
+            }
+            batch = Cow::Owned(filtered);
+        }
+        match self.apply(&at.to_string(), &to.to_string(), at.database, &batch)? {
             Err(_) if boundaries.len() > 1 => {
                 let (first, second) = boundaries.split_at(boundaries.len() / 2);
-                self.commit(at, payload, start, first)?;
-                self.commit(at, payload, first[first.len() - 1].payload_bytes, second)
+                self.commit(at, payload, start, first, recopier)?;
+                self.commit(at, payload, first[first.len() - 1].payload_bytes, second, recopier)
+            }
+            Err(failure) if !batch.is_empty() => {
+                self.recopy(at, &to, &batch, &message(failure), recopier).map(|()| *at = to)
             }
             outcome => outcome.map(|()| *at = to),
         }
+    }
+
+    /// Copies the keys of a command or transaction that Synod has refused.
+    fn recopy(
+        &mut self,
+        at: &Position,
+        to: &Position,
+        refused: &[u8],
+        why: &str,
+        recopier: &mut Recopier<'_>,
+    ) -> Outcome {
+        // The mark comes first, so that `finish` cannot see the new position without it.
+        self.named(INEXACT.into()).apply("", "1", 0, &[])??;
+        let copied = recopier.replacement(refused, at).and_then(|payload| {
+            self.apply(&at.to_string(), &to.to_string(), at.database, &payload)?
+        });
+        copied.map(|()| warn(format!("{why}; copied its keys again"))).or_else(|failure| {
+            failed(format!(
+                "{why}; copying its keys failed too: {}; remove the cause and run the command \
+                 again, or start over after `synod move abandon`",
+                message(failure)
+            ))
+        })
     }
 }
 

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use synod_resp::Reply;
 
 use super::position::Position;
-use super::{entry, failed, items, key_count, message, text, warn};
+use super::topology::at;
+use super::{checked, entry, failed, in_parallel, items, key_count, message, text, warn};
 use crate::cli::Failure;
 use crate::cli::import::{Address, Connection};
 use crate::cli::moving::Target;
@@ -32,7 +33,14 @@ pub struct Status {
     pub is_frozen: bool,
     /// By the name of the master.
     pub positions: BTreeMap<String, Position>,
+    /// The follower's token, once it streams. It is the position [`TOKEN`].
+    pub token: String,
+    /// Whether the follower has copied keys instead of applying a command. It then sets [`INEXACT`].
+    pub is_inexact: bool,
 }
+
+pub const TOKEN: &str = "token";
+pub const INEXACT: &str = "inexact";
 
 impl Status {
     pub fn is_copy(&self) -> bool {
@@ -63,6 +71,36 @@ impl Synod {
     pub fn for_background(&self) -> Synod {
         let retry_for = self.retry_for.max(BACKGROUND_RETRY_FOR);
         Synod { nodes: self.nodes.clone(), connection: None, retry_for }
+    }
+
+    /// Another connection, which gives up as soon as this one.
+    pub fn duplicate(&self) -> Synod {
+        Synod { retry_for: self.retry_for, ..self.for_background() }
+    }
+
+    /// Connects to the nodes of `--to`, and to the other nodes that the first of them names.
+    pub fn connect_to_all(&self) -> Vec<Result<Connection, Failure>> {
+        let mut all = in_parallel(&self.nodes, identify);
+        let ids = Vec::from_iter(all.iter().flatten().map(|(_, id)| id.clone()));
+        let first = all.iter_mut().flatten().next();
+        match first.map(|(node, _)| checked(node, &["SENTINEL", "SENTINELS", "mymaster"])) {
+            Some(Ok(others)) => {
+                let (others, like) = (items(&others).iter(), self.address());
+                let unknown = others.filter(|node| !ids.contains(&text(entry(node, "runid"))));
+                all.extend(in_parallel(unknown, |node| {
+                    let [host, port, id] =
+                        ["ip", "port", "runid"].map(|name| text(entry(node, name)));
+                    let (connection, found) = identify(&at(like, &host, &port))?;
+                    if found != id {
+                        return Err(connection.failure("is another node than the cluster names"));
+                    }
+                    Ok((connection, id))
+                }));
+            }
+            Some(Err(failure)) => all.push(Err(failure)),
+            None => {}
+        }
+        all.into_iter().map(|node| node.map(|(connection, _)| connection)).collect()
     }
 
     pub fn address(&self) -> &Address {
@@ -115,15 +153,26 @@ impl Synod {
         let reply = self.checked(&["SYNOD.MOVE", "STATUS"])?;
         let pairs = items(entry(&reply, "positions")).as_chunks::<2>().0.iter();
         let positions =
-            pairs.filter_map(|[name, at]| Some((text(name), Position::parse(&text(at))?)));
+            pairs.filter_map(|[name, value]| Some((text(name), Position::parse(&text(value))?)));
         let [state, source, copy, frozen] =
             ["state", "source", "copy", "frozen"].map(|name| text(entry(&reply, name)));
-        Ok(Status { state, source, copy, is_frozen: frozen == "1", positions: positions.collect() })
+        let [token, inexact] =
+            [TOKEN, INEXACT].map(|name| text(entry(entry(&reply, "positions"), name)));
+        let (is_frozen, is_inexact) = (frozen == "1", !inexact.is_empty());
+        let positions = positions.collect();
+        Ok(Status { state, source, copy, is_frozen, positions, token, is_inexact })
     }
 
     pub fn keys(&mut self) -> Result<u64, Failure> {
         Ok(key_count(&text(&self.checked(&["INFO", "keyspace"])?)))
     }
+}
+
+/// Returns a connection and the node's ID.
+fn identify(node: &Address) -> Result<(Connection, String), Failure> {
+    let mut connection = Connection::open(node)?;
+    let id = text(&checked(&mut connection, &["SENTINEL", "MYID"])?);
+    Ok((connection, id))
 }
 
 /// Whether it knows the commands of a move. The wrong arity makes the answer independent of a leader.

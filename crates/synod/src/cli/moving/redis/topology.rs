@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use synod::client::Access;
-use synod_resp::Reply;
+use synod_rdb::Dialect;
 use synod_resp::commands::{self, WRITE};
+use synod_resp::{Reply, slot};
 
 use super::digest::hash;
+use super::position::Position;
 use super::{attribute, checked, entry, failed, field, items, key_count, text, total};
 use crate::cli::Failure;
 use crate::cli::import::{Address, Connection};
@@ -35,6 +37,7 @@ pub struct Master {
     /// Inclusive ranges; none outside a cluster.
     pub slots: Vec<(u32, u32)>,
     info: String,
+    dialect: Dialect,
 }
 
 impl Topology {
@@ -160,7 +163,8 @@ impl Master {
             let port = attribute(replica, "port").filter(|port| *port != "0")?;
             Some(at(&address, attribute(replica, "ip")?, port))
         }));
-        Ok(Master { name: "master".into(), address, replicas, slots: Vec::new(), info })
+        let dialect = Dialect::of_server(&info);
+        Ok(Master { name: "master".into(), address, replicas, slots: Vec::new(), info, dialect })
     }
 
     pub fn offset(&self) -> u64 {
@@ -177,13 +181,27 @@ impl Master {
         major.parse::<u32>().is_ok_and(|major| major < 7)
     }
 
-    pub fn dialect(&self) -> synod_rdb::Dialect {
-        synod_rdb::Dialect::of_server(&self.info)
+    pub fn dialect(&self) -> Dialect {
+        self.dialect
+    }
+
+    pub fn has_key(&self, name: &[u8]) -> bool {
+        let slot = slot::of_key(name);
+        self.slots.is_empty()
+            || self.slots.iter().any(|&(first, last)| (first..=last).contains(&slot))
     }
 
     /// Whether it has this replication ID, or had it before its last promotion.
     pub fn has_history(&self, id: &str) -> bool {
         ["master_replid", "master_replid2"].iter().any(|name| field(&self.info, name) == id)
+    }
+
+    /// Whether its data includes everything up to this position.
+    pub fn includes(&self, at: &Position) -> bool {
+        // This is the first offset after its last promotion or restart.
+        let since = field(&self.info, "second_repl_offset").parse().unwrap_or(0);
+        field(&self.info, "master_replid") == at.id
+            || (field(&self.info, "master_replid2") == at.id && at.offset < since)
     }
 
     pub fn is_same(&self, other: &Master) -> bool {
@@ -212,7 +230,7 @@ fn add_once(all: &mut Vec<Address>, address: Address) {
 }
 
 /// Another server with the same login and TLS settings.
-fn at(like: &Address, host: &str, port: &str) -> Address {
+pub fn at(like: &Address, host: &str, port: &str) -> Address {
     let mut address = like.clone();
     address.host_and_port =
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };

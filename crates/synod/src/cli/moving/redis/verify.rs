@@ -9,13 +9,14 @@ use synod_rdb::{Piece, Record};
 
 use super::changes::Changes;
 use super::copier::{Copier, NOT_RUNNING};
-use super::digest::{Comparison, Report, Side};
+use super::digest::{Comparison, Evictions, Report, Side};
 use super::fence::{Fence, Mode};
+use super::heartbeat::keep_alive;
 use super::position::{Hold, Position, wait_for};
 use super::replica::Replica;
 use super::synod_port::Synod;
 use super::topology::{Master, Topology};
-use super::{checked, failed, in_parallel, items, report, text, warn};
+use super::{checked, failed, field, in_parallel, items, report, text, warn};
 use crate::cli::import::{Connection, ProgressMeter};
 use crate::cli::moving::Verify;
 use crate::cli::output::{count, counted, print_json};
@@ -48,25 +49,34 @@ pub fn require_equal(result: &Report) -> Outcome {
     if result.changing > 0 {
         report(format!("{} more changed meanwhile, and were copied again", count(result.changing)));
     }
+    if result.evicted > 0 {
+        report(format!("Redis has evicted {} more, under its own policy", count(result.evicted)));
+    }
     Ok(())
+}
+
+/// Prints differences that are about to be corrected.
+pub fn report_differences(result: &Report) {
+    result.examples.iter().for_each(report);
+    report(format!("different, and to be copied again: {}", counted(result.differences, "key")));
 }
 
 pub fn while_following(synod: &mut Synod, masters: &[Master]) -> Result<Report, Failure> {
     for _ in 0..ATTEMPTS {
         catch_up(synod, masters)?;
         let stop = Hold::new(synod, masters, &vec![Position::default(); masters.len()])?;
-        let snapshots = snapshots_of(masters)?;
+        let mut snapshots = snapshots_of(masters)?;
         let goals = Vec::from_iter(snapshots.iter().map(|own| own.position.clone()));
         let hold = Hold::new(synod, masters, &goals)?;
         drop(stop);
         let before = wait_for(synod, masters, &goals, None)?;
-        let own = Replica::of_synod(synod.address())?;
+        let mut own = Replica::of_synod(synod.address())?;
         let after = synod.status()?;
         drop(hold);
         // A new leader may not know the hold yet, and a master may reuse a snapshot that began earlier.
         let offsets = after.positions.values().map(|at| at.offset);
         if after.copy == before.copy && offsets.eq(goals.iter().map(|at| at.offset)) {
-            return compare(masters, snapshots, own, 0)?.finish();
+            return compare(masters, &mut snapshots, &mut own, 0)?.finish(Evictions::default());
         }
     }
     failed("cannot take snapshots of both sides at the same offset; try again")
@@ -91,20 +101,49 @@ pub fn without_offset(
         if is_receiving && !synod.status()?.is_frozen {
             return failed(NOT_RUNNING);
         }
-        let (snapshots, own) = (snapshots_of(masters)?, Replica::of_synod(synod.address())?);
-        return compare(masters, snapshots, own, cutoff_ms(synod, masters)?)?.finish();
+        let (mut snapshots, mut own) =
+            (snapshots_of(masters)?, Replica::of_synod(synod.address())?);
+        let evictions = if is_receiving { evictions(masters)? } else { Evictions::default() };
+        let cutoff_ms = cutoff_ms(synod, masters)?;
+        return compare(masters, &mut snapshots, &mut own, cutoff_ms)?.finish(evictions);
     };
-    let (timeout, mut taken) = (synod.address().timeout, None);
-    let changed = Changes::new(synod)?.during(&mut || {
+    let timeout = synod.address().timeout;
+    let ((mut snapshots, mut own), changed) = Changes::new(synod)?.during(|| {
         copier.catch_up(timeout)?;
-        taken = Some((snapshots_of(masters)?, Replica::of_synod(synod.address())?));
-        Ok(())
+        keep_alive(copier.connections(), || {
+            Ok((snapshots_of(masters)?, Replica::of_synod(synod.address())?))
+        })
     })?;
-    let ((snapshots, own), cutoff_ms) = (taken.expect("it succeeded"), cutoff_ms(synod, masters)?);
+    let (cutoff_ms, evictions) = (cutoff_ms(synod, masters)?, evictions(masters)?);
     copier.catch_up(timeout)?;
-    let mut comparison = compare(masters, snapshots, own, cutoff_ms)?;
-    changed.read(&mut |key| comparison.mark_changing(&key[0], &key[1]))?;
-    comparison.finish()
+    keep_alive(copier.connections(), || {
+        let mut comparison = compare(masters, &mut snapshots, &mut own, cutoff_ms)?;
+        changed.read(&mut |key| comparison.mark_changing(&key[0], &key[1]))?;
+        comparison.finish(evictions)
+    })
+}
+
+/// Compares snapshots of both sides, which can be read again afterwards.
+pub fn compare_snapshots(
+    synod: &mut Synod,
+    masters: &[Master],
+    of_masters: &mut [Replica],
+    of_synod: &mut Replica,
+) -> Result<Report, Failure> {
+    compare(masters, of_masters, of_synod, cutoff_ms(synod, masters)?)?.finish(Evictions::default())
+}
+
+fn evictions(masters: &[Master]) -> Result<Evictions, Failure> {
+    let mut evictions = Evictions::default();
+    for master in masters {
+        let info = text(&checked(&mut Connection::open(&master.address)?, &["INFO"])?);
+        let policy = field(&info, "maxmemory_policy");
+        if policy != "noeviction" && field(&info, "maxmemory") != "0" {
+            evictions.count += field(&info, "evicted_keys").parse::<u64>().unwrap_or(0);
+            evictions.is_volatile |= !policy.starts_with("allkeys");
+        }
+    }
+    Ok(evictions)
 }
 
 /// A time that no server's clock has reached.
@@ -117,14 +156,14 @@ fn cutoff_ms(synod: &mut Synod, masters: &[Master]) -> Result<u64, Failure> {
     Ok(1000 * (seconds.max().unwrap_or(0) + 1))
 }
 
-fn snapshots_of(masters: &[Master]) -> Result<Vec<Replica>, Failure> {
+pub fn snapshots_of(masters: &[Master]) -> Result<Vec<Replica>, Failure> {
     in_parallel(masters, |master| Replica::full_sync(&master.address, false)).into_iter().collect()
 }
 
 fn compare(
     masters: &[Master],
-    snapshots: Vec<Replica>,
-    own: Replica,
+    snapshots: &mut [Replica],
+    of_synod: &mut Replica,
     cutoff_ms: u64,
 ) -> Result<Comparison, Failure> {
     let (mut comparison, mut done) = (Comparison::new(cutoff_ms)?, 0_u64);
@@ -134,19 +173,20 @@ fn compare(
     if has_relative_times {
         warn("before Redis 7, expiry times arrive late by the lag, so they are not compared");
     }
-    let all = snapshots.into_iter().map(|snapshot| (Side::Redis, snapshot));
-    for (side, mut snapshot) in all.chain([(Side::Synod, own)]) {
-        snapshot.read_snapshot(&mut |mut record| {
-            if let Record::Piece(Piece { key, is_last, .. }) = &mut record {
-                done += u64::from(*is_last);
-                if has_relative_times && key.expires_at.is_some_and(|at| at >= cutoff_ms) {
-                    key.expires_at = Some(u64::MAX);
-                }
+    let mut take = |side: Side, mut record: Record| {
+        if let Record::Piece(Piece { key, is_last, .. }) = &mut record {
+            done += u64::from(*is_last);
+            if has_relative_times && key.expires_at.is_some_and(|at| at >= cutoff_ms) {
+                key.expires_at = Some(u64::MAX);
             }
-            meter.show(done / 2);
-            comparison.take(side, &record)
-        })?;
+        }
+        meter.show(done / 2);
+        comparison.take(side, &record)
+    };
+    for snapshot in snapshots {
+        snapshot.preview_snapshot(&mut |record| take(Side::Redis, record))?;
     }
+    of_synod.preview_snapshot(&mut |record| take(Side::Synod, record))?;
     Ok(comparison)
 }
 
