@@ -39,6 +39,8 @@ pub use backup::{
     snapshot_status,
 };
 #[doc(hidden)]
+pub use backup::{Extent, Losses, PartitionLoss, Recovery};
+#[doc(hidden)]
 pub use config::flags;
 pub use config::{Builder, ConfigError, settings};
 pub use data_folder::{WalDirError, set_wal_dir};

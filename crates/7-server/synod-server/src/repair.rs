@@ -102,6 +102,9 @@ pub(crate) async fn prepare(
             refused("its recovery was interrupted: run `synod recover` again".into()).into()
         );
     }
+    if let Err(error) = crate::backup::remove_copies(data) {
+        tracing::warn!("cannot delete the copies of an interrupted `synod recover`: {error}");
+    }
     let Some(former) = Rebuild::Repair.load(data)? else { return Ok(None) };
     let mut own = options.advertised_peer_urls();
     if own.is_empty() {

@@ -135,7 +135,7 @@ impl GiveUp {
     }
 }
 
-fn describe(loss: Loss, table: &Table, index: usize) -> String {
+pub(super) fn describe(loss: Loss, table: &Table, index: usize) -> String {
     match loss {
         Loss::Records { first, last } => format!("the records at offsets {first} to {last}"),
         Loss::File(id) => format!("a block of the file with content ID {id}"),

@@ -1,30 +1,37 @@
-//! `synod recover`: a new cluster from the data directory of one surviving member.
+//! `synod recover`: a new cluster from the data directories of the surviving members.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use synod::server::{RecoverError, ServerOptions, is_repair_pending, recover, recover_for};
+use synod::server::{RecoverError, ServerOptions, is_repair_pending, recover_for};
+use synod_server::{Extent, Losses, PartitionLoss, Recovery};
+use synod_tables::Loss;
 
 use super::Outcome;
 use super::backup::warn_if_stale;
 use super::failure::Failure;
+use super::give_up::describe;
+use super::output::plain;
 
-/// Turn the data directory of a stopped member into a one-member cluster, after a majority is lost
+/// Create a one-member cluster from the data directories of the stopped survivors of a lost majority
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Writes that did not reach this member are lost, so choose the survivor with the highest revision.
-The directory needs free space for a backup of its data. The old members cannot join the new
-cluster: add new ones with `synod members add`. If this command lists missing partitions, keep the
-other members' directories, which may hold their only copies.
+    after_help = "Copy the directories of all survivors to one machine. The first becomes the new cluster, and
+needs free space for a copy of all of them and a backup. The others keep their data. The command
+takes the most recent replica of each partition, and lists what is lost. The old members cannot join
+the new cluster: add new ones with `synod members add`.
 
 Example:
-  synod recover --data synod-data          then start the node as before"
+  synod recover --data synod-data --data copy-of-n4      then start the first node as before"
 )]
 pub struct Recover {
-    /// Data directory of the member
-    #[arg(long, value_name = "DIR", alias = "data-dir")]
-    data: PathBuf,
+    /// Data directory of a surviving member; repeat it for each
+    #[arg(long, value_name = "DIR", alias = "data-dir", required = true)]
+    data: Vec<PathBuf>,
+    /// Start the partitions that no survivor has empty, instead of refusing
+    #[arg(long)]
+    discard_missing: bool,
     /// Peer addresses to advertise [default: those of the member's first start]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     initial_advertise_peer_urls: Vec<String>,
@@ -32,17 +39,47 @@ pub struct Recover {
 
 impl Recover {
     pub fn run(self) -> Outcome {
-        let recovered = recover(&self.data, &self.initial_advertise_peer_urls);
-        let what = match recovered.map_err(|error| failure(&self.data, &error))? {
-            Some(manifest) => {
-                warn_if_stale(&manifest);
-                "is now a new cluster of one member"
-            }
+        let (data, others) = self.data.split_first().expect("the flag is required");
+        let mut recovery = Recovery::new(data);
+        recovery.others = others.to_vec();
+        recovery.peer_urls = self.initial_advertise_peer_urls;
+        recovery.discards_missing = self.discard_missing;
+        let what = match recovery.run(&mut print_losses).map_err(|error| failure(data, &error))? {
+            Some(_) => "is now a new cluster of one member",
             None => "already is a cluster of one member; nothing was changed",
         };
-        writeln!(std::io::stdout(), "{} {what}", self.data.display())?;
+        writeln!(io::stdout(), "{} {what}", data.display())?;
         Ok(())
     }
+}
+
+fn print_losses(losses: &Losses) -> io::Result<()> {
+    let mut out = io::stderr().lock();
+    let mut print = |line: String, members: &[String]| match members {
+        [] => writeln!(out, "{}", plain(&line)),
+        _ => writeln!(out, "{} (was on {})", plain(&line), plain(&members.join(", "))),
+    };
+    if let Some(members) = &losses.key_value_store {
+        print("may lack its last writes: the key-value store".into(), members)?;
+    }
+    for extent in [Extent::LastWrites, Extent::DamagedFiles, Extent::Everything] {
+        for loss in losses.partitions.iter().filter(|loss| loss.extent == extent) {
+            let PartitionLoss { table, index, members, .. } = loss;
+            let line = match extent {
+                Extent::LastWrites => format!("may lack its last writes: {table}/{index}"),
+                Extent::DamagedFiles => {
+                    format!("damaged, and quarantined until `synod give-up`: {table}/{index}")
+                }
+                Extent::Everything => {
+                    let listed = losses.catalog.table(table).map_err(io::Error::other)?;
+                    let contents = describe(Loss::Everything, listed, *index);
+                    format!("no copy: {table}/{index}, with {contents}")
+                }
+            };
+            print(line, members)?;
+        }
+    }
+    losses.deleted.iter().try_for_each(|name| print(format!("cannot be undeleted: {name}"), &[]))
 }
 
 /// For etcd's `--force-new-cluster`, which a first start ignores.

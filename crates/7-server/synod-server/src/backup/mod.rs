@@ -25,7 +25,8 @@ pub use extract::{
     extract_redis_keys,
 };
 pub use file::{SnapshotError, snapshot_status};
-pub use recovery::{RecoverError, recover, recover_for};
+pub(crate) use recovery::remove_copies;
+pub use recovery::{Extent, Losses, PartitionLoss, RecoverError, Recovery, recover, recover_for};
 pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};
 pub use save::{SaveError, save_snapshot};
 pub(crate) use sending::{MAX_SNAPSHOTS, Snapshots};

@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use synod_base::Instant;
 use synod_base::disk::RealDisk;
-use synod_base::{GroupId, Instant};
 use synod_node::{Effects, Node, Request, RequestToken, Response, Start, boot, run_tasks};
 use synod_request::groups::{BackupCall, Call, CallError, CallResult};
-use synod_request::repair::RepairCall;
 use synod_storage::engine::Engine;
 use synod_storage::wal::{LogRecord, Wal, WalIdentity};
 
@@ -65,19 +64,7 @@ impl OfflineNode {
         self.request(Call::Backup { backup: 1, call })
     }
 
-    /// A replica whose log has lost entries is captured with those before them.
-    pub fn capture(&mut self, group: GroupId) -> Result<CallResult, ServerError> {
-        let result = self.call(BackupCall::Capture(group))?;
-        if result != Err(CallError::NoReplica) {
-            return Ok(result);
-        }
-        match self.request(Call::Repair { group, call: RepairCall::CommitLog })? {
-            Ok(_) => self.call(BackupCall::Capture(group)),
-            failed => Ok(failed),
-        }
-    }
-
-    fn request(&mut self, call: Call) -> Result<CallResult, ServerError> {
+    pub fn request(&mut self, call: Call) -> Result<CallResult, ServerError> {
         let node = self.node.header().member;
         let request = Request::Groups { node, call };
         self.node.on_request_by(NOW, synod_node::Identity::Node, RequestToken(1), request);

@@ -7,6 +7,7 @@
 //! *.toml.copy        copies of these two; see `mirrored.rs`
 //! peer-urls.txt      where the other members are; see `rebuild.rs`
 //! repair.toml, recovery.toml  a rebuild of the directory is in progress
+//! recovery.*         the copies and sources of `synod recover`; see `backup/recovery.rs`
 //! dump.rdb           the Redis keys, after `BGSAVE`
 //! pki/               the authority's key and the certificates of `--secure`; see `pki/directory.rs`
 //! engine/            the store's own files
@@ -123,6 +124,7 @@ impl DataFolder {
         [self.engine_path(), self.path.join(files::DIRECTORY), wal_path(&self.path)]
             .into_iter()
             .chain(files)
+            .chain(["recovery.state", "recovery.scratch"].map(|name| self.path.join(name)))
             .chain([self.path.join(crate::pki::DIRECTORY)])
             .collect()
     }

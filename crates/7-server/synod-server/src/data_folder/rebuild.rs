@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DataFolder, Identity, sync_dir, wal_dir, wal_label, write_durably};
+use super::{DataFolder, DirectoryIds, Identity, sync_dir, wal_dir, wal_label, write_durably};
 use crate::error::FolderError;
 
 /// Why a data directory is rebuilt.
@@ -100,6 +100,12 @@ impl DataFolder {
         wal_label::check(&self.path, &wal_dir::wal_path(&self.path))?;
         wal_dir::clear_linked(&self.path).map_err(unusable(&self.path))?;
         self.remove_own()
+    }
+
+    /// Tells a cleared directory from what it was, even if it gets the same cluster and member IDs again.
+    pub(crate) fn renew_directory_id(&self) -> Result<(), FolderError> {
+        wal_label::replace(&wal_dir::wal_path(&self.path), None)?;
+        DirectoryIds::generate().store(&self.path)
     }
 }
 

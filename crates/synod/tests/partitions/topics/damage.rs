@@ -138,7 +138,7 @@ fn a_survivor_with_damaged_segments_is_recovered_with_all_that_is_readable() {
     corrupt_record(&files[0], 1);
     fs::remove_file(&files[2]).unwrap();
     let recovered = run(&brokers, "recover --data n1");
-    assert!(recovered.contains("damaged partitions of table topic:t: 0"));
+    assert!(recovered.contains("quarantined until `synod give-up`: topic:t/0"));
     brokers.cluster.nodes.truncate(1);
     start(&mut brokers.cluster.nodes);
     wait_for_quarantined(&brokers.cluster.nodes[0], 1);
