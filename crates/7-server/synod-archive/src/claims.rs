@@ -97,7 +97,7 @@ impl Claims {
         for (start, claim) in &self.0 {
             let mut earlier = files.to_vec();
             earlier.retain(|file| !is_after(file, claim.last_seconds));
-            let expired = order::expired(&earlier, claim.keep, |_| true);
+            let expired = order::expired(&earlier, claim.keep);
             let end = claim.last_seconds.max(*start);
             unclaimed.retain(|file| is_after(file, end) || expired.contains(&file.name.as_str()));
         }

@@ -22,7 +22,7 @@ pub struct Manifest {
     pub cluster: u64,
     /// The key-value store has at least this revision.
     pub revision: u64,
-    /// It has what one node had, which may be behind the cluster.
+    /// It has what single replicas had, which may be behind the cluster.
     pub is_stale: bool,
     /// Of the coordination group.
     pub protocol: ConsensusProtocol,

@@ -181,7 +181,7 @@ impl Location {
         }
     }
 
-    fn manifest_of(&self, name: &str) -> Result<Manifest, BackupError> {
+    pub(crate) fn manifest_of(&self, name: &str) -> Result<Manifest, BackupError> {
         let (envelope, input, _) = self.open_file(name)?;
         Ok(envelope.reader(input, self.key.as_ref())?.manifest)
     }

@@ -66,20 +66,25 @@ pub(crate) fn by_series(
     groups
 }
 
-/// The sorted files that have `keep` newer, intact ones. Partial backups do not count against a complete one.
-pub(crate) fn expired<'a>(
+/// The sorted files that have `keep` newer ones. Partial backups do not count against a complete one.
+pub(crate) fn expired<'a>(files: &[&'a BackupFile], keep: usize) -> Vec<&'a str> {
+    expired_by(files, keep, name::is_partial, |name| Some(!name::is_partial(name)))
+}
+
+/// The same, but only intact backups count. For those, `verify` returns whether they are complete.
+pub(crate) fn expired_by<'a>(
     files: &[&'a BackupFile],
     keep: usize,
-    mut is_intact: impl FnMut(&str) -> bool,
+    is_incomplete: impl Fn(&str) -> bool,
+    mut verify: impl FnMut(&str) -> Option<bool>,
 ) -> Vec<&'a str> {
     let (mut expired, mut newer, mut newer_complete) = (Vec::new(), 0, 0);
     for file in files.iter().rev() {
-        let is_partial = name::is_partial(&file.name);
-        if newer_complete >= keep || (is_partial && newer >= keep) {
+        if newer_complete >= keep || (newer >= keep && is_incomplete(&file.name)) {
             expired.push(file.name.as_str());
-        } else if is_intact(&file.name) {
+        } else if let Some(is_complete) = verify(&file.name) {
             newer += 1;
-            newer_complete += usize::from(!is_partial);
+            newer_complete += usize::from(is_complete);
         }
     }
     expired.reverse();

@@ -20,26 +20,22 @@ pub struct Pruned {
     pub damaged: Vec<(String, BackupError)>,
     /// The number of expired backups that stay, because their replacements need another key to be verified.
     pub other_key_count: usize,
-    /// The number of deleted backups whose encrypted replacements were checked only by their headers.
-    pub unverified_count: usize,
 }
 
 /// Which backups stay.
 struct Policy<'a> {
     keep: usize,
     claims: &'a Claims,
-    /// Whether an encrypted backup that cannot be decrypted counts as intact if its header is.
-    trusts_headers: bool,
 }
 
 impl Location {
     /// Deletes a cluster's scheduled backups except the newest `keep` and the newest `keep` complete ones,
     /// and the unfinished files that killed nodes left before the newest. Returns their paths. Damaged ones
-    /// do not count, and each timeline and each key counts on its own.
+    /// do not count, and each timeline and each key counts on its own. Those that the location's key does
+    /// not open stay.
     pub fn prune(&self, cluster: u64, keep: usize) -> Result<Vec<String>, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
-        let policy =
-            Policy { keep, claims: &Claims::default(), trusts_headers: self.key.is_none() };
+        let policy = Policy { keep, claims: &Claims::default() };
         for (series, files) in order::by_series(&files, name::scheduled_series) {
             if series.cluster == cluster {
                 self.prune_scheduled(series, &files, &policy, &mut pruned)?;
@@ -49,7 +45,7 @@ impl Location {
     }
 
     /// Like [`Location::prune`], for the backups that the owner has taken. `saved` is the path of its last.
-    /// Those of `claims` stay in addition, and so do all that the location's key does not open.
+    /// Those of `claims` stay in addition.
     #[doc(hidden)]
     pub fn prune_own(
         &self,
@@ -59,7 +55,7 @@ impl Location {
     ) -> Result<Pruned, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
         let (_, own_series) = self.own_series(&files)?;
-        let policy = Policy { keep, claims, trusts_headers: false };
+        let policy = Policy { keep, claims };
         for (series, own) in order::by_series(&files, name::scheduled_series) {
             // If the listing failed while it was named, it may sort as old, and must not be deleted at once.
             let is_newest = own.last().is_some_and(|newest| self.path_of(&newest.name) == saved);
@@ -74,8 +70,7 @@ impl Location {
     #[doc(hidden)]
     pub fn prune_all(&self, keep: usize) -> Result<Pruned, BackupError> {
         let (files, mut pruned) = (self.files()?, Pruned::default());
-        let policy =
-            Policy { keep, claims: &Claims::default(), trusts_headers: self.key.is_none() };
+        let policy = Policy { keep, claims: &Claims::default() };
         for (_, files) in order::by_series(&files, name::series) {
             self.prune_series(&files, &policy, &mut pruned)?;
         }
@@ -117,12 +112,8 @@ impl Location {
             let files = policy.claims.unclaimed(&files);
             if readable.contains(&key_id) {
                 self.delete_expired(&files, policy.keep, pruned)?;
-            } else if policy.trusts_headers {
-                let earlier_count = pruned.deleted.len();
-                self.delete_expired(&files, policy.keep, pruned)?;
-                pruned.unverified_count += pruned.deleted.len() - earlier_count;
             } else {
-                pruned.other_key_count += order::expired(&files, policy.keep, |_| true).len();
+                pruned.other_key_count += order::expired(&files, policy.keep).len();
             }
         }
         Ok(())
@@ -171,13 +162,18 @@ impl Location {
             let pieces = self.open_file(name).ok().and_then(|(envelope, ..)| envelope.pieces);
             BTreeSet::from_iter(pieces.unwrap_or_default().into_keys())
         };
-        let candidates = order::expired(files, keep, |_| true).into_iter().map(pieces_of);
+        let candidates = order::expired(files, keep).into_iter().map(pieces_of);
         let Some(skipped) = candidates.reduce(|all, one| &all & &one) else { return Ok(()) };
         let mut verifier = Verifier { location: self, skipped, complete_count: 0, read_bytes: 0 };
-        let expired = order::expired(files, keep, |name| {
-            let Err(error) = verifier.verify(name) else { return true };
-            pruned.add_damaged(self.path_of(name), error);
-            false
+        // A backup whose manifest is unreadable may be complete.
+        let is_incomplete = |name: &str| {
+            name::is_partial(name) || self.manifest_of(name).is_ok_and(|manifest| manifest.is_stale)
+        };
+        let expired = order::expired_by(files, keep, is_incomplete, |name| {
+            verifier
+                .verify(name)
+                .map_err(|error| pruned.add_damaged(self.path_of(name), error))
+                .ok()
         });
         for name in expired {
             delete(&*self.folder, name)?;
@@ -210,7 +206,8 @@ struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    fn verify(&mut self, name: &str) -> Result<(), BackupError> {
+    /// Returns whether the backup is complete: neither partial nor stale.
+    fn verify(&mut self, name: &str) -> Result<bool, BackupError> {
         let is_thorough = self.complete_count < MIN_VERIFIED || self.read_bytes < VERIFIED_BYTES;
         let (envelope, body, size_bytes) = self.location.open_file(name)?;
         let key = self.location.key.clone().filter(|_| envelope.is_encrypted());
@@ -218,14 +215,11 @@ impl Verifier<'_> {
         if let Some(sizes) = envelope.pieces.clone().filter(|_| is_thorough) {
             PieceReader::new(pieces.clone(), sizes)?;
         }
-        let mut reader = match envelope.reader(body, pieces.key.as_ref()) {
-            // Only a policy that trusts headers gets here without the key.
-            Err(BackupError::NeedsKey) => return Ok(()),
-            reader => reader?,
-        };
+        let mut reader = envelope.reader(body, pieces.key.as_ref())?;
         check_name(name, &reader)?;
+        let is_complete = !name::is_partial(name) && !reader.manifest.is_stale;
         match &envelope.pieces {
-            _ if !is_thorough => return Ok(()),
+            _ if !is_thorough => return Ok(is_complete),
             None => reader.copy_to(&mut std::io::sink(), &mut |_| {})?,
             Some(sizes) => {
                 while let Some(entry) = reader.decode::<Entry>()? {
@@ -239,8 +233,8 @@ impl Verifier<'_> {
             }
         }
         self.read_bytes += size_bytes;
-        self.complete_count += usize::from(!name::is_partial(name));
-        Ok(())
+        self.complete_count += usize::from(is_complete);
+        Ok(is_complete)
     }
 }
 

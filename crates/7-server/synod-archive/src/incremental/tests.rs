@@ -133,11 +133,10 @@ impl Fixture {
         self.files("pieces", "piece")
     }
 
-    /// Without the key.
+    /// It finds the unused pieces without the key.
     fn keep(&self, count: usize) -> Result<Collected, BackupError> {
-        let location = self.location().with_key(None);
-        location.prune_all(count)?;
-        location.delete_unused_pieces()
+        self.location().prune_all(count)?;
+        self.location().with_key(None).delete_unused_pieces()
     }
 }
 
@@ -285,7 +284,10 @@ fn retention_keeps_the_pieces_of_the_last_backup_of_each_key() {
         f.state.files.values_mut().for_each(|file| *file = noise(10_000));
         (key, f.save().path, f.state.clone())
     });
-    assert!(matches!(f.keep(1), Ok(Collected::Deleted { count: 3, .. })));
+    // The last key also prunes the unencrypted backups.
+    assert!(matches!(f.keep(1), Ok(Collected::Deleted { count: 2, .. })));
+    f.key = saved[0].0.clone();
+    assert!(matches!(f.keep(1), Ok(Collected::Deleted { count: 1, .. })));
     for (key, path, state) in saved {
         f.key = key;
         assert!(f.read(&path).unwrap() == state);

@@ -34,10 +34,34 @@ fn flip(path: &str, offset: impl Fn(usize) -> usize) {
 fn each_key_keeps_its_newest_backups_and_so_do_the_unencrypted_ones() {
     let backups = Scheduled::new();
     let paths = save_all(&backups, &[1, 1, 1, 0, 0, 2, 0, 2, 2]);
-    let pruned = open(&backups, 0).prune_all(2).unwrap();
-    assert_eq!((remaining(&paths), pruned.unverified_count), (vec![1, 2, 4, 6, 7, 8], 2));
-    open(&backups, 0).prune(1, 1).unwrap();
+    [1, 2].into_iter().for_each(|key| drop(open(&backups, key).prune_all(2).unwrap()));
+    assert_eq!(remaining(&paths), [1, 2, 4, 6, 7, 8]);
+    [1, 2].into_iter().for_each(|key| drop(open(&backups, key).prune(1, 1).unwrap()));
     assert_eq!(remaining(&paths), [2, 6, 8]);
+}
+
+#[test]
+fn retention_without_a_key_deletes_no_encrypted_backup() {
+    let backups = Scheduled::new();
+    let paths = save_all(&backups, &[1, 1, 0, 0]);
+    flip(&paths[1], |length| length - 1);
+    assert_eq!(open(&backups, 0).prune_all(1).unwrap().other_key_count, 1);
+    open(&backups, 0).prune(1, 1).unwrap();
+    assert_eq!(remaining(&paths), [0, 1, 3]);
+}
+
+#[test]
+fn a_stale_backup_replaces_only_stale_ones() {
+    let backups = Scheduled::new();
+    let save = |(is_stale, time_ms)| {
+        let manifest = Manifest { cluster: 1, time_ms, is_stale, ..Manifest::default() };
+        let (encoder, start) = BlockEncoder::start(&manifest).unwrap();
+        let file = Cursor::new([start, encoder.finish().unwrap()].concat());
+        open(&backups, 1).save(file, Trigger::Manual, &mut |_, _| {}).unwrap().path
+    };
+    let paths = Vec::from_iter([false, false, true, true].into_iter().zip(1..).map(save));
+    open(&backups, 1).prune_all(1).unwrap();
+    assert_eq!(remaining(&paths), [1, 3]);
 }
 
 #[test]
@@ -47,7 +71,7 @@ fn retention_with_a_key_leaves_the_backups_that_it_cannot_verify() {
     flip(&paths[1], |length| length - 1);
     let pruned = open(&backups, 2).prune_all(1).unwrap();
     assert_eq!(remaining(&paths), [0, 1, 3, 5]);
-    assert_eq!((pruned.other_key_count, pruned.unverified_count), (1, 0));
+    assert_eq!(pruned.other_key_count, 1);
     let pruned = open(&backups, 1).prune_all(1).unwrap();
     assert_eq!((remaining(&paths), &pruned.damaged[0].0), (vec![0, 1, 3, 5], &paths[1]));
 }

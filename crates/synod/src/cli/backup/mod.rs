@@ -54,7 +54,7 @@ enum Command {
     Create {
         /// Directory or s3://BUCKET/PREFIX
         location: String,
-        /// Take what one node has, even without a majority; recent writes may be missing
+        /// Take what the running nodes have, even without a majority; recent writes may be missing
         #[arg(long)]
         stale: bool,
         /// Store only what the last incremental backup there lacks; the data goes to LOCATION/pieces
@@ -191,7 +191,8 @@ async fn create(
                 eprintln!("synod: {error}; starting again");
             }
             (Err(error @ BackupError::Unavailable(_)), _) if !stale => {
-                let advice = "if a majority is lost for good, --stale saves what one node has";
+                let advice =
+                    "if a majority is lost for good, --stale saves what the running nodes have";
                 return Err(Failure::Failed(format!("{error}; {advice}")));
             }
             (Err(error), _) => return Err(failure(location, error)),
@@ -211,24 +212,21 @@ async fn create(
     }
     writeln!(std::io::stdout(), "saved {} to {path}: {}", size(bytes), contents(&manifest))?;
     // A script must not take a partial backup for a complete one.
-    if manifest.is_partial() { Err(Failure::Code(1)) } else { Ok(()) }
+    if manifest.gaps().is_empty() { Ok(()) } else { Err(Failure::Code(1)) }
 }
 
 fn prune(location: &str, keep: Option<NonZeroUsize>, key: Option<BackupKey>) -> Outcome {
     let (failed, mut out) = (|error| failure(location, error), std::io::stdout().lock());
+    let has_key = key.is_some();
     let opened = Location::open(location).map_err(failed)?.with_key(key);
     let pruned = opened.prune_all(keep.map_or(usize::MAX, NonZeroUsize::get)).map_err(failed)?;
     for (path, error) in pruned.damaged {
         eprintln!("synod: warning: {} does not count for --keep: {error}", plain(&path));
     }
-    if pruned.other_key_count > 0 {
-        let backups = counted(pruned.other_key_count, "old backup");
-        eprintln!("synod: warning: kept {backups} with another key; give that key to prune them");
-    }
-    if pruned.unverified_count > 0 {
+    let unverified = counted(pruned.other_key_count, "old backup");
+    if pruned.other_key_count > 0 && has_key {
         eprintln!(
-            "synod: warning: only the headers of the encrypted backups that stay were checked; \
-             give --key-file to verify them before older ones are deleted"
+            "synod: warning: kept {unverified} with another key; give that key to prune them"
         );
     }
     for path in pruned.deleted {
@@ -236,7 +234,14 @@ fn prune(location: &str, keep: Option<NonZeroUsize>, key: Option<BackupKey>) -> 
     }
     match opened.delete_unused_pieces().map_err(failed)? {
         Collected::Deleted { count, bytes } => {
-            Ok(writeln!(out, "deleted {}, {}", counted(count, "unused piece"), size(bytes))?)
+            writeln!(out, "deleted {}, {}", counted(count, "unused piece"), size(bytes))?;
+            if pruned.other_key_count > 0 && !has_key {
+                return Err(Failure::Failed(format!(
+                    "kept {unverified}, because the newer ones are encrypted and cannot be \
+                     verified; give --key-file"
+                )));
+            }
+            Ok(())
         }
         Collected::Postponed => Err(Failure::Failed(format!(
             "no piece was deleted, because a backup to {location} is running, or was killed in the \
@@ -308,14 +313,14 @@ pub fn warn_if_stale(manifest: &Manifest) {
         return;
     }
     eprintln!(
-        "synod: warning: this is what one node had applied; recent writes may be missing, and a \
+        "synod: warning: this is what single replicas had applied; recent writes may be missing, and a \
          transaction over several partitions may be incomplete"
     );
     for table in &manifest.capture.catalog.tables {
         let missing = Vec::from_iter(manifest.missing(table).iter().map(ToString::to_string));
         if !missing.is_empty() {
             eprintln!(
-                "synod: warning: that node had no replica of {} of table {}: {}",
+                "synod: warning: there was no replica of {} of table {}: {}",
                 counted(missing.len(), "partition"),
                 table.name,
                 missing.join(", ")

@@ -42,6 +42,21 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
                 .into(),
         });
     }
+    // The node that runs the schedule reports the counts, and only once the location has a backup.
+    let unused = names_by_key.keys().filter(|id| !backup_counts.contains_key(*id));
+    found.extend(unused.filter(|_| !backup_counts.is_empty()).map(|id| {
+        Finding {
+            is_problem: false,
+            what: format!(
+                "There is no backup yet with {}, which the next ones get.",
+                describe_key(id)
+            ),
+            advice:
+                "Until then, a restore needs an earlier key, so keep it. `synod backups create \
+                 LOCATION`, with the nodes' key as --key-file, takes a backup now."
+                    .into(),
+        }
+    }));
     backup_counts.retain(|id, _| !names_by_key.contains_key(id));
     found.extend(backup_counts.into_iter().map(|(id, count)| Finding {
         is_problem: false,
@@ -92,21 +107,26 @@ mod tests {
         findings(&nodes).into_iter().map(|finding| (finding.is_problem, finding.what)).collect()
     }
 
+    fn no_backup(key: &str) -> String {
+        format!("There is no backup yet with {key}, which the next ones get.")
+    }
+
     #[test]
     fn different_missing_and_unreadable_keys_are_problems_but_a_node_without_a_schedule_is_none() {
         assert_eq!(findings_of(&[Some("aa"), None, Some("aa")]), []);
         let different = "The nodes have different backup keys: key ID aa on n1, n3; no key on n2.";
         assert_eq!(
             findings_of(&[Some("aa"), Some("none"), Some("aa")]),
-            [(true, different.into())]
+            [(true, different.into()), (false, no_backup("no key"))]
         );
         let unreadable = "The backup key of n2 cannot be read.";
         assert_eq!(findings_of(&[Some("aa"), Some("unreadable")]), [(true, unreadable.into())]);
     }
 
     #[test]
-    fn the_backups_of_a_former_key_are_a_note() {
+    fn a_new_key_without_a_backup_and_the_backups_of_a_former_key_are_notes() {
         let note = "The backup location has 3 backups with key ID aa, unlike the nodes' next ones.";
-        assert_eq!(findings_of(&[Some("bb"), Some("bb")]), [(false, note.into())]);
+        let notes = [(false, no_backup("key ID bb")), (false, note.into())];
+        assert_eq!(findings_of(&[Some("bb"), Some("bb")]), notes);
     }
 }

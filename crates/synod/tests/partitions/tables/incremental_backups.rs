@@ -80,7 +80,8 @@ fn an_encrypted_incremental_backup_restores_a_table_a_topic_a_directory_and_the_
     let kibibytes = second.strip_prefix("saved ").unwrap().split_once(" KiB").unwrap().0;
     assert!(kibibytes.parse::<f64>().unwrap() < 20.0, "{second}");
     backup("create whole");
-    op.run("backup prune saved --keep 1");
+    op.feed("backup prune saved --keep 1", "").is_refusal(1, "kept 1 old backup");
+    has(&backup("prune saved --keep 1"), ".backup deleted");
     runtime.block_on(open.abort()).unwrap();
     let expected = runtime.block_on(records(&topics, "t", 7));
 

@@ -75,6 +75,10 @@ fn commands() {
             for result in run(&mut trial, cluster, &mut [&mut prune], fault, &mut prune_time) {
                 match result {
                     Ok(()) => checker.check_pruned(prune_key, keep),
+                    Err(error) if error.ends_with("give --key-file\n") => {
+                        assert_eq!(prune_key, Key::Unencrypted, "{error}");
+                        checker.check_pruned(prune_key, keep);
+                    }
                     Err(error) if may_have_marker && error.contains("or was killed") => {}
                     Err(error) => assert!(fault != Fault::None, "{error}"),
                 }
