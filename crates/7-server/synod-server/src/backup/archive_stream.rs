@@ -3,18 +3,21 @@
 //! A task captures the cluster and fetches the partitions' views from their nodes. A blocking thread exports
 //! this node's view of the key-value store, and compresses everything.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use synod_archive::{BackupRequest, Manifest, Message, Record};
 use synod_backup::ExportError;
 use synod_base::{NodeId, Revision};
 use synod_client::NodeHandle;
 use synod_node::{Request, Response};
 use synod_request::groups::PartitionKind;
+use synod_request::kv::KeyValue;
 use synod_storage::engine::{Engine, EngineRead};
 use synod_tables::{CATALOG_PREFIX, Capture, Router, Section, TableError};
 use tokio::runtime::Handle;
@@ -164,7 +167,8 @@ impl Backups {
         if let BackupRequest::StaleTable(name) = request {
             records.retain(|record| record.key[CATALOG_PREFIX.len()..] == *name.as_bytes());
         }
-        let capture = self.router.capture_node(fastrand::u64(..), node, records).await?;
+        let mut capture =
+            self.router.capture_node(fastrand::u64(..), node, records.clone()).await?;
         // The permission to read a table's rows does not cover Redis keys.
         if let BackupRequest::StaleTable(name) = request
             && capture.catalog.table(name)?.kind() != PartitionKind::ROWS
@@ -173,7 +177,35 @@ impl Backups {
             let why = format!("table {name} has no rows; use `synod backups create --stale`");
             return Err(TableError::Invalid(why));
         }
+        self.add_other_nodes(&mut capture, node, records).await;
         Ok((capture, view))
+    }
+
+    /// Takes the partitions of which `node` has no intact replica from the other nodes that respond.
+    async fn add_other_nodes(&self, capture: &mut Capture, node: NodeId, records: Vec<KeyValue>) {
+        let mut claims = capture.catalog.claims();
+        claims.retain(|claim| capture.partition(claim.group).is_none_or(|view| view.is_damaged()));
+        let lacking = BTreeSet::from_iter(claims.iter().map(|claim| claim.group));
+        let mut hosts = BTreeSet::from_iter(claims.into_iter().flat_map(|claim| claim.nodes));
+        hosts.remove(&node);
+        let ask = |host| self.router.capture_node(capture.id, host, records.clone());
+        let answers = join_all(Vec::from_iter(hosts.iter().copied().map(ask))).await;
+        let mut asked = Capture { id: capture.id, ..Capture::default() };
+        for (host, answer) in hosts.into_iter().zip(answers) {
+            match answer {
+                Ok(other) => asked.partitions.extend(other.partitions),
+                Err(error) => tracing::warn!("a stale copy does without member {host}: {error}"),
+            }
+        }
+        let views = &mut capture.partitions;
+        views.extend(asked.partitions.iter().filter(|view| lacking.contains(&view.group)));
+        views.sort_by_key(|view| {
+            (view.group, view.is_damaged(), Reverse((view.position.term, view.position.index)))
+        });
+        views.dedup_by_key(|view| view.group);
+        let used = capture.nodes();
+        asked.partitions.retain(|view| !used.contains(&view.node));
+        self.router.release(&asked).await;
     }
 
     /// Reads from all nodes at once, one chunk at a time from each.

@@ -1,4 +1,4 @@
-//! `synod tables export`: all rows as JSON lines, from a snapshot or from what one node has.
+//! `synod tables export`: all rows as JSON lines, from a snapshot or from what the running nodes have.
 
 use std::io::{self, Write};
 
@@ -27,8 +27,8 @@ Examples:
   synod tables export users --stale --endpoints 10.0.0.1:2379 > users.jsonl"
 )]
 pub struct Export {
-    /// Print what one node has, even without a majority; recent writes may be missing, and the rows
-    /// are not sorted
+    /// Print what the running nodes have, even without a majority; recent writes may be missing, and
+    /// the rows are not sorted
     #[arg(long)]
     stale: bool,
     /// Fail instead of continuing with the current rows if the snapshot cannot be taken or is lost
@@ -113,5 +113,6 @@ fn print_rows(download: Download, table: &str) -> Outcome {
         print_page(&some)?;
     }
     warn_if_stale(&rows.reader.manifest);
-    Ok(())
+    // A script must not take a part of the table for all of it.
+    if rows.reader.manifest.gaps().is_empty() { Ok(()) } else { Err(Failure::Code(1)) }
 }

@@ -262,10 +262,10 @@ fn the_only_survivor_gives_what_it_has_even_after_a_restart() {
     wait_for("n1 to listen", TIMEOUT, || http::get(&op.endpoints, "/version"));
 
     let export = op.feed("table export single --stale", "");
-    assert_eq!((export.code, balances(&export.out)), (0, vec![1]), "{export:?}");
+    assert_eq!((export.code, balances(&export.out)), (1, vec![1]), "{export:?}");
     has(&export.err, "no replica of 2 partitions of table single");
     let backup = op.feed("backup create saved --stale", "");
-    assert_eq!(backup.code, 0, "{backup:?}");
+    assert_eq!(backup.code, 1, "{backup:?}");
     has(&backup.err, "recent writes may be missing");
 
     let new = Restored::start(&op.cluster.folder().join("saved"), 1);

@@ -49,6 +49,8 @@ fn wait_until_rebuilt(op: &mut Operator, index: usize, old_id: &str, rows: &str)
         let list = op.feed("member list", "");
         (list.code == 0 && !list.out.contains(old_id)).then_some(())
     });
+    // Until it has its replicas, it would export those of the others.
+    op.insist("rebalance --patience 60s");
     op.endpoints = own;
     let sorted = |text: &str| std::collections::BTreeSet::from_iter(text.lines().map(String::from));
     wait_for("the node to have all rows", TIMEOUT, || {

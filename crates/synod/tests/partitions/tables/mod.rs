@@ -12,6 +12,7 @@ mod lost_nodes;
 mod members;
 mod operator;
 mod ranges;
+mod recovery;
 mod replication;
 mod restarts;
 mod transactions;
