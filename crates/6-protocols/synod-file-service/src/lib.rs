@@ -3,6 +3,7 @@
 
 mod collector;
 mod expiry;
+mod lost_files;
 mod new_paths;
 mod objects;
 mod partitions;
@@ -13,6 +14,7 @@ mod settings;
 mod uploaders;
 mod uptime;
 
+pub use lost_files::CheckedFiles;
 pub use service::{FileService, ServiceOptions};
 pub use settings::OWNERSHIP;
 pub use synod_file_store::BucketReport;

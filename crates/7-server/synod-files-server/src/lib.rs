@@ -5,6 +5,7 @@ mod bucket_findings;
 mod console;
 mod grpc;
 mod http;
+mod lost_findings;
 mod public;
 mod rights;
 mod server;

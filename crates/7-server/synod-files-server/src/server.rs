@@ -79,6 +79,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let service = server.service.clone();
     crate::console::section(server.clone()).register(context);
     crate::bucket_findings::register(context, server.clone());
+    crate::lost_findings::register(context, service.clone());
     let routes = http::routes()
         .route(CALL_PATH, post(grpc::answer))
         .route(OBJECT_CALL_PATH, post(grpc::answer))

@@ -3,7 +3,9 @@
 use synod::files::Version;
 use synod_files::objects::property::{ACL, LIFECYCLE, POLICY, TAGS};
 use synod_files::objects::{Attributes, Expect, Object, Part};
+use synod_tables::{FILE_CHUNKS_TABLE, Tables};
 
+use super::replicas::find_damage;
 use super::*;
 
 impl Fixture {
@@ -124,11 +126,31 @@ fn parts_count_toward_a_quota_and_a_lost_one_names_its_object() {
     f.wait_until_each_disk_has(contents.len());
 
     fs::remove_file(segment).unwrap();
-    f.run("backup create backups --stale");
+    find_damage(&f);
     let partition = wait_for("the finding", TIMEOUT, || {
         let report = String::from_utf8(f.command("doctor").output().unwrap().stdout).unwrap();
         report.split(' ').find(|word| word.starts_with("files:chunks/")).map(String::from)
     });
     assert!(f.run(&format!("give-up {partition} --yes")).contains("lost: the file b/k\n"));
     assert_eq!(f.paths(""), "b/kept");
+}
+
+#[test]
+fn doctor_names_an_object_of_which_one_part_is_gone() {
+    let f = Fixture::start(1, &[]);
+    f.wait(f.files.objects().create_bucket("b"));
+    let object = f.put_parts("b/k", &random(2 * PART_BYTES + 9));
+    let doctor = || String::from_utf8(f.command("doctor").output().unwrap().stdout).unwrap();
+    assert!(!doctor().contains("is gone"));
+    fs::remove_file(segments(&f.cluster.nodes[0]).remove(0)).unwrap();
+    find_damage(&f);
+    // Unlike the command, this leaves the object in the index.
+    let client = f.runtime.block_on(async { remote(&f.cluster.clients()) });
+    for part in f.wait(f.files.objects().parts(&object.file.version())) {
+        f.runtime
+            .block_on(client.give_up(FILE_CHUNKS_TABLE, part.id.0 as u32 % 32, false))
+            .unwrap();
+    }
+    let finding = "The data of 1 listed file is gone, so reads fail: \"b/k\".";
+    wait_for("the finding", TIMEOUT, || doctor().contains(finding).then_some(()));
 }

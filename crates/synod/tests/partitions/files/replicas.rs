@@ -91,6 +91,50 @@ fn a_file_with_much_damage_on_every_replica_is_repaired_and_not_given_up() {
     assert!(f.wait(f.files.get("a")) == contents);
 }
 
+/// Recovers the node with this index alone, and returns the list of losses.
+fn recover(f: &Fixture, index: usize) -> String {
+    let line = format!("recover --data n{} --discard-missing", index + 1);
+    let output = f.command(&line).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[test]
+fn doctor_finds_the_files_that_a_recovery_has_lost_and_its_remedy_removes_only_those() {
+    let mut f = Fixture::start(4, &[]);
+    // The last file has a block in each of two partitions.
+    let sizes = [20_000; 31].into_iter().chain([10, 65 * MIB]);
+    let paths =
+        Vec::from_iter(sizes.zip(0..).map(|(size, number)| {
+            f.wait(f.files.put(&format!("{number:02}"), vec![7; size])).path
+        }));
+    let doctor =
+        |f: &Fixture| String::from_utf8(f.command("doctor").output().unwrap().stdout).unwrap();
+    assert!(!doctor(&f).contains("is gone"));
+    f.cluster.nodes.iter_mut().for_each(Node::kill);
+    let has_index = |at: &usize| !recover(&f, *at).contains("no copy: files:index");
+    let survivor = (0..4).find(has_index).unwrap();
+    f.cluster.nodes[survivor].start();
+    f.cluster.nodes[survivor].wait_ready();
+    let is_readable = |path: &&String| {
+        wait_for("a read", TIMEOUT, || match f.runtime.block_on(f.files.get(path)) {
+            Err(FileError::MissingChunk(_)) => Some(false),
+            read => read.ok().map(|_| true),
+        })
+    };
+    let (kept, lost): (Vec<_>, Vec<_>) = paths.iter().partition(is_readable);
+    let finding =
+        format!("The data of {} listed files is gone, so reads fail: {:?}", lost.len(), lost[0]);
+    let report =
+        wait_for(&finding, TIMEOUT, || Some(doctor(&f)).filter(|all| all.contains(&finding)));
+    for partition in report.split([' ', ',', '.']).filter(|word| word.starts_with("files:chunks/"))
+    {
+        f.run(&format!("give-up {partition} --yes"));
+    }
+    assert_eq!(Vec::from_iter(f.paths("").split(' ')), kept);
+    assert!(!doctor(&f).contains("is gone"));
+}
+
 #[test]
 fn a_recovered_node_without_the_index_deletes_its_chunks() {
     let mut f = Fixture::start(4, &[]);
@@ -100,11 +144,8 @@ fn a_recovered_node_without_the_index_deletes_its_chunks() {
     let has_chunks = |node: &Node| !segments(node).is_empty();
     wait_for("the chunks", TIMEOUT, || f.cluster.nodes.iter().all(has_chunks).then_some(()));
     f.cluster.nodes.iter_mut().for_each(Node::kill);
-    let lacks_index = |at: &usize| {
-        let output = f.command(&format!("recover --data n{}", at + 1)).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        format!("{output:?}").contains("files:index")
-    };
+    let lacks_index =
+        |at: &usize| recover(&f, *at).contains("no copy: files:index/0, with all files");
     let survivor = (0..4).find(lacks_index).expect("the index has three replicas");
     let node = &mut f.cluster.nodes[survivor];
     assert!(has_chunks(node));
@@ -114,6 +155,13 @@ fn a_recovered_node_without_the_index_deletes_its_chunks() {
     assert_eq!(f.paths(""), "");
 }
 
+/// A backup reads every segment file.
+pub(super) fn find_damage(f: &Fixture) {
+    let output = f.command("backup create backups --stale").output().unwrap();
+    let is_named = String::from_utf8_lossy(&output.stderr).contains("damaged partitions");
+    assert!(is_named && output.status.code() == Some(1), "{output:?}");
+}
+
 #[test]
 fn giving_up_a_missing_block_names_and_removes_only_its_file() {
     let (f, kept) = (Fixture::start(1, &[]), random(50_000));
@@ -121,7 +169,7 @@ fn giving_up_a_missing_block_names_and_removes_only_its_file() {
     let segment = segments(&f.cluster.nodes[0]).remove(0);
     f.wait(f.files.put("kept", &kept));
     fs::remove_file(segment).unwrap();
-    f.run("backup create backups --stale");
+    find_damage(&f);
     let doctor = || String::from_utf8(f.command("doctor").output().unwrap().stdout).unwrap();
     let partition = wait_for("the finding", TIMEOUT, || {
         doctor().split(' ').find(|word| word.starts_with("files:chunks/")).map(String::from)
@@ -140,7 +188,7 @@ fn giving_up_finds_the_files_whose_chunks_the_partition_does_not_know() {
     let index = f.wait(f.files.put("lost", random(50_000))).id.0 % 32;
     fs::remove_file(segments(&f.cluster.nodes[0]).remove(0)).unwrap();
     while f.wait(f.files.put("kept", random(50_000))).id.0 % 32 != index {}
-    f.run("backup create backups --stale");
+    find_damage(&f);
     // Unlike the command, this leaves the file in the index, as the loss of a log's end does.
     let client = f.runtime.block_on(async { remote(&f.cluster.clients()) });
     wait_for("the loss", TIMEOUT, || {
