@@ -3,13 +3,16 @@
 mod tuning;
 
 use std::io::{self, Write};
+use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use synod::client::{EndpointStatus, Member, Remote};
 use synod::{ConsensusProtocol, NodeId};
 use synod_base::address::{self, host_and_port};
 use synod_base::version::{Build, cluster_format_in};
+use tokio::time::timeout;
 
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
@@ -17,6 +20,9 @@ use super::{Outcome, http, output};
 
 /// Longest metrics page that is read, in bytes.
 const MAX_METRICS_BYTES: usize = 4 * 1024 * 1024;
+
+/// How long an answer may take before the nodes are asked one by one.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Show the nodes of a cluster with their roles and resource usage
 #[derive(Args, Debug)]
@@ -45,27 +51,83 @@ impl Status {
     pub fn run(self) -> Outcome {
         block_on(async move {
             let cluster = self.cluster.connect()?;
-            let nodes = match cluster.member_list().await {
-                Ok((_, mut members)) => {
-                    // Behind a container's published port, a node is not reached at its advertised address.
-                    let given = address::endpoints(&self.cluster.endpoints);
-                    if let ([only], 1) = (&mut members[..], given.len()) {
-                        only.client_urls = given;
-                    }
-                    if !self.json {
-                        super::member::sort_for_terminal(&mut members);
-                    }
-                    nodes_of(members)
-                }
-                // Without a majority each node still speaks for itself.
-                Err(error) => {
-                    let failure = Failure::from(error);
-                    let nodes = configured(&self.cluster.endpoints);
-                    return self.show(&nodes, Some(failure)).await;
-                }
+            let listed = tokio::select! {
+                listed = cluster.member_list() => listed.map_err(Failure::from),
+                failure = self.lost_majority(&cluster) => Err(failure),
             };
-            self.show(&nodes, None).await
+            match listed {
+                Ok((_, members)) => self.show(&self.nodes_of(members), None).await,
+                // Without a majority each node still speaks for itself.
+                Err(failure) => self.show(&self.known_nodes(&cluster).await, Some(failure)).await,
+            }
         })
+    }
+
+    /// Returns only if so many voters are down that waiting for an election is pointless.
+    async fn lost_majority(&self, cluster: &Remote) -> Failure {
+        tokio::time::sleep(PATIENCE).await;
+        let nodes = self.known_nodes(cluster).await;
+        let answers = join_all(nodes.iter().map(|node| self.ask(node))).await;
+        let (mut voter_count, mut down_count, mut has_leader) = (0, 0, false);
+        for (node, answer) in nodes.iter().zip(answers) {
+            let answer = answer.ok().flatten();
+            has_leader |=
+                answer.as_ref().is_some_and(|answer| answer.status.leader != NodeId::NONE);
+            if node.member.as_ref().is_some_and(|member| !member.is_learner) {
+                voter_count += 1;
+                // In a new cluster, nobody has an endpoint before the first election.
+                down_count += usize::from(answer.is_none() && !node.endpoint.is_empty());
+            }
+        }
+        if has_leader || down_count == 0 || 2 * down_count < voter_count {
+            return std::future::pending().await;
+        }
+        Failure::Failed(format!(
+            "the cluster has no leader, and {down_count} of its {voter_count} voters do not answer; \
+             run `synod doctor`"
+        ))
+    }
+
+    /// The members that a node knows of without a leader, or else the given endpoints.
+    async fn known_nodes(&self, cluster: &Remote) -> Vec<Node> {
+        let configured = configured(&self.cluster.endpoints);
+        let Ok(Ok((header, members))) = timeout(PATIENCE, cluster.known_members()).await else {
+            return configured;
+        };
+        let mut nodes = self.nodes_of(members);
+        // The node that has answered may not be reachable at its advertised address, or not have one yet.
+        if let [given] = &configured[..] {
+            let has_answered = |node: &&mut Node| node.member.iter().any(|m| m.id == header.member);
+            nodes
+                .iter_mut()
+                .filter(has_answered)
+                .for_each(|node| node.endpoint.clone_from(&given.endpoint));
+        }
+        nodes
+    }
+
+    fn nodes_of(&self, mut members: Vec<Member>) -> Vec<Node> {
+        // Behind a container's published port, a node is not reached at its advertised address.
+        let given = address::endpoints(&self.cluster.endpoints);
+        if let ([only], 1) = (&mut members[..], given.len()) {
+            only.client_urls = given;
+        }
+        if !self.json {
+            super::member::sort_for_terminal(&mut members);
+        }
+        let node = |member: Member| {
+            let endpoint = member.client_urls.first().cloned();
+            Node { endpoint: endpoint.unwrap_or_default(), member: Some(member) }
+        };
+        members.into_iter().map(node).collect()
+    }
+
+    async fn ask(&self, node: &Node) -> Result<Option<Answer>, Failure> {
+        if node.endpoint.is_empty() {
+            return Ok(None);
+        }
+        let remote = self.cluster.connect_to(std::slice::from_ref(&node.endpoint))?;
+        Ok(ask(&remote, &node.endpoint, &self.cluster).await)
     }
 
     /// Prints the table; fails with `failure` if there was one, or if no node answers.
@@ -76,14 +138,9 @@ impl Status {
         };
         let mut rows = vec![Vec::from_iter(heading.into_iter().map(str::to_owned))];
         let mut any = false;
-        for node in nodes {
-            let answer = match node.endpoint.as_str() {
-                "" => None,
-                endpoint => {
-                    let remote = self.cluster.connect_to(&[endpoint.to_owned()])?;
-                    ask(&remote, endpoint, &self.cluster).await
-                }
-            };
+        let answers = join_all(nodes.iter().map(|node| self.ask(node))).await;
+        for (node, answer) in nodes.iter().zip(answers) {
+            let answer = answer?;
             any |= answer.is_some();
             if self.json {
                 output::print_objects([self.object(node, answer.as_ref())])?;
@@ -168,7 +225,7 @@ async fn ask(remote: &Remote, endpoint: &str, cluster: &Cluster) -> Option<Answe
     let status = remote.endpoint_status(0).await.ok()?;
     let access = cluster.access.read().ok()?;
     let page = http::get(endpoint, "/metrics", &access, MAX_METRICS_BYTES);
-    let page = tokio::time::timeout(cluster.timeout, page).await.ok().flatten();
+    let page = timeout(cluster.timeout, page).await.ok().flatten();
     let metrics = page.map(|(_, page)| String::from_utf8_lossy(&page).into_owned());
     Some(Answer { status, metrics })
 }
@@ -222,16 +279,6 @@ fn role(status: &EndpointStatus) -> &'static str {
         NodeId::NONE => "no leader",
         _ => "follower",
     }
-}
-
-fn nodes_of(members: Vec<Member>) -> Vec<Node> {
-    members
-        .into_iter()
-        .map(|member| {
-            let endpoint = member.client_urls.first().cloned();
-            Node { endpoint: endpoint.unwrap_or_default(), member: Some(member) }
-        })
-        .collect()
 }
 
 fn configured(endpoints: &[String]) -> Vec<Node> {

@@ -133,9 +133,9 @@ fn no_leader(nodes: &[NodeDiagnostics]) -> Finding {
     let what = "The cluster has no leader and cannot accept writes.";
     let (all, up) = (voters(nodes).count(), voters(nodes).filter(|n| n.pages.is_ok()).count());
     let needed = all / 2 + 1;
-    let start = "Start the members that are down. If a majority is permanently lost, run `synod \
-        backups create --stale` against a running member and create a new cluster with `synod \
-        backups restore`.";
+    let start = "Start the members that are down. If a majority is permanently lost, save what is \
+        left with `synod backups create --stale`, stop the survivors, and run `synod recover` with \
+        the data directories of all of them.";
     match all {
         0 => {
             let failures: String = nodes.iter().filter_map(connection_failures).collect();

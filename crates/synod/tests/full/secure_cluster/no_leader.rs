@@ -1,15 +1,18 @@
 //! Logins at the survivor of a cluster that has lost its majority.
 
+use std::time::{Duration, Instant};
+
 use synod_testkit::{TIMEOUT, wait_for};
 use tempfile::TempDir;
 
 use super::nodes::{assert_refused, cluster, run, run_anonymously, succeed};
 
 #[test]
-fn root_can_diagnose_and_back_up_the_survivor_also_after_its_restart() {
+fn root_can_diagnose_back_up_and_recover_the_survivor_also_after_its_restart() {
     let folder = TempDir::new().unwrap();
     let [mut survivor, mut second, mut third] = cluster(folder.path(), "");
     succeed(&survivor, "put greeting hello");
+    succeed(&survivor, "tables create rows");
     second.kill();
     third.kill();
     for restarts in [false, true] {
@@ -21,6 +24,22 @@ fn root_can_diagnose_and_back_up_the_survivor_also_after_its_restart() {
             let report = String::from_utf8(run(&survivor, "doctor").stdout).unwrap();
             ["n2", "n3"].iter().all(|name| report.contains(name)).then_some(())
         });
+        // A command that waited for a leader would take this long.
+        let started = Instant::now();
+        let [status, doctor] =
+            ["status", "doctor"].map(|command| run(&survivor, &format!("{command} --timeout 60s")));
+        assert!(started.elapsed() < Duration::from_secs(60), "{status:?} {doctor:?}");
+        assert_refused(&status, "2 of its 3 voters do not answer");
+        let (table, report) = (String::from_utf8(status.stdout).unwrap(), doctor.stdout);
+        for (name, role) in
+            [("n1", "no leader"), ("n2", "does not answer"), ("n3", "does not answer")]
+        {
+            assert!(
+                table.lines().any(|row| row.starts_with(name) && row.contains(role)),
+                "{table}"
+            );
+        }
+        assert!(String::from_utf8(report).unwrap().contains("`synod recover`"));
         assert_eq!(succeed(&survivor, "get greeting --serializable"), "greeting\nhello\n");
         succeed(
             &survivor,
@@ -32,4 +51,10 @@ fn root_can_diagnose_and_back_up_the_survivor_also_after_its_restart() {
         );
         assert_refused(&guess, "synod: ");
     }
+    survivor.kill();
+    synod_testkit::succeed(&["recover", "--data", survivor.data().to_str().unwrap()]);
+    survivor.start();
+    survivor.wait_ready();
+    assert_eq!(succeed(&survivor, "get greeting"), "greeting\nhello\n");
+    succeed(&survivor, "put greeting again");
 }
