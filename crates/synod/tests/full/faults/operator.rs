@@ -1,4 +1,8 @@
 //! The operator's commands under the workloads' writes: to their end, interrupted, repeated, and with a node
 //! restarted meanwhile.
 
+mod attempt;
 mod backups;
+mod lost_members;
+mod recovery;
+mod snapshots;
