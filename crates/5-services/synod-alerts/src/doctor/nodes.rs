@@ -17,7 +17,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
     }
     for node in nodes {
         match &node.pages {
-            Err(reason) => found.push(down(node, reason)),
+            Err(reason) => found.push(down(node, reason, has_leader)),
             Ok(pages @ [_, scrape]) => {
                 let name = name(node);
                 if has_leader && !node.has_leader() {
@@ -162,7 +162,7 @@ fn connection_failures(node: &NodeDiagnostics) -> Option<String> {
         .then(|| format!(" Connections from {} to {} have failed.", name(node), members.join(", ")))
 }
 
-fn down(node: &NodeDiagnostics, reason: &str) -> Finding {
+fn down(node: &NodeDiagnostics, reason: &str, has_leader: bool) -> Finding {
     let (name, endpoint) = (name(node), &node.endpoint);
     let Some(member) = &node.member else {
         let advice = "Start the node (`synod up` starts one on this machine), or specify another \
@@ -178,7 +178,10 @@ fn down(node: &NodeDiagnostics, reason: &str) -> Finding {
         "" => format!("Member {name} was added but has never started."),
         _ => format!("{name} is unreachable at {endpoint}: {reason}."),
     };
-    let remove = format!("If it is permanently lost, run `synod members remove {}`.", member.id);
+    let remove = match has_leader {
+        true => format!("If it is permanently lost, run `synod members remove {}`.", member.id),
+        false => "It cannot be removed while the cluster has no leader.".into(),
+    };
     problem(what, format!("Start it, or check its log to see why it stopped. {remove}"))
 }
 

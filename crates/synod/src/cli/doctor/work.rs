@@ -35,7 +35,7 @@ pub(super) async fn examine(cluster: &Cluster, all: &mut Diagnostics) -> Outcome
     let (view, routers, dead_tasks, board) = tokio::join!(
         within(cluster.timeout, view),
         within(cluster.timeout, routers),
-        dead_tasks(&kv, cluster.timeout),
+        dead_tasks(&kv, cluster.timeout, has_leader),
         alerts::board(&endpoints, &access, cluster.timeout),
     );
     if let Some(view) = all.record_error("services", view) {
@@ -72,8 +72,12 @@ async fn stuck_drains(
     Ok(stuck_drains)
 }
 
-/// Counts the dead tasks of each queue.
-async fn dead_tasks(kv: &Remote, timeout: Duration) -> Result<Vec<(String, u64)>, String> {
+/// Counts the dead tasks of each queue. Those in partitions can be counted only with a leader.
+async fn dead_tasks(
+    kv: &Remote,
+    timeout: Duration,
+    has_leader: bool,
+) -> Result<Vec<(String, u64)>, String> {
     let first = |range| {
         let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
         within(timeout, kv.range(request, Consistency::Serializable))
@@ -84,7 +88,9 @@ async fn dead_tasks(kv: &Remote, timeout: Duration) -> Result<Vec<(String, u64)>
         let dead = first(KeyRange::prefix(format!("{TASKS_PREFIX}{name}/dead/"))).await?.1.count;
         let partitions = first(KeyRange::one(format!("{TASKS_PREFIX}{name}/partitions"))).await?.1;
         let dead = match Queue::new(kv, &name) {
-            Ok(own) if partitions.count > 0 => within(timeout, own.counts()).await?.dead,
+            Ok(own) if has_leader && partitions.count > 0 => {
+                within(timeout, own.counts()).await?.dead
+            }
             _ => dead.unsigned_abs(),
         };
         if dead > 0 {

@@ -13,6 +13,7 @@ fn root_can_diagnose_back_up_and_recover_the_survivor_also_after_its_restart() {
     let [mut survivor, mut second, mut third] = cluster(folder.path(), "");
     succeed(&survivor, "put greeting hello");
     succeed(&survivor, "tables create rows");
+    succeed(&survivor, "tasks partitions mails 2");
     second.kill();
     third.kill();
     for restarts in [false, true] {
@@ -22,7 +23,7 @@ fn root_can_diagnose_back_up_and_recover_the_survivor_also_after_its_restart() {
         }
         wait_for("doctor to name the lost members", TIMEOUT, || {
             let report = String::from_utf8(run(&survivor, "doctor").stdout).unwrap();
-            ["n2", "n3"].iter().all(|name| report.contains(name)).then_some(())
+            ["n2", "n3", "has no leader"].iter().all(|words| report.contains(words)).then_some(())
         });
         // A command that waited for a leader would take this long.
         let started = Instant::now();
@@ -39,7 +40,11 @@ fn root_can_diagnose_back_up_and_recover_the_survivor_also_after_its_restart() {
                 "{table}"
             );
         }
-        assert!(String::from_utf8(report).unwrap().contains("`synod recover`"));
+        let report = String::from_utf8(report).unwrap();
+        assert!(
+            report.contains("`synod recover`") && !report.contains("members remove"),
+            "{report}"
+        );
         assert_eq!(succeed(&survivor, "get greeting --serializable"), "greeting\nhello\n");
         succeed(
             &survivor,
