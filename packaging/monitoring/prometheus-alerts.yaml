@@ -146,6 +146,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has missed two scheduled backups"
           description: The nodes' logs say why the backups fail.
+      - alert: SynodContinuousBackupStalled
+        expr: min by (job) (synod_backup_cut_age_seconds) > 120
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.job }} has no recent moment to restore"
+          description: Later writes would be lost with the cluster. Run synod doctor.
       - alert: SynodDeliveryStalled
         expr: synod_outbox_max_lag_seconds > 30 or synod_outbox_max_backlog_bytes > 32 * 2 ^ 20
         labels: {severity: warning}

@@ -11,6 +11,7 @@ use synod_base::{
 use thiserror::Error;
 
 use crate::key_feed::ReadKeyChanges;
+use crate::logs::LogCall;
 use crate::member::Member;
 use crate::repair::RepairCall;
 
@@ -80,6 +81,8 @@ pub enum Call {
     Progress,
     /// Answers with an encoded `u64`: how many more bytes the node's partitions may take. Since format 5.
     Room,
+    /// Concerns the logs of all groups on the node. Since format 6.
+    Logs(LogCall),
 }
 
 /// Whether a partition's table is deleted but kept. It then serves no reads or writes, even to a node whose
@@ -308,7 +311,7 @@ wire!(enum Call {
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
     7 => Backup { backup, call }, 8 => PreferredLeaders, 80 => KeyChanges(read),
     45 => Quarantines, 46 => Repair { group, call },
-    70 => Progress, 9 => Room,
+    70 => Progress, 9 => Room, 100 => Logs(call),
 });
 wire!(struct VoterProgress { node, durable, lag_ms });
 wire!(enum BackupCall {

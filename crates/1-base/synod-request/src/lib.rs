@@ -8,6 +8,8 @@ pub mod files;
 pub mod groups;
 pub mod key_feed;
 pub mod kv;
+#[doc(hidden)]
+pub mod logs;
 pub mod member;
 pub mod objects;
 pub mod repair;

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use synod_base::{GroupId, NodeId};
+use synod_base::NodeId;
+pub use synod_request::logs::COORDINATION;
 
 use crate::partition::Kind;
-
-/// The group that holds the coordination state. All partitions have higher IDs.
-pub const COORDINATION: GroupId = GroupId(1);
 
 /// The settings of a [`PartitionHost`](crate::PartitionHost).
 #[derive(Clone, Copy, Debug)]

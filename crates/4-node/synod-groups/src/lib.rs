@@ -26,6 +26,7 @@ mod peer_reads;
 mod peers;
 mod readers;
 mod record;
+mod replay;
 mod replica;
 mod restore;
 mod round;
@@ -56,6 +57,7 @@ pub use partition::{
 };
 pub use peer_reads::PeerRead;
 pub use readers::{Reader, Readers};
+pub use replay::PartitionReplay;
 pub use restore::{ReplicaRestore, RestoredGroup, first_id_at};
 pub use transfer_rate::TransferRate;
 pub use view::Storage;

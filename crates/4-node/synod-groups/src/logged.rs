@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_base::{GroupId, LogStart};
+use synod_base::{Entry, GroupId, LogIndex, LogStart};
 use synod_storage::wal::{LogRecord, RecoveredGroup};
 
 use crate::host::term_at;
@@ -61,6 +61,14 @@ impl Logged {
         self.logs
             .get(&group)
             .is_some_and(|log| applied.index > log.committed.unwrap_or(log.start.index))
+    }
+
+    /// The entries that follow this index without a gap.
+    pub(crate) fn entries_after(&self, group: GroupId, index: LogIndex) -> &[Entry] {
+        let entries = self.logs.get(&group).map_or(&[][..], |log| &log.entries);
+        let first = entries.first().map_or(0, |entry| entry.index.0);
+        let skipped = (index.0 + 1).checked_sub(first);
+        skipped.and_then(|count| entries.get(count as usize..)).unwrap_or_default()
     }
 
     pub(crate) fn on_truncation(&mut self, interval_bytes: usize) {

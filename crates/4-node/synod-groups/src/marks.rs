@@ -13,6 +13,8 @@ pub struct Marks {
     postponed: u32,
     /// The match index of the slowest follower, and when it last grew.
     slowest: (LogIndex, Instant),
+    /// Where the last truncations would have ended without a backup, oldest first.
+    without_backup: [LogIndex; MARKS_FOR_BACKUP],
 }
 
 impl Marks {
@@ -67,7 +69,18 @@ impl Marks {
             }
         }
     }
+
+    /// Lowers a truncation index for a continuous backup that needs the entries after `needed_after`. The
+    /// backup slows no write, so it loses its entries after a few marks.
+    pub fn keep_for_backup(&mut self, index: LogIndex, needed_after: Option<LogIndex>) -> LogIndex {
+        let oldest = std::mem::replace(&mut self.without_backup[0], index);
+        self.without_backup.rotate_left(1);
+        needed_after.map_or(index, |needed| needed.max(oldest).min(index))
+    }
 }
+
+/// For how many further marks the log is kept for a backup.
+const MARKS_FOR_BACKUP: usize = 6;
 
 /// For how many marks the log is kept for a follower that lags or is receiving a snapshot.
 const MAX_POSTPONED: u32 = 14;
@@ -91,6 +104,16 @@ mod tests {
         assert_eq!(marks.truncation_index(std::iter::empty()), LogIndex(100));
         marks.set(LogIndex(200));
         assert_eq!(marks.truncation_index([LogIndex(200)].into_iter()), LogIndex(100));
+    }
+
+    #[test]
+    fn a_backup_keeps_its_entries_for_a_limited_number_of_marks() {
+        let mut marks = Marks::default();
+        let kept =
+            (1..=8).map(|mark| marks.keep_for_backup(LogIndex(100 * mark), Some(LogIndex(7))));
+        assert_eq!(Vec::from_iter(kept.map(|index| index.0)), [7, 7, 7, 7, 7, 7, 100, 200]);
+        assert_eq!(marks.keep_for_backup(LogIndex(900), Some(LogIndex(950))), LogIndex(900));
+        assert_eq!(marks.keep_for_backup(LogIndex(1000), None), LogIndex(1000));
     }
 
     #[test]

@@ -59,6 +59,11 @@ impl Record {
         load(engine, RECORDS, |input| Ok((GroupId::take(input)?, Record::decode(input)?)))
     }
 
+    /// Only for an engine that no node has served from.
+    pub fn delete(group: GroupId, batch: &mut WriteBatch) {
+        batch.delete(Space::Data, key(RECORDS, u64::from(group.0)));
+    }
+
     fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
         match input.u8("Record")? {
             REPLICA_WITHOUT_KIND => Ok(Record::Replica(ReplicaRecord {

@@ -17,7 +17,7 @@ use synod_storage::files::{FileSet, file_count};
 use crate::host::INITIAL_POSITION;
 use crate::kinds::{self, KINDS};
 use crate::partition::{ApplyError, OpenContext};
-use crate::record::{ReplicaRecord, StatePrefix};
+use crate::record::{Record, ReplicaRecord, StatePrefix};
 use crate::view::Storage;
 
 /// A group of the new cluster. It must be the same on every node.
@@ -45,6 +45,30 @@ impl ReplicaRestore {
         self.storage.receive(prefix_of(group), pairs, WriteBatch::default())
     }
 
+    /// Removes the records of a replay, or of an interrupted restore of its states. Call it before a node
+    /// starts on the engine.
+    pub fn forget_records(engine: &dyn Engine) -> Result<(), EngineError> {
+        let mut batch = WriteBatch::default();
+        for (group, _) in Record::load_all(engine)? {
+            Record::delete(group, &mut batch);
+        }
+        engine.write(batch)
+    }
+
+    /// Takes a state that a replay has left, in place of [`ReplicaRestore::add`].
+    pub fn adopt(&self, group: GroupId) -> Result<(), EngineError> {
+        let prefix = prefix_of(group);
+        FileSet::open(self.storage.files.clone(), prefix.0, &self.storage.scope(prefix))?;
+        if self.storage.has_damaged_files(prefix) { Err(incomplete(group)) } else { Ok(()) }
+    }
+
+    /// Has the node delete a state that a replay has left, and that is placed on other members.
+    pub fn abandon(&self, group: GroupId) -> Result<(), EngineError> {
+        let mut batch = WriteBatch::default();
+        prefix_of(group).mark_garbage(&mut batch);
+        self.storage.engine.write(batch)
+    }
+
     /// For a partition of chunks: drops its complete files from memory, and returns their number.
     pub fn forget_complete_files(&self, group: GroupId) -> Result<u64, EngineError> {
         let prefix = prefix_of(group);
@@ -62,7 +86,7 @@ impl ReplicaRestore {
         let (group, prefix) = (restored.group, prefix_of(restored.group));
         let complete_count = forgotten_count + self.forget_complete_files(group)?;
         if complete_count != file_count(&self.storage.scope(prefix))? {
-            return Err(incomplete(group));
+            return Err(incomplete(group).into());
         }
         let mut batch = WriteBatch::default();
         restored.into_record(prefix, position).save(group, &mut batch);
@@ -101,7 +125,7 @@ impl ReplicaRestore {
         let open = kinds::find(KINDS, kind).ok_or_else(unknown)?.open;
         let applied = state.clone().unwrap_or(initial);
         if !self.storage.finish_receiving(prefix)? {
-            return Err(incomplete(group));
+            return Err(incomplete(group).into());
         }
         let scope = Arc::new(self.storage.scope(prefix));
         let files = FileSet::open(self.storage.files.clone(), prefix.0, &*scope)?;
@@ -137,8 +161,8 @@ impl RestoredGroup {
     }
 }
 
-fn incomplete(group: GroupId) -> ApplyError {
-    EngineError::Damaged(format!("group {group} lacks a part of its files")).into()
+pub(crate) fn incomplete(group: GroupId) -> EngineError {
+    EngineError::Damaged(format!("group {group} lacks a part of its files"))
 }
 
 /// Counts microseconds from 2026. No cluster issues a million revisions or tokens per second over its whole
@@ -150,7 +174,7 @@ pub fn first_id_at(time_seconds: u64) -> u64 {
 }
 
 /// A running host allocates only numbers above 2^32.
-fn prefix_of(group: GroupId) -> StatePrefix {
+pub(crate) fn prefix_of(group: GroupId) -> StatePrefix {
     StatePrefix(u64::from(group.0))
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct Throttle {
     unlogged_bytes: usize,
     /// The storage engine lags, so followers accept no large entries either.
     pub is_storage_behind: bool,
+    /// A backup is taking a cut, so nothing passes.
+    pub is_closed: bool,
     /// The bytes per second at which a follower can still catch up.
     pub max_rates: BTreeMap<GroupId, u64>,
     /// When everything so far would have passed at those rates.
@@ -56,14 +58,15 @@ impl Throttle {
     fn is_open(&self) -> bool {
         let limit =
             if self.now < self.shared_until { MAX_SHARED_BYTES } else { MAX_UNSYNCED_BYTES };
-        !self.is_storage_behind && self.unsynced_bytes < limit
+        !self.is_closed && !self.is_storage_behind && self.unsynced_bytes < limit
     }
 
     /// Whether a group may propose an entry of this size now.
     pub fn admit(&mut self, group: GroupId, bytes: usize) -> bool {
         let rate = self.max_rates.get(&group).copied();
         let is_too_fast = rate.is_some() && self.paced_until > self.now + BURST;
-        if (is_too_fast || !self.is_open()) && self.trickle_bytes + bytes > SMALL_BYTES {
+        let may_trickle = !self.is_closed && self.trickle_bytes + bytes <= SMALL_BYTES;
+        if (is_too_fast || !self.is_open()) && !may_trickle {
             if is_too_fast {
                 self.paused.insert(group);
             } else if !self.waiting.contains(&group) {

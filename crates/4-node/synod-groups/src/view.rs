@@ -86,6 +86,18 @@ impl Storage {
         self.engine.write(batch)
     }
 
+    /// Deletes a state at once. Its files go with the next sync.
+    pub(crate) fn delete_state(&self, prefix: StatePrefix) -> Result<(), EngineError> {
+        self.files.discard(prefix.0);
+        let mut next = Some(prefix.start());
+        while let Some(from) = next {
+            let mut batch = WriteBatch::default();
+            next = prefix.delete_some(&from, &*self.engine, &mut batch)?;
+            self.engine.write(batch)?;
+        }
+        Ok(())
+    }
+
     /// Returns whether the received state has all its files. They are durable afterwards.
     pub(crate) fn finish_receiving(&self, prefix: StatePrefix) -> Result<bool, EngineError> {
         self.files.finish_receiving(prefix.0, &self.scope(prefix))

@@ -1,4 +1,5 @@
-//! Applies committed entries. This is the only place where the replicated state changes.
+//! Applies committed entries. This is the only place where a node's replicated state changes. `replay.rs` must
+//! make the same changes to a backup.
 //!
 //! Entries are applied in order, each once. An entry that the engine already holds (after a restart or a
 //! snapshot) is skipped. A payload that does not decode stops the replica, because no other replica could
@@ -6,8 +7,8 @@
 
 use synod_base::{Entry, EntryKind, Instant, LogStart, ProposalId, Wire};
 use synod_state::Machine;
-use synod_state::auth::{AuthCommand, AuthRefusal, Identity};
-use synod_state::kv::Command;
+use synod_state::auth::{Auth, AuthCommand, AuthRefusal, Identity};
+use synod_state::kv::{Command, Kv};
 
 use crate::effects::StopReason;
 use crate::item::{self, Item};
@@ -66,12 +67,7 @@ impl Node {
         who: &Identity,
         command: &Command,
     ) {
-        match self.state.auth.check_command(who, command, &self.state.kv) {
-            Ok(())
-                if self.state.kv.is_following() && !matches!(command, Command::Compact { .. }) =>
-            {
-                self.refuse_command(now, id, command, AuthRefusal::Following);
-            }
+        match check_command(&self.state.auth, &self.state.kv, who, command) {
             Ok(()) => self.apply_command(now, id, command),
             Err(refusal) => self.refuse_command(now, id, command, refusal),
         }
@@ -149,5 +145,19 @@ impl Node {
 
     pub(crate) fn stop_on_entry(&mut self, entry: &Entry, error: &synod_base::DecodeError) {
         self.stop(StopReason::DamagedEntry(format!("entry {}: {error}", entry.index)));
+    }
+}
+
+/// Decides whether a committed command takes effect.
+pub(crate) fn check_command(
+    auth: &Auth,
+    kv: &Kv,
+    who: &Identity,
+    command: &Command,
+) -> Result<(), AuthRefusal> {
+    auth.check_command(who, command, kv)?;
+    match kv.is_following() && !matches!(command, Command::Compact { .. }) {
+        true => Err(AuthRefusal::Following),
+        false => Ok(()),
     }
 }

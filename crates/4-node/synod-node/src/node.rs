@@ -474,6 +474,9 @@ impl Node {
         if self.io.stopped.is_none() {
             self.compare_clocks(now);
         }
+        if self.groups.serve_log_calls(now, &*self.consensus.core, &self.state.applied.membership) {
+            self.wake_coordination();
+        }
         if self.io.stopped.is_none() {
             match self.is_installing() {
                 true => self.run_while_installing(now),

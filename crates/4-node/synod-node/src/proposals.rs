@@ -203,7 +203,9 @@ impl Node {
             return;
         }
         if self.consensus.view.role == Role::Leader {
-            self.propose_here();
+            if !self.groups.is_paused() {
+                self.propose_here();
+            }
         } else if self.consensus.view.leader != NodeId::NONE
             && self.consensus.view.leader != self.config.node
         {

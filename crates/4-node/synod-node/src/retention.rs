@@ -79,7 +79,8 @@ impl Node {
         let mut needed = self.needed_after_snapshot();
         let followers = self.consensus.core.progress().into_iter();
         needed.extend(followers.filter(|p| self.is_alive(p.node)).map(|p| p.matched));
-        self.consensus.marks.truncation_index(needed.into_iter())
+        let index = self.consensus.marks.truncation_index(needed.into_iter());
+        self.consensus.marks.keep_for_backup(index, self.groups.coordination_needed_after())
     }
 
     fn persist_engine(&mut self, truncate_at: Option<LogIndex>, effects: &mut Effects) {
@@ -107,8 +108,8 @@ impl Node {
     }
 
     /// How far the log can be truncated once the engine is durable at `applied`: by three quarters,
-    /// except for entries that a live follower needs, unless the log is far over its limit. That follower
-    /// would need a snapshot, and under load lag again afterwards. `None` if the gain is not worth an
+    /// except for entries that a live follower or a backup needs, unless the log is far over its limit. That
+    /// follower would need a snapshot, and under load lag again afterwards. `None` if the gain is not worth an
     /// engine sync.
     fn truncation_index(&self, applied: LogIndex) -> Option<LogIndex> {
         let first = self.consensus.log_start.0;
@@ -119,7 +120,8 @@ impl Node {
         if bytes <= limit.saturating_mul(LAGGING_LOG_LIMITS) {
             let progress = self.consensus.core.progress();
             let alive = progress.iter().filter(|p| self.is_alive(p.node)).map(|p| p.matched);
-            let reachable = alive.filter(|matched| *matched >= self.consensus.log_start);
+            let readers = alive.chain(self.groups.coordination_needed_after());
+            let reachable = readers.filter(|matched| *matched >= self.consensus.log_start);
             upto = reachable.map(|index| index.0).fold(upto, u64::min);
         }
         if bytes <= limit.saturating_mul(INSTALLING_LOG_LIMITS) {

@@ -51,6 +51,8 @@ pub use reconciler::{
 };
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use restore::RestoredCatalog;
+#[doc(hidden)]
+pub use router::CatalogGroups;
 pub use router::{
     Capture, CapturedPartition, ConfigEdit, NewTopic, QuarantinedReplica, Router, Section,
     StoredConfigs, TopicCatalog, TopicConfig,

@@ -12,6 +12,7 @@ use std::time::UNIX_EPOCH;
 use synod_base::Revision;
 use synod_base::checksum::crc32c;
 use synod_client::Kv;
+use synod_recovery::CHAIN_KEY;
 use synod_state::kv::Change;
 
 use crate::error::BackupError;
@@ -44,7 +45,7 @@ pub async fn end_series_if_copied(
         let change = Change::new().if_unchanged(KEY, revision);
         let change = if is_copy {
             // The other members record theirs again, and so do not end the new series too.
-            change.put(KEY, own).put(HISTORY_KEY, String::new())
+            change.put(KEY, own).put(HISTORY_KEY, String::new()).delete(CHAIN_KEY)
         } else {
             let others = Vec::from_iter(text.lines().take(MAX_MEMBERS)).join("\n");
             change.put(KEY, format!("{own}\n{others}"))

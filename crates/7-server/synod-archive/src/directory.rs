@@ -19,11 +19,14 @@ struct PartFile {
 }
 
 impl Folder for Directory {
-    fn list(&self) -> io::Result<Vec<(String, u64)>> {
+    fn list_after(&self, after: &str) -> io::Result<Vec<(String, u64)>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.0)? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
+            if name.as_str() <= after {
+                continue;
+            }
             match fs::metadata(entry.path()) {
                 Ok(file) => files.extend(file.is_file().then_some((name, file.len()))),
                 // It was deleted or renamed meanwhile.

@@ -5,6 +5,8 @@ use std::io;
 use synod_tables::TableError;
 use thiserror::Error;
 
+use crate::name::rfc3339;
+
 /// A failed operation on a backup. It has left no backup file behind.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -52,6 +54,20 @@ pub enum BackupError {
          backup stores its data again"
     )]
     DamagedPiece(String),
+    #[error("there is no continuous backup; the nodes write one with --recovery-window")]
+    NotContinuous,
+    /// Has the first moment that can be restored, in milliseconds since 1970.
+    #[error("{}", match .0 {
+        Some(first_ms) => format!("the earliest time that can be restored is {}", rfc3339(*first_ms)),
+        None => "no time can be restored yet, because the first base is not finished".into(),
+    })]
+    TooEarly(Option<u64>),
+    /// A file of a continuous backup is missing or damaged.
+    #[error("{what}; {}", match .last_ms {
+        Some(last_ms) => format!("the last reachable time before that is {}", rfc3339(*last_ms)),
+        None => "no earlier time can be restored".into(),
+    })]
+    Unreachable { what: String, last_ms: Option<u64> },
 }
 
 impl From<TableError> for BackupError {

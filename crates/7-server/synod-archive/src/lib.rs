@@ -5,10 +5,12 @@
 //! produces the stream and restores data directories. Reading and writing block.
 //!
 //! An `envelope` around the file adds `encryption`, or makes it `incremental`. The `history` of a
-//! location's `owner` tells `retention` which backups it may delete.
+//! location's `owner` tells `retention` which backups it may delete. `continuous` has the files
+//! that lead from a backup to any later moment.
 
 mod attempts;
 mod claims;
+mod continuous;
 mod copies;
 mod directory;
 mod download;
@@ -28,6 +30,7 @@ mod rows;
 mod tests;
 
 pub use claims::{Claim, Claims};
+pub use continuous::{ChainStore, Chains, Choice, Restorable};
 pub use copies::end_series_if_copied;
 pub use download::{BACKUP_PATH, BackupRequest, Download, Message};
 pub use encryption::{BackupKey, KeyId};

@@ -234,7 +234,7 @@ pub(crate) fn delete(folder: &dyn Folder, name: &str) -> io::Result<()> {
     }
 }
 
-fn open_folder(location: &str) -> io::Result<Arc<dyn Folder>> {
+pub(crate) fn open_folder(location: &str) -> io::Result<Arc<dyn Folder>> {
     match location.split_once("://") {
         Some(("s3", _)) => Ok(open_bucket_folder(location)?.into()),
         None if !location.is_empty() => Ok(Arc::new(Directory(location.into()))),

@@ -64,6 +64,12 @@ fn time_text(time_ms: u64) -> String {
     format!("{date}T{time}.{:03}Z", since_1970.subsec_millis())
 }
 
+/// `2026-12-27T13:04:05.123Z`.
+pub(crate) fn rfc3339(time_ms: u64) -> String {
+    let text = time_text(time_ms);
+    format!("{}-{}-{}:{}:{}", &text[..4], &text[4..6], &text[6..11], &text[11..13], &text[13..])
+}
+
 pub(crate) fn stamp(name: &str) -> Option<Stamp> {
     Some(Stamp { digits: name.split_once('Z')?.0.replace(['T', '.'], "").parse().ok()? })
 }

@@ -179,7 +179,8 @@ impl Location {
             pruned.add_damaged(self.path_of(name), error);
             false
         });
-        for name in expired {
+        let bases = self.backups_of_bases()?;
+        for name in expired.into_iter().filter(|name| !bases.contains(*name)) {
             delete(&*self.folder, name)?;
             let path = self.path_of(name);
             pruned.damaged.retain(|(damaged, _)| *damaged != path);

@@ -110,6 +110,9 @@ pub enum FolderError {
          replace the member. {REJOIN_ADVICE}"
     )]
     LostIdentity { path: PathBuf },
+    /// It follows a continuous backup, or its promotion was interrupted.
+    #[error("data directory {path} is a standby; run `synod backups promote --data {path}` first")]
+    Standby { path: PathBuf },
     /// Written by a newer Synod.
     #[error(
         "data directory {path} has format version {found}, but this release supports only up to \

@@ -29,8 +29,6 @@ mod threads;
 mod timed_engine;
 mod worker;
 
-#[doc(hidden)]
-pub use backup::SourceSnapshot;
 pub use backup::{
     BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedKey,
     ExtractedKeys, ExtractedTopic, HashCheck, RecoverError, RestoreFailure, RestoreOptions,
@@ -38,6 +36,8 @@ pub use backup::{
     extract_redis_keys, recover, recover_for, restore, restore_backup, restore_with, save_snapshot,
     snapshot_status,
 };
+#[doc(hidden)]
+pub use backup::{Promotion, SourceSnapshot, Standby, StandbyStatus, restore_moment, write_moment};
 #[doc(hidden)]
 pub use config::flags;
 pub use config::{Builder, ConfigError, settings};

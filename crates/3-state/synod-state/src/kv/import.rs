@@ -61,10 +61,10 @@ pub struct Imported {
 }
 
 impl<'a> KvImport<'a> {
-    /// Refuses an engine that holds anything.
+    /// Refuses an engine that holds anything but partitions.
     pub fn begin(engine: &'a dyn Engine) -> Result<Self, ImportError> {
         let mut is_empty = true;
-        for space in Space::ALL {
+        for space in Space::ALL.into_iter().filter(|space| *space != Space::Data) {
             open::scan(engine, space, |_, _| {
                 is_empty = false;
                 Ok(ControlFlow::Break(()))

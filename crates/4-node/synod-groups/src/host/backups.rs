@@ -175,7 +175,7 @@ impl PartitionHost {
     }
 }
 
-fn read_chunk(
+pub(crate) fn read_chunk(
     view: &mut View,
     range: (&[u8], Option<&[u8]>),
     target_bytes: usize,

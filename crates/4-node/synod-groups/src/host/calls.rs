@@ -324,6 +324,10 @@ impl PartitionHost {
                 let all = led.map(|(group, one)| (*group, one.progress(&self.peers)));
                 Some(Ok(answer(&Vec::from_iter(all))))
             }
+            Call::Logs(call) => {
+                self.log_reader.calls.push((id, call));
+                None
+            }
             Call::Room => Some(Ok(answer(&self.room_bytes()))),
             Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.

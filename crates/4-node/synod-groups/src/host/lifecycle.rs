@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_base::{GroupId, HardState, LogIndex, LogStart, NodeId, ProposalId, Term};
 use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, new_core};
 use synod_request::groups::{CallError, CallResult, ConsensusProtocol, Outcome, PartitionKind};
+pub(crate) use synod_request::logs::INITIAL_POSITION;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use synod_storage::files::LostEntries;
 use synod_storage::wal::{LogRecord, Recovered, RecoveredGroup};
@@ -28,9 +29,6 @@ use crate::partition::Kind;
 use crate::record::{Record, ReplicaRecord, StatePrefix, Tombstone};
 use crate::replica::Replica;
 use crate::task::StateMachine;
-
-/// The log of a new group starts after this position.
-pub(crate) const INITIAL_POSITION: LogStart = LogStart { index: LogIndex(1), term: Term(1) };
 
 /// Why a stored replica cannot be opened.
 #[derive(Debug, Error)]

@@ -11,6 +11,7 @@ mod calls;
 mod invariants;
 mod lifecycle;
 mod liveness;
+mod log_calls;
 mod memory;
 mod one_way;
 mod pending_records;
@@ -24,6 +25,7 @@ mod tasks;
 mod term_checks;
 mod tuning;
 
+pub(crate) use backups::read_chunk;
 pub(crate) use lifecycle::INITIAL_POSITION;
 pub use lifecycle::{OpenError, term_at};
 pub use liveness::MEMBER_CHECK_INTERVAL;
@@ -55,6 +57,7 @@ use backups::Backups;
 use calls::Calls;
 use lifecycle::Removal;
 use liveness::Liveness;
+use log_calls::LogReader;
 use pending_records::PendingRecords;
 use quarantine::Unreadable;
 use snapshots::Transfers;
@@ -116,6 +119,7 @@ pub struct PartitionHost {
     duplicates: Duplicates,
     transfers: Transfers,
     backups: Backups,
+    log_reader: LogReader,
     /// States to delete, each starting at this key.
     garbage: VecDeque<(StatePrefix, Bytes)>,
     out: Outbox,
@@ -173,6 +177,7 @@ impl PartitionHost {
             duplicates: Duplicates::default(),
             transfers: Transfers::default(),
             backups: Backups::new(),
+            log_reader: LogReader::default(),
             garbage: VecDeque::new(),
             out: Outbox::default(),
             pending_records: PendingRecords::default(),
@@ -412,7 +417,8 @@ impl PartitionHost {
     /// Whether it needs another turn immediately. Its ticks coincide with the coordination group's.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        (!self.ready.is_empty() || self.tasks.are_waiting() || self.out.throttle.has_ready_groups())
+        let has_input = !self.ready.is_empty() || !self.log_reader.calls.is_empty();
+        (has_input || self.tasks.are_waiting() || self.out.throttle.has_ready_groups())
             && !self.is_stalled()
     }
 
@@ -429,7 +435,8 @@ impl PartitionHost {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         let timer = self.timers.first().map(|(until, _)| *until);
-        let all = [timer, self.out.round.deadline(), self.out.transfers.next_deadline()];
+        let pause = self.log_reader.pause.map(|(_, until)| until);
+        let all = [timer, pause, self.out.round.deadline(), self.out.transfers.next_deadline()];
         all.into_iter().flatten().min().filter(|_| !self.is_stalled())
     }
 

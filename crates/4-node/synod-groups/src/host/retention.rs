@@ -79,7 +79,9 @@ impl PartitionHost {
             }
             let followers = replica.core.progress().into_iter();
             let alive = followers.filter(|p| self.peers.is_alive(p.node)).map(|p| p.matched);
-            if let Some(start) = replica.core.compact(replica.marks.truncation_index(alive)) {
+            let index = replica.marks.truncation_index(alive);
+            let index = replica.marks.keep_for_backup(index, self.log_reader.needs_after(*group));
+            if let Some(start) = replica.core.compact(index) {
                 assert!(start.index <= replica.stored, "truncated entries that are not stored");
                 self.out.records.push(LogRecord::Start { group: *group, start });
             }

@@ -36,6 +36,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
         }
     }
     found.extend(overdue_backup(answers().map(|[_, scrape]| scrape)));
+    found.extend(old_cut(answers().map(|[_, scrape]| scrape)));
     if answers().any(|[_, scrape]| scrape.is_set("synod_backup_partial")) {
         found.push(problem(
             "The newest backup is partial: partitions were unavailable or damaged.".to_owned(),
@@ -84,6 +85,22 @@ fn overdue_backup<'a>(mut scrapes: impl Iterator<Item = &'a Scrape>) -> Option<F
                   takes a backup now.";
     Some(problem(what, advice))
 }
+
+/// Every node with a recovery window hears of each cut, so the lowest age is the true one.
+fn old_cut<'a>(scrapes: impl Iterator<Item = &'a Scrape>) -> Option<Finding> {
+    let ages = scrapes.filter_map(|scrape| scrape.value("synod_backup_cut_age_seconds"));
+    let age = ages.reduce(f64::min).filter(|age| *age > MAX_CUT_AGE_SECONDS)?;
+    let age = about(Duration::from_secs(age as u64));
+    let advice = "It needs a location that takes writes, a leader for every partition, and a finished \
+                  base. `synod backups list LOCATION` shows what can be restored.";
+    Some(problem(
+        format!("The continuous backup has had no new moment to restore for {age}."),
+        advice,
+    ))
+}
+
+/// A failover takes half of this.
+const MAX_CUT_AGE_SECONDS: f64 = 60.0;
 
 /// An age of 50 years is counted from 1970, because there was no backup.
 const NEVER_SECONDS: f64 = 50.0 * 365.0 * 86_400.0;

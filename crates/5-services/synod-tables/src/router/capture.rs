@@ -4,14 +4,16 @@
 //! each leader confirms that its log has not grown. So all views show the moment of that one, as a power
 //! failure of all nodes would. Transactions, splits and merges recover from that by design.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{GroupId, LogStart, NodeId, Revision, wire};
 use synod_client::Kv;
-use synod_request::groups::{BackupCall, Call, CallError, LEDGER_KEY, LeaderCall, Outcome};
+use synod_request::groups::{
+    BackupCall, Call, CallError, LEDGER_KEY, LeaderCall, Outcome, PartitionKind,
+};
 use synod_request::kv::KeyValue;
 use tokio::time::{Instant, sleep};
 
@@ -31,6 +33,18 @@ pub struct Capture {
     pub protocols: TableProtocols,
     /// All partitions of the catalog, unless some were unavailable or only one node was captured.
     pub partitions: Vec<CapturedPartition>,
+}
+
+/// The partitions that the catalog lists.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CatalogGroups {
+    /// Every change of the catalog raises it.
+    pub ledger_revision: Revision,
+    /// A group up to this one that is not listed is gone for good.
+    pub highest: GroupId,
+    /// No table is being created or extended.
+    pub are_founded: bool,
+    pub groups: BTreeMap<GroupId, PartitionKind>,
 }
 
 /// The view of one replica.
@@ -58,6 +72,8 @@ enum Wanted<'a> {
     All,
     Table(&'a str),
     Available,
+    /// Those that this capture lacks, also of deleted tables.
+    Rest(&'a Capture),
 }
 
 impl Capture {
@@ -137,6 +153,33 @@ impl Router {
         Ok(self.capture_only(Wanted::Table(name), first_id, |_| ()).await?.0)
     }
 
+    /// Like [`Router::capture`], for the partitions that an earlier capture lacks. That includes those of
+    /// deleted tables.
+    pub async fn capture_rest<V>(
+        &self,
+        first_id: u64,
+        earlier: &Capture,
+        view_store: impl Fn(Revision) -> V,
+    ) -> Result<(Capture, V), TableError> {
+        self.capture_only(Wanted::Rest(earlier), first_id, view_store).await
+    }
+
+    /// The groups of all tables, also of the deleted ones.
+    pub async fn catalog_groups(&self) -> Result<CatalogGroups, TableError> {
+        let Records { ledger_revision, catalog, kinds, .. } = self.read_catalog().await?;
+        let (highest, mut groups) = (GroupId(catalog.ledger.last_number), BTreeMap::new());
+        for table in &catalog.tables {
+            groups.extend(table.all_partitions().map(|one| (one.group, kinds.of(table))));
+        }
+        let are_founded = catalog.tables.iter().all(|table| table.is_founded);
+        Ok(CatalogGroups { ledger_revision, highest, are_founded, groups })
+    }
+
+    /// The members, as far as this node knows.
+    pub async fn member_ids(&self) -> Result<Vec<NodeId>, TableError> {
+        Ok(self.roster().await?.members.iter().map(|member| member.id).collect())
+    }
+
     async fn capture_only<V>(
         &self,
         wanted: Wanted<'_>,
@@ -171,12 +214,16 @@ impl Router {
     ) -> Result<(Capture, V), TableError> {
         let (overview, _) = self.collect_overview().await?;
         let Records { ledger_revision, mut catalog, protocols, .. } = self.read_catalog().await?;
-        catalog.tables.retain(|table| !table.is_deleted());
-        if let Wanted::Table(name) = wanted {
-            catalog.tables.retain(|table| table.name == name);
-        }
+        let is_lacking =
+            |group| !matches!(wanted, Wanted::Rest(earlier) if earlier.partition(group).is_some());
+        catalog.tables.retain(|table| match wanted {
+            Wanted::All | Wanted::Available => !table.is_deleted(),
+            Wanted::Table(name) => !table.is_deleted() && table.name == name,
+            Wanted::Rest(_) => table.all_partitions().any(|one| is_lacking(one.group)),
+        });
         let may_be_partial = wanted == Wanted::Available;
-        let partitions = leaders(&catalog, &overview, may_be_partial)?;
+        let mut partitions = leaders(&catalog, &overview, may_be_partial)?;
+        partitions.retain(|partition| is_lacking(partition.group));
         let mut capture = Capture { id, catalog, protocols, partitions };
         let paused = async {
             let pause = |one| self.pause(id, one, may_be_partial);

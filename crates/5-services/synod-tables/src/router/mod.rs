@@ -44,7 +44,7 @@ use crate::deletion::DEFAULT_KEEP_DELETED;
 use crate::error::TableError;
 use crate::scan::Order;
 use crate::table::{Table, is_internal};
-pub use capture::{Capture, CapturedPartition, Section};
+pub use capture::{Capture, CapturedPartition, CatalogGroups, Section};
 pub use configs::{ConfigEdit, StoredConfigs};
 pub use repair::QuarantinedReplica;
 use retry::RetryContext;

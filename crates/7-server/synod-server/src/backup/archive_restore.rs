@@ -42,6 +42,8 @@ pub struct BackupRestore {
     /// Set `retention.ms` of all topics to -1, so that no record is deleted for its age. It must be the same
     /// for all members.
     pub keep_records: bool,
+    /// A replay has left the partitions' states in the directory, so the backup only lists them.
+    pub(super) has_states: bool,
 }
 
 /// What the new data directory has.
@@ -74,7 +76,13 @@ impl BackupRestore {
     /// Restores the users too.
     #[must_use]
     pub fn new(member: ServerOptions, time_seconds: u64) -> Self {
-        BackupRestore { member, time_seconds, without_auth: false, keep_records: false }
+        BackupRestore {
+            member,
+            time_seconds,
+            without_auth: false,
+            keep_records: false,
+            has_states: false,
+        }
     }
 }
 
@@ -90,13 +98,33 @@ pub fn restore_backup(
     options: BackupRestore,
     progress: &mut dyn FnMut(u64),
 ) -> Result<RestoredBackup, BackupRestoreError> {
+    create_member(options, backup.manifest.time_ms, |folder, options| {
+        restore_into(folder, backup, options, progress)
+    })
+}
+
+/// Validates the options for a backup from this time.
+pub(super) fn check_options(
+    options: BackupRestore,
+    taken_ms: u64,
+) -> Result<BackupRestore, BackupRestoreError> {
     let member = options.member.checked().map_err(RestoreFailure::from)?;
-    let (time, taken) = (options.time_seconds, backup.manifest.time_ms / 1000);
+    let (time, taken) = (options.time_seconds, taken_ms / 1000);
     if !(taken..LATEST_TIME_SECONDS).contains(&time) {
         return Err(BackupRestoreError::Time { time, backup: taken });
     }
-    let folder = DataFolder::create(&member.data).map_err(RestoreFailure::from)?;
-    let restored = restore_into(&folder, backup, BackupRestore { member, ..options }, progress);
+    Ok(BackupRestore { member, ..options })
+}
+
+/// Has `restore` fill an empty directory, and empties it again if that fails.
+pub(super) fn create_member(
+    options: BackupRestore,
+    taken_ms: u64,
+    restore: impl FnOnce(&DataFolder, BackupRestore) -> Result<RestoredBackup, BackupRestoreError>,
+) -> Result<RestoredBackup, BackupRestoreError> {
+    let options = check_options(options, taken_ms)?;
+    let folder = DataFolder::create(&options.member.data).map_err(RestoreFailure::from)?;
+    let restored = restore(&folder, options);
     if restored.is_err() {
         folder.discard().map_err(RestoreFailure::from)?;
     }
@@ -152,6 +180,12 @@ pub(super) fn restore_into(
         let id = (manifest.capture.id ^ u64::from(options.keep_records)).to_le_bytes();
         let checksum = crc32c_append(imported.checksum, &id);
         let restore = ReplicaRestore { storage: storage.clone(), node, first_id };
+        for partition in manifest.capture.partitions.iter().filter(|_| options.has_states) {
+            match own.contains_key(&partition.group) {
+                true => restore.adopt(partition.group)?,
+                false => restore.abandon(partition.group)?,
+            }
+        }
         Ok((Imported { checksum, ..imported }, Replicas { backup, next, own, restore }))
     };
     let restored =

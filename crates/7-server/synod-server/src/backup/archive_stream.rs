@@ -35,9 +35,9 @@ type Sending = BoxFuture<'static, Result<(), TableError>>;
 /// Takes backups. It checks no permissions.
 #[derive(Clone)]
 pub(crate) struct Backups {
-    engine: Arc<dyn Engine>,
+    pub engine: Arc<dyn Engine>,
     node: NodeHandle,
-    pub(super) router: Router,
+    pub router: Router,
     stop: watch::Receiver<bool>,
     pub(super) permits: Arc<Semaphore>,
 }

@@ -10,6 +10,7 @@ mod feeds;
 mod file;
 mod offline_node;
 mod recovery;
+mod replay;
 mod restoring;
 mod save;
 mod sending;
@@ -26,6 +27,8 @@ pub use extract::{
 };
 pub use file::{SnapshotError, snapshot_status};
 pub use recovery::{RecoverError, recover, recover_for};
+pub(crate) use replay::STANDBY_DIRECTORY;
+pub use replay::{Promotion, Standby, StandbyStatus, restore_moment, write_moment};
 pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};
 pub use save::{SaveError, save_snapshot};
 pub(crate) use sending::{MAX_SNAPSHOTS, Snapshots};

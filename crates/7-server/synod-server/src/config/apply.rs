@@ -92,6 +92,15 @@ fn check_backup_format(given: &Settings, has_schedule: bool) -> Result<(), Confi
             "--backup-incremental and --backup-key-file require --backup-to".into(),
         ));
     }
+    match given.value(&RECOVERY_WINDOW) {
+        Some(_) if !has_schedule => {
+            return Err(Invalid("--recovery-window requires --backup-to".into()));
+        }
+        Some(window) if window < Duration::from_secs(1) => {
+            return Err(Invalid("--recovery-window must be at least 1s".into()));
+        }
+        _ => {}
+    }
     let Some(path) = key_file else { return Ok(()) };
     let invalid = |why| Invalid(format!("--backup-key-file {}: {why}", path.display()));
     BackupKey::read(&path).map(drop).map_err(invalid)

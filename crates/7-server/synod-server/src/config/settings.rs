@@ -120,6 +120,9 @@ declare_settings! {
     pub BACKUP_INCREMENTAL: bool = "backup-incremental", SettingType::SWITCH;
     /// Encrypt scheduled backups with the key in this file, from `openssl rand -hex 32`
     pub BACKUP_KEY_FILE: PathBuf = "backup-key-file", SettingType::PATH;
+    /// Also store every change in --backup-to, so that any moment of this last period can be restored,
+    /// for example 7d
+    pub RECOVERY_WINDOW: Duration = "recovery-window", SettingType::DURATION;
     /// Maximum size of a key-value request, up to 10485760 (10 MiB) [default: 1572864]
     pub MAX_REQUEST_BYTES: usize = "max-request-bytes", setting_type!(usize, "BYTES", request_size);
     /// Maximum number of concurrent client connections

@@ -13,6 +13,7 @@
 //! segments/          the records of topics, and the chunks of files
 //! wal/               the write-ahead log, through `Disk`; or a link to it, see `wal_dir.rs`
 //! alerts.0, alerts.1 rules and alerts as last known, if any; see `protocols/alerts/state_file.rs`
+//! standby/           all that a standby has before its promotion; see `backup/replay/standby_state.rs`
 //! jobs/              map outputs of running jobs; removed when a node that takes jobs starts
 //! ```
 //!
@@ -45,6 +46,7 @@ use synod_base::FormatVersion;
 use synod_base::disk::create_dir_durably;
 use synod_storage::files;
 
+use crate::backup::STANDBY_DIRECTORY;
 use crate::error::FolderError;
 use lock::FolderLock;
 use mirrored::Mirrored;
@@ -151,6 +153,9 @@ impl DataFolder {
                 self.remove_own()?;
                 Ok(None)
             }
+            None if self.path.join(STANDBY_DIRECTORY).exists() => {
+                Err(FolderError::Standby { path: self.path.clone() })
+            }
             None if self.has_state()? => Err(FolderError::LostIdentity { path: self.path.clone() }),
             // A rebuild keeps the other files, such as the node's own `dump.rdb`.
             None if Rebuild::is_any_pending(&self.path) => Ok(None),
@@ -218,7 +223,7 @@ impl DataFolder {
 }
 
 /// Replaces a file atomically, by way of `NAME.new`.
-fn write_durably(folder: &Path, name: &str, text: &str) -> io::Result<()> {
+pub(crate) fn write_durably(folder: &Path, name: &str, text: &str) -> io::Result<()> {
     let temporary = folder.join(format!("{name}.new"));
     let mut file = fs::File::create(&temporary)?;
     file.write_all(text.as_bytes())?;
@@ -240,7 +245,7 @@ pub(crate) fn is_data_directory(path: &Path) -> bool {
 }
 
 /// Makes the names in a directory durable.
-fn sync_dir(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 
@@ -261,6 +266,7 @@ const STATE_STEMS: &[&str] = &[
     "recovery",
     "repair",
     "snapshot",
+    STANDBY_DIRECTORY,
     "wal",
 ];
 

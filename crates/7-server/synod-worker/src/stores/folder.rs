@@ -5,7 +5,12 @@ use std::io::{self, Read, Write};
 /// A directory, or the objects under one prefix. All calls block.
 pub trait Folder: Send + Sync {
     /// The names and sizes of the files directly in it.
-    fn list(&self) -> io::Result<Vec<(String, u64)>>;
+    fn list(&self) -> io::Result<Vec<(String, u64)>> {
+        self.list_after("")
+    }
+
+    /// The part of the list whose names sort after `name`.
+    fn list_after(&self, name: &str) -> io::Result<Vec<(String, u64)>>;
 
     /// A file's contents and size.
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;

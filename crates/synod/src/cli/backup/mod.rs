@@ -4,7 +4,9 @@ pub mod bar;
 mod copy;
 mod key_selection;
 mod keys;
+mod moment;
 mod restore;
+mod standby;
 
 use std::io::Write;
 use std::num::NonZeroUsize;
@@ -73,10 +75,13 @@ enum Command {
         /// Print one JSON object per backup
         #[arg(long)]
         json: bool,
+        /// List only the times that the continuous backup can restore
+        #[arg(long)]
+        times: bool,
         #[command(flatten)]
         key_file: KeyFile,
     },
-    /// Check that a backup is complete and undamaged
+    /// Check that a backup is complete and undamaged, or all files of a continuous backup
     #[command(after_help = "Example:\n  synod backups verify backups")]
     Verify {
         /// Backup file, or a location for its newest backup
@@ -99,6 +104,9 @@ enum Command {
         key_file: KeyFile,
     },
     Restore(Box<restore::Restore>),
+    Follow(standby::Follow),
+    Lag(standby::Lag),
+    Promote(Box<standby::Promote>),
 }
 
 #[derive(Args, Debug)]
@@ -121,6 +129,7 @@ impl Backup {
         match &self.command {
             Command::Create { .. } => false,
             Command::List { .. } | Command::Verify { .. } | Command::Prune { .. } => true,
+            Command::Follow(_) | Command::Lag(_) | Command::Promote(_) => true,
             Command::Restore(restore) => restore.is_of_member(),
         }
     }
@@ -133,21 +142,39 @@ impl Backup {
                     create(&cluster.connect()?, &location, key, stale, incremental).await
                 })
             }
-            Command::List { location, json, key_file } => list(&location, key_file.read()?, json),
+            Command::List { location, json, times: true, .. } => {
+                moment::list_ranges(&location, json)
+            }
+            Command::List { location, json, key_file, .. } => {
+                list(&location, key_file.read()?, json)
+            }
             Command::Prune { location, keep, key_file } => prune(&location, keep, key_file.read()?),
             Command::Verify { backup, json, key_file } => {
+                // Its errors say what can still be restored, so they come first.
+                let ranges = moment::verify_chains(&backup, key_file.read()?)?;
+                let ranges = ranges
+                    .iter()
+                    .map(|range| [range.first_ms, range.last_ms].map(moment::time_text));
                 let (path, manifest) = verify(&backup, key_file.read()?)?;
                 warn_if_stale(&manifest);
                 if json {
                     return super::output::print_objects([json!({
                         "path": path, "time": time_of(&manifest), "revision": manifest.revision,
                         "stale": manifest.is_stale, "partial": manifest.is_partial(),
-                        "gaps": manifest.gaps(),
+                        "gaps": manifest.gaps(), "times": Vec::from_iter(ranges),
                     })]);
                 }
-                Ok(writeln!(std::io::stdout(), "{path} is intact: {}", contents(&manifest))?)
+                let mut out = std::io::stdout().lock();
+                writeln!(out, "{path} is intact: {}", contents(&manifest))?;
+                for [from, to] in ranges {
+                    writeln!(out, "the continuous backup is intact from {from} to {to}")?;
+                }
+                Ok(())
             }
             Command::Restore(command) => command.run(),
+            Command::Follow(command) => command.run(),
+            Command::Lag(command) => command.run(),
+            Command::Promote(command) => command.run(),
         }
     }
 }
@@ -266,6 +293,7 @@ fn list(location: &str, key: Option<BackupKey>, json: bool) -> Outcome {
     }
     if !json {
         print_table(&mut out, &lines)?;
+        moment::list_ranges(location, false)?;
     }
     Ok(())
 }

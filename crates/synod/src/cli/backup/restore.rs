@@ -10,17 +10,20 @@ use clap::{ArgGroup, Args};
 use futures_util::future::try_join_all;
 use synod::backup::TableRows;
 use synod::client::Remote;
-use synod::server::{BackupRestore, BackupRestoreError, ServerOptions, restore_backup};
+use synod::server::{BackupRestore, RestoredBackup, ServerOptions, restore_backup};
 use synod::tables::{Key, MAX_TXN_STEPS, TableError, Tables};
 use synod_base::readable::counted;
 use synod_client::system_time_ms;
+use synod_request::groups::PartitionKind;
 use synod_resp::limits::DATABASES;
+use synod_server::restore_moment;
 use tokio::runtime::Handle;
 
 use super::bar::Bar;
 use super::copy::PartCopy;
 use super::key_selection::KeySelection;
 use super::keys::KeyRestore;
+use super::moment::{Moment, parse_time, restore_failure, time_text};
 use super::{KeyFile, blocking, failure, open, time_of, warn_if_stale};
 use crate::allocator;
 use crate::cli::Outcome;
@@ -43,7 +46,9 @@ Examples:
   synod backups restore backups --data new       then: synod server --data new
   synod backups restore backups --data new1 --name n1 \\
     --initial-cluster n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380
+  synod backups restore backups --data new --at 2027-01-04T14:06:55Z
   synod backups restore backups --table users --as old_users
+  synod backups restore backups --table users --as old_users --at '10m ago'
   synod backups restore backups --topic orders --as old_orders
   synod backups restore backups --directory reports --as old/reports
   synod backups restore backups --redis redis://127.0.0.1:6379 --database 0
@@ -62,6 +67,13 @@ pub struct Restore {
     backup: String,
     #[command(flatten)]
     key_file: KeyFile,
+    /// Restore the last moment up to this time from the continuous backup: a time with a zone, such
+    /// as 2027-01-04T14:06:55Z, or '10m ago', or now
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: Option<u64>,
+    /// With --at: accept a moment at which some partitions were unavailable, and so are older
+    #[arg(long, requires = "at")]
+    partial: bool,
     #[command(flatten)]
     member: MemberFlags,
     /// Current time in seconds since 1970, the same for all members; revisions and fencing tokens
@@ -116,7 +128,37 @@ impl Restore {
         !self.etcd && parts.into_iter().all(Option::is_none)
     }
 
-    pub fn run(self) -> Outcome {
+    pub fn run(mut self) -> Outcome {
+        if self.is_of_member() {
+            return self.restore_member();
+        }
+        let Some(moment) = self.moment()? else { return self.restore() };
+        let file = moment.write_file(self.needed_kinds())?;
+        (self.backup, self.key_file) = (file.path.clone(), KeyFile { key_file: None });
+        self.restore()
+    }
+
+    fn moment(&self) -> Result<Option<Moment>, Failure> {
+        let find = |at_ms| Moment::find(&self.backup, self.key_file.read()?, at_ms, self.partial);
+        self.at.map(find).transpose()
+    }
+
+    /// The kinds of partitions that have the part to restore, or the decisions of its transactions.
+    fn needed_kinds(&self) -> &'static [PartitionKind] {
+        match self {
+            Restore { table: Some(_), .. } => &[PartitionKind::ROWS],
+            Restore { topic: Some(_), .. } => {
+                &[PartitionKind::TOPIC, PartitionKind::TOPIC_COORDINATOR]
+            }
+            Restore { directory: Some(_), .. } => {
+                &[PartitionKind::FILE_INDEX, PartitionKind::FILE_CHUNKS]
+            }
+            Restore { redis: Some(_), .. } => &[PartitionKind::REDIS],
+            _ => &[],
+        }
+    }
+
+    fn restore(&self) -> Outcome {
         let new_name = self.new_name.as_deref();
         let copy = || PartCopy::open(&self.backup, self.key_file.read()?, &self.cluster);
         match (&self.table, &self.topic, &self.directory) {
@@ -146,6 +188,31 @@ impl Restore {
         }
     }
 
+    /// Also returns the time of the data, and the arguments that choose it again.
+    fn create_member(
+        &self,
+        options: BackupRestore,
+    ) -> Result<(RestoredBackup, String, String), Failure> {
+        if let Some(moment) = self.moment()? {
+            let choice = moment.choose()?;
+            let (mut bar, all_bytes) = (Bar::new("replaying"), choice.log_bytes());
+            let restored = restore_moment(&choice, options, &mut |done| bar.show(done, all_bytes));
+            let restored = restored.map_err(|error| restore_failure(&self.backup, error))?;
+            let time = time_text(choice.plan.cut().time_ms);
+            let source = format!(
+                "{} --at {time}{}",
+                self.backup,
+                if self.partial { " --partial" } else { "" }
+            );
+            return Ok((restored, time, source));
+        }
+        let (reader, path, bytes) = open(&self.backup, self.key_file.read()?)?;
+        let (taken, mut bar) = (time_of(&reader.manifest), Bar::new("restoring"));
+        warn_if_stale(&reader.manifest);
+        let restored = restore_backup(reader, options, &mut |done| bar.show(done, bytes));
+        Ok((restored.map_err(|error| restore_failure(&path, error))?, taken, path))
+    }
+
     fn restore_member(&self) -> Outcome {
         // Otherwise the freed buffers of pieces stay resident between the records of files.
         allocator::give_back_at_once();
@@ -153,21 +220,11 @@ impl Restore {
         let member = self.member.options()?;
         let has_peers = member.initial_cluster.iter().any(|(name, _)| *name != member.name);
         let time = self.restore_time.map_or_else(|| choose_time(&member), Ok)?;
-        let (reader, path, bytes) = open(&self.backup, self.key_file.read()?)?;
-        let taken = time_of(&reader.manifest);
-        warn_if_stale(&reader.manifest);
         start_log();
         let mut options = BackupRestore::new(member, time);
         options.without_auth = self.without_auth;
         options.keep_records = self.keep_records;
-        let mut bar = Bar::new("restoring");
-        let restored = restore_backup(reader, options, &mut |done| bar.show(done, bytes));
-        drop(bar);
-        let restored = restored.map_err(|error| match error {
-            BackupRestoreError::Backup(error) => failure(&path, error),
-            BackupRestoreError::Directory(error) => error.into(),
-            error => Failure::Failed(error.to_string()),
-        })?;
+        let (restored, taken, path) = self.create_member(options)?;
         let (mut out, data) = (std::io::stdout().lock(), self.member.data.display());
         let replicas = counted(restored.replicas, "partition");
         writeln!(out, "restored the cluster as of {taken} to {data}, with {replicas}")?;

@@ -21,7 +21,7 @@ const LEVELS: &[&[&str]] = &[
     &["synod-client"],
     &["synod-testkit", "synod-topics", "synod-files"],
     &["synod-jobs", "synod-registry", "synod-tables", "synod-sql-store"],
-    &["synod-tasks"],
+    &["synod-tasks", "synod-recovery"],
     &["synod-api", "synod-rpc", "synod-alerts", "synod-redis", "synod-kafka", "synod-file-service"],
     &["synod-net", "synod-routing", "synod-feeds"],
     &["synod-mysql-shards", "synod-gateway"],

@@ -1,6 +1,8 @@
 //! Backups of the whole cluster: the gRPC method that streams one, the schedule, and their metrics.
 
+mod bases;
 mod console;
+mod continuous;
 mod host;
 mod key_report;
 mod location_report;
@@ -19,6 +21,7 @@ use synod_archive::{BACKUP_PATH, BackupRequest, Message, VIEWS_PATH};
 use synod_base::Wire;
 use synod_client::{Embedded, NodeHandle};
 use synod_net::grpc_frames::{read_message, respond_with};
+use synod_net::metrics::AddMetric;
 use synod_net::response::text;
 use synod_node::RequestError;
 use synod_protocol::Service;
@@ -30,7 +33,9 @@ use tonic::Status;
 use super::ServerContext;
 use super::tables::permissions;
 use crate::backup::Backups;
-use crate::settings::{BACKUP_INCREMENTAL, BACKUP_KEY_FILE};
+use crate::settings::{BACKUP_INCREMENTAL, BACKUP_KEY_FILE, RECOVERY_WINDOW};
+use bases::Bases;
+use continuous::{Continuous, NewestMoment};
 use key_report::KeyReport;
 use location_report::LocationReport;
 use schedule::Scheduler;
@@ -47,8 +52,35 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     if let Some(schedule) = schedule {
         let is_incremental = context.extra.settings.value(&BACKUP_INCREMENTAL).unwrap_or(false);
         let key_file = context.extra.settings.value(&BACKUP_KEY_FILE);
+        let bases = context.extra.settings.value(&RECOVERY_WINDOW).map(|window| {
+            let (location, key_file) = (schedule.location.clone(), key_file.clone());
+            Bases { window, location, key_file, kv: kv.clone(), backups: backups.clone() }
+        });
+        if bases.is_some() {
+            let help = "Seconds since the newest moment that the continuous backup can restore";
+            let newest = NewestMoment::default();
+            context.extensions().insert(newest.clone());
+            synod_console::Tile::register(
+                context,
+                "Continuous backup",
+                console::continuous_summary,
+            );
+            let continuous = Continuous {
+                newest,
+                location: schedule.location.clone(),
+                key_file: key_file.clone(),
+                node: node.clone(),
+                own_id: context.node_id,
+                router: context.tables.clone(),
+                age_seconds: context
+                    .metrics
+                    .with(|all| all.add("synod_backup_cut_age_seconds", help)),
+            };
+            service = service.with_loop(context, "continuous-backup", continuous.run());
+        }
         let scheduler = Scheduler {
             schedule,
+            bases,
             is_incremental,
             key_file,
             engine_path: context.folder.engine_path(),

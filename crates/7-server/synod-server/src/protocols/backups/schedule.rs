@@ -20,11 +20,13 @@ use synod_base::{Backoff, lock};
 use synod_client::background::LoopStatus;
 use synod_client::single_node::while_locked;
 use synod_client::{ClientError, Embedded, Kv, OwnershipError};
+use synod_recovery::ShipError;
 use synod_state::kv::Change;
 use thiserror::Error;
 use tokio::task::{JoinError, spawn_blocking};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use super::bases::{Bases, Begun};
 use super::key_report::KeyReport;
 use super::location_report::LocationReport;
 use super::status::{BackupStatus, time_in};
@@ -33,6 +35,8 @@ use crate::extra_options::BackupSchedule;
 
 pub(super) struct Scheduler {
     pub schedule: BackupSchedule,
+    /// With a recovery window.
+    pub bases: Option<Bases>,
     pub is_incremental: bool,
     pub key_file: Option<PathBuf>,
     pub engine_path: PathBuf,
@@ -54,6 +58,8 @@ enum Due {
     Now,
     /// The newest backup is partial, and the next regular one is not near.
     WhenComplete,
+    /// The continuous backup needs a base, and no regular backup is due.
+    Base,
     In(Duration),
 }
 
@@ -67,6 +73,8 @@ enum ScheduleError {
     Backup(#[from] BackupError),
     #[error(transparent)]
     Thread(#[from] JoinError),
+    #[error(transparent)]
+    Base(#[from] ShipError),
 }
 
 impl Scheduler {
@@ -87,25 +95,29 @@ impl Scheduler {
             if let Err(error) = Box::pin(self.check_for_copy()).await {
                 tracing::debug!("cannot record the data directory: {error}");
             }
-            let wait = match self.due().await {
-                Ok(due @ (Due::Now | Due::WhenComplete)) => match self.take_turn().await {
-                    Ok(()) if matches!(due, Due::Now) => {
-                        attempts.succeed();
-                        retries.reset();
-                        LOCK_RETRY_INTERVAL
+            let due = self.due().await;
+            let is_idle = matches!(due, Ok(Due::In(_)));
+            let wait = match due {
+                Ok(due @ (Due::Now | Due::WhenComplete | Due::Base)) => {
+                    match self.take_turn().await {
+                        Ok(()) if matches!(due, Due::Now | Due::Base) => {
+                            attempts.succeed();
+                            retries.reset();
+                            LOCK_RETRY_INTERVAL
+                        }
+                        Ok(()) => {
+                            attempts.succeed();
+                            retries.next_delay()
+                        }
+                        Err(error) => {
+                            self.status.failures.inc();
+                            let location = &self.schedule.location;
+                            tracing::warn!("the scheduled backup to {location} failed: {error}");
+                            attempts.fail(format!("{location}: {error}"));
+                            retries.next_delay()
+                        }
                     }
-                    Ok(()) => {
-                        attempts.succeed();
-                        retries.next_delay()
-                    }
-                    Err(error) => {
-                        self.status.failures.inc();
-                        let location = &self.schedule.location;
-                        tracing::warn!("the scheduled backup to {location} failed: {error}");
-                        attempts.fail(format!("{location}: {error}"));
-                        retries.next_delay()
-                    }
-                },
+                }
                 Ok(Due::In(wait)) => {
                     attempts.succeed();
                     retries.reset();
@@ -116,8 +128,14 @@ impl Scheduler {
                     LOCK_RETRY_INTERVAL
                 }
             };
+            let pause = async {
+                match self.bases.as_ref().filter(|_| is_idle) {
+                    Some(bases) => drop(timeout(wait, bases.wait_until_needed()).await),
+                    None => sleep(wait).await,
+                }
+            };
             // Credentials may only allow writes, and a backup reports an unusable location.
-            if let (Err(error), ()) = tokio::join!(self.update_report(), sleep(wait)) {
+            if let (Err(error), ()) = tokio::join!(self.update_report(), pause) {
                 tracing::debug!("cannot list the backups: {error}");
             }
         }
@@ -185,7 +203,11 @@ impl Scheduler {
             return Ok(Due::Now);
         }
         let is_partial = time_in(self.kv.get(PARTIAL_BACKUP_KEY).await?.1.as_ref()) > 0;
-        Ok(if is_partial && wait > MAX_WAIT { Due::WhenComplete } else { Due::In(wait) })
+        Ok(match &self.bases {
+            _ if is_partial && wait > MAX_WAIT => Due::WhenComplete,
+            Some(bases) if bases.is_needed().await => Due::Base,
+            _ => Due::In(wait),
+        })
     }
 
     /// Takes the backup, unless another node does so first.
@@ -196,9 +218,10 @@ impl Scheduler {
             let is_due = match self.due().await? {
                 Due::Now => true,
                 Due::WhenComplete => Box::pin(self.can_be_complete()).await,
+                Due::Base => return Box::pin(self.take_base()).await,
                 Due::In(_) => false,
             };
-            if is_due { self.take_backup().await } else { Ok(()) }
+            if is_due { Box::pin(self.take_backup_and_base()).await } else { Ok(()) }
         });
         match while_locked(&self.kv, LOCK_NAME, LOCK_TTL_SECONDS, &mut backup).await {
             // A backup that has lost the lock is still valid, and its thread cannot be cancelled.
@@ -215,7 +238,37 @@ impl Scheduler {
             .is_ok()
     }
 
-    async fn take_backup(&self) -> Result<(), ScheduleError> {
+    /// Takes a backup that only the continuous backup needs.
+    async fn take_base(&self) -> Result<(), ScheduleError> {
+        let Some(bases) = &self.bases else { return Ok(()) };
+        let Some(begun) = bases.begin(false).await? else { return Ok(()) };
+        self.backups.check_partitions().await.map_err(BackupError::from)?;
+        let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
+        let (location, key, kv) =
+            (self.schedule.location.clone(), begun.store.key(), self.kv.clone());
+        let saved = spawn_blocking(move || {
+            let location = Location::open(&location)?.with_key(key).with_owner(kv);
+            save(&location, &backups, is_incremental, Trigger::Manual)
+        });
+        Ok(bases.finish(begun, &saved.await??, true).await?)
+    }
+
+    /// The backup does not depend on the continuous one.
+    async fn take_backup_and_base(&self) -> Result<(), ScheduleError> {
+        let Some(bases) = &self.bases else { return self.take_backup().await.map(drop) };
+        // At the first start, this backup can be the first base if the chain begins before it.
+        if self.kv.get(SCHEDULED_BACKUP_KEY).await?.1.is_none() {
+            drop(timeout(FIRST_CHAIN_TIMEOUT, bases.wait_until_needed()).await);
+        }
+        let begun: Result<Option<Begun>, _> = bases.begin(true).await;
+        let saved = self.take_backup().await?;
+        match begun? {
+            Some(begun) => Ok(bases.finish(begun, &saved, false).await?),
+            None => Ok(()),
+        }
+    }
+
+    async fn take_backup(&self) -> Result<Listed, ScheduleError> {
         let BackupSchedule { location, keep, interval } = self.schedule.clone();
         let (backups, is_incremental) = (self.backups.clone(), self.is_incremental);
         let (key_file, kv, report) = (self.key_file.clone(), self.kv.clone(), self.report.clone());
@@ -227,13 +280,8 @@ impl Scheduler {
             let key = key_file.map(|path| BackupKey::read(&path)).transpose();
             let key = key.map_err(|why| io::Error::other(format!("--backup-key-file: {why}")))?;
             let location = Location::open(&location)?.with_key(key).with_owner(kv);
-            let Listed { path, manifest, .. } = if is_incremental {
-                let source = |request| Download::new(backups.answer(request));
-                location.save_incremental(&source, false, Trigger::Schedule, &mut |_, _| {})?
-            } else {
-                let download = Download::new(backups.stream(BackupRequest::Consistent));
-                location.save(download, Trigger::Schedule, &mut |_, _| {})?
-            };
+            let Listed { path, bytes, manifest } =
+                save(&location, &backups, is_incremental, Trigger::Schedule)?;
             let manifest = manifest?;
             tracing::info!("saved the backup {path}");
             let pruned = checked.and_then(|claims| {
@@ -260,9 +308,9 @@ impl Scheduler {
                 Err(error) => tracing::warn!("cannot delete old backups: {error}"),
             }
             delete_unused_pieces(&location);
-            Ok::<_, BackupError>((manifest, retention))
+            Ok::<_, BackupError>((path, bytes, manifest, retention))
         });
-        let (manifest, retention) = tokio::select! {
+        let (path, bytes, manifest, retention) = tokio::select! {
             saved = saved => saved??,
             never = self.renew_attempt() => match never {},
         };
@@ -280,8 +328,22 @@ impl Scheduler {
             change = change.put(LAST_BACKUP_KEY, time).delete(PARTIAL_BACKUP_KEY);
         }
         self.kv.txn(change.into_txn()).await?;
-        Ok(())
+        Ok(Listed { path, bytes, manifest: Ok(manifest) })
     }
+}
+
+fn save(
+    location: &Location,
+    backups: &Backups,
+    is_incremental: bool,
+    trigger: Trigger,
+) -> Result<Listed, BackupError> {
+    if is_incremental {
+        let source = |request| Download::new(backups.answer(request));
+        return location.save_incremental(&source, false, trigger, &mut |_, _| {});
+    }
+    let download = Download::new(backups.stream(BackupRequest::Consistent));
+    location.save(download, trigger, &mut |_, _| {})
 }
 
 fn delete_unused_pieces(location: &Location) {
@@ -298,6 +360,8 @@ fn delete_unused_pieces(location: &Location) {
 const LOCK_NAME: &[u8] = b"synod/backup/lock";
 const LOCK_TTL_SECONDS: i64 = 15;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+const FIRST_CHAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The delay after a failure. It doubles up to [`MAX_WAIT`] or the interval.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(5);

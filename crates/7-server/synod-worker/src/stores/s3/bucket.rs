@@ -140,7 +140,7 @@ pub(super) fn is_denied(error: &Error) -> bool {
 pub(super) struct Listing<'a> {
     bucket: &'a Bucket,
     prefix: String,
-    after: Option<String>,
+    pub(super) after: Option<String>,
     /// The token for the next page; `None` after the last page.
     page: Option<Option<String>>,
 }

@@ -50,9 +50,10 @@ impl BucketFolder {
 }
 
 impl Folder for BucketFolder {
-    fn list(&self) -> io::Result<Vec<(String, u64)>> {
+    fn list_after(&self, after: &str) -> io::Result<Vec<(String, u64)>> {
         let prefix = self.prefix.folder();
         let (mut listing, mut files) = (self.bucket.list(&prefix), Vec::new());
+        listing.after = (!after.is_empty()).then(|| format!("{prefix}{after}"));
         while let Some(objects) = self.run(listing.next())? {
             files.extend(objects.into_iter().filter_map(|object| {
                 let name = object.key.strip_prefix(&prefix).filter(|name| !name.contains('/'))?;

@@ -1,0 +1,375 @@
+//! [`Standby`]: a data directory that follows a continuous backup, and serves nothing until it is promoted.
+//!
+//! It copies the log files up to a cut before it applies any of them, so after a crash it reaches that cut
+//! without the location. If the files do not continue its state, it loads a base beside that state, and
+//! gives the old one up only when the new one is at a cut.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use synod_archive::{BackupError, BackupKey, Chains, Location, Restorable};
+use synod_base::ConsensusProtocol;
+use synod_base::disk::create_dir_durably;
+use synod_client::system_time_ms;
+use synod_recovery::{BaseName, Listing, LogFile, LogName, Replay};
+
+use super::loading::{load_base, read_logs};
+use super::member::{finish_in_place, remove_if_exists};
+use super::standby_state::{
+    DIRECTORY, PROMOTION, ReplicaState, STOP_REQUEST, StandbyStatus, State,
+};
+use super::{Replayed, Result, open_storage};
+use crate::backup::archive_restore::{
+    BackupRestore, BackupRestoreError, RestoredBackup, check_options,
+};
+use crate::backup::restoring::RestoreFailure;
+use crate::data_folder::{DataFolder, sync_dir};
+use crate::error::FolderError;
+
+/// It holds the lock of its data directory.
+pub struct Standby {
+    folder: DataFolder,
+    state: State,
+    /// Closed after an error, and opened again from its files.
+    replica: Option<Replica>,
+    /// When all files of the location were last listed.
+    listed_at: Option<Instant>,
+}
+
+/// What a promotion has done.
+pub struct Promotion {
+    pub restored: RestoredBackup,
+    pub moment_ms: u64,
+    /// Why the location was not asked for later cuts.
+    pub unchecked: Option<String>,
+}
+
+/// The states from one base.
+struct Replica {
+    number: u64,
+    base: BaseName,
+    replay: Replay,
+    protocol: ConsensusProtocol,
+    /// The local copies of log files.
+    copies: Chains,
+}
+
+type Read<'a> = &'a (dyn Fn(&LogName) -> std::result::Result<LogFile, BackupError> + Sync);
+
+impl Standby {
+    /// Takes an empty directory, or one that has followed before.
+    pub fn open(data: &Path, source: &str, key_file: Option<&Path>) -> Result<Self> {
+        let is_new = !data.join(DIRECTORY).exists();
+        let folder = if is_new { DataFolder::create(data) } else { DataFolder::open(data) };
+        let folder = folder.map_err(RestoreFailure::from)?;
+        if Standby::is_promotion_pending(data) {
+            return Err(refusal("its promotion has begun; finish it with `synod backups promote`"));
+        }
+        create_dir_durably(&data.join(DIRECTORY))?;
+        let mut state = State::load(data)?.unwrap_or_default();
+        state.source = match source.contains("://") {
+            true => source.to_owned(),
+            false => std::path::absolute(source)?.display().to_string(),
+        };
+        state.key_file = key_file.map(std::path::absolute).transpose()?;
+        state.save(data)?;
+        remove_if_exists(&data.join(DIRECTORY).join(STOP_REQUEST))?;
+        Ok(Standby { folder, state, replica: None, listed_at: None })
+    }
+
+    /// Reads the status of a standby, also while it follows.
+    pub fn status_of(data: &Path) -> Result<StandbyStatus> {
+        Ok(State::load(data)?.ok_or_else(not_a_standby)?.status()?)
+    }
+
+    /// Whether a promotion waits for the following process to exit, which is safe at any time.
+    #[must_use]
+    pub fn is_asked_to_stop(data: &Path) -> bool {
+        data.join(DIRECTORY).join(STOP_REQUEST).exists()
+    }
+
+    fn is_promotion_pending(data: &Path) -> bool {
+        data.join(DIRECTORY).join(PROMOTION).exists()
+    }
+
+    /// Applies the cuts that have arrived, and records the result. After an error it can be called again.
+    pub fn catch_up(&mut self) -> Result<StandbyStatus> {
+        let started_at_ms = system_time_ms();
+        let result = self.follow();
+        match &result {
+            Ok(()) => (self.state.current_at_ms, self.state.error) = (Some(started_at_ms), None),
+            Err(error) => self.state.error = Some(error.to_string()),
+        }
+        let saved = self.state.save(self.folder.path());
+        result.and(Ok(saved?))?;
+        Ok(self.state.status()?)
+    }
+
+    fn follow(&mut self) -> Result<()> {
+        let (chains, backup) = open_source(&self.state)?;
+        let Some(known) = self.state.replica.clone() else {
+            let source = chains.find(backup.as_deref(), u64::MAX)?;
+            return self.load(&chains, &source);
+        };
+        let cut = known.cut()?;
+        let listing = Listing::new(chains.list_logs(&cut.chain.prefix(cut.sequence))?, Vec::new());
+        let mut replica = self.take_replica(&known)?;
+        let is_next = |log: &&LogName| {
+            log.chain == cut.chain && log.sequence > cut.sequence && log.end.is_complete()
+        };
+        let newest = listing.logs().rfind(is_next).unwrap_or(&cut);
+        let path = listing
+            .path(cut.sequence, newest)
+            .ok()
+            .filter(|_| listing.last_of(cut.chain).is_some());
+        let advanced = match path {
+            Some(mut path) => {
+                path.retain(|log| *log != cut);
+                let advanced =
+                    self.advance(&mut replica, &path, &|log| listing.size_of(log), &|log| {
+                        chains.read_log(log)
+                    });
+                self.replica = advanced.is_ok().then_some(replica);
+                advanced
+            }
+            None => {
+                self.replica = Some(replica);
+                Err(refusal(&format!("a log file after {cut} is missing")))
+            }
+        };
+        // A new chain sorts last, unless the cluster's clock was set back.
+        let is_new_chain =
+            |log: &LogName| log.chain.cluster == cut.chain.cluster && log.chain != cut.chain;
+        let is_due = self.listed_at.is_none_or(|at| at.elapsed() >= FULL_LISTING_INTERVAL);
+        if advanced.is_ok() && !is_due && !listing.logs().any(is_new_chain) {
+            return Ok(());
+        }
+        self.listed_at = Some(Instant::now());
+        let source = chains.find_after(&known.base()?)?;
+        let plan = source.choose(&chains, u64::MAX, false)?.plan;
+        let is_unreached = plan.base.chain != cut.chain
+            || (advanced.is_err() && plan.base.first_sequence > cut.sequence);
+        if is_unreached && plan.cut().time_ms > cut.time_ms {
+            return self.load(&chains, &source);
+        }
+        advanced
+    }
+
+    /// Loads the newest base into a new directory, and brings it to the newest cut.
+    fn load(&mut self, chains: &Chains, source: &Restorable) -> Result<()> {
+        let choice = source.choose(chains, u64::MAX, false)?;
+        self.replica = None;
+        self.remove_other_replicas()?;
+        let number = self.state.replica.as_ref().map_or(1, |old| old.number + 1);
+        let path = self.path_of(number);
+        create_dir_durably(&path)?;
+        let (replay, protocol) = load_base(&choice, open_storage(&path)?, None)?;
+        replay.storage.engine.persist()?;
+        let base = choice.plan.base.clone();
+        let mut replica = Replica { number, base, replay, protocol, copies: copies_in(&path)? };
+        self.advance(&mut replica, &choice.plan.logs, &|log| choice.size_of(log), &|log| {
+            choice.read_log(log)
+        })?;
+        self.replica = Some(replica);
+        Ok(())
+    }
+
+    /// Applies consecutive files, in batches that each end at a cut.
+    fn advance(
+        &mut self,
+        replica: &mut Replica,
+        mut logs: &[LogName],
+        size_of: &dyn Fn(&LogName) -> u64,
+        read: Read<'_>,
+    ) -> Result<()> {
+        while !logs.is_empty() {
+            let mut size_bytes = 0;
+            let ends_batch = |log: &LogName| {
+                size_bytes += size_of(log);
+                size_bytes >= BATCH_BYTES
+                    && log.end.is_complete()
+                    && log.revision >= replica.base.revision
+            };
+            let last = logs.iter().position(ends_batch).unwrap_or(logs.len() - 1);
+            let (batch, cut) = (&logs[..=last], logs[last]);
+            read_logs(batch, read, &mut |log, file| {
+                Ok(replica.copies.write_log(log, &file).map(drop)?)
+            })?;
+            let mut state = self.state.clone();
+            state.replica = Some(ReplicaState {
+                number: replica.number,
+                base: replica.base.to_string(),
+                cut: cut.to_string(),
+                is_paxos: replica.protocol == ConsensusProtocol::Paxos,
+            });
+            // A new base takes the place of the old state only when it has proved to reach a cut.
+            let is_new = self.state.replica.as_ref().is_none_or(|old| old.number != replica.number);
+            if is_new {
+                replica.apply_copies(batch, &cut)?;
+            }
+            state.save(self.folder.path())?;
+            self.state = state;
+            match is_new {
+                true => self.remove_other_replicas()?,
+                false => replica.apply_copies(batch, &cut)?,
+            }
+            logs = &logs[last + 1..];
+        }
+        Ok(())
+    }
+
+    /// The replica at the recorded cut.
+    fn take_replica(&mut self, known: &ReplicaState) -> Result<Replica> {
+        if let Some(replica) = self.replica.take() {
+            return Ok(replica);
+        }
+        let (path, cut) = (self.path_of(known.number), known.cut()?);
+        let protocol =
+            if known.is_paxos { ConsensusProtocol::Paxos } else { ConsensusProtocol::Raft };
+        let (replay, copies) = (Replay::open(open_storage(&path)?)?, copies_in(&path)?);
+        let mut replica =
+            Replica { number: known.number, base: known.base()?, replay, protocol, copies };
+        let listing = Listing::new(replica.copies.list_logs("")?, Vec::new());
+        let earlier = listing.logs().filter(|log| log.sequence < cut.sequence);
+        replica.apply_copies(&Vec::from_iter(earlier.copied().chain([cut])), &cut)?;
+        Ok(replica)
+    }
+
+    fn path_of(&self, number: u64) -> PathBuf {
+        self.folder.path().join(DIRECTORY).join(number.to_string())
+    }
+
+    fn remove_other_replicas(&self) -> Result<()> {
+        let current = self.state.replica.as_ref().map(|replica| replica.number);
+        for entry in fs::read_dir(self.folder.path().join(DIRECTORY))? {
+            let number = entry?.file_name().to_str().and_then(|name| name.parse().ok());
+            if let Some(number) = number.filter(|number| Some(*number) != current) {
+                remove_if_exists(&self.path_of(number))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops the following process, applies the last cuts, and makes the directory that of a new cluster's
+    /// only member. With `as_it_is`, the location is not asked. An interrupted promotion can be repeated.
+    pub fn promote(options: BackupRestore, as_it_is: bool) -> Result<Promotion> {
+        let data = options.member.data.clone();
+        let state = State::load(&data)?.ok_or_else(not_a_standby)?;
+        let no_cut = || refusal("the standby has not reached a cut yet");
+        let options = check_options(options, state.status()?.moment_ms.ok_or_else(no_cut)?)?;
+        let folder = take_from_follower(&data)?;
+        let state = State::load(&data)?.ok_or_else(not_a_standby)?;
+        let mut standby = Standby { folder, state, replica: None, listed_at: None };
+        let (store, mut unchecked) = (data.join(DIRECTORY).join(PROMOTION), None);
+        if !store.exists() {
+            unchecked = if as_it_is { None } else { standby.catch_up_if_reachable()? };
+            let known = standby.state.replica.clone().ok_or_else(no_cut)?;
+            let Replica { replay, protocol, .. } = standby.take_replica(&known)?;
+            let unfinished = store.with_extension("part");
+            Replayed { replay, cut: known.cut()?, protocol }.write_backup(&unfinished, false)?;
+            fs::rename(unfinished, &store)?;
+            sync_dir(&data.join(DIRECTORY))?;
+        }
+        let known = standby.state.replica.clone().ok_or_else(no_cut)?;
+        if DataFolder::stored_identity(&data).map_err(RestoreFailure::from)?.is_some() {
+            remove_if_exists(&data.join(DIRECTORY))?;
+            return Err(refusal("it was promoted before; start it with `synod server`"));
+        }
+        let replica = standby.path_of(known.number);
+        for name in ["engine", synod_storage::files::DIRECTORY] {
+            if replica.join(name).exists() {
+                fs::rename(replica.join(name), data.join(name))?;
+            }
+        }
+        sync_dir(&data).and_then(|()| sync_dir(&replica))?;
+        let restored = finish_in_place(&standby.folder, &store, options)?;
+        remove_if_exists(&data.join(DIRECTORY))?;
+        Ok(Promotion { restored, moment_ms: known.cut()?.time_ms, unchecked })
+    }
+
+    /// Returns why the location does not answer, if it does not.
+    fn catch_up_if_reachable(&mut self) -> Result<Option<String>> {
+        let (state, (sender, answer)) = (self.state.clone(), mpsc::channel());
+        // The thread is left behind if the location hangs.
+        thread::spawn(move || {
+            let listed = open_source(&state).and_then(|(chains, _)| Ok(chains.has_bases()?));
+            drop(sender.send(listed));
+        });
+        match answer.recv_timeout(LOCATION_TIMEOUT) {
+            Ok(Ok(true)) => {}
+            Ok(Ok(false)) => return Ok(Some("it has no continuous backup".into())),
+            Ok(Err(error)) => return Ok(Some(error.to_string())),
+            Err(_) => return Ok(Some("it does not answer".into())),
+        }
+        self.catch_up().map(|_| None).map_err(|error| {
+            refusal(&format!(
+                "cannot apply the last cuts: {error}; --as-it-is promotes the standby without them"
+            ))
+        })
+    }
+}
+
+impl Replica {
+    /// Applies copies that lead to `cut`, and deletes those that a restart will not need.
+    fn apply_copies(&mut self, logs: &[LogName], cut: &LogName) -> Result<()> {
+        let Replica { replay, copies, .. } = self;
+        read_logs(logs, &|log| copies.read_log(log), &mut |log, file| {
+            replay.apply(&file)?;
+            Ok(if log == cut { replay.finish(&file.header, false)? } else { () })
+        })?;
+        let partitions = &replay.partitions;
+        let is_stored =
+            partitions.stored().all(|(group, at)| partitions.applied(group) == Some(at));
+        for (log, _) in copies.list_logs("")? {
+            if log != *cut && (is_stored || log.sequence >= cut.sequence) {
+                copies.delete_log(&log)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn open_source(state: &State) -> Result<(Chains, Option<String>)> {
+    let key = state.key_file.as_deref().map(BackupKey::read).transpose();
+    let key = key.map_err(|why| io::Error::other(format!("--key-file: {why}")))?;
+    Ok(Chains::open_source(&state.source, key)?)
+}
+
+fn copies_in(replica: &Path) -> Result<Chains> {
+    Ok(Chains::open(Location::open(&replica.display().to_string())?)?)
+}
+
+/// Asks the process that holds the directory to exit, and waits for that.
+fn take_from_follower(data: &Path) -> Result<DataFolder> {
+    let (request, started_at) = (data.join(DIRECTORY).join(STOP_REQUEST), Instant::now());
+    fs::write(&request, "")?;
+    let taken = loop {
+        match DataFolder::open(data) {
+            Err(FolderError::Locked { .. }) if started_at.elapsed() < STOP_TIMEOUT => {
+                thread::sleep(STOP_POLL_INTERVAL);
+            }
+            taken => break taken,
+        }
+    };
+    remove_if_exists(&request)?;
+    Ok(taken.map_err(RestoreFailure::from)?)
+}
+
+fn not_a_standby() -> BackupRestoreError {
+    refusal("it is not the directory of a standby, or was promoted already")
+}
+
+fn refusal(why: &str) -> BackupRestoreError {
+    io::Error::other(why.to_owned()).into()
+}
+
+/// It bounds the space of the copies, unless a cut is further away.
+const BATCH_BYTES: u64 = 64 << 20;
+const FULL_LISTING_INTERVAL: Duration = Duration::from_mins(10);
+const LOCATION_TIMEOUT: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
