@@ -53,6 +53,8 @@ tests:
       - {series: 'synod_backup_age_seconds{job="synod-broken"}', values: '900x70'}
       - {series: 'synod_backup_interval_seconds{job="synod-healthy"}', values: '0x70'}
       - {series: 'synod_backup_interval_seconds{job="synod-broken"}', values: '400x70'}
+      - {series: 'synod_backup_cut_age_seconds{job="synod-healthy"}', values: '5x70'}
+      - {series: 'synod_backup_cut_age_seconds{job="synod-broken"}', values: '300x70'}
       - {series: 'synod_outbox_max_lag_seconds{job="synod-healthy"}', values: '0x70'}
       - {series: 'synod_outbox_max_lag_seconds{job="synod-broken"}', values: '60x70'}
       - {series: 'synod_background_failing{job="synod-healthy",instance="n9"}', values: '0x70'}
@@ -69,5 +71,5 @@ tests:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 24}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 25}
           - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

@@ -54,7 +54,12 @@ s3Domains: []
 keepHistory: 24h
 # MapReduce jobs can read whatever a node can, including its TLS keys.
 jobs: false
-# Further flags of `synod server`, such as --backup-to=s3://bucket/synod.
+backups:
+  # s3://BUCKET/PREFIX with credentials in extraEnv, or a volume that all pods share. "" takes no backups.
+  to: ""
+  # Any moment of this last period can be restored. "" keeps only the daily backups.
+  recoveryWindow: 7d
+# Further flags of `synod server`, such as --backup-incremental.
 extraArgs: []
 extraEnv: []
 # Further volumes of the nodes' pods, such as one for backups, in Kubernetes's own format.

@@ -10,7 +10,7 @@ use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value};
 
 use crate::one_client::{instructions, latency};
-use crate::partitions::{backup, incremental_backup};
+use crate::partitions::{backup, continuous_backup, incremental_backup};
 use crate::{
     files, gateway, kafka, kv, large_cluster, mapreduce, partitions, redis, report, services,
     sites, sql, storage, work_dir,
@@ -99,6 +99,8 @@ enum Part {
     Backup(backup::BackupOptions),
     /// What an incremental backup writes after 1 % was added to topics and files, and its restore.
     Incremental(incremental_backup::IncrementalOptions),
+    /// What a recovery window costs, the age of its newest moment, a replay and a promotion.
+    Continuous(continuous_backup::ContinuousOptions),
     /// Large and small files beside SeaweedFS, and a job on files beside one on a shared directory.
     Files(files::FileOptions),
     /// Gigabytes of keys, rows, records and files: speed, disk writes, memory, and coordination meanwhile.
@@ -145,6 +147,7 @@ impl Part {
         parts.push(Part::LargeCluster(Parser::parse_from(["large-cluster"])));
         parts.push(Part::Backup(Parser::parse_from(["backup"])));
         parts.push(Part::Incremental(Parser::parse_from(["incremental"])));
+        parts.push(Part::Continuous(Parser::parse_from(["continuous"])));
         parts
     }
 
@@ -175,6 +178,9 @@ impl Part {
             Part::Orders(options) => ("orders", crate::orders::run(options, synod, work)?),
             Part::Gateway(options) => ("gateway", gateway::run(options, synod, work)?),
             Part::Backup(options) => ("backup", backup::run(options, synod, work)?),
+            Part::Continuous(options) => {
+                ("continuous", continuous_backup::run(options, synod, work)?)
+            }
             Part::Incremental(options) => {
                 ("incremental", incremental_backup::run(options, synod, work)?)
             }

@@ -106,6 +106,12 @@ spec:
             {{- with .Values.keepHistory }}
             - {{ printf "--keep-history=%s" . | quote }}
             {{- end }}
+            {{- with (.Values.backups).to }}
+            - {{ printf "--backup-to=%s" . | quote }}
+            {{- with $.Values.backups.recoveryWindow }}
+            - {{ printf "--recovery-window=%s" . | quote }}
+            {{- end }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
             {{- end }}

@@ -100,7 +100,7 @@ fn data_of_a_newer_format_is_refused_and_not_touched() {
     let identity = node.data().join("identity.toml");
     let ours = fs::read_to_string(&identity).unwrap();
     let (_checksum, body) = ours.split_once('\n').unwrap();
-    let newer = body.replace("format_version = 5", "format_version = 99");
+    let newer = body.replace("format_version = 6", "format_version = 99");
     assert_ne!(body, newer);
     fs::write(&identity, &newer).unwrap();
     let before = files(&node.data());

@@ -83,7 +83,7 @@ async fn measure(bench: Bench<'_>, bytes: u64) -> Result<Value> {
 
 /// Half of each value is random, so that it compresses to about half. It fills one partition after another,
 /// because interleaved key ranges cause compactions that stall writes for a long time.
-async fn fill(client: &Remote, rows: u64) -> Result<()> {
+pub(super) async fn fill(client: &Remote, rows: u64) -> Result<()> {
     let mut rng = fastrand::Rng::with_seed(1);
     for partition in 0..PARTITIONS {
         let mut ids = (partition..rows).step_by(PARTITIONS as usize).peekable();
@@ -124,6 +124,6 @@ impl Run {
 }
 
 const FILL_TIMEOUT: Duration = Duration::from_mins(5);
-const PARTITIONS: u64 = 8;
+pub(super) const PARTITIONS: u64 = 8;
 const VALUE_BYTES: usize = 1000;
 const ROWS_AT_ONCE: usize = 500;

@@ -3,6 +3,7 @@
 //! Each part has clusters of its own. All runs on one thread, so nothing may block while clients put.
 
 pub mod backup;
+pub mod continuous_backup;
 mod idle;
 pub mod incremental_backup;
 mod load;

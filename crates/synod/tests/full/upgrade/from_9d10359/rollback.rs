@@ -109,7 +109,7 @@ fn roll_back(cluster: &mut Cluster, writers: &Writers) {
 fn finish(cluster: &mut Cluster, writers: &Writers) {
     cluster.move_leader_to(0);
     let output = cluster.address(1).cli("upgrade finish");
-    assert_eq!(output, "the upgrade is finished: the cluster uses format 5\n");
+    assert_eq!(output, "the upgrade is finished: the cluster uses format 6\n");
     deletions::check_after_finish(cluster);
     writers.require_progress("after the upgrade is finished");
     for number in 0..NODES {
@@ -118,7 +118,7 @@ fn finish(cluster: &mut Cluster, writers: &Writers) {
         start_new(node);
         writers.require_progress(&format!("after restarting node {number}"));
     }
-    versions::check_reports(&cluster.address(0), &[], 5);
+    versions::check_reports(&cluster.address(0), &[], 6);
     assert_eq!(cluster.address(2).cli("upgrade finish"), output);
 }
 

@@ -72,7 +72,7 @@ pub fn check_directory_refused(node: &mut Node) {
     node.start();
     assert!(!node.process().wait(TIMEOUT).success());
     let log = node.process().stderr();
-    assert!(log.contains("has format version 5, but this release supports only"), "{log}");
+    assert!(log.contains("has format version 6, but this release supports only"), "{log}");
     node.kill();
     let after = read();
     for path in before.keys().chain(after.keys()) {
