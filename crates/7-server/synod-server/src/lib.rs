@@ -29,8 +29,6 @@ mod threads;
 mod timed_engine;
 mod worker;
 
-#[doc(hidden)]
-pub use backup::SourceSnapshot;
 pub use backup::{
     BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedKey,
     ExtractedKeys, ExtractedTopic, HashCheck, RecoverError, RestoreFailure, RestoreOptions,
@@ -40,6 +38,8 @@ pub use backup::{
 };
 #[doc(hidden)]
 pub use backup::{Extent, Losses, PartitionLoss, Recovery};
+#[doc(hidden)]
+pub use backup::{Promotion, Standby, StandbyStatus, restore_moment, write_moment};
 #[doc(hidden)]
 pub use config::flags;
 pub use config::{Builder, ConfigError, settings};

@@ -10,6 +10,7 @@ mod feeds;
 mod file;
 mod offline_node;
 mod recovery;
+mod replay;
 mod restoring;
 mod save;
 mod sending;
@@ -27,6 +28,8 @@ pub use extract::{
 pub use file::{SnapshotError, snapshot_status};
 pub(crate) use recovery::remove_copies;
 pub use recovery::{Extent, Losses, PartitionLoss, RecoverError, Recovery, recover, recover_for};
+pub(crate) use replay::STANDBY_DIRECTORY;
+pub use replay::{Promotion, Standby, StandbyStatus, restore_moment, write_moment};
 pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};
 pub use save::{SaveError, save_snapshot};
 pub(crate) use sending::{MAX_SNAPSHOTS, Snapshots};
