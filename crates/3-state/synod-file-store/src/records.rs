@@ -85,6 +85,28 @@ impl Records {
         Ok(is_found || self.changes.range(from..to).any(|(_, value)| value.is_some()))
     }
 
+    /// Whether `test` accepts a record whose name starts with this text. It sees the changes, and the order
+    /// differs between replicas.
+    pub fn any_with_prefix<T: Wire>(
+        &self,
+        section: Section,
+        prefix: &str,
+        mut test: impl FnMut(&T) -> bool,
+    ) -> Result<bool, EngineError> {
+        let (from, to, mut found) = (section.key(prefix), section.key(end_of(prefix)), Ok(false));
+        self.engine.scan(Space::Data, &from, Some(&to), &mut |key, value| {
+            if !self.changes.contains_key(key) {
+                found = decode(Bytes::copy_from_slice(value)).map(|record| test(&record));
+            }
+            if let Ok(false) = found { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        let mut is_found = found?;
+        for value in self.changes.range(from..to).filter_map(|(_, value)| value.clone()) {
+            is_found = is_found || test(&decode(value)?);
+        }
+        Ok(is_found)
+    }
+
     /// Visits the records from one name up to another, or to the end, while `visit` returns true.
     pub fn scan<T: Wire>(
         &self,

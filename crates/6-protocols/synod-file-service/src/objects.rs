@@ -124,6 +124,7 @@ fn answer_without_files(call: &ObjectCall) -> Result<Bytes, FileError> {
             }
             Change::Delete { paths, .. } => paths.first().map_or("", String::as_str),
             Change::Move { rename, .. } => &rename.from_prefix,
+            Change::Publish(publication) => &publication.draft.target,
         },
     };
     Err(FileError::NoBucket(top_directory(path).unwrap_or(path).into()))

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use synod_file_store::{IndexQuery, top_directory};
-use synod_files::objects::ObjectChange;
+use synod_files::objects::{DRAFT_PREFIX, ObjectChange, Publication, without_draft_prefix};
 use synod_files::{Call, FileError, Layout, Rename};
 use synod_tables::QuotaTarget;
 use tokio::sync::MutexGuard;
@@ -23,6 +23,7 @@ pub(crate) enum Growth<'a> {
     File(&'a str, u64),
     Part(&'a str, u64),
     Move(&'a Rename),
+    Publication(&'a Publication),
 }
 
 impl<'a> Growth<'a> {
@@ -45,6 +46,7 @@ impl<'a> Growth<'a> {
                 Growth::Part(&upload.path, contents.size_bytes())
             }
             ObjectChange::Move { rename, .. } => Growth::Move(rename),
+            ObjectChange::Publish(publication) => Growth::Publication(publication),
             _ => Growth::None,
         }
     }
@@ -70,7 +72,7 @@ impl FileService {
     ) -> Result<Option<MutexGuard<'_, ()>>, FileError> {
         let mut guard = None;
         for (directory, paths) in affected_files(growth) {
-            let target = QuotaTarget::Directory(directory.clone());
+            let target = QuotaTarget::Directory(without_draft_prefix(&directory).into());
             let Some(limit) = self.router.quota_of(&target).await else { continue };
             if guard.is_none() && !matches!(growth, Growth::Chunk(..)) {
                 guard = Some(self.limited_change.lock().await);
@@ -88,6 +90,14 @@ impl FileService {
                 }
                 // The file that the parts will replace makes room once, and not for each of them.
                 Growth::Part(_, bytes) => used.saturating_sub(affected) + bytes <= limit,
+                Growth::Publication(Publication { draft, keep_as, .. }) => {
+                    let (directory, paths) = (format!("{DRAFT_PREFIX}{directory}"), Vec::new());
+                    let (draft_bytes, _): (u64, u64) =
+                        all.read_index(IndexQuery::Sizes { directory, paths }).await?;
+                    // The files of a replaced top-level directory leave it.
+                    let is_emptied = keep_as.is_some() && draft.target.matches('/').count() == 1;
+                    draft_bytes <= if is_emptied { limit } else { free }
+                }
                 Growth::Move(_) | Growth::None => affected <= free,
             };
             if !fits {
@@ -113,6 +123,7 @@ fn affected_files(growth: Growth<'_>) -> BTreeMap<String, Vec<String>> {
                 rename.paths().filter(|[from, to]| top_directory(from) != top_directory(to));
             moves.for_each(|[from, to]| add(&to, &from));
         }
+        Growth::Publication(Publication { draft, .. }) => add(&draft.target, &draft.anchor()),
         Growth::None => {}
     }
     affected

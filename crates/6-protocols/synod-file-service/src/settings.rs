@@ -6,7 +6,7 @@ use synod_base::FormatVersion;
 use synod_file_store::{BucketReport, IndexQuery, top_directory};
 use synod_files::FileError;
 use synod_files::objects::property::{ACL, LIFECYCLE, POLICY, TAGS};
-use synod_files::objects::{Bucket, ObjectChange, ObjectQuery};
+use synod_files::objects::{Bucket, DRAFT_PREFIX, ObjectChange, ObjectQuery, Publication};
 use synod_s3::{Lifecycle, Policy};
 
 use crate::FileService;
@@ -22,12 +22,10 @@ impl FileService {
         change: &ObjectChange,
     ) -> Result<(), FileError> {
         if let ObjectChange::SetBucketProperty { name, key, value: Some(text) } = change {
-            let checked = match key.as_str() {
-                POLICY => Policy::parse(name, text.as_bytes()).map(drop),
-                LIFECYCLE => Lifecycle::parse(text.as_bytes()).map(drop),
-                _ => Ok(()),
-            };
-            checked.map_err(|error| FileError::Invalid(error.message))?;
+            check_bucket_property(name, key, text)?;
+        }
+        if let ObjectChange::Publish(publication) = change {
+            Box::pin(self.check_publication(all, publication)).await?;
         }
         if matches!(change, ObjectChange::SetProperty { .. })
             || [ACL, TAGS, POLICY, LIFECYCLE].iter().any(|name| change.sets(name))
@@ -48,9 +46,32 @@ impl FileService {
         {
             let query = IndexQuery::Objects(ObjectQuery::Bucket(name.into()));
             if Box::pin(all.read_index::<Bucket>(query)).await?.properties.contains_key(OWNERSHIP) {
-                let why = "the bucket was created with BucketOwnerEnforced, which disables ACLs";
-                return Err(FileError::Invalid(why.into()));
+                return Err(FileError::Invalid(ACLS_DISABLED.into()));
             }
+        }
+        Ok(())
+    }
+
+    async fn check_publication(
+        &self,
+        all: &Partitions,
+        Publication { draft, buckets, .. }: &Publication,
+    ) -> Result<(), FileError> {
+        let feature = "drafts of directories";
+        self.router.require_format(FormatVersion::V6, feature).await.map_err(to_file_error)?;
+        for Bucket { name, properties, .. } in buckets {
+            properties.iter().try_for_each(|(key, text)| check_bucket_property(name, key, text))?;
+        }
+        let Some(name) = top_directory(&draft.target) else { return Ok(()) };
+        let query = IndexQuery::Objects(ObjectQuery::Bucket(name.into()));
+        let bucket = match all.read_index::<Bucket>(query).await {
+            Err(FileError::NoBucket(_)) => return Ok(()),
+            found => found?,
+        };
+        if bucket.properties.contains_key(OWNERSHIP)
+            && all.read_index::<bool>(IndexQuery::HasAcls(format!("{DRAFT_PREFIX}{name}"))).await?
+        {
+            return Err(FileError::Invalid(ACLS_DISABLED.into()));
         }
         Ok(())
     }
@@ -69,6 +90,15 @@ impl FileService {
     }
 }
 
+fn check_bucket_property(bucket: &str, key: &str, text: &str) -> Result<(), FileError> {
+    let checked = match key {
+        POLICY => Policy::parse(bucket, text.as_bytes()).map(drop),
+        LIFECYCLE => Lifecycle::parse(text.as_bytes()).map(drop),
+        _ => Ok(()),
+    };
+    checked.map_err(|error| FileError::Invalid(error.message))
+}
+
 /// For a change that can set a property.
 fn bucket_of(change: &ObjectChange) -> Option<&str> {
     use ObjectChange::{Complete, CreateMultipart, Put, SetBucketProperty, SetProperty};
@@ -81,3 +111,5 @@ fn bucket_of(change: &ObjectChange) -> Option<&str> {
         _ => None,
     }
 }
+
+const ACLS_DISABLED: &str = "the bucket was created with BucketOwnerEnforced, which disables ACLs";

@@ -7,7 +7,10 @@ use futures_util::future::BoxFuture;
 use synod_base::Wire;
 use synod_client::audit::{self, Change, Outcome};
 use synod_files::objects::property::{ACL, POLICY};
-use synod_files::objects::{BucketPage, ListObjects, ObjectCall, ObjectChange, ObjectQuery};
+use synod_files::objects::{
+    BucketPage, ListObjects, ObjectCall, ObjectChange, ObjectQuery, Publication,
+    without_draft_prefix,
+};
 use synod_files::{
     Call, Commit, Condition, FileError, PERMISSION_PREFIX, Rename, Transport, directory_prefix,
 };
@@ -87,6 +90,9 @@ impl Authorized {
         let (action, name) = match &call {
             ObjectCall::Change(ObjectChange::CreateBucket(name)) => ("create bucket", name),
             ObjectCall::Change(ObjectChange::DeleteBucket(name)) => ("delete bucket", name),
+            ObjectCall::Change(ObjectChange::Publish(Publication { draft, .. })) => {
+                ("restore directory", &draft.target)
+            }
             ObjectCall::Change(ObjectChange::SetBucketProperty { name, .. }) => {
                 ("alter bucket", name)
             }
@@ -156,6 +162,13 @@ impl Authorized {
                 paths.iter().try_for_each(|path| self.on_path(Write, path))
             }
             ObjectChange::Move { rename, .. } => self.on_rename(rename),
+            ObjectChange::Publish(Publication { draft, keep_as, .. }) => {
+                self.on_prefix(Read, &draft.target).await?;
+                for prefix in keep_as.iter().chain([&draft.target]) {
+                    self.on_prefix(Write, prefix).await?;
+                }
+                Ok(())
+            }
             ObjectChange::Hold(path) => self.on_path(Read, path),
             ObjectChange::RenewHold(hold) | ObjectChange::Release(hold) => {
                 self.on_path(Read, &hold.path)
@@ -211,6 +224,7 @@ impl Authorized {
     }
 
     fn on_path(&self, access: Access, path: &str) -> Result<(), FileError> {
+        let path = without_draft_prefix(path);
         let (known, key) = (self.server.users.borrow(), format!("{PERMISSION_PREFIX}{path}"));
         match known.allows(&self.who, access, &key) {
             true => Ok(()),
@@ -222,7 +236,7 @@ impl Authorized {
     }
 
     async fn on_prefix(&self, access: Access, prefix: &str) -> Result<(), FileError> {
-        let key = format!("{PERMISSION_PREFIX}{prefix}");
+        let key = format!("{PERMISSION_PREFIX}{}", without_draft_prefix(prefix));
         let permission = Permission { access, range: KeyRange::prefix(key.clone()) };
         let user = self.server.node.on_behalf_of(self.who.clone());
         match user.authorize(AuthQuestion::IsPermitted(permission)).await {

@@ -2,7 +2,7 @@
 
 use synod_base::wire;
 
-use super::{Attributes, Expect, ListObjects, Properties};
+use super::{Attributes, Expect, ListObjects, Properties, Publication};
 use crate::files::{Chunk, ContentId, Layout, Rename, Version};
 
 /// The unit of transmission and authorization.
@@ -66,6 +66,8 @@ pub enum ObjectChange {
         key: String,
         value: Option<String>,
     },
+    /// Since format 6.
+    Publish(Publication),
 }
 
 impl ObjectChange {
@@ -159,7 +161,7 @@ wire!(enum ObjectChange {
     8 => PutPart { upload, number, contents, attributes },
     9 => Complete { upload, parts, attributes, expect }, 10 => AbortMultipart(upload),
     11 => Hold(path), 12 => RenewHold(hold), 13 => Release(hold),
-    14 => SetProperty { path, key, value },
+    14 => SetProperty { path, key, value }, 15 => Publish(publication),
 });
 wire!(enum Contents { 0 => Inline(chunk), 1 => Uploaded { id, size_bytes } });
 wire!(struct Applied { id, time_ms, layout });

@@ -75,6 +75,7 @@ fn check_change(change: &ObjectChange) -> Result<(), FileError> {
         ObjectChange::AbortMultipart(own)
         | ObjectChange::RenewHold(own)
         | ObjectChange::Release(own) => check_key(&own.path),
+        ObjectChange::Publish(publication) => publication.check(),
     }
 }
 

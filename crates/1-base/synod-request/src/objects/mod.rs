@@ -4,6 +4,7 @@
 //! directory. Listings of plain files leave markers out.
 
 mod call;
+mod draft;
 mod limits;
 pub mod property;
 
@@ -13,6 +14,7 @@ use synod_base::wire;
 
 use crate::files::{ContentId, FileError, FileInfo, Layout, Version};
 pub use call::{Applied, Contents, ObjectCall, ObjectChange, ObjectQuery};
+pub use draft::{DRAFT_PREFIX, Draft, MAX_DRAFT_FILES, Publication, without_draft_prefix};
 pub use limits::{MAX_PARTS, check_key, check_properties};
 
 /// Text that is stored for the protocol, such as a content type.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_request::files::{FileError, List, MAX_PAGE_ENTRIES, directory_prefix};
 use synod_request::objects::property::LIFECYCLE;
-use synod_request::objects::{Bucket, BucketPage, Properties, check_properties};
+use synod_request::objects::{Bucket, BucketPage, DRAFT_PREFIX, Properties, check_properties};
 use synod_storage::engine::EngineError;
 
 use super::failure::{Failure, separate};
@@ -61,7 +61,7 @@ impl Index {
         Ok(())
     }
 
-    fn save_bucket(&mut self, bucket: &Bucket) -> Result<(), EngineError> {
+    pub(super) fn save_bucket(&mut self, bucket: &Bucket) -> Result<(), EngineError> {
         let name = directory_prefix(&bucket.name);
         self.take_counted::<Bucket>(Section::Buckets, name.as_bytes())?;
         self.put_counted(Section::Buckets, name.as_bytes(), bucket);
@@ -98,6 +98,7 @@ impl Index {
         }
         let next = end_of_records.into_iter().chain(root.next).min();
         all.retain(|directory, _| next.as_ref().is_none_or(|last| directory <= last));
+        all.retain(|directory, _| !directory.starts_with(DRAFT_PREFIX));
         Ok(BucketPage { buckets: all.into_values().collect(), next })
     }
 }

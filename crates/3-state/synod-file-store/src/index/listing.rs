@@ -1,7 +1,7 @@
 //! Reads one page of a listing. A directory costs one seek, however many files it has.
 
 use synod_request::files::{FileInfo, List, Page};
-use synod_request::objects::{ListObjects, ObjectPage};
+use synod_request::objects::{DRAFT_PREFIX, ListObjects, ObjectPage};
 use synod_storage::engine::EngineError;
 
 use super::objects::describe;
@@ -50,9 +50,13 @@ fn scan(
 ) -> Result<Page, EngineError> {
     let (mut page, mut last, end) = (Page::default(), list.after.clone(), end_of(&list.prefix));
     let mut seek = Some(from.max(list.prefix.clone().into_bytes()));
+    let hides_drafts = !list.prefix.starts_with(DRAFT_PREFIX);
     while let Some(from) = seek.take() {
         records.scan(Section::Files, &from, Some(&end), |file: FileInfo| {
             match common_prefix(list, &file.path) {
+                _ if hides_drafts && file.path.starts_with(DRAFT_PREFIX) => {
+                    seek = Some(end_of(DRAFT_PREFIX));
+                }
                 None if !is_shown(&file.path) => {}
                 _ if page.files.len() + page.directories.len() >= list.limit as usize => {
                     page.next = Some(last.clone());

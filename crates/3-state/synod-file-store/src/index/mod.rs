@@ -3,6 +3,7 @@
 mod ages;
 mod buckets;
 mod command;
+mod drafts;
 mod expiry;
 mod failure;
 mod holds;

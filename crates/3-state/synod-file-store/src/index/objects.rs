@@ -67,6 +67,7 @@ impl Index {
                 files.iter().try_for_each(|file| self.remove(file))?;
             }
             ObjectChange::Move { rename, replaces } => self.move_objects(&rename, replaces)?,
+            ObjectChange::Publish(publication) => self.publish_draft(publication, new.time_ms)?,
             ObjectChange::CreateMultipart { path, properties } => {
                 new.id = self.create_multipart(path, properties, new.time_ms)?;
             }
@@ -168,12 +169,18 @@ impl Index {
         }
         for (file, path, replaced) in moves {
             replaced.iter().try_for_each(|old| self.remove(old))?;
-            let file = self.relink(file, path)?;
-            // S3 has no empty key. The record of a bucket keeps a top-level directory instead.
-            if matches!(file.path.split_once('/'), Some((_, ""))) && file.size_bytes == 0 {
-                self.keep_bucket_of(&file.path)?;
-                self.remove(&file)?;
-            }
+            self.move_object(file, path)?;
+        }
+        Ok(())
+    }
+
+    /// The path must be free.
+    pub(super) fn move_object(&mut self, file: FileInfo, path: String) -> Result<(), Failure> {
+        let file = self.relink(file, path)?;
+        // S3 has no empty key. The record of a bucket keeps a top-level directory instead.
+        if matches!(file.path.split_once('/'), Some((_, ""))) && file.size_bytes == 0 {
+            self.keep_bucket_of(&file.path)?;
+            self.remove(&file)?;
         }
         Ok(())
     }

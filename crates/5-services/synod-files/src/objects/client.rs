@@ -4,7 +4,7 @@ use synod_base::Wire;
 
 use super::{
     Applied, Attributes, Bucket, BucketPage, Expect, ListObjects, Multipart, Object, ObjectCall,
-    ObjectChange, ObjectPage, ObjectQuery, Part, Properties, Writer,
+    ObjectChange, ObjectPage, ObjectQuery, Part, Properties, Publication, Writer,
 };
 use crate::{FileError, FileInfo, Files, MAX_PAGE_ENTRIES, Rename, Version};
 
@@ -87,6 +87,11 @@ impl Objects {
     /// Moves objects in one step, with their attributes.
     pub async fn rename(&self, rename: Rename, replaces: bool) -> Result<(), FileError> {
         self.change(ObjectChange::Move { rename, replaces }).await.map(drop)
+    }
+
+    /// Fails with `Exists` if the target is in use, and with `NotFound` if the draft is incomplete.
+    pub async fn publish(&self, publication: Publication) -> Result<(), FileError> {
+        self.change(ObjectChange::Publish(publication)).await.map(drop)
     }
 
     /// For an object or one of its parts. It sends nothing yet.
