@@ -91,6 +91,9 @@ pub struct DeletionMark {
     pub is_deleted: bool,
 }
 
+/// The encoded command `ForgetSequences` of a topic's partition. Since format 6.
+pub const FORGET_SEQUENCES_COMMAND: &[u8] = &[51];
+
 /// How far a reachable voter has come, as its leader knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VoterProgress {

@@ -49,6 +49,9 @@ pub enum Command {
     ForgetAborted(i64),
     /// The partitions of tables have this command too, with the same encoding.
     Mark(DeletionMark),
+    /// Lets all producers continue with any sequence number, because they may have written to another topic
+    /// with this name meanwhile. It does nothing unless the topic is deleted. Since format 6.
+    ForgetSequences,
 }
 
 /// What a command returns, or 0.
@@ -149,7 +152,7 @@ wire!(enum Command {
     8 => FinishRewrite { file, replaced }, 9 => SetCleanerState(state),
     10 => AppendV2 { append, producer_expiry_ms }, 11 => ForgetAborted(offset),
     20 => Deliver { ranges, append, producer_expiry_ms },
-    50 => Mark(mark),
+    50 => Mark(mark), 51 => ForgetSequences,
 });
 wire!(struct Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch });
 wire!(struct CleanerState { clean_offset, tombstone_offset, tombstone_ms, has_tombstones });

@@ -113,6 +113,8 @@ impl Log {
                 self.mark = self.mark.max(mark);
                 Section::DeletionMark.save(0, Some(&self.mark), &mut self.index_changes);
             }
+            Command::ForgetSequences if self.is_deleted() => self.producers.forget_sequences(),
+            Command::ForgetSequences => {}
             // Transactions still end, so that an undeleted topic has the records of those that committed.
             _ if self.is_deleted() && !matches!(command, Command::EndTxn { .. }) => {
                 return Ok(Err(DELETED));

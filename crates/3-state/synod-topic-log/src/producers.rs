@@ -157,6 +157,14 @@ impl Producers {
         })))
     }
 
+    /// The epochs stay, so a fenced producer stays fenced.
+    pub fn forget_sequences(&mut self) {
+        for state in self.states.values_mut() {
+            (state.batches, state.has_written) = (Vec::new(), false);
+            self.changed.insert(state.id);
+        }
+    }
+
     pub fn expire(&mut self, now_ms: i64, expiry_ms: i64) {
         let idle = self.states.extract_if(.., |_, state| {
             !state.is_txn_open && now_ms.saturating_sub(state.last_seen_ms) > expiry_ms

@@ -8,6 +8,7 @@ use synod_request::tasks::{self, QueueCall};
 use crate::catalog::SiteChange;
 use crate::consensus::ConsensusReport;
 use crate::deletion::DeletedTable;
+use crate::draft::DraftCall;
 use crate::overview::Overview;
 use crate::router::QuarantinedReplica;
 use crate::snapshot::{SnapshotCall, TableSnapshot};
@@ -42,6 +43,8 @@ pub enum Ask {
     Undelete { table: String, id: Option<GroupId>, replace: bool },
     Purge { table: String, id: GroupId },
     FinishUpgrade,
+    Format,
+    Draft { table: String, call: DraftCall },
 }
 
 /// The response to an [`Ask`].
@@ -64,7 +67,7 @@ pub enum Reply {
     Quarantined(Vec<QuarantinedReplica>),
     GivenUp(Vec<Loss>),
     Deleted(Vec<DeletedTable>),
-    /// The response to `FinishUpgrade`: the cluster's format.
+    /// The response to `FinishUpgrade` and `Format`: the cluster's format.
     Format(u32),
 }
 
@@ -88,7 +91,8 @@ impl Ask {
                 matches!(call, QueueCall::Read { .. } | QueueCall::RequireFormat5)
             }
             Ask::Snapshot { call, .. } => !matches!(call, SnapshotCall::Take { .. }),
-            Ask::ScanReverse { .. } | Ask::Quarantined | Ask::Deleted => true,
+            Ask::ScanReverse { .. } | Ask::Quarantined | Ask::Deleted | Ask::Format => true,
+            Ask::Draft { call, .. } => !matches!(call, DraftCall::Publish { .. }),
             Ask::GiveUp { dry_run, .. } => *dry_run,
             _ => false,
         }
@@ -105,7 +109,7 @@ wire!(enum Ask {
     11 => Consensus, 12 => SetConsensus(protocol), 20 => Commit(txn),
     45 => Quarantined, 46 => GiveUp { table, partition, dry_run },
     13 => Deleted, 14 => Undelete { table, id, replace }, 15 => Purge { table, id },
-    16 => FinishUpgrade,
+    16 => FinishUpgrade, 80 => Format, 81 => Draft { table, call },
 });
 wire!(enum Reply {
     0 => Done, 1 => Txn(result), 2 => Page(page), 3 => Table(table), 4 => Overview(overview),

@@ -7,6 +7,7 @@ use synod_base::{GroupId, NodeId, wire};
 use synod_request::Member;
 use synod_request::rows::{Key, Span};
 
+use crate::draft::final_name;
 use crate::error::{TableError, ensure};
 use crate::placement::{Claim, Host, place_around};
 use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table, is_internal};
@@ -396,7 +397,7 @@ fn check_replicas(count: u32) -> Result<(), TableError> {
 
 /// The broker validates the names of topics.
 pub(crate) fn check_table_name(name: &str) -> Result<(), TableError> {
-    if is_internal(name) { Ok(()) } else { check_name("table", name) }
+    if is_internal(name) { Ok(()) } else { check_name("table", final_name(name)) }
 }
 
 pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {

@@ -5,6 +5,7 @@
 //! any other. Nodes may still have it cached under its former name. So its partitions are marked to refuse
 //! requests, and no other table serves under that name until all of them are.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use synod_request::groups::{DeletionMark, PartitionKind};
 
 use crate::assignment::ManualAssignments;
 use crate::catalog::MAX_PARTITIONS;
+use crate::draft::is_draft;
 use crate::error::TableError;
 use crate::router::TopicConfig;
 use crate::router::records::Records;
@@ -64,6 +66,11 @@ wire!(struct DeletedTable { name, id, deleted_ms, purge_ms, bytes });
 wire!(struct Deletion { mark, is_marked, deleted_ms, missed, config, quota, assignments });
 
 impl Deletion {
+    /// The record of a table that serves as soon as its partitions have this mark.
+    pub fn ending_with(mark: DeletionMark) -> Self {
+        Deletion { mark, ..Deletion::default() }
+    }
+
     pub fn purge_ms(&self, keep: Duration) -> u64 {
         self.deleted_ms.saturating_add(keep.as_millis().try_into().unwrap_or(u64::MAX))
     }
@@ -80,10 +87,21 @@ impl Records {
         all
     }
 
-    /// Whether its partitions can be marked, and it may have data.
+    /// The deleted topics whose name another topic has had since. `old` is the state before this change.
+    pub fn find_reused(&self, old: &Records) -> BTreeSet<GroupId> {
+        let topics = self.catalog.tables.iter().filter(|one| one.is_deleted() && one.is_topic());
+        let reused = topics.filter(|topic| {
+            let holder = self.catalog.table(topic.original_name());
+            old.reused.contains(&topic.id()) || holder.is_ok()
+        });
+        reused.map(Table::id).collect()
+    }
+
+    /// Whether its partitions can be marked, and it may have data that somebody wants back.
     pub fn can_keep(&self, table: &Table) -> bool {
         let kind = self.kinds.of(table);
-        kind == PartitionKind::ROWS || (kind == PartitionKind::TOPIC && table.started_count() > 0)
+        let has_records = kind == PartitionKind::TOPIC && table.started_count() > 0;
+        (kind == PartitionKind::ROWS || has_records) && !is_draft(&table.name)
     }
 
     /// Deletes a table, and returns its new name unless it is removed for good.
@@ -112,14 +130,14 @@ impl Records {
         let old = self.deletions.get(&deleted_name).cloned();
         let old = old.ok_or_else(|| TableError::NoSuchTable(deleted_name.clone()))?;
         let mark = DeletionMark { number: self.catalog.next_number(), is_deleted: false };
-        self.rename(&deleted_name, name, Deletion { mark, ..Deletion::default() })?;
+        self.rename(&deleted_name, name, Deletion::ending_with(mark))?;
         self.configs.extend(old.config.map(|config| (name.into(), config)));
         self.quotas.extend(old.quota.map(|quota| (name.into(), quota)));
         self.assignments.extend(old.assignments.map(|all| (name.into(), all)));
         Ok(())
     }
 
-    fn rename(&mut self, old: &str, new: &str, deletion: Deletion) -> Result<(), TableError> {
+    pub fn rename(&mut self, old: &str, new: &str, deletion: Deletion) -> Result<(), TableError> {
         if self.catalog.table(new).is_ok() {
             return Err(TableError::Exists(new.into()));
         }

@@ -11,6 +11,7 @@ mod client;
 mod consensus;
 mod deletion;
 mod deprecated;
+mod draft;
 mod error;
 mod feed;
 mod function;
@@ -40,6 +41,7 @@ pub use consensus::{ConsensusReport, TableConsensus, TableProtocols};
 pub use deletion::{DEFAULT_KEEP_DELETED, DeletedTable};
 #[allow(deprecated, reason = "released names")]
 pub use deprecated::{Report, Standing, Survey, keep};
+pub use draft::{DraftCall, draft_name, final_name, is_draft};
 pub use error::TableError;
 pub use feed::{FEED_PREFIX, Feed, FeedSettings, FeedSource, FeedState, ValueFormat};
 pub use function::TxnScope;
@@ -53,7 +55,7 @@ pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use restore::RestoredCatalog;
 pub use router::{
     Capture, CapturedPartition, ConfigEdit, NewTopic, QuarantinedReplica, Router, Section,
-    StoredConfigs, TopicCatalog, TopicConfig,
+    StoredConfigs, TopicCatalog, TopicClients, TopicConfig,
 };
 pub use scan::Scan;
 pub use snapshot::{SnapshotCall, TableSnapshot};

@@ -7,6 +7,7 @@ use synod_resp::slot;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::assignment::replicas_for_factor;
+use crate::draft::is_draft;
 use crate::error::{TableError, ensure};
 
 /// The name of the table that holds the Redis keys.
@@ -191,10 +192,10 @@ impl Table {
         self.topic_name().is_some() || self.name == COORDINATOR_TABLE
     }
 
-    /// Whether it belongs to a service such as topics or files, and so is not accessed as a table.
+    /// Whether it is a draft or belongs to a service such as topics or files, and so is not listed.
     #[must_use]
     pub fn is_internal(&self) -> bool {
-        is_internal(&self.name)
+        is_internal(&self.name) || is_draft(&self.name)
     }
 
     /// How many of its partitions have started serving. A topic can grow, so its scheme records that number.

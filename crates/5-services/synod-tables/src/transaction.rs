@@ -339,7 +339,7 @@ impl RowStep {
     }
 
     fn check(&self) -> Result<(), TableError> {
-        check_name("table", &self.table)?;
+        check_name("table", crate::final_name(&self.table))?;
         if let Action::Add { at_least, at_most, .. } = self.action {
             ensure(at_least <= at_most, || "no number is within the bounds of an addition".into())?;
         }

@@ -121,18 +121,25 @@ impl TopicClient {
     /// Fills in the members and partitions of listed groups.
     pub async fn load_groups(&self, groups: &mut [GroupDescription]) -> Result<(), TopicError> {
         self.load_committed_offsets(groups).await?;
-        for group in groups.iter_mut() {
+        self.load_members(groups).await?;
+        let partitions = Vec::from_iter(groups.iter().flat_map(|group| group.partitions.keys()));
+        let ends = self.high_watermarks(partitions).await?;
+        for (key, partition) in groups.iter_mut().flat_map(|group| &mut group.partitions) {
+            partition.end_offset = ends.get(key).copied();
+        }
+        Ok(())
+    }
+
+    /// Fills in only the members of listed groups, and the partitions that are assigned to them.
+    #[doc(hidden)]
+    pub async fn load_members(&self, groups: &mut [GroupDescription]) -> Result<(), TopicError> {
+        for group in groups {
             group.members.clear();
             match (&*group.state, &*group.protocol) {
                 ("Empty", _) => {}
                 (_, "consumer") => self.load_consumers(group).await?,
                 _ => self.load_classic_members(group).await?,
             }
-        }
-        let partitions = Vec::from_iter(groups.iter().flat_map(|group| group.partitions.keys()));
-        let ends = self.high_watermarks(partitions).await?;
-        for (key, partition) in groups.iter_mut().flat_map(|group| &mut group.partitions) {
-            partition.end_offset = ends.get(key).copied();
         }
         Ok(())
     }

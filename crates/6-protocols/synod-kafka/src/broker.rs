@@ -25,10 +25,12 @@ use crate::placement::PlacementCache;
 use crate::session::{CloseReason, Session};
 use crate::throttle::Usage;
 use crate::topics::{Topic, TopicCache};
+use crate::used_names::UsedNames;
 
 /// The Kafka broker of one node. Run [`Broker::maintain`] beside its connections.
 pub struct Broker {
     pub counters: Counters,
+    pub used_names: UsedNames,
     pub(crate) options: BrokerOptions,
     pub(crate) router: Router,
     pub(crate) topics: TopicCache,
@@ -79,6 +81,7 @@ impl Broker {
         router.set_broker_flags(&options.flags.0);
         Arc::new(Broker {
             counters: Counters::default(),
+            used_names: UsedNames::default(),
             topics: TopicCache::new(router.clone(), options.flags.clone()),
             expired: Default::default(),
             options,

@@ -43,6 +43,7 @@ impl Broker {
             () = memory.evicted() => return Err(CloseReason::Timeout),
         };
         _ = session.closing.set(());
+        session.release_names();
         drop(timeout(CLOSE_TIMEOUT, writing).await);
         result
     }

@@ -24,6 +24,7 @@ mod scram;
 mod session;
 mod throttle;
 mod topics;
+mod used_names;
 
 pub use acl::Acl;
 pub use audit::outcome_of;
@@ -33,3 +34,4 @@ pub use delivery::Delivery;
 pub use host::{Access, Address, Addresses, Host, Resource, Unrestricted, Users};
 pub use scram::{Credential, CredentialChanges, Mechanism, ScramLogin};
 pub use session::CloseReason;
+pub use used_names::UsedNames;

@@ -12,6 +12,7 @@ use synod_client::audit::denied;
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{APIS, ErrorCode, Latest, MalformedMessage, Request, RequestHeader};
+use synod_tables::{final_name, is_draft};
 use synod_topic_coordinator::PartitionId;
 use thiserror::Error;
 use tokio::sync::SetOnce;
@@ -48,6 +49,8 @@ pub(crate) struct SessionState {
     /// Sent to other nodes, and not answered yet.
     pub forwarded_batches: usize,
     pub read_ahead: ReadAhead,
+    /// Its part of the broker's `UsedNames`.
+    pub used_names: BTreeSet<String>,
 }
 
 /// Why a connection ends.
@@ -91,7 +94,9 @@ impl<'a> Session<'a> {
     }
 
     pub fn of_connection(broker: &'a Broker, host: &'a dyn Host) -> Self {
-        Session { has_connection: true, ..Session::new(broker, host) }
+        let mut session = Session::new(broker, host);
+        session.has_connection = true;
+        session
     }
 
     pub fn state(&self) -> MutexGuard<'_, SessionState> {
@@ -200,15 +205,23 @@ impl<'a> Session<'a> {
 
     /// Reports a denial to the audit log. Code that only filters a list asks the host instead.
     pub fn authorize(&self, resource: Resource, name: &str, access: Access) -> bool {
-        let is_permitted = self.host.is_permitted(resource, name, access);
+        // The draft of a restored topic has the rights of its final name, and only the SDK may use it.
+        let is_permitted = match resource == Resource::Topic && is_draft(name) {
+            true => {
+                !self.has_connection && self.host.is_permitted(resource, final_name(name), access)
+            }
+            false => self.host.is_permitted(resource, name, access),
+        };
         if !is_permitted {
             denied(&format!("{access:?} {resource:?}"), name.as_bytes(), "permission denied");
         }
         is_permitted
     }
 
+    /// For listings, which leave out drafts.
     pub fn may_describe(&self, resource: Resource, name: &str) -> bool {
-        self.host.is_permitted(resource, name, Access::Describe)
+        !(resource == Resource::Topic && is_draft(name))
+            && self.host.is_permitted(resource, name, Access::Describe)
     }
 
     pub fn check_cluster(&self, access: Access) -> Result<(), ErrorCode> {

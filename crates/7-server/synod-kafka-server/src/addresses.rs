@@ -5,22 +5,25 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use synod_base::address::host_and_port;
 use synod_base::{NodeId, lock};
 use synod_client::NodeHandle;
-use synod_kafka::{Address, Addresses};
+use synod_kafka::{Address, Addresses, Broker};
 use synod_node::{Member, Request, Response};
 use synod_protocol::{Context, PeerExchange, Topic};
 use tokio::time::timeout;
 
 use crate::protocol::LISTENER;
+use crate::topic_clients::published_lines;
 
 pub(crate) struct BrokerAddresses {
     me: NodeId,
     advertised: Option<Address>,
-    /// The first line of what it publishes. Further lines have the ID and address of a peer.
+    /// The first line of what it publishes. Further lines have the ID and address of a peer, or the
+    /// topics that its clients use (`topic_clients.rs`).
     own_line: String,
+    broker: Arc<Broker>,
     started_at: Instant,
     node: NodeHandle,
     peers: Arc<dyn PeerExchange>,
@@ -31,7 +34,7 @@ pub(crate) struct BrokerAddresses {
 
 impl BrokerAddresses {
     /// Publishes this node's address. For a wildcard, the host is that of its other ports.
-    pub fn new(context: &Context, listening: SocketAddr) -> Arc<Self> {
+    pub fn new(context: &Context, listening: SocketAddr, broker: Arc<Broker>) -> Arc<Self> {
         let advertised = LISTENER.advertised_url(&context.settings).and_then(|url| parse(&url));
         let Address { host, port } = advertised.clone().unwrap_or_else(|| {
             let urls =
@@ -50,6 +53,7 @@ impl BrokerAddresses {
             me,
             advertised,
             own_line,
+            broker,
             started_at,
             node,
             peers,
@@ -77,11 +81,20 @@ impl BrokerAddresses {
     /// Runs forever, so that a peer's address is known before it dies, even if no client has asked. In a
     /// large cluster, each round asks only some of the peers.
     pub async fn keep_current(self: Arc<Self>) {
-        for first in (0..).step_by(PEERS_PER_POLL) {
-            tokio::time::sleep((self.started_at.elapsed() / 4).clamp(REFRESH_WAIT, POLL_INTERVAL))
-                .await;
-            self.clone().ask_some(first, PEERS_PER_POLL).await;
-        }
+        let poll = async {
+            for first in (0..).step_by(PEERS_PER_POLL) {
+                let pause = (self.started_at.elapsed() / 4).clamp(REFRESH_WAIT, POLL_INTERVAL);
+                tokio::time::sleep(pause).await;
+                self.clone().ask_some(first, PEERS_PER_POLL).await;
+            }
+        };
+        let follow_clients = async {
+            loop {
+                self.broker.used_names.changed().await;
+                self.publish();
+            }
+        };
+        let ((), ()) = join(poll, follow_clients).await;
     }
 
     async fn ask_some(self: Arc<Self>, first: usize, count: usize) {
@@ -95,10 +108,16 @@ impl BrokerAddresses {
         members.rotate_left(first);
         members.truncate(count);
         join_all(members.iter().map(|member| self.ask(member))).await;
-        let mut lines = vec![self.own_line.clone()];
-        for (NodeId(id), (Address { host, port }, _)) in lock(&self.others).iter() {
+        self.publish();
+    }
+
+    fn publish(&self) {
+        // The lock is held to the end, so that an older value cannot replace a newer one.
+        let (others, mut lines) = (lock(&self.others), vec![self.own_line.clone()]);
+        for (NodeId(id), (Address { host, port }, _)) in others.iter() {
             lines.push(format!("{id} {host}:{port}"));
         }
+        lines.extend(published_lines(&self.broker.used_names));
         self.peers.publish(Topic::KafkaAddress, lines.join("\n").into());
     }
 

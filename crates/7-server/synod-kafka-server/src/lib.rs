@@ -12,10 +12,11 @@ mod metrics;
 mod protocol;
 mod rights;
 mod server;
+mod topic_clients;
 
 pub use access::TopicAccess;
 pub use protocol::{
     ADVERTISE_KAFKA, AUTO_CREATE_TOPICS, KAFKA_CONFIG, LISTENER, PROTOCOL, TOPIC_PARTITIONS,
     broker_options,
 };
-pub use rights::may_produce;
+pub use rights::{may_produce, may_restore};

@@ -22,6 +22,13 @@ pub fn may_produce(known: &AuthSnapshot, who: &Identity, topic: &str) -> bool {
     !known.enabled || is_permitted(known, who, Resource::Topic, topic, Access::Write)
 }
 
+/// Whether this user has the rights to fill a new topic with this name and to set its configs.
+#[must_use]
+pub fn may_restore(known: &AuthSnapshot, who: &Identity, topic: &str) -> bool {
+    let needs = [Access::Write, Access::AlterConfigs];
+    needs.into_iter().all(|access| is_permitted(known, who, Resource::Topic, topic, access))
+}
+
 pub(crate) fn is_permitted(
     known: &AuthSnapshot,
     who: &Identity,

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::routing::post;
 use futures_util::future::OptionFuture;
 use synod_api::etcd::common_name::CommonName;
+use synod_base::NodeId;
 use synod_kafka::{Broker, CloseReason, Host};
 use synod_net::auth::AuthSnapshot;
 use synod_net::auth::logins::Logins;
@@ -14,7 +15,7 @@ use synod_net::listen::Bound;
 use synod_net::threads::Dispatcher;
 use synod_net::tls::{Acceptor, Stream};
 use synod_node::Identity;
-use synod_protocol::{Context, Service, Sockets, TcpPort};
+use synod_protocol::{Context, PeerExchange, Service, Sockets, TcpPort};
 use synod_state::auth::AuthRevision;
 use synod_topics::CALL_PATH;
 use tokio::net::TcpStream;
@@ -38,6 +39,9 @@ pub(crate) struct KafkaServer {
     pub accounts: Accounts,
     pub credentials: CredentialTable,
     pub port: TcpPort,
+    pub node_id: NodeId,
+    pub peers: Arc<dyn PeerExchange>,
+    pub tables: synod_tables::Router,
 }
 
 pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
@@ -46,15 +50,20 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let accounts = Accounts::new(context);
     let credentials =
         CredentialTable { accounts: accounts.clone(), tables: context.tables.clone() };
+    let broker: Arc<Broker> = context.extensions().get()?;
     let server = Arc::new(KafkaServer {
-        broker: context.extensions().get()?,
-        addresses: listening.map(|listening| BrokerAddresses::new(context, listening)),
+        addresses: listening.map(|address| BrokerAddresses::new(context, address, broker.clone())),
+        broker,
         logins: Logins::new(context.passwords.clone()),
         users: context.users.clone(),
         accounts,
         credentials: credentials.clone(),
         port: TcpPort::new("Kafka", context),
+        node_id: context.node_id,
+        peers: context.peers.clone(),
+        tables: context.tables.clone(),
     });
+    context.tables.set_topic_clients(Arc::<KafkaServer>::downgrade(&server));
     context.extensions().insert(TopicAccess(server.clone()));
     context.apis.register("kafka", server.broker.counters.api.clone());
     context.metrics.with(|registry| metrics::register(registry, &server));

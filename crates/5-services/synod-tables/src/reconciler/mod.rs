@@ -257,6 +257,7 @@ impl Reconciler {
             self.statuses.purges.fail("cannot read the records of deleted tables");
         }
         // The next round tries again.
+        self.statuses.drafts.record(router.remove_abandoned_drafts(&overview.catalog).await);
         self.statuses.reassignments.record(router.complete_reassignments(&overview).await);
         self.statuses.end_round(|target| self.running.contains_key(target));
         Ok(overview)

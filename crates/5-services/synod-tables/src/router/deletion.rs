@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::limits::MAX_TXN_OPS;
 use synod_base::{FormatVersion, GroupId, Wire};
-use synod_request::groups::{DeletionMark, LeaderCall};
+use synod_request::groups::{DeletionMark, FORGET_SEQUENCES_COMMAND, LeaderCall};
 use synod_request::rows::Command;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Router;
 use super::feeds::check_unused;
@@ -131,7 +131,6 @@ impl Router {
         id: Option<GroupId>,
         replace: bool,
     ) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
         self.require_format(FormatVersion::V5, "undelete").await?;
         let known = self.read_catalog().await?;
         let found = known
@@ -139,31 +138,74 @@ impl Router {
             .into_iter()
             .rfind(|(own, _)| own.original_name() == name && id.is_none_or(|id| id == own.id()));
         let (table, deletion) = found.ok_or_else(|| TableError::NoSuchTable(name.into()))?;
-        let replaces = replace && known.catalog.table(name).is_ok();
-        if replaces {
+        let (id, replaces) = (table.id(), known.catalog.table(name).is_ok());
+        if replaces && !replace {
+            return Err(TableError::Exists(name.into()));
+        } else if replaces {
             // A table that serves is not replaced by one that cannot.
             self.mark(&table.name).await.map_err(TableError::into_retryable)?;
         }
-        for (group, marker) in &deletion.missed {
-            let call = LeaderCall::Write(marker.clone());
-            let written = self.retry_context(&table.name).call_leader(*group, call, false).await;
+        let was_reused = known.reused.contains(&id);
+        let mut commands = deletion.missed.clone();
+        if table.is_topic() && (replaces || was_reused) {
+            self.check_no_topic_clients(name).await?;
+            // A producer that has no connection at the moment is not found.
+            if self.confirm_format(FormatVersion::V6).await? {
+                let forget = Bytes::from_static(FORGET_SEQUENCES_COMMAND);
+                commands.extend(table.partitions.iter().map(|one| (one.group, forget.clone())));
+            }
+        }
+        for (group, command) in commands {
+            let call = LeaderCall::Write(command);
+            let written = self.retry_context(&table.name).call_leader(group, call, false).await;
             written.map_err(TableError::into_retryable)?;
         }
-        let closed = if replaces { self.prepare_deletion(name).await? } else { None };
-        let (id, now_ms) = (table.id(), self.now_ms().await?);
-        let edited = self.edit_records(|records, _| {
-            if records.deletions.get(&table.name).is_some_and(|own| own.missed != deletion.missed) {
-                return Err(TableError::Unavailable("transactions are still ending".into()));
+        let check = |records: &Records| {
+            let stored = records.deletions.get(&table.name);
+            if stored.is_some_and(|stored| stored.missed != deletion.missed) {
+                Err(TableError::Unavailable("transactions are still ending".into()))
+            } else if !replaces && !was_reused && records.reused.contains(&id) {
+                Err(TableError::Unavailable(format!("{name} was created again meanwhile")))
+            } else {
+                Ok(())
             }
-            closed.iter().try_for_each(|own| own.check(&records.catalog))?;
+        };
+        let undelete = |records: &mut Records, ()| records.undelete(name, id);
+        let replaced = self.transfer_name(name, replaces, check, undelete).await?;
+        self.start_serving(name, replaced, "undeleted").await
+    }
+
+    /// In one update of the catalog: calls `check`, deletes the current table if `replaces`, and has `rename`
+    /// give its name to another. Returns the new name of the replaced table.
+    pub(super) async fn transfer_name<T>(
+        &self,
+        name: &str,
+        replaces: bool,
+        check: impl Fn(&Records) -> Result<T>,
+        rename: impl Fn(&mut Records, T) -> Result<()>,
+    ) -> Result<Option<String>> {
+        let closed = if replaces { self.prepare_deletion(name).await? } else { None };
+        let now_ms = self.now_ms().await?;
+        let edited = self.edit_records(|records, _| {
+            let checked = check(records)?;
+            closed.iter().try_for_each(|table| table.check(&records.catalog))?;
             let replaced = if replaces { records.delete(name, now_ms)? } else { None };
             ensure(replaces == replaced.is_some(), || {
                 format!("the current {name} could not be undeleted in turn, so delete it yourself")
             })?;
-            records.undelete(name, id).map(|()| replaced)
+            rename(records, checked).map(|()| replaced)
         });
-        let replaced = edited.await?;
-        let marked = timeout_at(deadline, async {
+        edited.await
+    }
+
+    /// Marks the partitions after `transfer_name`. `done` says how the table has got its name.
+    pub(super) async fn start_serving(
+        &self,
+        name: &str,
+        replaced: Option<String>,
+        done: &str,
+    ) -> Result<()> {
+        let marked = timeout(TIMEOUT, async {
             if let Some(replaced) = replaced {
                 self.mark(&replaced).await?;
             }
@@ -175,7 +217,7 @@ impl Router {
             Ok(Err(error)) => error.to_string(),
             Err(_) => NO_RESPONSE.into(),
         };
-        Err(TableError::Unknown(format!("{name} is undeleted, but does not serve yet: {why}")))
+        Err(TableError::Unknown(format!("{name} is {done}, but does not serve yet: {why}")))
     }
 
     /// Tells a table's partitions that it is deleted or undeleted, and records that they know.
@@ -198,6 +240,20 @@ impl Router {
             writes.extend(partitions.map(|own| (name, own.group, mark)));
             marks.push((name, mark));
         }
+        self.write_marks(&writes).await?;
+        let mut known = Some(known);
+        for some in marks.chunks(TABLES_PER_EDIT) {
+            let recorded = self.edit_known_records(&mut known, |records, _| {
+                some.iter().for_each(|(name, mark)| records.on_marked(name, *mark));
+                Ok(())
+            });
+            recorded.await?;
+        }
+        Ok(())
+    }
+
+    /// Takes each partition with the name of its table.
+    pub(super) async fn write_marks(&self, writes: &[(&str, GroupId, DeletionMark)]) -> Result<()> {
         let mut result = Ok(());
         // An unavailable partition does not keep the mark from the others.
         for some in writes.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
@@ -209,16 +265,7 @@ impl Router {
             let results = join_all(calls).await;
             result = result.and(results.into_iter().try_for_each(|one| one.map(drop)));
         }
-        result?;
-        let mut known = Some(known);
-        for some in marks.chunks(TABLES_PER_EDIT) {
-            let recorded = self.edit_known_records(&mut known, |records, _| {
-                some.iter().for_each(|(name, mark)| records.on_marked(name, *mark));
-                Ok(())
-            });
-            recorded.await?;
-        }
-        Ok(())
+        result
     }
 
     pub(super) async fn list_deleted(&self) -> Result<Vec<DeletedTable>> {
@@ -315,6 +362,6 @@ const NO_RESPONSE: &str = "some partitions have not responded";
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Each deletes three keys in one transaction.
 pub(crate) const PURGES_PER_EDIT: usize = 32;
-/// Each renames up to three keys and deletes three more. The ledger and the protocols are written once.
-const DELETIONS_PER_EDIT: usize = (MAX_TXN_OPS - 2) / 9;
+/// Each renames up to three keys and deletes three more. Three keys are written once for all.
+const DELETIONS_PER_EDIT: usize = (MAX_TXN_OPS - 3) / 9;
 const _: () = assert!(DELETIONS_PER_EDIT <= TABLES_PER_EDIT);

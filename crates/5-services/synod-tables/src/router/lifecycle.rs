@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{RetryContext, Router};
 use crate::catalog::Catalog;
+use crate::draft::is_draft;
 use crate::error::TableError;
 use crate::restore::RestoredCatalog;
 use crate::table::{Handover, Partition, Scheme, Settings, Table};
@@ -30,6 +31,9 @@ impl Router {
         settings: Settings,
         protocol: Option<ConsensusProtocol>,
     ) -> Result<(), TableError> {
+        if is_draft(name) {
+            self.require_drafts().await?;
+        }
         let roster = self.roster().await?;
         // Validate with a dry run first, because the survey starts group traffic between the nodes.
         let known = self.read_catalog().await?;

@@ -9,6 +9,7 @@ mod commit;
 mod configs;
 pub(crate) mod deletion;
 mod direct_reads;
+mod drafts;
 mod expiry;
 mod feeds;
 mod give_up;
@@ -26,12 +27,13 @@ mod retry;
 mod rows;
 mod scan;
 mod snapshots;
+mod topic_clients;
 mod topics;
 mod transaction;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use synod_base::{GroupId, MemoryBudget, NodeId, Revision, lock};
@@ -48,6 +50,7 @@ pub use capture::{Capture, CapturedPartition, Section};
 pub use configs::{ConfigEdit, StoredConfigs};
 pub use repair::QuarantinedReplica;
 use retry::RetryContext;
+pub use topic_clients::TopicClients;
 pub use topics::{NewTopic, TopicCatalog, TopicConfig};
 
 /// Routes table requests to partition leaders. Clones share one cache. It checks no permissions.
@@ -59,6 +62,7 @@ pub struct Router {
     peer_reads: Option<peer_reads::PeerReads>,
     quotas: Arc<quotas::QuotaCache>,
     transactions: Arc<transaction::TransactionCache>,
+    topic_clients: Arc<OnceLock<Weak<dyn TopicClients>>>,
     pub(crate) keep_deleted: Duration,
 }
 
@@ -91,6 +95,7 @@ impl Router {
             peer_reads: None,
             quotas: Arc::default(),
             transactions: Arc::default(),
+            topic_clients: Arc::default(),
             keep_deleted: DEFAULT_KEEP_DELETED,
         }
     }
@@ -155,6 +160,10 @@ impl Router {
             }
             Ask::Purge { table, id } => {
                 return Box::pin(self.purge_one(&table, id)).await.map(|()| Reply::Done);
+            }
+            Ask::Draft { table, call } => return Box::pin(self.call_draft(&table, call)).await,
+            Ask::Format => {
+                return self.current_format().await.map(|format| Reply::Format(format.0));
             }
             Ask::FinishUpgrade => {
                 return self.finish_upgrade().await.map(|own| Reply::Format(own.0));

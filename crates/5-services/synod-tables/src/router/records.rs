@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use synod_base::{ConsensusProtocol, NodeId, Revision, Wire};
+use synod_base::{ConsensusProtocol, GroupId, NodeId, Revision, Wire};
 use synod_client::{Consistency, Kv};
 use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome, PartitionKind};
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest, TxnOp, TxnOpResult, TxnRequest};
@@ -41,6 +41,8 @@ pub(crate) struct Records {
     pub feeds: BTreeMap<String, Feed>,
     /// By the current name of a table that is deleted, or is being undeleted.
     pub deletions: BTreeMap<String, Deletion>,
+    /// The IDs of the deleted topics whose name another topic has had since.
+    pub reused: BTreeSet<GroupId>,
 }
 
 impl Records {
@@ -53,6 +55,8 @@ impl Records {
                 (all.ledger_revision, all.catalog.ledger) = (record.mod_revision, decode(&record)?);
             } else if key == PROTOCOLS_KEY {
                 all.protocols = decode(&record)?;
+            } else if key == REUSED_KEY {
+                all.reused = decode(&record)?;
             } else if let Some(name) = key.strip_prefix(ASSIGNMENT_PREFIX) {
                 all.assignments.insert(name.into(), decode(&record)?);
             } else if let Some(name) = key.strip_prefix(KIND_PREFIX) {
@@ -100,6 +104,7 @@ impl Records {
 
     /// Also removes from `new` the records of the tables that are gone.
     fn change_to(&self, new: &mut Records) -> Change {
+        new.reused = new.find_reused(self);
         let Records {
             catalog,
             kinds,
@@ -109,6 +114,7 @@ impl Records {
             assignments,
             deletions,
             feeds,
+            reused,
             ..
         } = new;
         let mut change = Change::new().if_unchanged(LEDGER_KEY, self.ledger_revision);
@@ -136,6 +142,12 @@ impl Records {
             change = match protocols.is_empty() {
                 true => change.delete(PROTOCOLS_KEY),
                 false => change.put(PROTOCOLS_KEY, encode(&*protocols)),
+            };
+        }
+        if *reused != self.reused {
+            change = match reused.is_empty() {
+                true => change.delete(REUSED_KEY),
+                false => change.put(REUSED_KEY, encode(&*reused)),
             };
         }
         let changed = catalog.tables.iter().filter(|new| self.catalog.table(&new.name) != Ok(new));
@@ -380,6 +392,9 @@ fn unreadable_record(record: &KeyValue) -> TableError {
 
 /// Exists only while a table uses another protocol than Raft.
 const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
+
+/// Exists only while a deleted topic's name has been reused. Older versions skip it.
+const REUSED_KEY: &str = "synod/tables/.reused";
 
 /// Followed by the name of a topic's table. Older versions skip these keys.
 const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";

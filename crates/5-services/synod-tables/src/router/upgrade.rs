@@ -25,6 +25,12 @@ impl Router {
         Ok(Box::pin(self.roster()).await?.format >= format)
     }
 
+    /// The cluster's format, even if this node is behind.
+    pub(super) async fn current_format(&self) -> Result<FormatVersion, TableError> {
+        self.confirm_format(FormatVersion::CURRENT).await?;
+        Ok(self.roster().await?.format)
+    }
+
     /// Fails unless the cluster has this format, and says how to get `feature`.
     pub async fn require_format(
         &self,

@@ -85,7 +85,7 @@ impl Session<'_> {
                 response.resources.push(ConfigResource { name: name.into(), resource_type });
             }
         };
-        for name in topics.by_name.keys() {
+        for name in topics.by_name.keys().filter(|name| !synod_tables::is_draft(name)) {
             add(
                 TOPIC_RESOURCE,
                 name,

@@ -113,6 +113,7 @@ impl Session<'_> {
 
     async fn sources(&self, request: &FetchRequest) -> Arc<[Source]> {
         let (asked, options) = (ByTopic::flatten(&request.topics), &self.broker.options);
+        request.topics.iter().for_each(|topic| self.use_name(&topic.name));
         let names = asked.iter().map(|(name, own)| (*name, own.index)).collect();
         let routes = self.route(names, Access::Read, true).await;
         let sources = asked.iter().zip(routes).map(|((_, asked), route)| {

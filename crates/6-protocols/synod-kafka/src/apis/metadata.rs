@@ -10,6 +10,7 @@ use bytes::Bytes;
 use synod_base::{GroupId, NodeId};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, RequestHeader};
+use synod_tables::{final_name, is_draft};
 use synod_topic_coordinator::TopicId;
 
 use super::topics::check_name;
@@ -41,7 +42,8 @@ impl Session<'_> {
         let mut unavailable = BTreeSet::new();
         if let Some(topics) = latest.as_ref().filter(|_| creates) {
             let names = asked.iter().flatten().filter_map(|(name, _)| name.clone());
-            let missing = Vec::from_iter(names.filter(|name| topics.get(name).is_err()));
+            let missing = names.filter(|name| topics.get(name).is_err() && !is_draft(name));
+            let missing = Vec::from_iter(missing);
             unavailable = self.auto_create(missing).await;
         }
         let (topics, cluster) = self.topics_and_cluster(latest.is_some()).await?;
@@ -61,6 +63,9 @@ impl Session<'_> {
                 }
                 Err(code) => code,
             };
+            if !unavailable.contains(&name) {
+                self.use_name(&name);
+            }
             TopicMetadata { error, name, topic_id, ..Default::default() }
         };
         let brokers = cluster.addresses.iter().map(|(node, address)| BrokerMetadata {
@@ -128,7 +133,7 @@ impl Session<'_> {
             _ => name,
         };
         self.check_topic(name, Access::Describe)?;
-        check_name(name).map_err(|error| error.code)?;
+        check_name(final_name(name)).map_err(|error| error.code)?;
         Ok(topics.get(name)?)
     }
 

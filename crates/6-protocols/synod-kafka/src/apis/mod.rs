@@ -22,6 +22,7 @@ mod transactions;
 mod versions;
 
 pub(crate) use sasl::Sasl;
+pub(crate) use topics::check_name;
 
 use synod_kafka_wire::messages::ByTopic;
 use synod_kafka_wire::{ErrorCode, KafkaError};

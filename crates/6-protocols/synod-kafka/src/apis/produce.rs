@@ -10,7 +10,7 @@ use synod_kafka_wire::batch::{Batch, BatchError, BatchHeader, MAX_BATCH_BYTES, P
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{Compression, ErrorCode, KafkaError, MAX_UNCOMPRESSED_BYTES, RequestHeader};
 use synod_request::groups::CallError;
-use synod_tables::MAX_PARTITIONS;
+use synod_tables::{MAX_PARTITIONS, final_name};
 use synod_topic_coordinator::PartitionId;
 use synod_topic_log::{Append, Command, LogReader};
 use tokio::time::Instant;
@@ -51,6 +51,9 @@ impl Session<'_> {
             Ok(batches) => batches,
             Err(code) => ByTopic::flatten(&asked).iter().map(|_| Err(code.into())).collect(),
         };
+        for batch in batches.iter().flatten().filter(|one| one.header.producer.id >= 0) {
+            self.use_name(&batch.route.topic.name);
+        }
         self.check_quotas(&mut batches).await;
         if acks == ALL_ACKS {
             self.refuse_under_replicated(&mut batches).await;
@@ -135,7 +138,7 @@ impl Session<'_> {
         let awaited = &mut self.state().awaiting_first_batch;
         for (name, ProducePartition { index, records }) in ByTopic::flatten(&request.topics) {
             if let Ok(BatchHeader { producer, base_sequence: 0, .. }) = BatchHeader::parse(records)
-                && check_name(name).is_ok()
+                && check_name(final_name(name)).is_ok()
                 && awaited.len() < MAX_PARTITIONS
             {
                 awaited.insert((producer.id, *index, name.into()));

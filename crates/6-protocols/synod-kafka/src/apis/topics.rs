@@ -1,10 +1,12 @@
 //! Creates, grows and deletes topics.
 
-use synod_base::{GroupId, NodeId};
+use synod_base::{FormatVersion, GroupId, NodeId};
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_request::groups::PartitionKind;
-use synod_tables::{MAX_PARTITIONS, NewTopic, TOPIC_PREFIX, TableError, replicas_for_factor};
+use synod_tables::{
+    MAX_PARTITIONS, NewTopic, TOPIC_PREFIX, TableError, final_name, replicas_for_factor,
+};
 
 use super::code_and_message;
 use super::reassignments::check_new_replicas;
@@ -26,10 +28,12 @@ impl Session<'_> {
     pub async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let cluster = self.latest_cluster().await;
         let nodes = cluster.as_ref().map_or(0, |(_, placement)| placement.members.len() as u32);
+        let allows_drafts =
+            !self.has_connection && self.broker.router.has_format(FormatVersion::V6).await;
         let check = |asked| {
             ErrorCode::POLICY_VIOLATION.unless(request.topics.len() <= MAX_PARTITIONS)?;
             let (topics, placement) = cluster.as_ref().ok_or_else(unavailable)?;
-            let mut new = self.check_new(asked, topics, nodes)?;
+            let mut new = self.check_new(asked, topics, nodes, allows_drafts)?;
             let assigned = check_assignments(asked, topics, placement)?;
             if let Some(first) = assigned.first() {
                 (new.partitions, new.replicas) = (assigned.len() as u32, first.len() as u32);
@@ -91,16 +95,17 @@ impl Session<'_> {
         asked: &CreatableTopic,
         topics: &Topics,
         nodes: u32,
+        allows_drafts: bool,
     ) -> Result<NewTopic, KafkaError> {
         let (name, table) = (&asked.name, format!("{TOPIC_PREFIX}{}", asked.name));
         if !self.host.is_permitted(Resource::Cluster, CLUSTER_NAME, Access::Create) {
             self.check_topic(name, Access::Create)?;
         }
-        check_name(name)?;
+        check_name(if allows_drafts { final_name(name) } else { name })?;
         if topics.get(name).is_ok() {
             return Err(from_catalog_error(TableError::Exists(table)));
         }
-        check_not_internal(name)?;
+        check_not_internal(final_name(name))?;
         let partitions = match asked.partition_count {
             -1 => topics.settings.number("num.partitions") as u32,
             count => check_partition_count(count, 0)?,
@@ -208,7 +213,7 @@ impl Session<'_> {
     }
 }
 
-pub(super) fn check_name(name: &str) -> Result<(), KafkaError> {
+pub(crate) fn check_name(name: &str) -> Result<(), KafkaError> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     if is_plain && name.len() <= 249 && !["", ".", ".."].contains(&name) {
         return Ok(());

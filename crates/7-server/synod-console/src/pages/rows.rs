@@ -71,6 +71,7 @@ pub(super) fn page_of(table: &str) -> Link {
 pub(super) fn may_read(request: &PageRequest, table: &str) -> bool {
     !SECRET_TABLES.contains(&table)
         && table != REDIS_TABLE
+        && !synod_tables::is_draft(table)
         && request.may_read(KeyRange::one(format!("synod/rows/{table}")))
 }
 

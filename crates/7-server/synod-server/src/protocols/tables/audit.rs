@@ -1,6 +1,6 @@
 //! Describes the table requests that are administrative changes, for the audit log.
 
-use synod_tables::Ask;
+use synod_tables::{Ask, DraftCall, final_name};
 
 /// The action and its object. `None` for reads, and for requests on rows and tasks.
 pub(super) fn describe(ask: &Ask) -> Option<(&'static str, String)> {
@@ -10,6 +10,9 @@ pub(super) fn describe(ask: &Ask) -> Option<(&'static str, String)> {
         }
         Ask::Remove { table } => ("delete table", table.clone()),
         Ask::Undelete { table, .. } => ("undelete table", table.clone()),
+        Ask::Draft { table, call: DraftCall::Publish { .. } } => {
+            ("restore table", final_name(table).into())
+        }
         Ask::Purge { table, .. } => ("purge table", table.clone()),
         Ask::Split { table, .. } => ("split table", table.clone()),
         Ask::Merge { table, .. } => ("merge table", table.clone()),

@@ -44,7 +44,7 @@ async fn ask(
         if let Err(invalid) = api.authorize_transaction(who.as_ref(), txn).await? {
             return Ok(Err(invalid));
         }
-    } else {
+    } else if !api.may_restore_topic(who.as_ref(), &ask) {
         permissions::check(&api.node, who.as_ref(), &ask).await?;
     }
     Ok(api.router.ask(ask).await)

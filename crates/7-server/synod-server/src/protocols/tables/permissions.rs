@@ -10,7 +10,9 @@ use synod_client::NodeHandle;
 use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
-use synod_tables::{Ask, CATALOG_PREFIX, TableError, Transaction};
+use synod_tables::{
+    Ask, CATALOG_PREFIX, DraftCall, TOPIC_PREFIX, TableError, Transaction, final_name, is_draft,
+};
 
 use super::TableApi;
 
@@ -51,12 +53,24 @@ pub(crate) async fn check(
             AuthQuestion::IsPermitted(Permission { access: Access::Read, range })
         }
         Ask::Queue { queue, call } => call.needs(queue),
+        Ask::Format => return Ok(()),
         _ => AuthQuestion::IsRoot,
     };
     user.authorize(question).await
 }
 
 impl TableApi {
+    /// Whether this is a step in the restore of a topic that the user could also create and fill by hand.
+    /// Replacing a topic needs root, like an undelete.
+    pub(super) fn may_restore_topic(&self, who: Option<&Identity>, ask: &Ask) -> bool {
+        use DraftCall::{Check, Describe, Publish};
+        let (Some(who), Ask::Draft { table, call }) = (who, ask) else { return false };
+        matches!(call, Check { replace: false } | Describe | Publish { replace: false, .. })
+            && final_name(table).strip_prefix(TOPIC_PREFIX).is_some_and(|topic| {
+                synod_kafka_server::may_restore(&self.users.borrow(), who, topic)
+            })
+    }
+
     /// Requires the rights that each step would need by itself. The inner error is an invalid transaction.
     pub(super) async fn authorize_transaction(
         &self,
@@ -95,7 +109,7 @@ fn on_tasks(queue: &str, access: Access) -> AuthQuestion {
 }
 
 fn on_rows(table: &str, access: Access) -> AuthQuestion {
-    if SECRET_TABLES.contains(&table) {
+    if SECRET_TABLES.contains(&table) || is_draft(table) {
         return AuthQuestion::IsRoot;
     }
     let range = KeyRange { key: format!("synod/rows/{table}").into(), range_end: Bytes::new() };

@@ -74,7 +74,9 @@ impl TableRows {
         if self.inputs.as_ref().is_some_and(|inputs| !inputs.iter().any(is_same)) {
             return Err(not_an_input(url));
         }
-        let Some(name) = name_of(url).filter(|name| !SECRET_TABLES.contains(name)) else {
+        let is_readable =
+            |name: &&str| !SECRET_TABLES.contains(name) && !synod_tables::is_draft(name);
+        let Some(name) = name_of(url).filter(is_readable) else {
             return Err(JobError::BadSpec {
                 what: format!("{}: jobs cannot read this table", url.display()),
             });

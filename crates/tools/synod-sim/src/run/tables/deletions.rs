@@ -1,4 +1,4 @@
-//! One name is given to many tables, which are created, deleted, undeleted and purged under writes.
+//! One name is given to many tables, which are created, restored, deleted, undeleted and purged under writes.
 //!
 //! Each write puts a new number into several partitions, and returns the old ones. So it shows whether a
 //! table was torn, has lost a write, or has served under a name that another table had.
@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fastrand::Rng;
-use synod_base::{GroupId, Revision, Wire};
+use synod_base::{GroupId, LeaseId, Revision, Wire};
 use synod_client::Kv;
 use synod_tables::{
-    Ask, CATALOG_PREFIX, Router, Scheme, Splitting, Table, TableError, Tables, Txn,
+    Ask, CATALOG_PREFIX, DraftCall, Router, Scheme, Settings, Splitting, Table, TableError, Tables,
+    Txn, draft_name,
 };
 
 use super::checker::Shared;
@@ -39,8 +40,9 @@ async fn change(router: &Router, rng: &mut Rng) -> Result<&'static str, TableErr
     let kept =
         Vec::from_iter(router.deleted_tables().await?.into_iter().filter(|t| t.name == NAME));
     let schemes = [Scheme::Modulo(3), Scheme::Range(Splitting::default())];
-    let create = Ask::Create { table: NAME.into(), settings: schemes[rng.usize(..2)].into() };
-    match (rng.u32(..8), rng.choice(&kept).map(|own| own.id)) {
+    let settings = schemes[rng.usize(..2)].into();
+    let create = Ask::Create { table: NAME.into(), settings };
+    match (rng.u32(..10), rng.choice(&kept).map(|own| own.id)) {
         (_, Some(id)) if kept.len() > 2 => router.purge_table(NAME, id).await.and(Ok("purges")),
         (0..3, id @ Some(_)) => {
             let undelete = Ask::Undelete { table: NAME.into(), id, replace: true };
@@ -54,8 +56,17 @@ async fn change(router: &Router, rng: &mut Rng) -> Result<&'static str, TableErr
             router.remove_table(NAME).await?;
             router.ask(create).await.and(Ok("reused_names"))
         }
+        (8 | 9, _) => restore(router, settings, rng.u32(..4) > 0).await.and(Ok("published_drafts")),
         _ => router.ask(create).await.and(Ok("creations")),
     }
+}
+
+/// Publishes an empty draft. Its lease is not renewed, so the reconciler removes it after a failure.
+async fn restore(router: &Router, settings: Settings, replace: bool) -> Result<(), TableError> {
+    let table = draft_name(NAME, router.store().lease_grant(LeaseId::NONE, 5).await?.1.id);
+    router.create_table(&table, settings).await?;
+    let id = router.describe_table(&table).await?.id();
+    router.ask(Ask::Draft { table, call: DraftCall::Publish { id, replace } }).await.map(drop)
 }
 
 pub(super) async fn write(router: Router, checker: Shared, mut rng: Rng) {
