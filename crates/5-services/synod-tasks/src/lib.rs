@@ -9,7 +9,7 @@
 //! three use `claim.rs`, `completion.rs` and `maintenance.rs`. `bundle.rs` packs waiting tasks into few keys,
 //! and `damaged.rs` quarantines invalid records. `partitions/` keeps the tasks of a busy queue outside the
 //! key-value store. `names.rs` reserves explicit IDs, `lookup.rs` finds a task by its ID, and `removal.rs`
-//! cancels or finishes it.
+//! cancels or finishes it. `restore.rs` writes the tasks of a backup.
 
 mod batch;
 mod bundle;
@@ -34,6 +34,7 @@ mod polling;
 mod queue;
 mod record;
 mod removal;
+mod restore;
 mod snapshot;
 mod step;
 mod task;
@@ -50,6 +51,7 @@ pub use limits::Limits;
 pub use listing::{QueueNames, TASKS_PREFIX};
 pub use queue::{Queue, TaskCounts, TaskError, TaskState};
 pub use record::TaskRecord;
+pub use restore::{QueueItem, QueueRestore, Restored};
 pub use step::{TablesWithTasks, commit_step, deliver_completions};
 pub use task::{NewTask, Submission, Task, TaskOptions};
 pub use worker::WorkerOptions;

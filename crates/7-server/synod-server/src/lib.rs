@@ -33,8 +33,8 @@ mod worker;
 pub use backup::SourceSnapshot;
 pub use backup::{
     BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedKey,
-    ExtractedKeys, ExtractedTopic, HashCheck, RecoverError, RestoreFailure, RestoreOptions,
-    Restored, RestoredBackup, SaveError, Scratch, SnapshotError, SnapshotStatus,
+    ExtractedKeys, ExtractedQueue, ExtractedTopic, HashCheck, RecoverError, RestoreFailure,
+    RestoreOptions, Restored, RestoredBackup, SaveError, Scratch, SnapshotError, SnapshotStatus,
     extract_redis_keys, recover, recover_for, restore, restore_backup, restore_with, save_snapshot,
     snapshot_status,
 };

@@ -29,7 +29,7 @@ pub struct Undelete {
     /// Its ID in `list --deleted`, if several had this name [default: the one deleted last]
     #[arg(long)]
     id: Option<u32>,
-    /// If the name is in use again, delete what has it in the same step
+    /// If the name is in use again, delete what has it in the same step; stop a topic's Kafka clients first
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -47,14 +47,14 @@ pub struct PurgeFlags {
 }
 
 impl Kind {
-    fn noun(self) -> &'static str {
+    pub fn noun(self) -> &'static str {
         match self {
             Kind::Table => "table",
             Kind::Topic => "topic",
         }
     }
 
-    fn catalog_name(self, name: &str) -> String {
+    pub fn catalog_name(self, name: &str) -> String {
         match self {
             Kind::Table => name.into(),
             Kind::Topic => format!("{TOPIC_PREFIX}{name}"),
@@ -188,26 +188,4 @@ async fn delete_and_warn(
         );
     }
     Ok(result)
-}
-
-/// Deletes an incomplete copy, and purges it so that `undelete` does not take it for the original.
-pub async fn discard<E>(
-    kind: Kind,
-    name: &str,
-    remote: &Remote,
-    delete: impl Future<Output = Result<(), E>>,
-) {
-    let (table, noun) = (kind.catalog_name(name), kind.noun());
-    let found = remote.describe_table(&table).await;
-    let is_gone = match (delete.await, found) {
-        // An older release keeps nothing, and does not know the request.
-        (Ok(()), Ok(copy)) => matches!(
-            remote.purge_table(&table, copy.id()).await,
-            Ok(()) | Err(TableError::NoSuchTable(_) | TableError::Invalid(_))
-        ),
-        _ => false,
-    };
-    if !is_gone {
-        eprintln!("synod: {noun} {name} is incomplete; run `synod {noun}s delete {name} --purge`");
-    }
 }

@@ -192,7 +192,7 @@ fn to_queued(task: TaskRecord) -> QueuedTask {
     QueuedTask { id, payload, priority, due_ms, begun, attempts, backoff_ms, error, traceparent }
 }
 
-pub(super) fn from_queued(task: QueuedTask) -> TaskRecord {
+pub(crate) fn from_queued(task: QueuedTask) -> TaskRecord {
     let QueuedTask {
         id,
         payload,

@@ -10,6 +10,6 @@ mod endings;
 mod inspection;
 mod rotation;
 
-pub(crate) use calls::Partitions;
+pub(crate) use calls::{Partitions, from_queued};
 pub(crate) use count::{COUNT_KEY, count_in, limits_conflict};
 pub(crate) use rotation::{MAX_POLL_INTERVAL, Rotation};

@@ -21,8 +21,8 @@ mod view_requests;
 pub use archive_restore::{BackupRestore, BackupRestoreError, RestoredBackup, restore_backup};
 pub(crate) use archive_stream::{Backups, MAX_BACKUPS};
 pub use extract::{
-    ExtractError, ExtractedDirectory, ExtractedKey, ExtractedKeys, ExtractedTopic, Scratch,
-    extract_redis_keys,
+    ExtractError, ExtractedDirectory, ExtractedKey, ExtractedKeys, ExtractedQueue, ExtractedTopic,
+    Scratch, extract_redis_keys,
 };
 pub use file::{SnapshotError, snapshot_status};
 pub use recovery::{RecoverError, recover, recover_for};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_rdb::Record;
-use synod_server::ExtractedKey;
+use synod_server::{ExtractError, ExtractedKey, ExtractedKeys};
 
 use crate::cli::import::{Reason, shown};
 
@@ -12,7 +12,12 @@ pub struct KeySelection<'a> {
     pub new_prefix: &'a [u8],
     /// Of Redis. Empty for all.
     pub databases: &'a [u64],
+    /// The Redis database that gets the keys. `None` keeps theirs.
+    pub new_database: Option<u64>,
 }
+
+/// The name that a key gets in the key-value store, or why it is left out.
+pub type NewName = Result<Bytes, Reason>;
 
 impl KeySelection<'_> {
     /// The record with its new name, if it belongs to a selected key.
@@ -27,11 +32,12 @@ impl KeySelection<'_> {
             return None;
         }
         key.name = self.new_name(&key.name);
+        key.database = self.new_database.unwrap_or(key.database);
         Some(record)
     }
 
     /// The new name of a key under the prefix, or why it is left out.
-    pub fn etcd_name(&self, key: &ExtractedKey) -> Result<Bytes, Reason> {
+    pub fn etcd_name(&self, key: &ExtractedKey) -> NewName {
         let name = self.new_name(&key.name);
         if is_reserved(&key.name) || is_reserved(&name) {
             Err(Reason::Reserved)
@@ -41,6 +47,26 @@ impl KeySelection<'_> {
         } else {
             Ok(name)
         }
+    }
+
+    /// Takes one of `all` keys under [`CONSUL_PREFIX`]. Returns `None` unless it is a selected value.
+    pub fn consul_name(
+        &self,
+        all: &ExtractedKeys,
+        key: &ExtractedKey,
+    ) -> Result<Option<NewName>, ExtractError> {
+        let name = key.name.strip_prefix(CONSUL_VALUES);
+        let Some(name) = name.filter(|name| name.starts_with(self.prefix)) else { return Ok(None) };
+        let lock = all.get(&[CONSUL_LOCKS, name].concat())?;
+        let lock = lock.and_then(|json| serde_json::from_slice::<serde_json::Value>(&json).ok());
+        Ok(Some(if key.has_lease {
+            Err(Reason::Leased)
+        } else if lock.is_some_and(|lock| lock["session"] != "") {
+            // Its value would name a holder that no longer has the lock.
+            Err(Reason::Locked)
+        } else {
+            Ok([CONSUL_VALUES, &self.new_name(name)].concat().into())
+        }))
     }
 
     /// Whether it could read or write only Synod's own keys in the key-value store.
@@ -69,3 +95,8 @@ impl KeySelection<'_> {
 fn is_reserved(name: &[u8]) -> bool {
     name.starts_with(b"synod/")
 }
+
+/// `synod-api/src/consul/store/keys.rs` describes these keys.
+pub const CONSUL_PREFIX: &[u8] = b"synod/consul/";
+const CONSUL_VALUES: &[u8] = b"synod/consul/kv/";
+const CONSUL_LOCKS: &[u8] = b"synod/consul/locks/";

@@ -1,5 +1,5 @@
-//! `synod backups restore --redis` and `--etcd`: writes keys of a backup into a running cluster, as an
-//! ordinary client with that client's rights.
+//! `synod backups restore --redis`, `--etcd` and `--consul`: writes keys of a backup into a running cluster,
+//! as an ordinary client with that client's rights.
 //!
 //! All of them are verified before the first write. Each is written atomically and no other key is deleted,
 //! so an interrupted restore can be repeated.
@@ -11,10 +11,10 @@ use futures_util::future::join_all;
 use synod::client::{ClientError, Kv, Remote, RequestError};
 use synod::kv::{Change, PutRequest, Refusal};
 use synod_base::Revision;
-use synod_server::{ExtractedKey, ExtractedKeys, extract_redis_keys};
+use synod_server::{ExtractError, ExtractedKey, ExtractedKeys, extract_redis_keys};
 
 use super::copy::PartCopy;
-use super::key_selection::KeySelection;
+use super::key_selection::{CONSUL_PREFIX, KeySelection, NewName};
 use crate::cli::Outcome;
 use crate::cli::connect::block_on;
 use crate::cli::failure::Failure;
@@ -26,6 +26,10 @@ pub struct KeyRestore<'a> {
     pub selection: KeySelection<'a>,
     pub replace: bool,
 }
+
+/// Returns `None` for a key that is not selected.
+type Rename<'a> =
+    &'a dyn Fn(&ExtractedKeys, &ExtractedKey) -> Result<Option<NewName>, ExtractError>;
 
 impl KeyRestore<'_> {
     pub fn redis(&self, url: &str) -> Outcome {
@@ -58,16 +62,40 @@ impl KeyRestore<'_> {
             return Err(Failure::WrongUse(why.into()));
         }
         let (copy, prefix) = (&self.copy, self.selection.prefix);
-        let keys = copy.extract(|into| ExtractedKeys::load(copy.reader()?, prefix, into))?;
-        let mut summary = Summary::new();
-        let outcome = block_on(self.write_etcd(keys, &mut summary));
-        self.report("etcd", &summary, outcome)
+        let keys = copy.extract(|into| ExtractedKeys::load(copy.reader()?, prefix, &into))?;
+        self.write_store("etcd", keys, &|_, key| Ok(Some(self.selection.etcd_name(key))))
     }
 
-    async fn write_etcd(&self, mut keys: ExtractedKeys, summary: &mut Summary) -> Outcome {
+    pub fn consul(&self) -> Outcome {
+        let copy = &self.copy;
+        let keys =
+            copy.extract(|into| ExtractedKeys::load(copy.reader()?, CONSUL_PREFIX, &into))?;
+        self.write_store("Consul", keys, &|all, key| self.selection.consul_name(all, key))
+    }
+
+    /// Writes keys to the key-value store.
+    fn write_store(&self, kind: &str, keys: ExtractedKeys, rename: Rename<'_>) -> Outcome {
+        let mut summary = Summary::new();
+        let outcome = block_on(self.write_pages(keys, rename, &mut summary));
+        self.report(kind, &summary, outcome)
+    }
+
+    async fn write_pages(
+        &self,
+        mut keys: ExtractedKeys,
+        rename: Rename<'_>,
+        summary: &mut Summary,
+    ) -> Outcome {
         let (remote, mut meter) = (self.copy.cluster.connect()?, progress_meter());
-        while let Some(page) = keys.next_page()? {
-            let results = join_all(page.iter().map(|key| self.write_etcd_key(&remote, key))).await;
+        while let Some(all) = keys.next_page()? {
+            let (mut page, mut writes) = (Vec::new(), Vec::new());
+            for key in &all {
+                if let Some(name) = rename(&keys, key)? {
+                    page.push(key);
+                    writes.push(self.write_key(&remote, name, key));
+                }
+            }
+            let results = join_all(writes).await;
             // The whole page is counted before its first error ends the restore.
             let mut outcome = Ok(());
             for (key, result) in page.iter().zip(results) {
@@ -84,12 +112,13 @@ impl KeyRestore<'_> {
     }
 
     /// Returns why the key was left out, if it was.
-    async fn write_etcd_key(
+    async fn write_key(
         &self,
         remote: &Remote,
+        name: NewName,
         key: &ExtractedKey,
     ) -> Result<Option<Reason>, ClientError> {
-        let name = match self.selection.etcd_name(key) {
+        let name = match name {
             Ok(name) => name,
             Err(reason) => return Ok(Some(reason)),
         };
@@ -111,17 +140,21 @@ impl KeyRestore<'_> {
     }
 
     fn report(&self, kind: &str, summary: &Summary, outcome: Outcome) -> Outcome {
-        let path = &self.copy.path;
-        if outcome.is_ok() && summary.total() == 0 {
-            let keys = self.selection.describe();
-            return Err(Failure::Failed(format!(
-                "{path}: the backup has no {kind} {keys}; for older backups, see `synod backups list`"
-            )));
-        }
-        // A location does not tell which of its backups was used.
-        let printed = writeln!(std::io::stdout(), "read {path}").map_err(Failure::from);
-        summary.report(outcome, "restore", "restored").and(printed)
+        report(&self.copy, &format!("{kind} {}", self.selection.describe()), summary, outcome)
     }
+}
+
+/// `selected` describes what was looked for in the backup.
+pub fn report(copy: &PartCopy<'_>, selected: &str, summary: &Summary, outcome: Outcome) -> Outcome {
+    let path = &copy.path;
+    if outcome.is_ok() && summary.total() == 0 {
+        return Err(Failure::Failed(format!(
+            "{path}: the backup has no {selected}; for older backups, see `synod backups list`"
+        )));
+    }
+    // A location does not tell which of its backups was used.
+    let printed = writeln!(std::io::stdout(), "read {path}").map_err(Failure::from);
+    summary.report(outcome, "restore", "restored").and(printed)
 }
 
 fn concerns_one_key(error: &ClientError) -> bool {
@@ -129,6 +162,6 @@ fn concerns_one_key(error: &ClientError) -> bool {
     matches!(error, ClientError::Request(TooLarge | Refused(Refusal::EmptyKey)))
 }
 
-fn progress_meter() -> ProgressMeter {
+pub fn progress_meter() -> ProgressMeter {
     ProgressMeter::new("restoring", None, |keys| format!("{} keys", count(keys)))
 }

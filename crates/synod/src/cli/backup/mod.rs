@@ -2,9 +2,14 @@
 
 pub mod bar;
 mod copy;
+mod directory;
+mod draft;
 mod key_selection;
 mod keys;
+mod queue;
 mod restore;
+mod table;
+mod topic;
 
 use std::io::Write;
 use std::num::NonZeroUsize;

@@ -3,37 +3,32 @@
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
 
-use bytes::Bytes;
 use clap::{ArgGroup, Args};
-use futures_util::future::try_join_all;
-use synod::backup::TableRows;
-use synod::client::Remote;
 use synod::server::{BackupRestore, BackupRestoreError, ServerOptions, restore_backup};
-use synod::tables::{Key, MAX_TXN_STEPS, TableError, Tables};
 use synod_base::readable::counted;
-use synod_client::system_time_ms;
 use synod_resp::limits::DATABASES;
-use tokio::runtime::Handle;
 
 use super::bar::Bar;
 use super::copy::PartCopy;
+use super::directory::restore_directory;
+use super::draft::Names;
 use super::key_selection::KeySelection;
 use super::keys::KeyRestore;
-use super::{KeyFile, blocking, failure, open, time_of, warn_if_stale};
+use super::queue::restore_queue;
+use super::table::restore_table;
+use super::topic::restore_topic;
+use super::{KeyFile, failure, open, time_of, warn_if_stale};
 use crate::allocator;
 use crate::cli::Outcome;
-use crate::cli::connect::{Cluster, block_on};
+use crate::cli::connect::Cluster;
 use crate::cli::dates::Date;
-use crate::cli::deleted::{Kind, discard};
 use crate::cli::failure::Failure;
 use crate::cli::restore::MemberFlags;
 use crate::cli::server::start_log;
-use crate::cli::table::{with_retries, write_rows};
 
-/// Create the data directory of a new cluster's member, or copy a table, a topic, a directory or
-/// keys into a live cluster
+/// Create the data directory of a new cluster's member, or copy a table, a topic, a directory, a
+/// queue or keys into a live cluster
 #[derive(Args, Debug)]
 #[command(
     after_help = "The new cluster may have any number of members. Run this once for each, with the same backup
@@ -44,16 +39,19 @@ Examples:
   synod backups restore backups --data new1 --name n1 \\
     --initial-cluster n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380
   synod backups restore backups --table users --as old_users
+  synod backups restore backups --table users --replace
   synod backups restore backups --topic orders --as old_orders
   synod backups restore backups --directory reports --as old/reports
   synod backups restore backups --redis redis://127.0.0.1:6379 --database 0
-  synod backups restore backups --etcd --prefix /config/ --replace"
+  synod backups restore backups --etcd --prefix /config/ --replace
+  synod backups restore backups --consul --prefix web/
+  synod backups restore backups --queue emails"
 )]
 #[command(group(ArgGroup::new("part").conflicts_with_all(MEMBER_FLAGS)))]
-#[command(group(ArgGroup::new("keys").args(["redis", "etcd"])))]
+#[command(group(ArgGroup::new("keys").args(["redis", "etcd", "consul"])))]
 #[command(group(
     ArgGroup::new("key_flags")
-        .args(["prefix", "database", "replace"])
+        .args(["prefix", "database"])
         .multiple(true)
         .requires("keys")
 ))]
@@ -73,7 +71,7 @@ pub struct Restore {
     without_auth: bool,
     /// Set retention.ms of all topics to -1, so that the records of an old backup are not deleted;
     /// give it for all members or none
-    #[arg(long, conflicts_with_all = ["table", "directory", "keys"])]
+    #[arg(long, conflicts_with_all = ["table", "directory", "queue", "keys"])]
     keep_records: bool,
     /// Restore only this table, into the running cluster at --endpoints
     #[arg(long, value_name = "NAME", group = "part")]
@@ -92,17 +90,28 @@ pub struct Restore {
     /// twice the store's space in TMPDIR
     #[arg(long, group = "part")]
     etcd: bool,
-    /// With --redis or --etcd: only the keys that start with this
+    /// Restore only Consul's keys, except those that were locked; needs space in TMPDIR like --etcd
+    #[arg(long, group = "part")]
+    consul: bool,
+    /// Restore only the tasks, cron entries and limits of this queue; needs space in TMPDIR like --etcd
+    #[arg(long, value_name = "NAME", group = "part")]
+    queue: Option<String>,
+    /// With --redis, --etcd or --consul: only the keys that start with this
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<OsString>,
     /// With --redis: only the keys of these databases
-    #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with = "etcd")]
+    #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with_all = ["etcd", "consul"])]
     #[arg(value_parser = clap::value_parser!(u64).range(..u64::from(DATABASES)))]
     database: Vec<u64>,
-    /// With --redis or --etcd: overwrite existing keys instead of keeping them
-    #[arg(long)]
+    /// With one --database: write its keys to this database instead
+    #[arg(long, value_name = "N", requires = "database")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..u64::from(DATABASES)))]
+    to_database: Option<u64>,
+    /// Take the place of an existing table or topic, which is kept for `undelete`, or of a directory,
+    /// which is kept under another name; overwrite existing keys and tasks
+    #[arg(long, requires = "part", conflicts_with_all = MEMBER_FLAGS)]
     replace: bool,
-    /// Name of the copy, which must not exist; for keys, the prefix that takes the place of --prefix
+    /// Name of the copy; for keys, the prefix that takes the place of --prefix
     /// [default: the name in the backup]
     #[arg(long = "as", value_name = "NAME", requires = "part")]
     new_name: Option<String>,
@@ -112,20 +121,24 @@ pub struct Restore {
 
 impl Restore {
     pub fn is_of_member(&self) -> bool {
-        let parts = [&self.table, &self.topic, &self.directory, &self.redis];
-        !self.etcd && parts.into_iter().all(Option::is_none)
+        let parts = [&self.table, &self.topic, &self.directory, &self.queue, &self.redis];
+        !self.etcd && !self.consul && parts.into_iter().all(Option::is_none)
     }
 
     pub fn run(self) -> Outcome {
-        let new_name = self.new_name.as_deref();
+        let names = |source| {
+            let target = self.new_name.as_deref().unwrap_or(source);
+            Names { source, target, replace: self.replace }
+        };
         let copy = || PartCopy::open(&self.backup, self.key_file.read()?, &self.cluster);
-        match (&self.table, &self.topic, &self.directory) {
-            (Some(table), ..) => self.restore_table(table, new_name.unwrap_or(table)),
-            (_, Some(topic), _) => {
-                copy()?.topic(topic, new_name.unwrap_or(topic), self.keep_records)
+        match (&self.table, &self.topic, &self.directory, &self.queue) {
+            (Some(table), ..) => {
+                restore_table(&self.backup, self.key_file.read()?, names(table), &self.cluster)
             }
-            (.., Some(directory)) => copy()?.directory(directory, new_name.unwrap_or(directory)),
-            _ if self.redis.is_some() || self.etcd => self.restore_keys(copy()?),
+            (_, Some(topic), ..) => restore_topic(&copy()?, names(topic), self.keep_records),
+            (.., Some(directory), _) => restore_directory(&copy()?, names(directory)),
+            (.., Some(queue)) => restore_queue(&copy()?, names(queue)),
+            _ if !self.is_of_member() => self.restore_keys(copy()?),
             _ => self.restore_member(),
         }
     }
@@ -135,13 +148,18 @@ impl Restore {
             let why = "for keys, --as needs the --prefix that it replaces, which may be ''";
             return Err(Failure::WrongUse(why.into()));
         }
+        if self.to_database.is_some() && self.database.len() != 1 {
+            return Err(Failure::WrongUse("--to-database needs exactly one --database".into()));
+        }
         allocator::avoid_huge_pages();
         let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
         let new_prefix = self.new_name.as_ref().map_or(prefix, String::as_bytes);
-        let selection = KeySelection { prefix, new_prefix, databases: &self.database };
+        let (databases, new_database) = (&self.database, self.to_database);
+        let selection = KeySelection { prefix, new_prefix, databases, new_database };
         let restore = KeyRestore { copy, selection, replace: self.replace };
         match &self.redis {
             Some(url) => restore.redis(url),
+            None if self.consul => restore.consul(),
             None => restore.etcd(),
         }
     }
@@ -181,35 +199,6 @@ impl Restore {
         }
         Ok(())
     }
-
-    fn restore_table(&self, table: &str, name: &str) -> Outcome {
-        let key = self.key_file.read()?;
-        let (reader, path, bytes) = open(&self.backup, key.clone())?;
-        let mut rows = TableRows::new(reader, table).map_err(|error| failure(&path, error))?;
-        let (settings, protocol) =
-            (rows.table.settings, rows.reader.manifest.capture.protocols.of(&rows.table));
-        let mut bar = Bar::new("verifying");
-        while rows.next_rows().map_err(|error| failure(&path, error))?.is_some() {
-            bar.show(rows.reader.offset(), bytes);
-        }
-        drop(bar);
-        warn_if_stale(&rows.reader.manifest);
-        let rows =
-            TableRows::new(open(&path, key)?.0, table).map_err(|error| failure(&path, error))?;
-        let count = block_on(async {
-            let remote = self.cluster.connect()?;
-            remote.create_table_with(name, settings, protocol).await?;
-            let (target, new_name) = (remote.clone(), name.to_owned());
-            let copied =
-                blocking(move || copy_rows(rows, &path, bytes, &target, &new_name)).await?;
-            if copied.is_err() {
-                let delete = with_retries(|| remote.remove_table(name));
-                Box::pin(discard(Kind::Table, name, &remote, delete)).await;
-            }
-            copied
-        })?;
-        Ok(writeln!(std::io::stdout(), "restored {} to table {name}", counted(count, "row"))?)
-    }
 }
 
 /// Only one member may read the clock, because all must derive the same state.
@@ -223,62 +212,4 @@ fn choose_time(member: &ServerOptions) -> Result<u64, Failure> {
     }
 }
 
-/// Runs on a blocking thread. Returns the number of rows.
-fn copy_rows(
-    mut rows: TableRows,
-    path: &str,
-    bytes: u64,
-    remote: &Remote,
-    name: &str,
-) -> Result<usize, Failure> {
-    let (mut bar, mut count) = (Bar::new("restoring"), 0);
-    while let Some(mut some) = rows.next_rows().map_err(|error| failure(path, error))? {
-        let now_ms = system_time_ms();
-        some.retain(|(key, _)| rows.deadline_ms(key).is_none_or(|at_ms| at_ms > now_ms));
-        count += some.len();
-        let expiring =
-            Vec::from_iter(some.extract_if(.., |row| rows.deadline_ms(&row.0).is_some()));
-        for batch in expiring.chunks(EXPIRING_ROWS_AT_ONCE) {
-            let writes = batch.iter().filter_map(|row| {
-                let at_ms = rows.deadline_ms(&row.0)?;
-                Some(with_retries(move || Box::pin(put_until(remote, name, row, at_ms))))
-            });
-            Handle::current().block_on(try_join_all(writes))?;
-        }
-        let mut rest: &[(Key, Bytes)] = &some;
-        while !rest.is_empty() {
-            let batch;
-            (batch, rest) = rest.split_at(batch_length(rest));
-            Handle::current().block_on(with_retries(|| write_rows(remote, name, batch)))?;
-        }
-        bar.show(rows.reader.offset(), bytes);
-    }
-    Ok(count)
-}
-
-async fn put_until(
-    remote: &Remote,
-    table: &str,
-    (key, value): &(Key, Bytes),
-    deadline_ms: u64,
-) -> Result<(), TableError> {
-    let ttl = Duration::from_millis(deadline_ms.saturating_sub(system_time_ms()).max(1));
-    remote
-        .put_row_with_ttl(table, key.clone(), value.clone(), ttl)
-        .await
-        .map_err(TableError::into_retryable)
-}
-
-/// How many of these rows fit into one transaction. A batch ends with the row that brings it to 1 MiB.
-fn batch_length(rows: &[(Key, Bytes)]) -> usize {
-    let mut bytes = 0;
-    let fits = |(key, value): &&(Key, Bytes)| {
-        let before = bytes;
-        bytes += key.stored().len() + value.len();
-        before < 1 << 20
-    };
-    rows.iter().take(MAX_TXN_STEPS).take_while(fits).count()
-}
-
-const EXPIRING_ROWS_AT_ONCE: usize = 128;
 const MEMBER_FLAGS: [&str; 5] = ["data", "name", "initial_cluster", "restore_time", "without_auth"];

@@ -25,6 +25,8 @@ pub enum Reason {
     Migrating,
     /// An etcd key that was attached to a lease.
     Leased,
+    /// A Consul key that a session held.
+    Locked,
     /// An etcd key under `synod/`.
     Reserved,
     Foreign(String),
@@ -39,8 +41,8 @@ pub enum Reason {
 
 impl Reason {
     fn is_loss(&self) -> bool {
-        use Reason::{Existed, Expired, Leased, Migrating, Reserved};
-        !matches!(self, Expired | Existed | Migrating | Leased | Reserved)
+        use Reason::{Existed, Expired, Leased, Locked, Migrating, Reserved};
+        !matches!(self, Expired | Existed | Migrating | Leased | Locked | Reserved)
     }
 
     fn text(&self) -> String {
@@ -50,6 +52,7 @@ impl Reason {
             Reason::Foreign(kind) => format!("of the type {kind}, a module's or a newer Redis's"),
             Reason::Migrating => "in a slot that still belongs to another master".into(),
             Reason::Leased => "attached to a lease".into(),
+            Reason::Locked => "locked by a session".into(),
             Reason::Reserved => "the prefix synod/ is reserved".into(),
             Reason::Unreadable(why) => format!("unreadable: {why}"),
             Reason::Database => format!("in a database above {}", DATABASES - 1),
@@ -66,7 +69,11 @@ impl Reason {
 
 /// The account of one import.
 pub struct Summary {
+    /// What `keys` counts.
+    pub noun: &'static str,
     pub keys: u64,
+    /// The cron entries, limits and results of a queue.
+    pub records: u64,
     pub libraries: u64,
     /// Pending ids of large streams that have no entry: no command makes those.
     pub pending_dropped: u64,
@@ -78,7 +85,15 @@ impl Summary {
     /// Of an import that begins now.
     pub fn new() -> Summary {
         let (left_out, began) = (BTreeMap::new(), Instant::now());
-        Summary { keys: 0, libraries: 0, pending_dropped: 0, left_out, began }
+        Summary {
+            noun: "key",
+            keys: 0,
+            records: 0,
+            libraries: 0,
+            pending_dropped: 0,
+            left_out,
+            began,
+        }
     }
 
     /// One more. The summary has room only for examples, so each loss is named on stderr.
@@ -98,7 +113,10 @@ impl Summary {
 
     /// How many items were written or left out.
     pub fn total(&self) -> u64 {
-        self.keys + self.libraries + self.left_out.values().map(|(number, _)| number).sum::<u64>()
+        self.keys
+            + self.records
+            + self.libraries
+            + self.left_out.values().map(|(number, _)| number).sum::<u64>()
     }
 
     /// Prints it on stdout, and returns the command's result. The words are such as "import" and "imported".
@@ -114,7 +132,7 @@ impl Summary {
 
     fn print(&self, done: &str) -> Outcome {
         let mut out = io::stdout().lock();
-        let keys = if self.keys == 1 { "key" } else { "keys" };
+        let keys = format!("{}{}", self.noun, if self.keys == 1 { "" } else { "s" });
         let libraries = match self.libraries {
             0 => String::new(),
             1 => " and 1 library".into(),
@@ -122,6 +140,13 @@ impl Summary {
         };
         let took = duration(self.began.elapsed());
         writeln!(out, "{done} {} {keys}{libraries} in {took}", count(self.keys))?;
+        if self.records > 0 {
+            writeln!(
+                out,
+                "{done} {} of its cron entries, limits and results",
+                count(self.records)
+            )?;
+        }
         for (reason, (number, examples)) in &self.left_out {
             let more = if *number > examples.len() as u64 { ", .." } else { "" };
             let (number, examples) = (count(*number), examples.join(", "));

@@ -20,7 +20,7 @@ use super::connect::{Cluster, block_on};
 use super::deleted::{Kind, PurgeFlags, Undelete};
 use super::{parse, stdin};
 
-pub use import::{resolve_key_flag, write_rows};
+pub use import::{first_error, resolve_key_flag, write_rows_once};
 
 /// Manage tables, whose rows are partitioned across the nodes
 #[derive(Args, Debug)]

@@ -57,6 +57,19 @@ impl Server {
 }
 
 #[test]
+fn the_keys_of_one_redis_database_are_restored_into_another() {
+    let mut server = Server::start(1);
+    server.talk("SET a zero -> OK");
+    server.op.run("backups create saved");
+    server.op.feed(&server.line("saved --database 0,1 --to-database 2"), "").is_refusal(2, "one");
+    server.talk("SET a newer -> OK");
+    has(&server.restore("saved --database 0 --to-database 2"), "restored 1 key");
+    assert_eq!(server.redis.ask("GET a"), Reply::Bulk("newer".into()));
+    server.talk("SELECT 2 -> OK");
+    assert_eq!(server.redis.ask("GET a"), Reply::Bulk("zero".into()));
+}
+
+#[test]
 fn redis_keys_of_every_type_are_restored_into_another_number_of_partitions() {
     let (mut old, mut new) = (Server::start(3), Server::start(2));
     for command in ["SET string2", "RPUSH list2", "HSET hash2 a", "XADD stream2 1-1 a"] {
@@ -257,7 +270,7 @@ fn a_damaged_backup_and_flags_that_do_not_apply_change_nothing() {
         assert_eq!(op.feed(&server.line(&format!("saved {flags}")), "").code, 2, "{flags}");
     }
     for flags in
-        ["--prefix a", "--data new --prefix a", "--table t --replace", "--etcd --database 0"]
+        ["--prefix a", "--data new --prefix a", "--data new --replace", "--etcd --database 0"]
     {
         assert_eq!(op.feed(&format!("backups restore saved {flags}"), "").code, 2, "{flags}");
     }

@@ -11,6 +11,7 @@ mod key_restores;
 mod lost_nodes;
 mod members;
 mod operator;
+mod part_restores;
 mod ranges;
 mod replication;
 mod restarts;

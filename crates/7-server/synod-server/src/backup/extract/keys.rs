@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ring::digest::{SHA256, digest};
 use synod_archive::Reader;
 use synod_backup::Bump;
-use synod_base::{LeaseId, Wire, wire};
+use synod_base::{GroupId, LeaseId, Wire, wire};
 use synod_state::kv::{Event, EventKind, FrozenKv};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
@@ -38,11 +38,12 @@ impl ExtractedKeys {
     pub fn load(
         mut backup: Reader,
         prefix: &[u8],
-        scratch: Scratch<'_>,
+        scratch: &Scratch<'_>,
     ) -> Result<Self, ExtractError> {
-        let engine = scratch.engine;
-        import_snapshot(&mut backup, &scratch.path, &*engine, Bump(0), true)?;
-        let (view, mut written) = (engine.snapshot()?, Ok(()));
+        import_snapshot(&mut backup, &scratch.path, &*scratch.engine, Bump(0), true)?;
+        let (view, mut written) = (scratch.engine.snapshot()?, Ok(()));
+        // No partition has this ID.
+        let engine = scratch.state(GroupId(0));
         let history = FrozenKv::open(&*view).map_err(|error| backup.damaged(error))?;
         history.events(&mut |_, event| {
             if event.kv.key.starts_with(prefix) {
@@ -52,6 +53,13 @@ impl ExtractedKeys {
         })?;
         written?;
         Ok(ExtractedKeys { engine, cursor: Vec::new() })
+    }
+
+    /// The value of one of the keys.
+    pub fn get(&self, name: &[u8]) -> Result<Option<Bytes>, ExtractError> {
+        let record = self.engine.get(Space::Data, &engine_key(name))?;
+        let key = record.map(ExtractedKey::from_bytes).transpose();
+        Ok(key.map_err(|error| EngineError::Damaged(error.to_string()))?.map(|key| key.value))
     }
 
     /// The next keys, few enough to write concurrently. `None` at the end.
@@ -89,5 +97,5 @@ fn engine_key(name: &[u8]) -> Vec<u8> {
 }
 
 const UNHASHED_BYTES: usize = 1024;
-const PAGE_KEYS: usize = 256;
-const PAGE_BYTES: usize = 1 << 20;
+pub(super) const PAGE_KEYS: usize = 256;
+pub(super) const PAGE_BYTES: usize = 1 << 20;

@@ -180,7 +180,13 @@ impl Batch {
 }
 
 /// One transaction for each partition: that needs no locks, and every table takes it.
-pub async fn write_rows(
+async fn write_rows(remote: &Remote, name: &str, batch: &[(Key, Bytes)]) -> Result<(), TableError> {
+    // The same rows may be written twice.
+    write_rows_once(remote, name, batch).await.map_err(TableError::into_retryable)
+}
+
+/// Like `write_rows`, but it reports an unknown outcome as such.
+pub async fn write_rows_once(
     remote: &Remote,
     name: &str,
     batch: &[(Key, Bytes)],
@@ -194,14 +200,18 @@ pub async fn write_rows(
     let writes = stream::iter(parts.into_values()).map(|txn| remote.transact(name, txn));
     // All are awaited, so that none is still under way when the next try begins.
     let ends: Vec<_> = writes.buffer_unordered(WRITES_AT_ONCE).collect().await;
-    match ends.into_iter().find_map(Result::err) {
-        None => Ok(()),
-        Some(TableError::CrossPartition(_)) => Err(TableError::Unavailable(
-            "the table's ranges kept splitting during the write".into(),
-        )),
-        // The same rows may be written twice.
-        Some(error) => Err(error.into_retryable()),
-    }
+    first_error(ends).map_err(|error| match error {
+        TableError::CrossPartition(_) => {
+            TableError::Unavailable("the table's ranges kept splitting during the write".into())
+        }
+        error => error,
+    })
+}
+
+/// An unknown outcome comes before all other errors.
+pub fn first_error<T>(results: Vec<Result<T, TableError>>) -> Result<(), TableError> {
+    let errors = results.into_iter().filter_map(Result::err);
+    errors.min_by_key(|error| !matches!(error, TableError::Unknown(_))).map_or(Ok(()), Err)
 }
 
 /// A batch ends with the row that brings it to this size.

@@ -1,0 +1,89 @@
+//! [`ExtractedQueue`]: the tasks and settings of one queue in a backup, from its keys and its partitions.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_archive::{BackupError, Part, Reader};
+use synod_base::{DecodeError, Wire};
+use synod_request::tasks::{ClaimId, QueuedTask};
+use synod_storage::engine::{Engine, EngineError, Space};
+use synod_tables::QUEUE_PREFIX;
+use synod_tasks::{QueueItem, TASKS_PREFIX, TaskStatus};
+
+use super::keys::{PAGE_BYTES, PAGE_KEYS};
+use super::{ExtractError, ExtractedKeys, Scratch};
+
+/// It reads from the scratch directory.
+pub struct ExtractedQueue {
+    prefix: String,
+    keys: ExtractedKeys,
+    /// Those with unread tasks, each with the key at which its next page starts.
+    partitions: Vec<(Arc<dyn Engine>, Vec<u8>)>,
+}
+
+impl ExtractedQueue {
+    /// `open` must return the same backup each time.
+    pub fn load(
+        open: &dyn Fn() -> Result<Reader, BackupError>,
+        name: &str,
+        mut scratch: Scratch<'_>,
+    ) -> Result<Self, ExtractError> {
+        let prefix = format!("{TASKS_PREFIX}{name}/");
+        let keys = ExtractedKeys::load(open()?, prefix.as_bytes(), &scratch)?;
+        let mut backup = open()?;
+        let table = backup.manifest.capture.catalog.table(&format!("{QUEUE_PREFIX}{name}"));
+        let groups = table.into_iter().flat_map(|table| &table.partitions).map(|one| one.group);
+        let groups = Vec::from_iter(groups);
+        if !groups.is_empty() {
+            let is_wanted = |part| matches!(part, Part::Keys(group) if groups.contains(&group));
+            scratch.load(&mut backup, &is_wanted, &|_, _, _| Ok(()))?;
+        }
+        let partitions = groups.iter().map(|group| (scratch.state(*group), Vec::new())).collect();
+        Ok(ExtractedQueue { prefix, keys, partitions })
+    }
+
+    /// The next items, which may be none. `None` at the end.
+    pub fn next_page(&mut self) -> Result<Option<Vec<QueueItem>>, ExtractError> {
+        let Some(keys) = self.keys.next_page()? else { return self.next_in_partitions() };
+        let mut items = Vec::new();
+        for key in keys {
+            items.extend(QueueItem::in_key(&key.name[self.prefix.len()..], key.value));
+        }
+        for item in &mut items {
+            if let QueueItem::Success { id, result } = item {
+                *result = self.keys.get(format!("{}result/{id}", self.prefix).as_bytes())?;
+            }
+        }
+        Ok(Some(items))
+    }
+
+    fn next_in_partitions(&mut self) -> Result<Option<Vec<QueueItem>>, ExtractError> {
+        let Some((state, cursor)) = self.partitions.last_mut() else { return Ok(None) };
+        let (mut page, mut size_bytes) = (Vec::new(), 0);
+        state.scan(Space::Data, &cursor.clone(), Some(&[RUNNING + 1]), &mut |key, value| {
+            page.push(decode(key, Bytes::copy_from_slice(value)));
+            (*cursor, size_bytes) = ([key, &[0]].concat(), size_bytes + value.len());
+            let has_room = page.len() < PAGE_KEYS && size_bytes < PAGE_BYTES;
+            if has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        if page.is_empty() {
+            self.partitions.pop();
+        }
+        let page: Result<Vec<_>, _> = page.into_iter().collect();
+        Ok(Some(page.map_err(|error| EngineError::Damaged(error.to_string()))?))
+    }
+}
+
+/// `docs/formats/tasks.md` has the records of a partition.
+fn decode(key: &[u8], value: Bytes) -> Result<QueueItem, DecodeError> {
+    let (task, status) = match key.first() {
+        Some(&RUNNING) => (<(ClaimId, QueuedTask)>::from_bytes(value)?.1, TaskStatus::Running),
+        Some(&DEAD) => (QueuedTask::from_bytes(value)?, TaskStatus::Dead),
+        _ => (QueuedTask::from_bytes(value)?, TaskStatus::Ready),
+    };
+    Ok(QueueItem::in_partition(task, status))
+}
+
+const DEAD: u8 = 11;
+const RUNNING: u8 = 12;
