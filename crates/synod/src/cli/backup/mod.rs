@@ -2,11 +2,16 @@
 
 pub mod bar;
 mod copy;
+mod directory;
+mod draft;
 mod key_selection;
 mod keys;
 mod moment;
+mod queue;
 mod restore;
 mod standby;
+mod table;
+mod topic;
 
 use std::io::Write;
 use std::num::NonZeroUsize;

@@ -4,6 +4,7 @@
 mod attempt;
 mod backups;
 mod lost_members;
+mod moves;
+mod parts;
 mod recovery;
 mod snapshots;
-mod moves;
