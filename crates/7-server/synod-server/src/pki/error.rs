@@ -28,6 +28,12 @@ pub(crate) enum PkiError {
          or give --authority-key"
     )]
     LostKey(PathBuf),
+    #[error(
+        "the data directory is empty, and --authority-key alone does not create a cluster. If this \
+         node has lost its disk, remove its member with `synod members remove`, and start it with \
+         --join, or restore a backup. To create a new cluster, add --initial-cluster {0}=HOST:PORT"
+    )]
+    NoMembers(String),
     #[error("--join-token is incomplete, or is not from `synod join-tokens create`")]
     BadToken,
     #[error("{0} is the key of another cluster than that of --join-token; use a new --data")]

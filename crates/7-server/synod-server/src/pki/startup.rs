@@ -17,7 +17,7 @@ use super::{Authority, JoinToken, PkiError, is_secure};
 use crate::data_folder::{DataFolder, load_peer_urls};
 use crate::peer::fetch_authority;
 use crate::settings::{AUTHORITY_KEY, CERT_HOSTS, CERT_LIFETIME, JOIN, JOIN_TOKEN, S3_DOMAINS};
-use crate::{ExtraOptions, InitialState, ServerOptions};
+use crate::{ExtraOptions, InitialState, ServerOptions, is_repair_pending};
 
 /// Also starts the renewals, because a node may wait long for its peers. `None` without `--secure`.
 pub(crate) async fn prepare(
@@ -61,7 +61,15 @@ async fn find_authority(
     given: &Settings,
     files: &Directory,
 ) -> Result<Authority, PkiError> {
+    // The boot reports an identity that cannot be read.
+    let is_new = matches!(DataFolder::stored_identity(&options.data), Ok(None));
     if let Some(path) = given.value(&AUTHORITY_KEY) {
+        // The clients of the key's cluster would trust the empty one, which has the same root password.
+        let is_alone =
+            options.initial_state == InitialState::New && options.initial_cluster.is_empty();
+        if is_new && is_alone && !is_repair_pending(&options.data) {
+            return Err(PkiError::NoMembers(options.name.clone()));
+        }
         return match std::fs::read(&path) {
             Ok(pem) => Authority::from_pem(&pem).ok_or(PkiError::BadKey(path)),
             Err(source) => Err(PkiError::File { path, source }),
@@ -76,8 +84,6 @@ async fn find_authority(
         }
         return Ok(stored);
     }
-    // The boot reports an identity that cannot be read.
-    let is_new = matches!(DataFolder::stored_identity(&options.data), Ok(None));
     let authority = match token {
         Some(token) => {
             let peers = given.value(&JOIN).unwrap_or_default();
