@@ -10,7 +10,8 @@ use thiserror::Error;
 use crate::bolt::{Bucket, Database, DatabaseError, ReadAt, Step, Visit};
 use crate::digest::{digest_matches, has_digest};
 use crate::records::{
-    Auth, AuthRole, AuthUser, RecordError, bucket, meta_key, read_number, read_revision,
+    Auth, AuthRole, AuthUser, RecordError, bucket, member_peer_urls, meta_key, read_number,
+    read_revision,
 };
 
 /// The file is not a valid snapshot.
@@ -102,6 +103,16 @@ impl<'a> Snapshot<'a> {
     #[must_use]
     pub fn database_bytes(&self) -> u64 {
         self.database.bytes()
+    }
+
+    /// The peer URLs of all members of the cluster that it was taken from.
+    pub fn peer_urls(&self) -> Result<Vec<String>, OpenError> {
+        let mut urls = Vec::new();
+        self.visit(bucket::MEMBERS.as_bytes(), &mut |_, value| -> Step<OpenError> {
+            urls.extend(member_peer_urls(value)?);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(urls)
     }
 
     /// Names of its buckets, in their order.

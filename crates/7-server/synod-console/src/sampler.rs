@@ -48,7 +48,7 @@ impl Sampler {
             let sampler = self.clone();
             routes.route(&history_path(period), get(move || sampler.serve(period)))
         });
-        Service::new(routes).with_loop(context, "charts", async move { self.run().await })
+        Service::new(routes).with_internal_loop(context, "charts", async move { self.run().await })
     }
 
     /// The history up to now.

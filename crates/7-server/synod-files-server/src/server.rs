@@ -85,11 +85,8 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .with_state(server);
     // An HTTP upload takes as long as its file needs.
     let routes = context.apis.count_http("files", routes, |request| request.method() == "PUT");
-    Ok(Service::new(routes).with_loop(
-        context,
-        "files",
-        async move { service.collect_garbage().await },
-    ))
+    Ok(Service::new(routes)
+        .with_internal_loop(context, "files", async move { service.collect_garbage().await }))
 }
 
 /// With three replicas each, they spread evenly over a few dozen nodes.

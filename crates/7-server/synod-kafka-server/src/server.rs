@@ -63,7 +63,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let routes = Router::new().route(CALL_PATH, post(grpc::answer)).with_state(server.clone());
     let broker = server.broker.clone();
     let polling = server.addresses.clone().map(BrokerAddresses::keep_current);
-    let service = Service::new(routes).with_loop(context, "topics", async move {
+    let service = Service::new(routes).with_internal_loop(context, "topics", async move {
         tokio::join!(broker.maintain(), OptionFuture::from(polling), credentials.keep_current());
     });
     let listen = |socket| server.clone().listen(socket, context.port_options.dispatcher.clone());

@@ -65,6 +65,7 @@ async fn explain(State(server): State<Arc<SqlServer>>, request: Request) -> Resp
             if !keys.has_missing() {
                 return Ok(Explanation { plan: plan.map_err(rejected)? });
             }
+            server.outside.admit().await?;
             let mut primary =
                 server.cluster.connect(ShardId::PRIMARY).await.map_err(unavailable)?;
             primary.weigh(&keys).await.map_err(unavailable)?;
@@ -89,6 +90,7 @@ async fn plan(State(server): State<Arc<SqlServer>>, request: Request) -> Respons
             .map_err(|error| ObjectError::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
         let request: PlanRequest = serde_json::from_slice(&body)
             .map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+        server.outside.admit().await?;
         let (cluster, max_bytes) = (server.cluster.clone(), server.router.max_gather_bytes);
         cluster.store.refresh().await.map_err(unavailable)?;
         let made =
@@ -106,6 +108,7 @@ async fn change(State(server): State<Arc<SqlServer>>, request: Request) -> Respo
         let body = server.guard.admit_root(request).await?;
         let change: Change = serde_json::from_slice(&body)
             .map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+        server.outside.admit().await?;
         let cluster = server.cluster.clone();
         cluster.store.refresh().await.map_err(unavailable)?;
         match server.on_job_thread(async move { change.apply(&cluster).await }).await {

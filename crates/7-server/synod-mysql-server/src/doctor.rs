@@ -6,6 +6,7 @@ use synod_alerts::doctor::Finding;
 use synod_console::Check;
 use synod_mysql_shards::ReplicaStatus;
 use synod_protocol::Context;
+use synod_protocol::outside::GateState;
 use synod_protocol::sql::{ACCESS_KEY, JobReport, JobState, ShardReport, SqlStatus};
 
 use crate::FullStatus;
@@ -13,6 +14,10 @@ use crate::server::SqlServer;
 
 pub(crate) fn register(context: &Context, server: Arc<SqlServer>) {
     check().register(context, move || async move {
+        // A copy does not use its shards, and has its own finding.
+        if server.outside.state() == GateState::Copy {
+            return Ok(Vec::new());
+        }
         let status = server.full_status().await;
         let tables = synod_base::lock(&server.cluster.table_differences).clone();
         status.map(|status| all_findings(status, &tables))

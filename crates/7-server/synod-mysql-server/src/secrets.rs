@@ -5,6 +5,7 @@
 use futures_util::future::BoxFuture;
 use synod_mysql_shards::Secrets;
 use synod_mysql_wire::{SqlError, code};
+use synod_protocol::outside::OutsideGate;
 use synod_tables::{Router, Settings, TableError, Tables};
 
 /// The server lets only root access this table, whatever other roles grant.
@@ -38,6 +39,34 @@ impl Secrets for SecretsTable {
             }
         })
     }
+}
+
+/// Every connection to a shard needs its URL, so withholding that keeps a restored copy off the shards.
+pub(crate) struct GatedSecrets {
+    pub table: SecretsTable,
+    pub outside: OutsideGate,
+}
+
+impl Secrets for GatedSecrets {
+    fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<String>, SqlError>> {
+        Box::pin(async move {
+            admit(&self.outside).await?;
+            self.table.get(name).await
+        })
+    }
+
+    fn put<'a>(&'a self, name: &'a str, value: &'a str) -> BoxFuture<'a, Result<(), SqlError>> {
+        self.table.put(name, value)
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), SqlError>> {
+        self.table.delete(name)
+    }
+}
+
+/// Passes the gate, or returns its refusal as MySQL clients get it.
+pub(crate) async fn admit(outside: &OutsideGate) -> Result<(), SqlError> {
+    outside.admit().await.map_err(|refusal| SqlError::new(code::SHARD_UNAVAILABLE, refusal.reason))
 }
 
 /// Succeeds if it exists.

@@ -17,6 +17,7 @@ use synod_net::expiry::CertificateMonitor;
 use synod_net::listen::Bound;
 use synod_net::threads::NetworkThreads;
 use synod_net::tls::Acceptor;
+use synod_protocol::outside::{OriginalDetector, OutsideGate};
 use synod_protocol::{ApiGuard, Context, Service, Sockets, TcpPort};
 use synod_sql_store::Store;
 use tokio::io::AsyncWriteExt;
@@ -29,7 +30,7 @@ use crate::client::Client;
 use crate::protocol::{
     DEFAULT_MAX_GATHER_BYTES, LISTENER, SQL_CONSISTENT_READS, SQL_MAX_GATHER_BYTES,
 };
-use crate::secrets::SecretsTable;
+use crate::secrets::{GatedSecrets, SecretsTable, admit};
 use crate::verifiers::Verifiers;
 use crate::{api, metrics};
 
@@ -38,6 +39,7 @@ pub(crate) struct SqlServer {
     pub cluster: Arc<Cluster>,
     pub router: Arc<Router>,
     pub guard: ApiGuard,
+    pub outside: OutsideGate,
     pub logins: Logins,
     pub passwords: Arc<Passwords>,
     pub verifiers: Verifiers,
@@ -50,7 +52,10 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     // `RandomState` is seeded by the operating system.
     let router_id = RandomState::new().hash_one(context.node_id);
     let store = Store::start(Embedded::new(context.node.clone()), router_id);
-    let cluster = Cluster::new(store, Arc::new(SecretsTable(context.tables.clone())), job_stage);
+    let secrets =
+        GatedSecrets { table: SecretsTable(context.tables.clone()), outside: context.outside() };
+    let cluster = Cluster::new(store, Arc::new(secrets), job_stage);
+    context.extensions().push(original_detector(cluster.clone(), context.tables.clone()));
     let has_consistent_reads = context.settings.value(&SQL_CONSISTENT_READS).unwrap_or(false);
     let max_gather_bytes =
         context.settings.value(&SQL_MAX_GATHER_BYTES).unwrap_or(DEFAULT_MAX_GATHER_BYTES);
@@ -63,6 +68,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         ),
         cluster,
         guard: ApiGuard::new(context),
+        outside: context.outside(),
         logins: Logins::new(context.passwords.clone()),
         passwords: context.passwords.clone(),
         verifiers: Verifiers::new(context),
@@ -81,6 +87,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     crate::console::section().register(context);
     crate::doctor::register(context, server.clone());
     let service = Service::new(api::routes(server.clone()))
+        .with_internal_loop(context, "sql", server.clone().follow_users())
         .with_loop(context, "sql", server.clone().maintain())
         .with_loop(context, "sql-deadlocks", server.clone().end_deadlocks())
         .with_loop(context, "sql-read-locks", server.clone().lock_windows())
@@ -96,6 +103,16 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         .fold(service, |all, task| all.with_named_task("mysql-port", task)))
 }
 
+fn original_detector(cluster: Arc<Cluster>, tables: synod_tables::Router) -> OriginalDetector {
+    OriginalDetector(Arc::new(move || {
+        let (cluster, secrets) = (cluster.clone(), SecretsTable(tables.clone()));
+        Box::pin(async move {
+            let shard = cluster.find_shard_in_use(&secrets).await.map_err(|error| error.message)?;
+            Ok(shard.map(|name| format!("another cluster is using the MySQL {name}")))
+        })
+    }))
+}
+
 impl SqlServer {
     /// Sessions have their own threads, so that parsing a large statement delays neither consensus nor other
     /// ports.
@@ -108,18 +125,26 @@ impl SqlServer {
     }
 
     async fn serve(self: Arc<Self>, mut socket: TcpStream, acceptor: Option<Acceptor>) {
-        if self.port.wait_until_ready().await {
-            return self.router.serve(socket, acceptor.as_ref(), &Client::new(&self)).await;
-        }
         let why = "this Synod node has not caught up with its cluster yet";
-        let payload = SqlError::new(code::UNKNOWN, why).encode();
+        let admitted = match self.port.wait_until_ready().await {
+            true => admit(&self.outside).await,
+            false => Err(SqlError::new(code::UNKNOWN, why)),
+        };
+        let Err(refusal) = admitted else {
+            return self.router.serve(socket, acceptor.as_ref(), &Client::new(&self)).await;
+        };
+        let payload = refusal.encode();
         // It replaces the greeting, so the header's last byte, the sequence number, is 0.
         let header = (payload.len() as u32).to_le_bytes();
         drop(socket.write_all(&[&header[..], &payload].concat()).await);
     }
 
     async fn maintain(self: Arc<Self>) {
-        tokio::join!(self.cluster.run(), self.supervise_jobs(), self.verifiers.run(&self));
+        tokio::join!(self.cluster.run(), self.supervise_jobs());
+    }
+
+    async fn follow_users(self: Arc<Self>) {
+        self.verifiers.run(&self).await;
     }
 
     async fn end_deadlocks(self: Arc<Self>) {

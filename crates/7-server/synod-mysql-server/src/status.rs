@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use synod_mysql_jobs::list_jobs;
 use synod_mysql_shards::{ReplicaStatus, ShardStatus};
 use synod_protocol::objects::ObjectError;
+use synod_protocol::outside::{COPY_REFUSAL, GateState};
 use synod_protocol::sql::{ShardReport, SqlSource, SqlStatus, TableReport};
 use synod_sql::{Catalog, Distribution, Table};
 
@@ -52,11 +53,15 @@ impl SqlSource for SqlServer {
                 |table: &Table| table.is_paused || table.distribution != Distribution::Unsharded;
             let tables = catalog.tables.iter().filter(|(_, table)| is_listed(table));
             let tables = tables.map(|(name, table)| table_report(&catalog, name, table));
+            let mut shards = self.cluster.shard_status();
+            if self.outside.state() == GateState::Copy {
+                shards.iter_mut().for_each(|shard| shard.error = Some(COPY_REFUSAL.into()));
+            }
             Ok(SqlStatus {
                 database: catalog.database().to_owned(),
                 // MariaDB's greeting has this prefix for the sake of old clients.
                 server_version: catalog.server_version.trim_start_matches("5.5.5-").to_owned(),
-                shards: self.cluster.shard_status().into_iter().map(shard_report).collect(),
+                shards: shards.into_iter().map(shard_report).collect(),
                 tables: tables.collect(),
                 jobs,
             })

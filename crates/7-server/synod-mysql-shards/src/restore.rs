@@ -9,10 +9,11 @@ use synod_mysql_wire::{SqlError, code};
 use synod_sql_store::{MapCopy, Observation, Refusal};
 use tokio::time::timeout;
 
-use crate::Cluster;
 use crate::identity::{TABLE, random_name};
 use crate::membership::error;
 use crate::pool::Pool;
+use crate::probe::{PROBE_TIMEOUT, SILENT};
+use crate::{Cluster, Connection, Secrets, ShardUrl};
 
 impl Cluster {
     /// Fails while a shard shows that the map is stale.
@@ -21,6 +22,35 @@ impl Cluster {
             true => Err(SqlError::new(code::SHARD_UNAVAILABLE, Refusal::StaleMap)),
             false => Ok(()),
         }
+    }
+
+    /// The name of a shard that another cluster is using. This only lists the connections of each server, and
+    /// skips one that cannot be asked. It takes its own `secrets`, because a copy withholds the cluster's.
+    pub async fn find_shard_in_use(
+        &self,
+        secrets: &dyn Secrets,
+    ) -> Result<Option<String>, SqlError> {
+        self.store.refresh().await?;
+        let mut questions = Vec::new();
+        for pool in self.current_pools().1 {
+            let (record, cluster_id) = self.store.local_shard_record(pool.id, &pool.shard).await?;
+            for server in record.servers {
+                let Some(url) = secrets.get(&server.secret).await? else { continue };
+                let (url, pool) = (ShardUrl::parse(&url)?, pool.clone());
+                questions.push(async move {
+                    let sql = pool.list_other_clusters(cluster_id);
+                    let ask = Box::pin(async { Connection::open(&url).await?.query(sql).await });
+                    let why = match timeout(PROBE_TIMEOUT, ask).await {
+                        Ok(Ok(others)) => return others.first().map(|_| pool.name()),
+                        Ok(Err(error)) => error.message,
+                        Err(_) => SILENT.to_owned(),
+                    };
+                    tracing::warn!("cannot ask {} who is using it: {why}", server.address);
+                    None
+                });
+            }
+        }
+        Ok(join_all(questions).await.into_iter().flatten().next())
     }
 
     /// Sends the map and the running jobs to the shards that are up. Health checks send it to the others.

@@ -68,16 +68,21 @@ impl Pool {
 
     /// A cluster and its restored backup would give out the same IDs, and roll back each other's commits.
     pub async fn check_no_other_cluster(&self, cluster_id: u64) -> Result<(), Refusal> {
-        let [own, any] = self.cluster_locks(cluster_id, "ID");
-        let sql = format!(
-            "SELECT ID FROM information_schema.PROCESSLIST WHERE IS_USED_LOCK({any}) AND IS_FREE_LOCK({own})"
-        );
+        let sql = self.list_other_clusters(cluster_id);
         let Some(other) = self.probe(&sql).await?.pop() else { return Ok(()) };
         Err(Refusal::Foreign(format!(
             "another copy of this Synod cluster is using it; stop that one or, if its machines are gone, \
              run KILL {} on the server, and check `synod sql status`",
             other.text(0)
         )))
+    }
+
+    /// The query for the connections with which other clusters use the shard.
+    pub fn list_other_clusters(&self, cluster_id: u64) -> String {
+        let [own, any] = self.cluster_locks(cluster_id, "ID");
+        format!(
+            "SELECT ID FROM information_schema.PROCESSLIST WHERE IS_USED_LOCK({any}) AND IS_FREE_LOCK({own})"
+        )
     }
 
     fn cluster_locks(&self, cluster_id: u64, connection_id: &str) -> [String; 2] {

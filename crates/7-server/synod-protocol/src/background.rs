@@ -9,8 +9,26 @@ impl Service {
     /// Adds a task that runs off the event loop's thread, and is dropped when the server stops. All such
     /// tasks share one thread, so blocking work belongs in `spawn_blocking`. It reports its attempts
     /// through a [`LoopStatus`](synod_client::background::LoopStatus).
+    ///
+    /// On a restored copy of a cluster, the task starts only after `synod promote`.
     #[must_use]
     pub fn with_loop(
+        self,
+        context: &Context,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
+        let (gate, task) = (context.outside(), Box::pin(task));
+        self.with_internal_loop(context, name, async move {
+            gate.opened().await;
+            task.await;
+        })
+    }
+
+    /// Like [`with_loop`](Self::with_loop), for a task that has no effect outside the cluster. It also runs
+    /// on a restored copy.
+    #[must_use]
+    pub fn with_internal_loop(
         self,
         context: &Context,
         name: &'static str,

@@ -12,6 +12,7 @@ mod deprecated;
 mod extensions;
 mod listener;
 pub mod objects;
+pub mod outside;
 mod protocol;
 mod setting_type;
 mod settings;

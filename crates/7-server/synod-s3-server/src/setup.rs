@@ -63,7 +63,7 @@ pub(crate) fn start(
     }
     let objects = context.extensions().get::<Files>()?.objects();
     let setup = Setup { key, buckets, keys, passwords: context.passwords.clone(), objects };
-    let service = Service::default().with_loop(context, "s3-setup", async move {
+    let service = Service::default().with_internal_loop(context, "s3-setup", async move {
         let status = LoopStatus::new("s3-setup");
         while status.record(Box::pin(setup.run()).await).is_none() {
             sleep(RETRY_INTERVAL).await;

@@ -2,12 +2,14 @@
 //! joining one.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 use synod_archive::Location;
 use synod_base::{ClusterId, ConsensusProtocol, FormatVersion, NodeId};
 use synod_node::member::host_and_port;
 use synod_node::{Member, Start};
+use tokio::sync::watch;
 
 use crate::cluster_naming::{cluster_id, first_members};
 use crate::data_folder::{DataFolder, DirectoryId, Identity, Stage};
@@ -36,6 +38,7 @@ pub(crate) async fn find_origin(
     folder: &DataFolder,
     listeners: &Listeners,
     dialer: &Dialer,
+    caller: watch::Receiver<Option<String>>,
 ) -> Result<Origin, ServerError> {
     if let Some(identity) = folder.identity()? {
         identity.check(folder.path(), &options.name, &options.cluster_token)?;
@@ -59,6 +62,10 @@ pub(crate) async fn find_origin(
         .filter(|url| own_urls.iter().all(|u| host_and_port(u) != host_and_port(url)))
         .collect();
     if options.initial_state == InitialState::New {
+        // No other machine can reach a loopback address, so such a node starts without the delay.
+        if others.is_empty() && !listeners.are_peers_loopback() {
+            refuse_if_expected(caller).await?;
+        }
         let mut origin =
             bootstrap_cluster(options, own_urls.clone(), extra.consensus.unwrap_or_default());
         let Identity { cluster, node, .. } = origin.identity;
@@ -106,6 +113,20 @@ pub(crate) async fn find_origin(
         known: answer.members,
         directories: answer.directories,
     })
+}
+
+/// Fails if a running cluster has a member at this node's address. The node would otherwise serve that
+/// cluster's clients an empty store.
+async fn refuse_if_expected(
+    mut caller: watch::Receiver<Option<String>>,
+) -> Result<(), ServerError> {
+    let called = tokio::time::timeout(CALLER_TIMEOUT, caller.wait_for(Option::is_some)).await;
+    let Ok(Ok(Some(peer))) = called.map(|url| url.map(|url| url.clone())) else { return Ok(()) };
+    Err(ServerError::Runtime(io::Error::other(format!(
+        "the data directory is empty, but the member at {peer} expects a member of its cluster at \
+         this address. If this node has lost its disk, remove its member with `synod members \
+         remove`, and add it again. To create a new cluster here, stop the old one first"
+    ))))
 }
 
 /// Whether the location of `--backup-to` shows that this cluster has existed before.
@@ -168,3 +189,6 @@ pub(crate) fn bootstrap_cluster(
 
 /// An unreachable backup location delays a first start by at most this.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Members try to connect to a missing one about once a second.
+const CALLER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -18,6 +18,7 @@ mod listeners;
 mod metrics;
 mod node_loop;
 mod options;
+mod original;
 mod peer;
 mod pki;
 mod protocols;
@@ -50,6 +51,8 @@ pub use extra_options::{
 };
 pub use listeners::Listeners;
 pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOptions};
+#[doc(hidden)]
+pub use original::{COPY_METRIC, PROMOTE_PATH, Promoted};
 pub use protocols::PROTOCOLS;
 pub use protocols::released::DiscoveryAddresses;
 pub use protocols::services::Probes;

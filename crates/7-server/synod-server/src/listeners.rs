@@ -114,6 +114,10 @@ impl Listeners {
         are_loopback(&self.peer) && self.for_clients().all(are_loopback)
     }
 
+    pub(crate) fn are_peers_loopback(&self) -> bool {
+        are_loopback(&self.peer)
+    }
+
     /// The sockets of the client port, and of each listener that follows its TLS rules.
     fn for_clients(&self) -> impl Iterator<Item = &[Bound]> {
         let listeners = self.declared.iter().filter(|listener| listener.uses_client_tls());

@@ -22,6 +22,7 @@ use synod_net::tls::{Acceptor, Port, PortTls, TlsOptions};
 use synod_node::{LogRetention, NodeConfig, PieceSize, Readers, Request, Start, Storage, boot};
 use synod_protocol::Context;
 use synod_protocol::objects::Objects;
+use synod_protocol::outside::{GateState, OutsideGate};
 use synod_registry::View;
 use synod_state::kv::{KeyRange, RangeRequest};
 use synod_storage::engine::{Engine, EngineError, FjallEngine, FjallOptions};
@@ -97,16 +98,17 @@ impl Running {
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
         crate::peer::refuse_running_copy(&options, folder.path(), &dialer).await?;
         let early = peer_sockets(&listeners, peer_tls.as_ref())?;
+        let (caller, called) = watch::channel(None);
         let origin = async {
             let rejoining = repair::prepare(&options, &folder, &dialer).await?;
             let options = rejoining.as_ref().unwrap_or(&options);
-            find_origin(options, &extra, &folder, &listeners, &dialer).await
+            find_origin(options, &extra, &folder, &listeners, &dialer, called).await
         };
         let origin = tokio::select! {
             // A restart knows its identity at once, so it refuses no peer.
             biased;
             origin = origin => origin?,
-            never = refuse_all(early) => match never {},
+            never = refuse_all(early, caller) => match never {},
             _ = stop.wait_for(|stop| *stop) => return Ok(None),
         };
         let info = ReadyInfo {
@@ -243,6 +245,7 @@ struct BootedNode {
     metrics: Arc<Metrics>,
     users: watch::Receiver<AuthSnapshot>,
     peers: PeerPort,
+    gate: watch::Sender<GateState>,
 }
 
 impl Startup<'_> {
@@ -301,6 +304,7 @@ impl Startup<'_> {
             );
         }
         folder.confirm_identity()?;
+        let gate = watch::Sender::new(crate::original::state_at_start(&node)?);
 
         let (peer_event, peer_events) = mpsc::channel(PEER_EVENTS_WAITING);
         let peer_url = identity.peer_urls.first().cloned().unwrap_or_default();
@@ -360,7 +364,17 @@ impl Startup<'_> {
             directories.run(folder.path().into(), metrics.clone(), node_loop.has_leader()),
         ));
         let peers = PeerPort { local, dialer, listener: peers };
-        Ok(BootedNode { node_loop, handle, storage, readers, reads, metrics, users: known, peers })
+        Ok(BootedNode {
+            node_loop,
+            handle,
+            storage,
+            readers,
+            reads,
+            metrics,
+            users: known,
+            peers,
+            gate,
+        })
     }
 
     fn start_protocols(
@@ -372,6 +386,7 @@ impl Startup<'_> {
         let (has_leader, gossip) = (node.node_loop.has_leader(), listener.gossip(Topic::Alerts));
         let alerts = AlertState::new(&node.handle, has_leader, *local, dialer.clone(), gossip);
         let shared = self.context(node, alerts.clone())?;
+        shared.extensions().insert(OutsideGate::new(node.gate.subscribe()));
         shared.extensions().insert(node.peers.clone());
         shared.extensions().insert(node.readers.clone());
         shared.extensions().insert(shared.broker.clone());
@@ -401,6 +416,7 @@ impl Startup<'_> {
             folder: self.folder,
             node_metrics: &node.metrics,
             alert_state: &alerts,
+            gate: &node.gate,
             fail: &self.fail,
             supervisor: self.supervisor,
             is_loopback: listeners.are_loopback(),

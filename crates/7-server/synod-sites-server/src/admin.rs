@@ -72,7 +72,10 @@ pub(crate) async fn change(State(server): State<Arc<SitesServer>>, request: Requ
                 }
                 server.init(name, prefixes, partitions).boxed()
             }
-            Change::Link { peer, name } => server.link(peer, name).boxed(),
+            Change::Link { peer, name } => {
+                server.outside.admit().await?;
+                server.link(peer, name).boxed()
+            }
             Change::Remove { name } => server.remove(name).boxed(),
         };
         changed.await.map_err(http_error)

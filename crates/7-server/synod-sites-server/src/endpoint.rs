@@ -36,6 +36,7 @@ pub(crate) async fn serve(State(server): State<Arc<SitesServer>>, request: Reque
     let answer = async {
         let (who, body) = server.guard.identify(request).await?;
         let permissions = admit(&server.users.borrow(), &who)?;
+        server.outside.admit().await?;
         let body = read_body(body).await.map_err(|error| invalid(error.to_string()))?;
         let call = Call::from_bytes(body).map_err(|why| invalid(format!("invalid call: {why}")))?;
         let reply = timeout(CALL_TIMEOUT, execute(&server, permissions, call)).await;

@@ -14,6 +14,7 @@ use synod_client::mirror::{self, Mirror};
 use synod_client::single_node::while_leader;
 use synod_net::auth::AuthSnapshot;
 use synod_net::expiry::{Certificate, CertificateMonitor};
+use synod_protocol::outside::OutsideGate;
 use synod_protocol::sites::SITE_KEY;
 use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets};
 use synod_redis::sites::LocalSite;
@@ -35,6 +36,7 @@ pub(crate) struct SitesServer {
     pub tables: Router,
     pub kv: Embedded,
     pub guard: ApiGuard,
+    pub outside: OutsideGate,
     pub users: watch::Receiver<AuthSnapshot>,
     /// Of the links that this node dials.
     pub certificates: Arc<Mutex<Vec<Certificate>>>,
@@ -47,6 +49,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         tables: context.tables.clone(),
         kv: Embedded::new(context.node.clone()),
         guard: ApiGuard::new(context),
+        outside: context.outside(),
         users: context.users.clone(),
         certificates: Arc::default(),
     });

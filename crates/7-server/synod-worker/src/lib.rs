@@ -44,6 +44,7 @@ pub use options::{JobsOptions, TooLittleMemory};
 pub use permissions::check_job_records;
 pub use query::{read_job, read_jobs};
 pub use redaction::redact_row;
+pub use service::JOBS_PAUSED_KEY;
 pub use stores::{
     ClusterData, Folder, HeldSnapshot, NewFile, fix_topic_offsets, local_stores, local_stores_with,
     open_bucket_folder, stores_of_job,

@@ -53,6 +53,7 @@ mod parse;
 mod partitions;
 mod pipeline;
 mod progress;
+mod promote;
 mod put;
 mod queues;
 mod quota;
@@ -179,6 +180,7 @@ enum Command {
     #[command(name = "snapshots")]
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
+    Promote(promote::Promote),
     Recover(recover::Recover),
     GiveUp(give_up::GiveUp),
     Import(import::Import),
@@ -278,6 +280,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Backup(command) => command.run(),
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),
+        Command::Promote(command) => command.run(),
         Command::Recover(command) => command.run(),
         Command::GiveUp(command) => command.run(),
         Command::Import(command) => command.run(),

@@ -75,7 +75,7 @@ impl Status {
             false => HEADING.to_vec(),
         };
         let mut rows = vec![Vec::from_iter(heading.into_iter().map(str::to_owned))];
-        let mut any = false;
+        let (mut any, mut any_copy) = (false, false);
         for node in nodes {
             let answer = match node.endpoint.as_str() {
                 "" => None,
@@ -85,6 +85,8 @@ impl Status {
                 }
             };
             any |= answer.is_some();
+            any_copy |=
+                answer.as_ref().and_then(|found| found.metrics.as_deref()).is_some_and(is_copy);
             if self.json {
                 output::print_objects([self.object(node, answer.as_ref())])?;
             }
@@ -98,6 +100,9 @@ impl Status {
         if any && !self.json {
             let mut out = io::stdout().lock();
             output::print_table(&mut out, &rows)?;
+            if any_copy {
+                writeln!(out, "\n{COPY_NOTE}")?;
+            }
             out.flush()?;
         }
         match failure {
@@ -130,6 +135,7 @@ impl Status {
             "commit": build.as_ref().map(|own| &own.commit),
             "format": build.as_ref().map(|own| own.format.0),
             "cluster_format": metrics.and_then(cluster_format_in).map(|own| own.0),
+            "is_copy": metrics.map(is_copy),
             "errors": status.map(|own| &own.errors),
         });
         if self.tuning {
@@ -138,6 +144,9 @@ impl Status {
         object
     }
 }
+
+const COPY_NOTE: &str = "This cluster is a restored copy, and touches nothing outside itself. To have \
+    it replace its original, run `synod promote`.";
 
 /// The columns up to the role, which `--tuning` shows too.
 const IDENTITY_COLUMNS: usize = 4;
@@ -257,6 +266,10 @@ fn protocol(page: &str) -> Option<ConsensusProtocol> {
     let gauge = |protocol| format!("synod_consensus_protocol{{protocol=\"{protocol}\"}} 1");
     let found = ConsensusProtocol::ALL.into_iter().find(|own| page.contains(&gauge(*own)));
     found.or(page.contains("etcd_server_has_leader").then_some(ConsensusProtocol::Raft))
+}
+
+fn is_copy(page: &str) -> bool {
+    page.lines().any(|line| line.strip_prefix(synod_server::COPY_METRIC) == Some(" 1"))
 }
 
 fn resident_memory(page: &str) -> Option<u64> {

@@ -1,9 +1,11 @@
-//! The bucket `members` and the `confState` record, in etcd's JSON. A restore ignores them; they are for
-//! inspecting a backup.
+//! The bucket `members` and the `confState` record, in etcd's JSON. A restored cluster has other members, and
+//! uses only the addresses, to look for its original.
 
 use serde_json::{Value, json};
 use synod_base::NodeId;
 use synod_request::Member;
+
+use super::{RecordError, bucket};
 
 /// The key of a member.
 pub(crate) fn member_key(id: NodeId) -> String {
@@ -30,6 +32,13 @@ pub(crate) fn member_value(member: &Member) -> String {
         fields["clientURLs"] = urls(&member.client_urls).into();
     }
     fields.to_string()
+}
+
+/// The peer URLs in a value that [`member_value`] has written.
+pub(crate) fn member_peer_urls(value: &[u8]) -> Result<Vec<String>, RecordError> {
+    serde_json::from_slice(value)
+        .and_then(|member: Value| serde_json::from_value(member["peerURLs"].clone()))
+        .map_err(|error| RecordError { bucket: bucket::MEMBERS, why: error.to_string() })
 }
 
 /// The IDs of the voters and learners, as JSON.

@@ -9,7 +9,7 @@ mod number;
 pub use auth::{Auth, AuthPermission, AuthRole, AuthUser, PermissionKind};
 pub(crate) use event::{EventRecord, event_key, event_value, read_event};
 pub(crate) use lease::{lease_value, read_lease};
-pub(crate) use member::{conf_state, member_key, member_value};
+pub(crate) use member::{conf_state, member_key, member_peer_urls, member_value};
 pub(crate) use number::{read_number, read_revision, revision_value};
 
 /// Names of the buckets.

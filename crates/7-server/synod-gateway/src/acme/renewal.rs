@@ -60,6 +60,8 @@ impl Acme {
             let _either_way = timeout(left.min(RELOAD_INTERVAL), changed).await;
             return Ok(());
         }
+        // A restored copy withholds the account. That must not count as a failed order, with its backoff.
+        self.secret(&self.name_of("@account"), None).await?;
         let _ordering = tokio::select! {
             ordering = self.ordering.lock() => ordering,
             () = changed => return Ok(()),

@@ -27,6 +27,7 @@ use super::topic_retention;
 use crate::bootstrap::Origin;
 use crate::data_folder::DataFolder;
 use crate::options::ServerOptions;
+use crate::original::record_original;
 
 /// For which member a backup is restored. Start from [`BackupRestore::new`].
 #[derive(Clone, Debug)]
@@ -42,6 +43,11 @@ pub struct BackupRestore {
     /// Set `retention.ms` of all topics to -1, so that no record is deleted for its age. It must be the same
     /// for all members.
     pub keep_records: bool,
+    /// The cluster is a copy, which touches nothing outside itself until it is promoted. Without this, it is
+    /// one only if it finds its original alive. It must be the same for all members.
+    pub as_copy: bool,
+    /// False for a recovery, which continues its cluster.
+    has_original: bool,
 }
 
 /// What the new data directory has.
@@ -51,6 +57,8 @@ pub struct RestoredBackup {
     pub revision: Revision,
     /// The partitions that are placed on this member.
     pub replicas: usize,
+    /// The cluster will be a copy. If this is false, its nodes may still find the original.
+    pub is_copy: bool,
 }
 
 /// Why a backup was not restored. The data directory is as empty as it was.
@@ -74,7 +82,14 @@ impl BackupRestore {
     /// Restores the users too.
     #[must_use]
     pub fn new(member: ServerOptions, time_seconds: u64) -> Self {
-        BackupRestore { member, time_seconds, without_auth: false, keep_records: false }
+        BackupRestore {
+            member,
+            time_seconds,
+            without_auth: false,
+            keep_records: false,
+            as_copy: false,
+            has_original: false,
+        }
     }
 }
 
@@ -96,7 +111,8 @@ pub fn restore_backup(
         return Err(BackupRestoreError::Time { time, backup: taken });
     }
     let folder = DataFolder::create(&member.data).map_err(RestoreFailure::from)?;
-    let restored = restore_into(&folder, backup, BackupRestore { member, ..options }, progress);
+    let options = BackupRestore { member, has_original: true, ..options };
+    let restored = restore_into(&folder, backup, options, progress);
     if restored.is_err() {
         folder.discard().map_err(RestoreFailure::from)?;
     }
@@ -112,6 +128,7 @@ pub(super) fn restore_into(
 ) -> Result<RestoredBackup, BackupRestoreError> {
     let (protocol, mut replica_count) = (backup.manifest.protocol, 0);
     let first_id = first_id_at(options.time_seconds);
+    let mut is_copy = false;
     let mut sizes = FjallOptions::default();
     if backup
         .manifest
@@ -125,7 +142,7 @@ pub(super) fn restore_into(
     }
     let write_state = |storage: &Storage, origin: &Origin| {
         let bump = Bump(first_id.saturating_sub(backup.manifest.revision).max(1));
-        let (imported, next) = import_snapshot(
+        let (imported, peer_urls, next) = import_snapshot(
             &mut backup,
             folder.path(),
             &*storage.engine,
@@ -148,25 +165,32 @@ pub(super) fn restore_into(
                 false => topic_retention::warn(&*storage.engine, Duration::from_secs(age_seconds))?,
             }
         }
+        if options.has_original {
+            let (engine, original) = (&storage.engine, (manifest.cluster, &peer_urls[..]));
+            is_copy =
+                record_original(engine, folder.path(), original, &origin.known, options.as_copy)?;
+        }
         // The cluster's ID derives from this. Two backups may differ only in their partitions.
-        let id = (manifest.capture.id ^ u64::from(options.keep_records)).to_le_bytes();
+        let flags = u64::from(options.keep_records) | u64::from(options.as_copy) << 1;
+        let id = (manifest.capture.id ^ flags).to_le_bytes();
         let checksum = crc32c_append(imported.checksum, &id);
         let restore = ReplicaRestore { storage: storage.clone(), node, first_id };
         Ok((Imported { checksum, ..imported }, Replicas { backup, next, own, restore }))
     };
     let restored =
         fill(folder, &options.member, protocol, sizes, write_state, |rest| rest.write(progress))?;
-    Ok(RestoredBackup { revision: restored.revision, replicas: replica_count })
+    Ok(RestoredBackup { revision: restored.revision, replicas: replica_count, is_copy })
 }
 
-/// Writes the backup's key-value store into an empty engine. Also returns the first record after it.
+/// Writes the backup's key-value store into an empty engine. Also returns its members' peer URLs, and the
+/// first record after it.
 pub(super) fn import_snapshot(
     backup: &mut Reader,
     folder: &Path,
     engine: &dyn Engine,
     bump: Bump,
     without_auth: bool,
-) -> Result<(Imported, Option<Record>), BackupRestoreError> {
+) -> Result<(Imported, Vec<String>, Option<Record>), BackupRestoreError> {
     // The snapshot's format needs random access. The file has no name, so nothing is left of it.
     let path = folder.join("snapshot.part");
     let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path);
@@ -179,9 +203,10 @@ pub(super) fn import_snapshot(
         }
     };
     let file = SnapshotFile::of(file).map_err(BackupError::Io)?;
-    let snapshot = Snapshot::open(&file, HashCheck::Demanded)
-        .map_err(|error| backup.damaged(format!("its key-value store {error}")))?;
-    Ok((import(&snapshot, folder, engine, bump, without_auth)?, next))
+    let damaged = |error| backup.damaged(format!("its key-value store {error}"));
+    let snapshot = Snapshot::open(&file, HashCheck::Demanded).map_err(damaged)?;
+    let peer_urls = snapshot.peer_urls().map_err(damaged)?;
+    Ok((import(&snapshot, folder, engine, bump, without_auth)?, peer_urls, next))
 }
 
 /// The member's replicas, and the rest of the backup.

@@ -256,6 +256,7 @@ const STATE_STEMS: &[&str] = &[
     "fixtures",
     "identity",
     "jobs",
+    "original",
     "peer-urls",
     "pki",
     "recovery",
@@ -265,8 +266,14 @@ const STATE_STEMS: &[&str] = &[
 ];
 
 /// What a start makes in the folder, in the order in which it may be removed again.
-const OWN_NAMES: [&str; 5] =
-    ["engine", files::DIRECTORY, "wal", identity::COPY_NAME, identity::FILE_NAME];
+const OWN_NAMES: [&str; 6] = [
+    "engine",
+    files::DIRECTORY,
+    "wal",
+    crate::original::FINDING_FILE,
+    identity::COPY_NAME,
+    identity::FILE_NAME,
+];
 
 #[cfg(test)]
 mod tests;

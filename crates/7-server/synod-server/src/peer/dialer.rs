@@ -32,6 +32,10 @@ impl Dialer {
         Dialer { tls }
     }
 
+    pub(super) fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// What a peer's URL means.
     pub(super) fn address(&self, url: &str) -> PeerAddress {
         let is_tls = match address::scheme(url) {

@@ -438,7 +438,7 @@ async fn relay(address: &str, to: String) {
 async fn a_port_without_a_node_behind_it_says_so_at_once() {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
-    tokio::spawn(refuse_all(vec![(socket, None)]));
+    tokio::spawn(refuse_all(vec![(socket, None)], Default::default()));
     for hello in [Hello::Join { format: FormatVersion::CURRENT }, hello(1, 1, 2)] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let answer = handshake(&mut stream, &hello).await;

@@ -47,7 +47,7 @@ pub(crate) fn enable_authentication(context: &Context) -> Service {
         files: Directory::of(&context.data_directory),
         is_first_node: !has_key_source(&context.settings),
     };
-    Service::default().with_loop(context, "root-user", async move {
+    Service::default().with_internal_loop(context, "root-user", async move {
         let status = LoopStatus::new("root-user");
         while status.record(setup.run().await).is_none() {
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -59,7 +59,7 @@ pub(crate) fn enable_authentication(context: &Context) -> Service {
 fn enable_for_s3_key(context: &Context) -> Service {
     let Some(secret) = context.settings.value(&S3_SECRET_KEY) else { return Service::default() };
     let (node, passwords) = (context.node.clone(), context.passwords.clone());
-    Service::default().with_loop(context, "root-user", async move {
+    Service::default().with_internal_loop(context, "root-user", async move {
         let (status, password) = (LoopStatus::new("root-user"), password_of_secret(&secret));
         while status.record(enable_once(&node, &passwords, password).await).is_none() {
             tokio::time::sleep(RETRY_INTERVAL).await;

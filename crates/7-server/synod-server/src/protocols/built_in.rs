@@ -10,10 +10,11 @@ use synod_net::preconditions;
 use synod_net::response::not_found;
 use synod_net::supervisor::Supervisor;
 use synod_net::tls::Acceptor;
+use synod_protocol::outside::GateState;
 use synod_protocol::{Context, Protocol, Service};
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::files::FileStore;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::{
@@ -44,6 +45,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     topic_metrics::start,
     jobs::worker,
     pki::start,
+    crate::original::start,
 ];
 
 /// A [`Context`], and the internals that only built-in services may use.
@@ -59,6 +61,8 @@ pub(crate) struct ServerContext<'a> {
     pub node_metrics: &'a Arc<Metrics>,
     pub alert_state: &'a alerts::AlertState,
     pub supervisor: &'a Supervisor,
+    /// Sets the state of [`Context::outside`].
+    pub gate: &'a watch::Sender<GateState>,
     /// Stops the node with this error.
     pub fail: &'a mpsc::Sender<EngineError>,
     /// Whether only this machine can reach the server.

@@ -33,7 +33,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let help =
         "1 if this node, as leader, has found old key history that only a client may compact";
     context.metrics.with(|all| all.register("synod_history_unbounded", help, unbounded.clone()));
-    Some(Service::default().with_loop(
+    Some(Service::default().with_internal_loop(
         context,
         "key-compaction",
         compact(context.node.clone(), keep, unbounded),

@@ -43,7 +43,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         .with(|all| all.register("synod_storage_damaged", help, scrub.is_damaged.clone()));
     let interval = healing(&context.settings).scrub_every;
     let fail = context.fail.clone();
-    Some(Service::default().with_loop(context, "file-scrub", async move {
+    Some(Service::default().with_internal_loop(context, "file-scrub", async move {
         futures_util::future::join(scrub.store_peer_urls(), scrub.run(interval, fail)).await;
     }))
 }

@@ -42,7 +42,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             sleep(POLL_INTERVAL).await;
         }
     };
-    Some(Service::default().with_loop(context, "quarantines", watch))
+    Some(Service::default().with_internal_loop(context, "quarantines", watch))
 }
 
 fn changes(member: &str, old: &Quarantines, new: &Quarantines) -> Vec<String> {

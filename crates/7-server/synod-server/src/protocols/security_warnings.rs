@@ -44,7 +44,7 @@ pub(super) fn start(context: &ServerContext<'_>, listeners: &Listeners) -> Servi
     });
     let (kv, alerts) = (Embedded::new(context.node.clone()), context.alert_state.clone());
     let warnings = Warnings { certificates, ports, gateway_problems, kv, alerts };
-    Service::default().with_loop(context, "certificate-checks", async move {
+    Service::default().with_internal_loop(context, "certificate-checks", async move {
         tokio::select! {
             _ = warnings.certificates.run() => {}
             _ = Box::pin(warnings.add_rules()) => {}

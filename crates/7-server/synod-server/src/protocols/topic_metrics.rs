@@ -39,7 +39,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         catalog_revision: None,
         has_topics: false,
     };
-    Some(Service::default().with_loop(context, "topic-metrics", poller.run()))
+    Some(Service::default().with_internal_loop(context, "topic-metrics", poller.run()))
 }
 
 struct Poller {

@@ -13,7 +13,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             return Ok(Service::default());
         };
         let recording = record(context.tables.clone(), context.name.clone(), zone);
-        Ok(Service::default().with_loop(context, "zone", recording))
+        Ok(Service::default().with_internal_loop(context, "zone", recording))
     })
 };
 

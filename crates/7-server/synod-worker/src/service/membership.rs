@@ -18,6 +18,10 @@ use super::failure_detector::FailureDetector;
 use super::{FOLLOW_PAUSE, JobService};
 use crate::records::Applied;
 
+/// No worker registers while this key exists. A restored copy of a cluster has it, because its jobs would
+/// write where those of the original do. It is among the job records, so that dedicated workers may read it.
+pub const JOBS_PAUSED_KEY: &str = "synod/jobs/paused";
+
 /// Registered and standing for election, as long as the session lives.
 pub(super) struct Member<K: Kv> {
     pub(super) session: Session<K>,
@@ -44,8 +48,8 @@ impl<K: Kv> JobService<K> {
         }
         let Some(member) = &mut self.member else {
             if !idle && !draining {
-                let joined = self.join().await;
-                self.member = self.status.record(joined);
+                let joined = self.join_unless_paused().await;
+                self.member = self.status.record(joined).flatten();
             }
             return;
         };
@@ -71,6 +75,14 @@ impl<K: Kv> JobService<K> {
         {
             // If that fails the lease ends by itself.
             drop(member.session.close().await);
+        }
+    }
+
+    /// Only a registered worker runs tasks or coordinates.
+    async fn join_unless_paused(&mut self) -> Result<Option<Member<K>>, ClientError> {
+        match self.kv.get(JOBS_PAUSED_KEY.to_owned()).await?.1 {
+            Some(_) => Ok(None),
+            None => self.join().await.map(Some),
         }
     }
 

@@ -49,6 +49,7 @@ use super::records::{Applied, apply, follow};
 use super::stores::{ClusterData, Renewal, stores_for_inputs};
 use super::threads::{EndedAttempt, Results, StoredPlan, ThreadResult};
 use super::{JobMetrics, JobsOptions};
+pub use membership::JOBS_PAUSED_KEY;
 use membership::Member;
 use supervising::Working;
 use working::Running;

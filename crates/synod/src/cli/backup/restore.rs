@@ -41,6 +41,7 @@ and the same --restore-time. The first member in --initial-cluster prints one if
 
 Examples:
   synod backups restore backups --data new       then: synod server --data new
+  synod backups restore backups --data drill --copy
   synod backups restore backups --data new1 --name n1 \\
     --initial-cluster n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380
   synod backups restore backups --table users --as old_users
@@ -75,6 +76,10 @@ pub struct Restore {
     /// give it for all members or none
     #[arg(long, conflicts_with_all = ["table", "directory", "keys"])]
     keep_records: bool,
+    /// Restore a copy, which touches nothing outside itself until `synod promote`; give it for all
+    /// members or none [default: only if the original is found alive]
+    #[arg(long)]
+    copy: bool,
     /// Restore only this table, into the running cluster at --endpoints
     #[arg(long, value_name = "NAME", group = "part")]
     table: Option<String>,
@@ -160,6 +165,7 @@ impl Restore {
         let mut options = BackupRestore::new(member, time);
         options.without_auth = self.without_auth;
         options.keep_records = self.keep_records;
+        options.as_copy = self.copy;
         let mut bar = Bar::new("restoring");
         let restored = restore_backup(reader, options, &mut |done| bar.show(done, bytes));
         drop(bar);
@@ -172,11 +178,18 @@ impl Restore {
         let replicas = counted(restored.replicas, "partition");
         writeln!(out, "restored the cluster as of {taken} to {data}, with {replicas}")?;
         writeln!(out, "revisions continue after {}", restored.revision)?;
+        if restored.is_copy {
+            if !self.copy {
+                writeln!(out, "its original is alive, or is a copy itself")?;
+            }
+            writeln!(out, "it is a copy, and touches nothing outside until `synod promote`")?;
+        }
         if has_peers && self.restore_time.is_none() {
             let keep = if self.keep_records { " --keep-records" } else { "" };
+            let copy = if self.copy { " --copy" } else { "" };
             writeln!(
                 out,
-                "restore the other members from {path} with --restore-time {time}{keep}"
+                "restore the other members from {path} with --restore-time {time}{keep}{copy}"
             )?;
         }
         Ok(())
@@ -281,4 +294,5 @@ fn batch_length(rows: &[(Key, Bytes)]) -> usize {
 }
 
 const EXPIRING_ROWS_AT_ONCE: usize = 128;
-const MEMBER_FLAGS: [&str; 5] = ["data", "name", "initial_cluster", "restore_time", "without_auth"];
+const MEMBER_FLAGS: [&str; 6] =
+    ["data", "name", "initial_cluster", "restore_time", "without_auth", "copy"];

@@ -15,7 +15,7 @@ pub const GROUPS: [(&str, &str); 10] = [
         "Cluster",
         "status health doctor alerts members can-stop upgrade consensus quotas locate rebalance",
     ),
-    ("Recovery", "backups snapshots restore recover give-up"),
+    ("Recovery", "backups snapshots restore promote recover give-up"),
     ("Other", "explain ring generate"),
 ];
 

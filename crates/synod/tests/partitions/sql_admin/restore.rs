@@ -22,6 +22,8 @@ fn a_restored_cluster_raises_its_counters_and_takes_a_newer_map_from_its_shards(
 
     let mut twin = Routers::start(1, &[]);
     restore(&mut twin, &file);
+    assert_refused(&twin, "this cluster is a restored copy");
+    succeed(&["promote", "--force", "--endpoints", &twin.cluster.endpoints()]);
     assert_refused(&twin, "another copy of this Synod cluster");
     drop(twin);
 

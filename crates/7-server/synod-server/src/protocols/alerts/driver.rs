@@ -6,6 +6,7 @@ use std::time::Duration;
 use synod_alerts::{AlertManager, MetricEvaluator, NotificationLog, Now, Settings};
 use synod_base::NodeId;
 use synod_client::background::{LoopStatus, essential_thread};
+use synod_protocol::outside::{GateState, OutsideGate};
 use synod_request::groups::is_large_cluster;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -27,6 +28,7 @@ pub(super) fn when_needed(context: &ServerContext<'_>) -> impl Future<Output = (
     let metrics = context.metrics.with(|registry| AlertMetrics::register(registry, data));
     let (state_file, poller) = (StateFile::new(data, alert_state.local.node), Poller::new(context));
     let url = context.client_urls.first().cloned().unwrap_or_default();
+    let outside = context.outside();
     async move {
         if !state_file.has_files() {
             tokio::select! {
@@ -48,7 +50,7 @@ pub(super) fn when_needed(context: &ServerContext<'_>) -> impl Future<Output = (
                     None => std::thread::park_timeout(PAUSE),
                 }
             };
-            let driver = AlertDriver::new(alert_state, state_file, metrics, url);
+            let driver = AlertDriver::new(alert_state, state_file, metrics, url, outside);
             runtime.block_on(driver.run(poller, &status, end));
             // A name may still be looked up.
             runtime.shutdown_background();
@@ -65,6 +67,7 @@ struct AlertDriver {
     metrics: AlertMetrics,
     /// Where clients reach this node.
     url: String,
+    outside: OutsideGate,
     clock: Clock,
     meter: MetricEvaluator,
     alert_manager: AlertManager,
@@ -85,6 +88,7 @@ impl AlertDriver {
         mut state_file: StateFile,
         metrics: AlertMetrics,
         url: String,
+        outside: OutsideGate,
     ) -> AlertDriver {
         let SavedState { settings, members, ledger } = state_file.load();
         AlertDriver {
@@ -94,6 +98,7 @@ impl AlertDriver {
             state_file,
             metrics,
             url,
+            outside,
             clock: Clock::start(),
             meter: MetricEvaluator::default(),
             settings,
@@ -207,6 +212,9 @@ impl AlertDriver {
     }
 
     async fn post_next(&mut self) {
+        if self.outside.state() != GateState::Open {
+            return;
+        }
         let Some(webhook) = self.settings.webhook().cloned() else { return };
         let Some(message) = self.alert_manager.next_notification(self.now(), &self.settings) else {
             return;

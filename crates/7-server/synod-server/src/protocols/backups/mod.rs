@@ -67,7 +67,9 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
         .route(BACKUP_PATH, post(answer))
         .route(VIEWS_PATH, post(answer))
         .with_state((node, backups));
-    Some(service.with_loop(context, "backup-metrics", async move { status.update_metrics().await }))
+    Some(service.with_internal_loop(context, "backup-metrics", async move {
+        status.update_metrics().await
+    }))
 }
 
 async fn answer(

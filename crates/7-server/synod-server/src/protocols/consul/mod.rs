@@ -87,7 +87,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let options = PortOptions { name: "Consul port", ..context.port_options.clone() };
     let own_routes = preconditions::enforce(routes.clone());
     let own_port = context.serve_http(options, own_routes, sockets.take_tcp(&LISTENER))?;
-    Ok(Service::new(routes).merge(own_port).with_loop(context, "consul", async move {
+    Ok(Service::new(routes).merge(own_port).with_internal_loop(context, "consul", async move {
         tokio::select! {
             () = consul.service_queries.run() => {}
             () = consul.kv_queries.run() => {}

@@ -31,7 +31,7 @@ struct Sample {
 pub(super) fn add_to(service: Service, context: &Context) -> Service {
     let (metrics, router) = (QueueMetrics::default(), context.tables.clone());
     context.metrics.with(|all| all.register_collector(Box::new(metrics.clone())));
-    service.with_loop(context, LOOP_NAME, async move {
+    service.with_internal_loop(context, LOOP_NAME, async move {
         loop {
             while_leader(router.store().node(), Box::pin(metrics.keep_sampling(&router))).await;
             lock(&metrics.0).clear();

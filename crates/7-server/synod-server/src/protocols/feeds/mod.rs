@@ -22,7 +22,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     monitoring::register(context, &relay);
     let store = context.tables.store().clone();
     let service = Service::new(api::routes(context, relay.clone()));
-    Ok(service.with_loop(context, "feeds", async move {
+    Ok(service.with_internal_loop(context, "feeds", async move {
         let supervise = async {
             let has_feeds = |HasFeeds(has): &HasFeeds| has.then_some(());
             Mirror::start(&store, KeyRange::prefix(FEED_PREFIX)).wait_for(has_feeds).await;

@@ -30,9 +30,11 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let service = Service::new(xds::routes(context, routes.clone()).merge(api::routes(context)));
     let name = format!("node {}", context.name);
     let probes = Probes::new(context.check_commands);
-    Ok(service.with_loop(context, "services", async move {
-        tokio::join!(route(&registry, &view, &name, &routes), check(&registry, &view, probes));
-    }))
+    let checks = check(registry.clone(), view.clone(), probes);
+    let drains = async move { route(&registry, &view, &name, &routes).await };
+    Ok(service
+        .with_internal_loop(context, "services", drains)
+        .with_loop(context, "services", checks))
 }
 
 async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &NodeRoutes) {
@@ -51,11 +53,11 @@ async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &
 }
 
 /// The checker keeps no state of its own, so it is restarted after a panic too.
-async fn check(registry: &Registry<Embedded>, view: &View, probes: Probes) {
+async fn check(registry: Registry<Embedded>, view: View, probes: Probes) {
     loop {
         // A checker that runs, or waits for its turn, does not return. So each start ends the failure.
         let status = LoopStatus::new("health-checks");
-        match catch_panic(registry.check(view, probes.clone())).await {
+        match catch_panic(registry.check(&view, probes.clone())).await {
             Ok(error) => status.fail_now(error),
             Err(panic) => status.fail_now(panic),
         }

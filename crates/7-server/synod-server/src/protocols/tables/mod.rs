@@ -47,8 +47,8 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let reconciler = reconcile_with(router, healing, move |event| events.report(event));
     let routes = http::routes().route(ASK_PATH, post(grpc::answer));
     Ok(Service::new(routes.with_state(Arc::new(api)))
-        .with_loop(context, "reconciler", reconciler)
-        .with_loop(context, "row-expiry", expiry))
+        .with_internal_loop(context, "reconciler", reconciler)
+        .with_internal_loop(context, "row-expiry", expiry))
 }
 
 /// What the routes share.

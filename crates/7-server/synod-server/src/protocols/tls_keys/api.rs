@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_client::{Embedded, Kv, NodeHandle};
 use synod_protocol::objects::ObjectError;
+use synod_protocol::outside::OutsideGate;
 use synod_protocol::{ApiGuard, Context, Protocol, Service, Sockets, json_response};
 use synod_routing::key_api::{
     ACME_PREFIX, ACME_SECRETS_PATH, AcmeSecret, IDENTITIES_PATH, IDENTITY_TTL_SECONDS,
@@ -36,6 +37,7 @@ struct Api {
     guard: ApiGuard,
     node: NodeHandle,
     table: KeyTable,
+    outside: OutsideGate,
 }
 
 #[derive(Deserialize)]
@@ -50,6 +52,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         guard: ApiGuard::new(context),
         node: context.node.clone(),
         table: KeyTable(context.tables.clone()),
+        outside: context.outside(),
     };
     let routes = Router::new()
         .route(MESH_PATH, get(answer).post(answer))
@@ -121,6 +124,10 @@ impl Api {
         let mut secret: AcmeSecret = decode(&self.guard.admit(request, needs).await?)?;
         if secret.name.len() > MAX_NAME_BYTES {
             return Err(invalid(format!("the name exceeds {MAX_NAME_BYTES} bytes")));
+        }
+        // Gateways of every release read their account before they contact the CA.
+        if secret.name.starts_with("@account/") {
+            self.outside.admit().await?;
         }
         // The table's partition knows this prefix: it replaces such a row on a full disk too.
         let row = format!("acme/{}", secret.name);
