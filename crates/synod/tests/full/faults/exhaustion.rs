@@ -262,7 +262,7 @@ fn release(cluster: &mut Cluster, mut client: Client) {
 }
 
 /// True in a mount namespace of the test's own. Otherwise it runs the test in one, and returns false.
-fn has_own_mounts() -> bool {
+pub fn has_own_mounts() -> bool {
     const MARKER: &str = "SYNOD_TEST_OWN_MOUNTS";
     if std::env::var_os(MARKER).is_some() {
         return true;
@@ -275,10 +275,10 @@ fn has_own_mounts() -> bool {
     false
 }
 
-struct Tmpfs(PathBuf);
+pub struct Tmpfs(PathBuf);
 
 impl Tmpfs {
-    fn mount(path: PathBuf, options: &str) -> Tmpfs {
+    pub fn mount(path: PathBuf, options: &str) -> Tmpfs {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", options, "none"]).arg(&path);
         assert!(mount.status().unwrap().success());
