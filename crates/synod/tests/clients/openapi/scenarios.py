@@ -190,6 +190,7 @@ def test_files_and_administration_answer_as_documented(api: Api) -> None:
     api("POST /feeds", {"create": {"name": "f", "table": "r", "topic": "f"}})
     api("POST /quotas", {"kind": "table", "name": "r", "quota_bytes": 10**9})
     api("POST /sites", {"init": {"name": "here", "prefixes": ["a:"], "partitions": 1}})
+    assert api("POST /promote", {}) == {"was_copy": False}
     api("PUT /files/d%2Ff", b"text")
     assert api("GET /files/d%2Ff", Range="bytes=1-2") == b"ex"
     api.refused("416 invalid", "GET /files/d/f", Range="bytes=9-")
