@@ -154,7 +154,14 @@ impl Promote {
         }
         let mut out = std::io::stdout().lock();
         writeln!(out, "promoted {data}, with the cluster as of {}", time_text(moment_ms))?;
-        Ok(writeln!(out, "revisions continue after {}", restored.revision)?)
+        writeln!(out, "revisions continue after {}", restored.revision)?;
+        if restored.is_copy {
+            writeln!(
+                out,
+                "its original answers, so it touches nothing outside until `synod promote`"
+            )?;
+        }
+        Ok(())
     }
 }
 
