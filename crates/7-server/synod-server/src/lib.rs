@@ -38,7 +38,7 @@ pub use backup::{
     snapshot_status,
 };
 #[doc(hidden)]
-pub use backup::{Extent, Losses, PartitionLoss, Recovery};
+pub use backup::{Extent, Losses, PartitionLoss, Recovery, SourceSnapshot};
 #[doc(hidden)]
 pub use backup::{Promotion, Standby, StandbyStatus, restore_moment, write_moment};
 #[doc(hidden)]
