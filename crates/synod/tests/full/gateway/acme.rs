@@ -111,9 +111,11 @@ fn a_failed_order_is_reported_and_repeated_and_another_gateway_answers_its_chall
     setup.route("");
     let ordering = pebble.gateway(&setup, "blocked.test,shop.test", false);
     until("both errors", || ordering.process.stderr().matches("cannot get a cert").count() >= 2);
-    let listed = setup.run("gateway certificates");
-    assert_contains(&listed, "error:connection");
-    assert_contains(&listed, "error:rejectedIdentifier");
+    // A gateway logs an error before it stores it.
+    until("both errors in the listing", || {
+        let listed = setup.run("gateway certificates");
+        listed.contains("error:connection") && listed.contains("error:rejectedIdentifier")
+    });
     let failing = r#"synod_certificate_status{certificate="acme/blocked.test",status="failing"}"#;
     until("the metric", || {
         http::get(&ordering.ports.address(1), "/metrics")
