@@ -33,6 +33,7 @@ pub use address::{Address, PROTOCOLS};
 pub use client::{Client, in_parallel};
 pub use gateway::Backend;
 pub use login::Login;
+pub use mysql::{connect as connect_to_mysql, prepare as prepare_mysql};
 pub use redis::connect as connect_to_redis;
 pub use target::Target;
 pub use topics::connect as connect_to_kafka;

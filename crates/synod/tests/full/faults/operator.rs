@@ -3,6 +3,7 @@
 
 mod attempt;
 mod backups;
+mod changes;
 mod copies;
 mod lost_members;
 mod moves;

@@ -55,7 +55,7 @@ impl Workload for Transactions {
     }
 }
 
-fn connect(address: &Address) -> Result<Client> {
+pub fn connect(address: &Address) -> Result<Client> {
     let (user, options) = match &address.login {
         Some(login) => (login.user(), format!("?ssl-ca={}", login.ca_file.display())),
         None => ("root:any".to_owned(), String::new()),

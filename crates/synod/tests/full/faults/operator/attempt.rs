@@ -9,7 +9,7 @@ use synod_testkit::{TIMEOUT, synod};
 
 use crate::faults::cluster::Cluster;
 use crate::faults::trial::Trial;
-use crate::workloads::{Client, Kind};
+use crate::workloads::{Address, Client, Kind};
 
 /// What a command has printed, as an error unless it has exited with 0.
 pub type Printed = Result<String, String>;
@@ -22,6 +22,19 @@ pub enum Fault {
     Repetition,
     /// The node with this index is killed and started again.
     Restart(usize),
+}
+
+/// A command for this node. `hadoop` has no connection flags, and reads the environment instead.
+pub fn command(address: &Address, line: &str) -> Command {
+    if !line.starts_with("hadoop ") {
+        return synod(&address.arguments(line));
+    }
+    let mut command = synod(&Vec::from_iter(line.split(' ')));
+    command.env("SYNOD_ENDPOINTS", &address.client);
+    if let Some(login) = &address.login {
+        command.env("SYNOD_CACERT", &login.ca_file).env("SYNOD_USER", login.user());
+    }
+    command
 }
 
 pub fn run(command: &mut Command) -> Printed {
@@ -40,8 +53,8 @@ pub fn run_with(
     fault: Fault,
     within: Duration,
 ) -> Vec<Printed> {
-    trial.announce(&format!("{fault:?} in {line}"));
-    let (mut command, logs) = (synod(&cluster.nodes[0].address.arguments(line)), cluster.path(""));
+    trial.announce(&format!("{fault:?} in {line:.200}"));
+    let (mut command, logs) = (command(&cluster.nodes[0].address, line), cluster.path(""));
     let mut processes = vec![Process::start("command", &mut command, &logs)];
     thread::sleep(within.mul_f64(trial.random.f64()));
     match fault {
@@ -70,7 +83,7 @@ pub fn start_workloads(cluster: &mut Cluster, table_flags: &str) {
     cluster.start();
     let address = cluster.nodes[0].address.clone();
     address.cli("tables create redis --slots 4");
-    address.cli(&format!("tables create orders --partitions 8 {table_flags}"));
+    address.cli(&format!("tables create orders {table_flags}"));
     address.cli("topics create kafka-records-0");
     let kinds = ["etcd", "rows", "redis-strings", "redis-counters", "kafka-records", "files"];
     cluster.clients.extend(kinds.map(|kind| Client::new(Kind::named(kind), 0, address.clone())));

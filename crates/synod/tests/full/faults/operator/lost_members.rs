@@ -20,7 +20,7 @@ fn remove() {
     cluster.start();
     let address = cluster.nodes[0].address.clone();
     let id = id_of_last(&address).unwrap();
-    start_workloads(&mut cluster, "--replicas 1");
+    start_workloads(&mut cluster, "--partitions 8 --replicas 1");
     let line = format!("members remove {id}");
     cluster.under_load(|cluster, writers| {
         trial.announce("the removal of a member that is down");
@@ -51,7 +51,7 @@ fn give_up() {
     let id = id_of_last(&address).unwrap();
     // The first table gets a partition on each node. The row with the key N is in partition N.
     address.cli("tables create single --by modulo --partitions 4 --replicas 1");
-    start_workloads(&mut cluster, "--replicas 3");
+    start_workloads(&mut cluster, "--partitions 8 --replicas 3");
     let put = |key: usize, value: &str| {
         eventually("a write", || address.try_cli(&format!("tables put single {key} {value}")));
     };

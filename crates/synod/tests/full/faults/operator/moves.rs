@@ -4,6 +4,7 @@
 //! or whenever a command exits with 0. If the source loses its data, the target must keep what it had.
 
 mod etcd;
+mod finish_flags;
 mod import;
 mod sides;
 mod writer;

@@ -108,7 +108,7 @@ fn force_new_cluster() {
 fn lose_two_nodes(trial: &mut Trial, size: usize) -> Cluster {
     let protocol = trial.choose(&["raft", "paxos"]);
     let mut cluster = Cluster::new(size, &[]);
-    start_workloads(&mut cluster, &format!("--consensus {protocol}"));
+    start_workloads(&mut cluster, &format!("--partitions 8 --consensus {protocol}"));
     cluster.under_load(|cluster, writers| {
         trial.announce(&format!("the loss of two of {size} nodes"));
         cluster.nodes.pop().unwrap().kill();

@@ -39,6 +39,11 @@ impl Writer {
         self.0.lock().unwrap().clone()
     }
 
+    /// Ends the thread after its current write, which may take effect without being counted.
+    pub fn stop(&mut self) {
+        self.0 = Arc::new(Mutex::new(self.acknowledged()));
+    }
+
     pub fn wait_for_writes(&self) {
         let goal = self.acknowledged().len() + 10;
         wait_for("writes", TIMEOUT, || (self.acknowledged().len() >= goal).then_some(()));
