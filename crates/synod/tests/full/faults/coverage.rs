@@ -1,5 +1,7 @@
 //! Checks of the search itself. `file_damage.rs` checks that every kind of file has its trials.
 
+mod commands;
+
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
