@@ -123,10 +123,10 @@ fn a_new_command_a_new_flag_and_a_removed_command_are_reported() {
 fn the_trials_of_the_commands_exist() {
     let listing = Command::new(env::current_exe().unwrap()).arg("--list").output().unwrap();
     let tests = String::from_utf8(listing.stdout).unwrap();
-    for trial in TRIALS.iter().flat_map(|(_, trials)| trials.split(", ")) {
-        let line = format!("faults::operator::{trial}: test");
-        assert!(tests.lines().any(|test| test == line), "{trial} in {} is no test", file!());
-    }
+    let exists = |trial: &str| tests.contains(&format!("faults::operator::{trial}: test\n"));
+    let trials = TRIALS.iter().flat_map(|(_, trials)| trials.split(", "));
+    let missing = Vec::from_iter(trials.filter(|trial| !exists(trial)));
+    assert!(missing.is_empty(), "{} names trials that do not exist: {missing:?}", file!());
 }
 
 /// Compares the two tables with the reference of commands.
