@@ -19,6 +19,7 @@ mod manual;
 mod minio;
 mod move_check;
 mod orders;
+mod recovery;
 mod redis_large;
 mod s3;
 mod s3_registry;

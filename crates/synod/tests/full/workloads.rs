@@ -6,12 +6,14 @@
 //! A request that the node does not serve is a [`Failure`]. A wrong answer is a panic.
 
 mod address;
+mod catalog;
 mod client;
 mod consul;
 mod coordination;
 mod etcd;
 mod files;
 mod gateway;
+mod kafka_transactions;
 mod login;
 mod mysql;
 mod redis;
@@ -154,6 +156,11 @@ const ADMINISTRATIVE: &[Kind] = &[
     Kind { name: "alerts", feature: "Console, alerts", create: || Box::new(settings::ALERT_RULES) },
     Kind { name: "roles", feature: "Key-value store", create: || Box::new(settings::ROLES) },
 ];
+
+/// Only the trials of restored moments run these. The transactions need the topics `debits` and `credits`.
+pub const KAFKA_TRANSACTIONS: Kind =
+    kind::<kafka_transactions::Transfers>("kafka-transactions", "Topics");
+pub const CATALOG: Kind = kind::<catalog::Tables>("catalog", "Tables");
 
 /// Runs a command of the cluster's release.
 type Cli<'a> = &'a dyn Fn(&str) -> String;

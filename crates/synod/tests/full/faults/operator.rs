@@ -2,3 +2,4 @@
 //! restarted meanwhile.
 
 mod backups;
+mod moments;

@@ -1,6 +1,10 @@
 //! One client of a workload: it remembers every reply, and compares them with what a node returns.
 
+use std::ops::Range;
+use std::time::Duration;
 use std::{panic, thread};
+
+use synod_client::system_time;
 
 use super::{Address, Kind, Result, Target, Workload, eventually};
 
@@ -12,6 +16,8 @@ pub struct Client {
     workload: Box<dyn Workload>,
     /// Indexed by the number of the write.
     outcomes: Vec<Outcome>,
+    /// When each write began and ended, since 1970.
+    times: Vec<Range<Duration>>,
     /// The deletion of the writes below this number was acknowledged.
     deleted: usize,
     /// The deletion of the writes below this number was attempted.
@@ -28,8 +34,17 @@ enum Outcome {
 impl Client {
     pub fn new(kind: Kind, index: usize, address: Address) -> Client {
         let target = Target { name: format!("{}-{index}", kind.name), address, padding: 0 };
-        let (workload, outcomes) = ((kind.create)(), Vec::new());
-        Client { kind, target, window: None, workload, outcomes, deleted: 0, maybe_deleted: 0 }
+        let (workload, outcomes, times) = ((kind.create)(), Vec::new(), Vec::new());
+        Client {
+            kind,
+            target,
+            window: None,
+            workload,
+            outcomes,
+            times,
+            deleted: 0,
+            maybe_deleted: 0,
+        }
     }
 
     pub fn writes(&self) -> usize {
@@ -41,7 +56,9 @@ impl Client {
     }
 
     pub fn write(&mut self) -> Result<()> {
+        let began = system_time();
         let result = self.workload.write(&self.target, self.outcomes.len());
+        self.times.push(began..system_time());
         self.outcomes.push(match &result {
             Ok(()) => Outcome::Acknowledged,
             Err(failure) if failure.is_rejected => Outcome::Rejected,
@@ -80,28 +97,49 @@ impl Client {
 
     /// Reads the data through one node, and panics unless it agrees with every reply.
     pub fn verify(&self, address: &Address) -> Result<()> {
+        self.read_and_check(address, false).map(drop)
+    }
+
+    /// Reads a cluster that was restored as of a moment after this client's deletions. Returns the times
+    /// that can be that moment: from the start of the last write that is there, to the acknowledgment of the
+    /// first that is not.
+    pub fn possible_moments(&self, address: &Address) -> Result<Range<Duration>> {
+        let mut possible = Duration::ZERO..Duration::MAX;
+        for (number, times) in self.read_and_check(address, true)?.into_iter().enumerate() {
+            if times > 0 {
+                possible.start = self.times[number].start;
+            } else if self.outcomes[number] == Outcome::Acknowledged && number >= self.maybe_deleted
+            {
+                possible.end = possible.end.min(self.times[number].end);
+            }
+        }
+        Ok(possible)
+    }
+
+    /// Returns how many times each write was applied.
+    fn read_and_check(&self, address: &Address, may_lack_writes: bool) -> Result<Vec<usize>> {
         let target = Target { address: address.clone(), ..self.target.clone() };
         let asked = self.deleted.saturating_sub(DELETIONS_TO_CHECK)..self.writes();
         let mut applied = vec![0; self.writes()];
         for number in self.workload.read(&target, asked)? {
             applied[number] += 1;
         }
-        for (number, (outcome, times)) in self.outcomes.iter().zip(applied).enumerate() {
+        for (number, (outcome, times)) in self.outcomes.iter().zip(&applied).enumerate() {
             let (allowed, history) = match outcome {
                 Outcome::Rejected => (0..=0, "was rejected"),
                 Outcome::Unknown => (0..=1, "had an unknown outcome"),
                 _ if number < self.deleted => (0..=0, "was deleted"),
                 _ if number < self.maybe_deleted => (0..=1, "may have been deleted"),
-                _ => (1..=1, "was acknowledged"),
+                _ => (usize::from(!may_lack_writes)..=1, "was acknowledged"),
             };
             assert!(
-                allowed.contains(&times),
+                allowed.contains(times),
                 "wrong answer: {} {history}, but {} has it {times} times",
                 target.key(number),
                 address.client
             );
         }
-        Ok(())
+        Ok(applied)
     }
 
     /// Like `verify`, but the node must serve the read.

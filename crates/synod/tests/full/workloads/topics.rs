@@ -136,11 +136,11 @@ fn delete_before(from: &Target, topic: &str, index: i32, offset: i64) -> Result<
     check(call(from, &leader(from, topic, index)?, &request)?.topics[0].partitions[0].error)
 }
 
-fn check(error: ErrorCode) -> Result<()> {
+pub fn check(error: ErrorCode) -> Result<()> {
     error.into_result().map_err(Failure::unknown)
 }
 
-fn leader(target: &Target, topic: &str, partition: i32) -> Result<String> {
+pub fn leader(target: &Target, topic: &str, partition: i32) -> Result<String> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic.into()), topic_id: 0 }]);
     let request =
         MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
@@ -158,7 +158,7 @@ fn coordinator(target: &Target, number: usize) -> Result<String> {
     check(found.error).map(|()| format!("{}:{}", found.host, found.port))
 }
 
-fn call<R: Request>(target: &Target, broker: &str, request: &R) -> Result<R::Response> {
+pub fn call<R: Request>(target: &Target, broker: &str, request: &R) -> Result<R::Response> {
     let response = connect(&target.address, broker)?.try_call(request);
     response.ok_or_else(|| Failure::unknown("the connection was closed"))
 }
