@@ -53,8 +53,8 @@ impl Chains {
         }
     }
 
-    /// A node that is killed while it writes to a directory leaves `NAME.part`.
-    fn delete_unfinished(&self, current: ChainId, before_ms: u64) -> Result<(), BackupError> {
+    /// Deletes the files `NAME.part` that a killed process of this cluster has left before this time.
+    pub fn delete_unfinished(&self, current: ChainId, before_ms: u64) -> Result<(), BackupError> {
         for folder in [&self.logs, &self.bases] {
             for (file, _) in list_or_empty(&**folder, "")? {
                 let Some(stem) = file.strip_suffix(".part") else { continue };

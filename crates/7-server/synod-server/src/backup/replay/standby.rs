@@ -233,6 +233,7 @@ impl Standby {
         let (replay, copies) = (Replay::open(open_storage(&path)?)?, copies_in(&path)?);
         let mut replica =
             Replica { number: known.number, base: known.base()?, replay, protocol, copies };
+        replica.copies.delete_unfinished(cut.chain, u64::MAX)?;
         let listing = Listing::new(replica.copies.list_logs("")?, Vec::new());
         let earlier = listing.logs().filter(|log| log.sequence < cut.sequence);
         replica.apply_copies(&Vec::from_iter(earlier.copied().chain([cut])), &cut)?;
