@@ -154,7 +154,10 @@ impl Promote {
         }
         let mut out = std::io::stdout().lock();
         writeln!(out, "promoted {data}, with the cluster as of {}", time_text(moment_ms))?;
-        Ok(writeln!(out, "revisions continue after {}", restored.revision)?)
+        if let Some(restored) = restored {
+            writeln!(out, "revisions continue after {}", restored.revision)?;
+        }
+        Ok(())
     }
 }
 

@@ -42,7 +42,8 @@ pub struct Standby {
 
 /// What a promotion has done.
 pub struct Promotion {
-    pub restored: RestoredBackup,
+    /// `None` if an interrupted promotion had already written the member.
+    pub restored: Option<RestoredBackup>,
     pub moment_ms: u64,
     /// Why the location was not asked for later cuts.
     pub unchecked: Option<String>,
@@ -66,7 +67,7 @@ impl Standby {
         let is_new = !data.join(DIRECTORY).exists();
         let folder = if is_new { DataFolder::create(data) } else { DataFolder::open(data) };
         let folder = folder.map_err(RestoreFailure::from)?;
-        if Standby::is_promotion_pending(data) {
+        if Standby::is_promotion_pending(data) || is_member(data)? {
             return Err(refusal("its promotion has begun; finish it with `synod backups promote`"));
         }
         create_dir_durably(&data.join(DIRECTORY))?;
@@ -264,6 +265,11 @@ impl Standby {
         let options = check_options(options, state.status()?.moment_ms.ok_or_else(no_cut)?)?;
         let folder = take_from_follower(&data)?;
         let state = State::load(&data)?.ok_or_else(not_a_standby)?;
+        if is_member(&data)? {
+            let moment_ms = state.status()?.moment_ms.ok_or_else(no_cut)?;
+            remove_if_exists(&data.join(DIRECTORY))?;
+            return Ok(Promotion { restored: None, moment_ms, unchecked: None });
+        }
         let mut standby = Standby { folder, state, replica: None, listed_at: None };
         let (store, mut unchecked) = (data.join(DIRECTORY).join(PROMOTION), None);
         if !store.exists() {
@@ -276,10 +282,6 @@ impl Standby {
             sync_dir(&data.join(DIRECTORY))?;
         }
         let known = standby.state.replica.clone().ok_or_else(no_cut)?;
-        if DataFolder::stored_identity(&data).map_err(RestoreFailure::from)?.is_some() {
-            remove_if_exists(&data.join(DIRECTORY))?;
-            return Err(refusal("it was promoted before; start it with `synod server`"));
-        }
         let replica = standby.path_of(known.number);
         for name in ["engine", synod_storage::files::DIRECTORY] {
             if replica.join(name).exists() {
@@ -287,7 +289,7 @@ impl Standby {
             }
         }
         sync_dir(&data).and_then(|()| sync_dir(&replica))?;
-        let restored = finish_in_place(&standby.folder, &store, options)?;
+        let restored = Some(finish_in_place(&standby.folder, &store, options)?);
         remove_if_exists(&data.join(DIRECTORY))?;
         Ok(Promotion { restored, moment_ms: known.cut()?.time_ms, unchecked })
     }
@@ -332,6 +334,11 @@ impl Replica {
         }
         Ok(())
     }
+}
+
+/// A promotion writes the identity last.
+fn is_member(data: &Path) -> Result<bool> {
+    Ok(DataFolder::stored_identity(data).map_err(RestoreFailure::from)?.is_some())
 }
 
 fn open_source(state: &State) -> Result<(Chains, Option<String>)> {
