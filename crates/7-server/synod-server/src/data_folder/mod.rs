@@ -83,9 +83,13 @@ impl DataFolder {
         let unusable = |source| FolderError::Unusable { path: path.to_owned(), source };
         match fs::read_dir(path) {
             Ok(mut entries) => {
-                // The root of a file system has that folder from the beginning.
+                // The root of a file system has the first from the beginning, and a killed command can
+                // leave the second.
+                let harmless = ["lost+found", lock::FILE_NAME];
                 let other = entries.find(|entry| {
-                    entry.as_ref().map_or(true, |entry| entry.file_name() != "lost+found")
+                    entry.as_ref().map_or(true, |entry| {
+                        harmless.iter().all(|name| entry.file_name() != *name)
+                    })
                 });
                 if other.transpose().map_err(unusable)?.is_some() {
                     return Err(FolderError::NotEmpty { path: path.to_owned() });
