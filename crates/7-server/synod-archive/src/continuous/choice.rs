@@ -6,7 +6,7 @@ use std::fs;
 
 use synod_recovery::{BaseName, Listing, LogFile, LogName, Plan, PlanError, TimeRange};
 
-use super::{BASES, Chains, LOGS, backup_of};
+use super::{BASES, Chains, LOGS, backup_of, is_about_key};
 use crate::encryption::BackupKey;
 use crate::error::BackupError;
 use crate::format::Reader;
@@ -162,6 +162,24 @@ impl Chains {
             .ok_or(BackupError::NotContinuous)
     }
 
+    /// Leaves out the chains that were written with another key, unless all were. Returns their times.
+    pub fn exclude_other_keys(&self, source: &mut Restorable) -> Vec<TimeRange> {
+        // Two files must agree, so that a single foreign one is still reported.
+        let has_other_key = |base: &&BaseName| {
+            self.open_base(base).is_err_and(|error| is_about_key(&error))
+                && self.open_backup_of(base).is_err_and(|error| is_about_key(&error))
+        };
+        let (mut others, all) = (source.listing.clone(), &source.listing.bases);
+        let chains = BTreeSet::from_iter(all.iter().filter(has_other_key).map(|base| base.chain));
+        if all.iter().all(|base| chains.contains(&base.chain)) {
+            return Vec::new();
+        }
+        source.listing.bases.retain(|base| !chains.contains(&base.chain));
+        source.listing.retain_logs(|log| !chains.contains(&log.chain));
+        others.retain_logs(|log| chains.contains(&log.chain));
+        others.ranges()
+    }
+
     /// Reads every file of a continuous backup. Returns the errors of those that are missing or damaged.
     /// `progress` gets the bytes of the log files that are done.
     pub fn verify(&self, source: &Restorable, progress: &mut dyn FnMut(u64)) -> Vec<BackupError> {
@@ -279,7 +297,7 @@ impl Choice<'_> {
 
 /// `rest` is what can be used without the file.
 fn unreachable(path: &str, rest: &Listing, at_ms: u64, error: BackupError) -> BackupError {
-    if matches!(error, BackupError::NeedsKey | BackupError::WrongKey | BackupError::NotEncrypted) {
+    if is_about_key(&error) {
         return BackupError::Io(std::io::Error::other(format!("{path}: {error}")));
     }
     let last_ms = rest.last_reachable(at_ms).map(|cut| cut.time_ms);

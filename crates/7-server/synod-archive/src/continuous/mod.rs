@@ -195,6 +195,10 @@ fn backup_of(base: &BaseName) -> String {
     format!("{}{SUFFIX}", base.backup)
 }
 
+fn is_about_key(error: &BackupError) -> bool {
+    matches!(error, BackupError::NeedsKey | BackupError::WrongKey | BackupError::NotEncrypted)
+}
+
 fn base_names(folder: &dyn Folder) -> io::Result<Vec<BaseName>> {
     Ok(list_or_empty(folder, "")?.iter().filter_map(|(name, _)| BaseName::parse(name)).collect())
 }

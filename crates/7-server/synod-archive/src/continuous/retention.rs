@@ -2,7 +2,7 @@
 
 use synod_recovery::{BaseName, ChainId, LogName};
 
-use super::{Chains, backup_of, list_or_empty};
+use super::{Chains, backup_of, is_about_key, list_or_empty};
 use crate::error::BackupError;
 use crate::location::delete;
 use crate::name;
@@ -45,10 +45,8 @@ impl Chains {
             Ok(())
         };
         match read() {
-            Ok(())
-            | Err(BackupError::NeedsKey | BackupError::WrongKey | BackupError::NotEncrypted) => {
-                Ok(())
-            }
+            Ok(()) => Ok(()),
+            Err(error) if is_about_key(&error) => Ok(()),
             Err(error) => Err(std::io::Error::other(format!("the base {base}: {error}")).into()),
         }
     }

@@ -194,9 +194,15 @@ pub fn verify_chains(location: &str, key: Option<BackupKey>) -> Result<Vec<TimeR
     };
     let (mut ranges, mut error_count) = (Vec::new(), 0);
     let newest = |one: &Restorable| one.listing().logs().map(|log| log.time_ms).max();
-    if let Some(restorable) =
+    if let Some(mut restorable) =
         chains.restorable(None).map_err(failed)?.into_iter().max_by_key(newest)
     {
+        for range in chains.exclude_other_keys(&mut restorable) {
+            let [from, to] = [range.first_ms, range.last_ms].map(time_text);
+            eprintln!(
+                "synod: warning: the times from {from} to {to} have another key, and are not verified"
+            );
+        }
         let listing = restorable.listing();
         let (mut bar, all_bytes) =
             (Bar::new("verifying the log"), listing.logs().map(|log| listing.size_of(log)).sum());
