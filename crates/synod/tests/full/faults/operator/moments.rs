@@ -13,6 +13,7 @@ use synod_testkit::{TIMEOUT, wait_for};
 
 use crate::faults::cluster::Cluster;
 use crate::faults::node::Node;
+use crate::faults::power_loss::{WRITES_UNTIL_BYPASS, bypassing_client};
 use crate::faults::trial::Trial;
 use crate::recovery::location::{CLOCK_ERROR_MS, Location, run, time_after, time_text};
 use crate::workloads::{self, CATALOG, Client, KAFKA_TRANSACTIONS, Kind, eventually, in_parallel};
@@ -63,7 +64,7 @@ fn restores() {
     let mut sizes = [1, 3];
     trial.random.shuffle(&mut sizes);
     for (size, cut_ms) in sizes.into_iter().zip([trial.random.choice(cuts).unwrap(), last_ms]) {
-        trial.announce(&format!("a restore to {size} members"));
+        trial.announce(&format!("a restore to a cluster of {size}"));
         cluster.nodes = new_nodes(&cluster, &format!("of{size}-"), size);
         assert_eq!(restore(&cluster, &location, cut_ms), Ok(cut_ms));
         check_moment(&mut cluster, cut_ms);
@@ -133,6 +134,39 @@ fn outage() {
     let after_ms = *ranges.last().unwrap().start();
     assert_eq!(restore(&cluster, &location, after_ms), Ok(after_ms));
     check_moment(&mut cluster, after_ms);
+}
+
+/// Large values reach blob files, and bypass the write-ahead log. While the location is unreachable, the nodes
+/// may drop entries that it lacks.
+#[test]
+fn bulk_writes() {
+    let mut trial = Trial::new();
+    let (size, event) =
+        (trial.choose(&[1, 3]), trial.choose(&["outage and kill", "outage", "nothing"]));
+    let (mut cluster, location) = configure(&mut trial, size, "1h");
+    start_basic(&mut cluster);
+    cluster.nodes[0].address.cli("topics create kafka-records-2");
+    let kinds = ["etcd", "redis-strings"];
+    let mut clients = Vec::from(kinds.map(|kind| cluster.bulk_client(kind, 2_200_000)));
+    let kind = Kind::named(trial.random.choice(["files", "kafka-records"]).unwrap());
+    let mut bypassing = bypassing_client(&cluster, kind);
+    location.checkpoint(|| cluster.write(1));
+    trial.announce(&format!("bulk writes of {} in a continuous backup, with {event}", kind.name));
+    location.set_reachable(event == "nothing");
+    in_parallel(&mut clients, |client| client.require_writes(2));
+    bypassing.require_writes(WRITES_UNTIL_BYPASS + 10);
+    cluster.clients.extend(clients.into_iter().chain([bypassing]));
+    if event == "outage and kill" {
+        cluster.kill();
+        cluster.start();
+    }
+    location.set_reachable(true);
+    let moment_ms = location.checkpoint(|| cluster.write(1));
+    cluster.kill();
+    println!("chains: {}", location.chain_count());
+    cluster.nodes = new_nodes(&cluster, "r", 1);
+    assert_eq!(restore(&cluster, &location, moment_ms), Ok(moment_ms));
+    check_moment(&mut cluster, moment_ms);
 }
 
 /// Gives a cluster that has not started a continuous backup.
