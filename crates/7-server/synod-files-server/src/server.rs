@@ -79,17 +79,15 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let service = server.service.clone();
     crate::console::section(server.clone()).register(context);
     crate::bucket_findings::register(context, server.clone());
+    crate::lost_findings::register(context, service.clone());
     let routes = http::routes()
         .route(CALL_PATH, post(grpc::answer))
         .route(OBJECT_CALL_PATH, post(grpc::answer))
         .with_state(server);
     // An HTTP upload takes as long as its file needs.
     let routes = context.apis.count_http("files", routes, |request| request.method() == "PUT");
-    Ok(Service::new(routes).with_loop(
-        context,
-        "files",
-        async move { service.collect_garbage().await },
-    ))
+    Ok(Service::new(routes)
+        .with_internal_loop(context, "files", async move { service.collect_garbage().await }))
 }
 
 /// With three replicas each, they spread evenly over a few dozen nodes.

@@ -18,6 +18,7 @@ mod listeners;
 mod metrics;
 mod node_loop;
 mod options;
+mod original;
 mod peer;
 mod pki;
 mod protocols;
@@ -31,13 +32,15 @@ mod worker;
 
 pub use backup::{
     BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedKey,
-    ExtractedKeys, ExtractedTopic, HashCheck, RecoverError, RestoreFailure, RestoreOptions,
-    Restored, RestoredBackup, SaveError, Scratch, SnapshotError, SnapshotStatus,
+    ExtractedKeys, ExtractedQueue, ExtractedTopic, HashCheck, RecoverError, RestoreFailure,
+    RestoreOptions, Restored, RestoredBackup, SaveError, Scratch, SnapshotError, SnapshotStatus,
     extract_redis_keys, recover, recover_for, restore, restore_backup, restore_with, save_snapshot,
     snapshot_status,
 };
 #[doc(hidden)]
-pub use backup::{Promotion, SourceSnapshot, Standby, StandbyStatus, restore_moment, write_moment};
+pub use backup::{Extent, Losses, PartitionLoss, Recovery, SourceSnapshot};
+#[doc(hidden)]
+pub use backup::{Promotion, Standby, StandbyStatus, restore_moment, write_moment};
 #[doc(hidden)]
 pub use config::flags;
 pub use config::{Builder, ConfigError, settings};
@@ -50,6 +53,8 @@ pub use extra_options::{
 };
 pub use listeners::Listeners;
 pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOptions};
+#[doc(hidden)]
+pub use original::{COPY_METRIC, PROMOTE_PATH, Promoted};
 pub use protocols::PROTOCOLS;
 pub use protocols::released::DiscoveryAddresses;
 pub use protocols::services::Probes;

@@ -17,7 +17,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
     }
     for node in nodes {
         match &node.pages {
-            Err(reason) => found.push(down(node, reason)),
+            Err(reason) => found.push(down(node, reason, has_leader)),
             Ok(pages @ [_, scrape]) => {
                 let name = name(node);
                 if has_leader && !node.has_leader() {
@@ -150,9 +150,9 @@ fn no_leader(nodes: &[NodeDiagnostics]) -> Finding {
     let what = "The cluster has no leader and cannot accept writes.";
     let (all, up) = (voters(nodes).count(), voters(nodes).filter(|n| n.pages.is_ok()).count());
     let needed = all / 2 + 1;
-    let start = "Start the members that are down. If a majority is permanently lost, run `synod \
-        backups create --stale` against a running member and create a new cluster with `synod \
-        backups restore`.";
+    let start = "Start the members that are down. If a majority is permanently lost, save what is \
+        left with `synod backups create --stale`, stop the survivors, and run `synod recover` with \
+        the data directories of all of them.";
     match all {
         0 => {
             let failures: String = nodes.iter().filter_map(connection_failures).collect();
@@ -179,7 +179,7 @@ fn connection_failures(node: &NodeDiagnostics) -> Option<String> {
         .then(|| format!(" Connections from {} to {} have failed.", name(node), members.join(", ")))
 }
 
-fn down(node: &NodeDiagnostics, reason: &str) -> Finding {
+fn down(node: &NodeDiagnostics, reason: &str, has_leader: bool) -> Finding {
     let (name, endpoint) = (name(node), &node.endpoint);
     let Some(member) = &node.member else {
         let advice = "Start the node (`synod up` starts one on this machine), or specify another \
@@ -195,7 +195,10 @@ fn down(node: &NodeDiagnostics, reason: &str) -> Finding {
         "" => format!("Member {name} was added but has never started."),
         _ => format!("{name} is unreachable at {endpoint}: {reason}."),
     };
-    let remove = format!("If it is permanently lost, run `synod members remove {}`.", member.id);
+    let remove = match has_leader {
+        true => format!("If it is permanently lost, run `synod members remove {}`.", member.id),
+        false => "It cannot be removed while the cluster has no leader.".into(),
+    };
     problem(what, format!("Start it, or check its log to see why it stopped. {remove}"))
 }
 

@@ -22,11 +22,12 @@ mod view_requests;
 pub use archive_restore::{BackupRestore, BackupRestoreError, RestoredBackup, restore_backup};
 pub(crate) use archive_stream::{Backups, MAX_BACKUPS};
 pub use extract::{
-    ExtractError, ExtractedDirectory, ExtractedKey, ExtractedKeys, ExtractedTopic, Scratch,
-    extract_redis_keys,
+    ExtractError, ExtractedDirectory, ExtractedKey, ExtractedKeys, ExtractedQueue, ExtractedTopic,
+    Scratch, extract_redis_keys,
 };
 pub use file::{SnapshotError, snapshot_status};
-pub use recovery::{RecoverError, recover, recover_for};
+pub(crate) use recovery::remove_copies;
+pub use recovery::{Extent, Losses, PartitionLoss, RecoverError, Recovery, recover, recover_for};
 pub(crate) use replay::STANDBY_DIRECTORY;
 pub use replay::{Promotion, Standby, StandbyStatus, restore_moment, write_moment};
 pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};

@@ -7,6 +7,7 @@
 //! *.toml.copy        copies of these two; see `mirrored.rs`
 //! peer-urls.txt      where the other members are; see `rebuild.rs`
 //! repair.toml, recovery.toml  a rebuild of the directory is in progress
+//! recovery.*         the copies and sources of `synod recover`; see `backup/recovery.rs`
 //! dump.rdb           the Redis keys, after `BGSAVE`
 //! pki/               the authority's key and the certificates of `--secure`; see `pki/directory.rs`
 //! engine/            the store's own files
@@ -129,6 +130,7 @@ impl DataFolder {
         [self.engine_path(), self.path.join(files::DIRECTORY), wal_path(&self.path)]
             .into_iter()
             .chain(files)
+            .chain(["recovery.state", "recovery.scratch"].map(|name| self.path.join(name)))
             .chain([self.path.join(crate::pki::DIRECTORY)])
             .collect()
     }
@@ -265,6 +267,7 @@ const STATE_STEMS: &[&str] = &[
     "fixtures",
     "identity",
     "jobs",
+    "original",
     "peer-urls",
     "pki",
     "recovery",
@@ -275,8 +278,14 @@ const STATE_STEMS: &[&str] = &[
 ];
 
 /// What a start makes in the folder, in the order in which it may be removed again.
-const OWN_NAMES: [&str; 5] =
-    ["engine", files::DIRECTORY, "wal", identity::COPY_NAME, identity::FILE_NAME];
+const OWN_NAMES: [&str; 6] = [
+    "engine",
+    files::DIRECTORY,
+    "wal",
+    crate::original::FINDING_FILE,
+    identity::COPY_NAME,
+    identity::FILE_NAME,
+];
 
 #[cfg(test)]
 mod tests;

@@ -154,8 +154,13 @@ impl Promote {
         }
         let mut out = std::io::stdout().lock();
         writeln!(out, "promoted {data}, with the cluster as of {}", time_text(moment_ms))?;
-        if let Some(restored) = restored {
-            writeln!(out, "revisions continue after {}", restored.revision)?;
+        let Some(restored) = restored else { return Ok(()) };
+        writeln!(out, "revisions continue after {}", restored.revision)?;
+        if restored.is_copy {
+            writeln!(
+                out,
+                "its original answers, so it touches nothing outside until `synod promote`"
+            )?;
         }
         Ok(())
     }

@@ -1,5 +1,12 @@
 //! The operator's commands under the workloads' writes: to their end, interrupted, repeated, and with a node
 //! restarted meanwhile.
 
+mod attempt;
 mod backups;
+mod copies;
+mod lost_members;
 mod moments;
+mod moves;
+mod parts;
+mod recovery;
+mod snapshots;
