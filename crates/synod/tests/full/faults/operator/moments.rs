@@ -145,7 +145,7 @@ fn bulk_writes() {
         (trial.choose(&[1, 3]), trial.choose(&["outage and kill", "outage", "nothing"]));
     let (mut cluster, location) = configure(&mut trial, size, "1h");
     start_basic(&mut cluster);
-    cluster.nodes[0].address.cli("topics create kafka-records-2");
+    create(&cluster, "topics create kafka-records-2");
     let kinds = ["etcd", "redis-strings"];
     let mut clients = Vec::from(kinds.map(|kind| cluster.bulk_client(kind, 2_200_000)));
     let kind = Kind::named(trial.random.choice(["files", "kafka-records"]).unwrap());
@@ -182,8 +182,7 @@ fn configure(trial: &mut Trial, size: usize, window: &str) -> (Cluster, Location
 /// Starts the nodes, with workloads for the key-value store, tables, Redis, topics and files.
 fn start_basic(cluster: &mut Cluster) {
     cluster.start();
-    let address = &cluster.nodes[0].address;
-    let mut kinds = workloads::prepare_basic(&|command| address.cli(command));
+    let mut kinds = workloads::prepare_basic(&|command| create(cluster, command));
     kinds.push(Kind::named("files"));
     cluster.add_clients(&kinds);
     add_kafka_transactions(cluster);
@@ -191,10 +190,15 @@ fn start_basic(cluster: &mut Cluster) {
 
 fn add_kafka_transactions(cluster: &mut Cluster) {
     for topic in ["debits", "credits"] {
-        cluster.nodes[0].address.cli(&format!("topics create {topic}"));
+        create(cluster, &format!("topics create {topic}"));
     }
     cluster.add_clients(&[KAFKA_TRANSACTIONS]);
     cluster.write(1);
+}
+
+/// On a busy machine, the first logins can time out.
+fn create(cluster: &Cluster, command: &str) -> String {
+    eventually(command, || cluster.nodes[0].address.try_cli(&format!("{command} --if-not-exists")))
 }
 
 /// Returns when the new chain has a base.
