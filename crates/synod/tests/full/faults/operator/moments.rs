@@ -136,8 +136,8 @@ fn outage() {
     check_moment(&mut cluster, after_ms);
 }
 
-/// Large values reach blob files, and bypass the write-ahead log. While the location is unreachable, the nodes
-/// may drop entries that it lacks.
+/// Large values reach blob files, and bypass the write-ahead log. While the location is unreachable, the
+/// nodes may drop entries that it lacks.
 #[test]
 fn bulk_writes() {
     let mut trial = Trial::new();
