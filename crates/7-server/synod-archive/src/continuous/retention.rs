@@ -2,7 +2,7 @@
 
 use synod_recovery::{BaseName, ChainId, LogName};
 
-use super::{Chains, backup_of, list_or_empty};
+use super::{Chains, backup_of, is_about_key, list_or_empty};
 use crate::error::BackupError;
 use crate::location::delete;
 use crate::name;
@@ -45,16 +45,14 @@ impl Chains {
             Ok(())
         };
         match read() {
-            Ok(())
-            | Err(BackupError::NeedsKey | BackupError::WrongKey | BackupError::NotEncrypted) => {
-                Ok(())
-            }
+            Ok(()) => Ok(()),
+            Err(error) if is_about_key(&error) => Ok(()),
             Err(error) => Err(std::io::Error::other(format!("the base {base}: {error}")).into()),
         }
     }
 
-    /// A node that is killed while it writes to a directory leaves `NAME.part`.
-    fn delete_unfinished(&self, current: ChainId, before_ms: u64) -> Result<(), BackupError> {
+    /// Deletes the files `NAME.part` that a killed process of this cluster has left before this time.
+    pub fn delete_unfinished(&self, current: ChainId, before_ms: u64) -> Result<(), BackupError> {
         for folder in [&self.logs, &self.bases] {
             for (file, _) in list_or_empty(&**folder, "")? {
                 let Some(stem) = file.strip_suffix(".part") else { continue };

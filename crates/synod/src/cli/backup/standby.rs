@@ -154,6 +154,7 @@ impl Promote {
         }
         let mut out = std::io::stdout().lock();
         writeln!(out, "promoted {data}, with the cluster as of {}", time_text(moment_ms))?;
+        let Some(restored) = restored else { return Ok(()) };
         writeln!(out, "revisions continue after {}", restored.revision)?;
         if restored.is_copy {
             writeln!(

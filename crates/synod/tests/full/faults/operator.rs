@@ -6,6 +6,7 @@ mod backups;
 mod changes;
 mod copies;
 mod lost_members;
+mod moments;
 mod moves;
 mod parts;
 mod recovery;
