@@ -1,5 +1,5 @@
-//! Applies committed entries. This is the only place where a node's replicated state changes. `replay.rs` must
-//! make the same changes to a backup.
+//! Applies committed entries. This is the only place where a node's replicated state changes. `replay.rs`
+//! must make the same changes to a backup.
 //!
 //! Entries are applied in order, each once. An entry that the engine already holds (after a restart or a
 //! snapshot) is skipped. A payload that does not decode stops the replica, because no other replica could

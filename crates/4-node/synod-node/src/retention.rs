@@ -109,8 +109,8 @@ impl Node {
 
     /// How far the log can be truncated once the engine is durable at `applied`: by three quarters,
     /// except for entries that a live follower or a backup needs, unless the log is far over its limit. That
-    /// follower would need a snapshot, and under load lag again afterwards. `None` if the gain is not worth an
-    /// engine sync.
+    /// follower would need a snapshot, and under load lag again afterwards. `None` if the gain is not worth
+    /// an engine sync.
     fn truncation_index(&self, applied: LogIndex) -> Option<LogIndex> {
         let first = self.consensus.log_start.0;
         let count = applied.0.saturating_sub(first);

@@ -87,6 +87,19 @@ impl Records {
         all
     }
 
+    /// The deleted tables that may be purged before their time, in the order of their deletion.
+    pub fn expendable(&self) -> Vec<(&Table, &Deletion)> {
+        let mut deleted = self.deleted();
+        deleted.retain(|(table, _)| !self.replaced.contains(&table.id()));
+        deleted
+    }
+
+    /// The replaced tables that have been neither undeleted nor purged.
+    pub fn find_replaced(&self) -> BTreeSet<GroupId> {
+        let deleted = self.catalog.tables.iter().filter(|table| table.is_deleted());
+        deleted.map(Table::id).filter(|id| self.replaced.contains(id)).collect()
+    }
+
     /// The deleted topics whose name another topic has had since. `old` is the state before this change.
     pub fn find_reused(&self, old: &Records) -> BTreeSet<GroupId> {
         let topics = self.catalog.tables.iter().filter(|one| one.is_deleted() && one.is_topic());
@@ -188,7 +201,8 @@ impl Records {
     /// The oldest deleted tables that exceed the catalog's limits, with this many further partitions.
     pub fn over_limits(&self, added: usize) -> Vec<DeletionMark> {
         let all = self.catalog.tables.iter().flat_map(Table::all_partitions).count();
-        let (deleted, mut excess) = (self.deleted(), (all + added).saturating_sub(MAX_PARTITIONS));
+        let deleted = self.expendable();
+        let mut excess = (all + added).saturating_sub(MAX_PARTITIONS);
         if excess > deleted.iter().flat_map(|(table, _)| table.all_partitions()).count() {
             // The new partitions are refused anyway.
             excess = 0;

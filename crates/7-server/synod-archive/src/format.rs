@@ -63,8 +63,13 @@ impl Manifest {
     /// Describes each table of which partitions are missing or damaged.
     #[must_use]
     pub fn gaps(&self) -> Vec<String> {
+        self.gaps_of(|_| true)
+    }
+
+    /// Like [`Self::gaps`], for some tables.
+    pub fn gaps_of(&self, is_wanted: impl Fn(&Table) -> bool) -> Vec<String> {
         let mut gaps = Vec::new();
-        for table in &self.capture.catalog.tables {
+        for table in self.capture.catalog.tables.iter().filter(|table| is_wanted(table)) {
             let (mut missing, mut damaged) = (Vec::new(), Vec::new());
             for (index, partition) in table.all_partitions().enumerate() {
                 match self.capture.partition(partition.group) {

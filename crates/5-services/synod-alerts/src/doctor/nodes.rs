@@ -11,7 +11,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
     let answers = || nodes.iter().filter_map(|node| node.pages.as_ref().ok());
     let leader = answers().find(|[_, scrape]| scrape.is_set("etcd_server_is_leader"));
     let has_leader = nodes.iter().any(NodeDiagnostics::has_leader);
-    let mut found = Vec::from_iter(lost_data(nodes));
+    let mut found = Vec::from_iter(lost_data(nodes).or_else(|| several_leaders(nodes)));
     if !has_leader && answers().next().is_some() {
         found.push(no_leader(nodes));
     }
@@ -48,6 +48,16 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
     found.extend(even_voters(voters(nodes).count()));
     found.extend(leader.or(answers().next()).and_then(|[_, scrape]| history(scrape)));
     found
+}
+
+fn several_leaders(nodes: &[NodeDiagnostics]) -> Option<Finding> {
+    let leads = |pages: &[Scrape; 2]| pages.iter().all(|page| page.is_set("etcd_server_is_leader"));
+    let leaders = nodes.iter().filter(|node| node.pages.as_ref().is_ok_and(leads));
+    let names = Vec::from_iter(leaders.map(name));
+    let what = format!("These nodes each lead a cluster of their own: {}.", names.join(", "));
+    let advice = "If one was started on an empty data directory, it has founded a second cluster. Stop \
+                  it, save what clients have written to it, and replace it as a member of the first.";
+    (names.len() > 1).then(|| problem(what, advice))
 }
 
 fn damage(name: &str, scrape: &Scrape) -> Vec<Finding> {

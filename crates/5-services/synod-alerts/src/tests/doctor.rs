@@ -17,6 +17,22 @@ fn problems(pages: [&str; 2]) -> String {
 }
 
 #[test]
+fn two_leaders_are_a_problem_unless_one_has_followed_the_other() {
+    let problems = |first: [u8; 2], second: [u8; 2]| {
+        let scrape = |is| Scrape(format!("etcd_server_has_leader 1\netcd_server_is_leader {is}"));
+        let nodes = [("a", first), ("b", second)].map(|(endpoint, leads)| NodeDiagnostics {
+            endpoint: endpoint.into(),
+            member: None,
+            pages: Ok(leads.map(scrape)),
+        });
+        let findings = Diagnostics { nodes: nodes.into(), ..Diagnostics::default() }.findings();
+        String::from_iter(findings.into_iter().filter(|one| one.is_problem).map(|one| one.what))
+    };
+    assert_eq!(problems([1, 0], [0, 1]), "");
+    assert_eq!(problems([1, 1], [1, 1]), "These nodes each lead a cluster of their own: a, b.");
+}
+
+#[test]
 fn each_problem_is_reported_from_its_threshold() {
     let lag = "etcd_server_proposals_committed_total 9\netcd_server_proposals_applied_total";
     let quota = "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes";

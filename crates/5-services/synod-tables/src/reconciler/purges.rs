@@ -1,5 +1,5 @@
 //! Decides which deleted tables are removed for good: those whose time is over, the oldest on a disk that
-//! runs short, and those that have lost a partition.
+//! runs short, and those that have lost a partition. A replaced table is always kept for its time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl Purges {
             plan.insert(mark, Some(TOO_MANY.into()));
         }
         let (statuses, earlier) = (overview.group_statuses(), std::mem::take(&mut self.lost_since));
-        for (table, deletion) in records.deleted() {
+        for (table, deletion) in records.expendable() {
             if has_lost_partition(table, deletion.is_marked, overview, &statuses) {
                 let since = earlier.get(&deletion.mark).copied().unwrap_or(now);
                 self.lost_since.insert(deletion.mark, since);
@@ -147,7 +147,7 @@ fn oldest_for_space(
         let index = survey.replicas.binary_search_by_key(&group, |report| report.group).ok()?;
         Some(GroupStatus { node, report: &survey.replicas[index] }.summary().bytes)
     };
-    let sizes = Vec::from_iter(records.deleted().into_iter().map(|(table, deletion)| {
+    let sizes = Vec::from_iter(records.expendable().into_iter().map(|(table, deletion)| {
         (deletion.mark, table.all_partitions().filter_map(|own| size_of(own.group)).sum::<u64>())
     }));
     let (mut kept_bytes, mut marks) = (sizes.iter().map(|own| own.1).sum::<u64>(), Vec::new());
@@ -225,6 +225,21 @@ mod tests {
         for (spare, count) in [(4, 0), (3, 1), (1, 3), (0, 0)] {
             assert_eq!(records.over_limits(MAX_PARTITIONS + 1 - spare), marks[..count]);
         }
+    }
+
+    #[test]
+    fn a_replaced_table_is_not_purged_for_space_a_limit_or_a_lost_partition() {
+        let (mut records, mut overview, marks) = cluster();
+        records.replaced.insert(records.deleted()[0].0.id());
+        let mut purges = Purges::default();
+        let mut plan = |now, overview: &Overview, rooms: &[(NodeId, u64)]| {
+            Vec::from_iter(purges.plan_early(now, &records, overview, rooms).into_keys())
+        };
+        assert_eq!(plan(Duration::ZERO, &overview, &[(NODE, 0)]), marks[1..2]);
+        assert_eq!(records.over_limits(MAX_PARTITIONS - 2), marks[1..2]);
+        overview.surveys[0].1.replicas.clear();
+        assert_eq!(plan(Duration::ZERO, &overview, &[]), []);
+        assert_eq!(plan(LOST_AFTER, &overview, &[]), marks[1..]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use super::transaction::ClosedTable;
 use crate::catalog::Catalog;
 use crate::deletion::{DeletedTable, TOO_MANY, deleted_name};
 use crate::error::{TableError, ensure};
+use crate::table::Table;
 
 type Result<T> = std::result::Result<T, TableError>;
 
@@ -144,6 +145,7 @@ impl Router {
         } else if replaces {
             // A table that serves is not replaced by one that cannot.
             self.mark(&table.name).await.map_err(TableError::into_retryable)?;
+            self.check_replaceable(known.catalog.table(name)?).await?;
         }
         let was_reused = known.reused.contains(&id);
         let mut commands = deletion.missed.clone();
@@ -175,6 +177,30 @@ impl Router {
         self.start_serving(name, replaced, "undeleted").await
     }
 
+    /// Fails if a partition has no leader. It could not be marked, and would block the table's name.
+    pub(super) async fn check_replaceable(&self, table: &Table) -> Result<()> {
+        let (name, context) = (&table.name, self.retry_context(&table.name));
+        let all = Vec::from_iter(table.partitions.iter().map(|own| own.group).enumerate());
+        for some in all.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
+            let mut calls = Vec::new();
+            for &(_, group) in some {
+                calls.push(timeout(
+                    TIMEOUT,
+                    context.call_leader(group, LeaderCall::Progress, false),
+                ));
+            }
+            let mut answers = some.iter().zip(join_all(calls).await);
+            if let Some(((index, _), _)) = answers.find(|(_, answer)| !matches!(answer, Ok(Ok(_))))
+            {
+                return Err(TableError::Unavailable(format!(
+                    "{name} was not replaced, because its partition {index} is unavailable; start its \
+                     nodes, or use `synod give-up {name}/{index}`"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// In one update of the catalog: calls `check`, deletes the current table if `replaces`, and has `rename`
     /// give its name to another. Returns the new name of the replaced table.
     pub(super) async fn transfer_name<T>(
@@ -189,7 +215,11 @@ impl Router {
         let edited = self.edit_records(|records, _| {
             let checked = check(records)?;
             closed.iter().try_for_each(|table| table.check(&records.catalog))?;
-            let replaced = if replaces { records.delete(name, now_ms)? } else { None };
+            let mut replaced = None;
+            if replaces {
+                records.replaced.insert(records.catalog.table(name)?.id());
+                replaced = records.delete(name, now_ms)?;
+            }
             ensure(replaces == replaced.is_some(), || {
                 format!("the current {name} could not be undeleted in turn, so delete it yourself")
             })?;
@@ -362,6 +392,6 @@ const NO_RESPONSE: &str = "some partitions have not responded";
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Each deletes three keys in one transaction.
 pub(crate) const PURGES_PER_EDIT: usize = 32;
-/// Each renames up to three keys and deletes three more. Three keys are written once for all.
-const DELETIONS_PER_EDIT: usize = (MAX_TXN_OPS - 3) / 9;
+/// Each renames up to three keys and deletes three more. Four keys are written once for all.
+const DELETIONS_PER_EDIT: usize = (MAX_TXN_OPS - 4) / 9;
 const _: () = assert!(DELETIONS_PER_EDIT <= TABLES_PER_EDIT);

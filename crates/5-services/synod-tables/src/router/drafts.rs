@@ -40,7 +40,7 @@ impl Router {
     }
 
     async fn check_publication(&self, known: &Records, name: &str, replace: bool) -> Result<()> {
-        if known.catalog.table(name).is_ok() {
+        if let Ok(current) = known.catalog.table(name) {
             if !replace {
                 return Err(TableError::Exists(name.into()));
             }
@@ -50,6 +50,7 @@ impl Router {
                     "--keep-deleted is 0, so the current {name} would be lost; delete it yourself"
                 )
             })?;
+            self.check_replaceable(current).await?;
         }
         known.check_name_released(name)?;
         known.catalog.check_not_removed(name)?;

@@ -43,6 +43,8 @@ pub(crate) struct Records {
     pub deletions: BTreeMap<String, Deletion>,
     /// The IDs of the deleted topics whose name another topic has had since.
     pub reused: BTreeSet<GroupId>,
+    /// The IDs of the deleted tables that `--replace` has promised to keep.
+    pub replaced: BTreeSet<GroupId>,
 }
 
 impl Records {
@@ -57,6 +59,8 @@ impl Records {
                 all.protocols = decode(&record)?;
             } else if key == REUSED_KEY {
                 all.reused = decode(&record)?;
+            } else if key == REPLACED_KEY {
+                all.replaced = decode(&record)?;
             } else if let Some(name) = key.strip_prefix(ASSIGNMENT_PREFIX) {
                 all.assignments.insert(name.into(), decode(&record)?);
             } else if let Some(name) = key.strip_prefix(KIND_PREFIX) {
@@ -105,6 +109,7 @@ impl Records {
     /// Also removes from `new` the records of the tables that are gone.
     fn change_to(&self, new: &mut Records) -> Change {
         new.reused = new.find_reused(self);
+        new.replaced = new.find_replaced();
         let Records {
             catalog,
             kinds,
@@ -115,6 +120,7 @@ impl Records {
             deletions,
             feeds,
             reused,
+            replaced,
             ..
         } = new;
         let mut change = Change::new().if_unchanged(LEDGER_KEY, self.ledger_revision);
@@ -144,11 +150,10 @@ impl Records {
                 false => change.put(PROTOCOLS_KEY, encode(&*protocols)),
             };
         }
-        if *reused != self.reused {
-            change = match reused.is_empty() {
-                true => change.delete(REUSED_KEY),
-                false => change.put(REUSED_KEY, encode(&*reused)),
-            };
+        let sets = [(REUSED_KEY, &self.reused, reused), (REPLACED_KEY, &self.replaced, replaced)];
+        for (key, _, ids) in sets.into_iter().filter(|(_, old, ids)| **old != **ids) {
+            change =
+                if ids.is_empty() { change.delete(key) } else { change.put(key, encode(&*ids)) };
         }
         let changed = catalog.tables.iter().filter(|new| self.catalog.table(&new.name) != Ok(new));
         for table in changed.take(TABLES_PER_EDIT) {
@@ -395,6 +400,9 @@ const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 
 /// Exists only while a deleted topic's name has been reused. Older versions skip it.
 const REUSED_KEY: &str = "synod/tables/.reused";
+
+/// Exists only while a replaced table is kept. Older versions skip it.
+const REPLACED_KEY: &str = "synod/tables/.replaced";
 
 /// Followed by the name of a topic's table. Older versions skip these keys.
 const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";

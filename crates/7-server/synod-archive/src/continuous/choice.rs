@@ -147,7 +147,7 @@ impl Chains {
         }
     }
 
-    /// The continuous backup that goes on from this base: that of its series, or of a later one with its chain.
+    /// The continuous backup from this base on: that of its series, or of a later one with its chain.
     pub fn find_after(&self, base: &BaseName) -> Result<Restorable, BackupError> {
         let series = name::series(&backup_of(base));
         let continues = |one: &Restorable| {

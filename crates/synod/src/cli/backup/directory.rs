@@ -63,7 +63,7 @@ pub fn restore_directory(copy: &PartCopy<'_>, names: Names<'_>) -> Outcome {
 async fn copy_through_draft(
     files: &Files,
     directory: &ExtractedDirectory,
-    Names { source, target, replace }: Names<'_>,
+    Names { source, target, replace, .. }: Names<'_>,
     count: usize,
 ) -> Result<Option<String>, Failure> {
     let draft = Draft { target: target.into(), token: RandomState::new().hash_one(()) };
@@ -130,6 +130,10 @@ async fn remove_all(files: &Files, prefix: &str) -> Result<(), FileError> {
 }
 
 fn exists(target: &str) -> Failure {
+    if target.is_empty() {
+        let why = "the cluster has files, and was not changed; choose a directory with --as";
+        return Failure::Failed(why.into());
+    }
     Failure::Failed(format!(
         "directory /{target} already exists, and was not changed; choose another name with --as, or \
          use --replace, which keeps its files under another name"

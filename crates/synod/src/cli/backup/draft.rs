@@ -1,7 +1,7 @@
 //! [`Draft`]: the table or topic that a restore fills out of sight, and that then gets its name in one step.
 //!
 //! The cluster removes a draft whose lease has ended, so a killed command leaves nothing behind. A cluster
-//! below format 6 has no drafts. It takes only a copy under another name, which no application writes to.
+//! below format 6 has no drafts. It takes a copy only under a name that no application writes to.
 
 use std::io::Write;
 use std::sync::Mutex;
@@ -22,6 +22,8 @@ pub struct Names<'a> {
     pub source: &'a str,
     pub target: &'a str,
     pub replace: bool,
+    /// The user has stopped the application that uses the name.
+    pub in_place: bool,
 }
 
 /// A name for a table or topic that was free, or may be replaced.
@@ -43,10 +45,10 @@ pub struct Draft<'a> {
 impl Names<'_> {
     /// Fails unless the copy may be visible while it is written. `why` says why it must be.
     pub fn allow_visible_copy(self, why: &str) -> Outcome {
-        if self.replace || self.source == self.target {
+        if self.replace || (self.source == self.target && !self.in_place) {
             return Err(Failure::Failed(format!(
-                "nothing was restored: {why}, so the copy could overwrite new writes; give it \
-                 another name with --as, and leave out --replace"
+                "nothing was restored: {why}, so the copy could overwrite new writes; leave out \
+                 --replace, and give it another name with --as, or stop its clients and use --in-place"
             )));
         }
         eprintln!("synod: warning: {why}, so do not use the copy until this command has ended");

@@ -221,7 +221,8 @@ pub fn verify_chains(location: &str, key: Option<BackupKey>) -> Result<Vec<TimeR
     }
 }
 
-const FORMS: &str = "expected a time with a zone, such as 2027-01-04T14:06:55Z or '2027-01-04 15:06 +01:00', or '10m ago', or now";
+const FORMS: &str = "expected a time with a zone, such as 2027-01-04T14:06:55Z or \
+                     '2027-01-04 15:06 +01:00', or '10m ago', or now";
 
 /// Twice the interval of cuts.
 const USUAL_DISTANCE: Duration = Duration::from_secs(10);

@@ -10,6 +10,7 @@ use synod_base::readable::counted;
 use synod_request::groups::PartitionKind;
 use synod_resp::limits::DATABASES;
 use synod_server::restore_moment;
+use synod_tables::REDIS_TABLE;
 
 use super::bar::Bar;
 use super::copy::PartCopy;
@@ -26,6 +27,7 @@ use crate::allocator;
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
 use crate::cli::dates::Date;
+use crate::cli::deleted::Kind;
 use crate::cli::failure::Failure;
 use crate::cli::restore::MemberFlags;
 use crate::cli::server::start_log;
@@ -70,8 +72,9 @@ pub struct Restore {
     /// as 2027-01-04T14:06:55Z, or '10m ago', or now
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     at: Option<u64>,
-    /// With --at: accept a moment at which some partitions were unavailable, and so are older
-    #[arg(long, requires = "at")]
+    /// With --at: accept a moment at which some partitions were unavailable, and so are older; with
+    /// --replace: accept a backup that lacks some
+    #[arg(long)]
     partial: bool,
     #[command(flatten)]
     member: MemberFlags,
@@ -128,6 +131,10 @@ pub struct Restore {
     /// which is kept under another name; overwrite existing keys and tasks
     #[arg(long, requires = "part", conflicts_with_all = MEMBER_FLAGS)]
     replace: bool,
+    /// If the copy cannot be built out of sight, write it under its own name anyway; stop its clients
+    /// first
+    #[arg(long, requires = "part", conflicts_with_all = ["replace", "keys", "queue"])]
+    in_place: bool,
     /// Name of the copy; for keys, the prefix that takes the place of --prefix
     /// [default: the name in the backup]
     #[arg(long = "as", value_name = "NAME", requires = "part")]
@@ -146,10 +153,38 @@ impl Restore {
         if self.is_of_member() {
             return self.restore_member();
         }
-        let Some(moment) = self.moment()? else { return self.restore_part() };
-        let file = moment.write_file(self.needed_kinds())?;
-        (self.backup, self.key_file) = (file.path.clone(), KeyFile { key_file: None });
+        if self.table.is_some() && self.new_name.as_deref() == Some(REDIS_TABLE) {
+            return Err(Failure::WrongUse(format!(
+                "the name {REDIS_TABLE} is that of Redis's keys"
+            )));
+        }
+        let file =
+            self.moment()?.map(|moment| moment.write_file(self.needed_kinds())).transpose()?;
+        if let Some(file) = &file {
+            (self.backup, self.key_file) = (file.path.clone(), KeyFile { key_file: None });
+        }
+        if self.replace && !self.partial {
+            self.backup = self.find_complete()?;
+        }
         self.restore_part()
+    }
+
+    /// Returns the path of the backup, unless it lacks something of the part to restore.
+    fn find_complete(&self) -> Result<String, Failure> {
+        let (reader, path, _) = open(&self.backup, self.key_file.read()?)?;
+        let topic = self.topic.as_ref().map(|name| Kind::Topic.catalog_name(name));
+        let gaps = reader.manifest.gaps_of(|table| match self.table.as_ref().or(topic.as_ref()) {
+            Some(name) => table.name == *name,
+            None => self.needed_kinds().contains(&table.kind()),
+        });
+        if gaps.is_empty() {
+            return Ok(path);
+        }
+        Err(Failure::Failed(format!(
+            "nothing was replaced, because {path} has {}; choose another backup, or accept that with \
+             --partial",
+            gaps.join(", and ")
+        )))
     }
 
     fn moment(&self) -> Result<Option<Moment>, Failure> {
@@ -176,7 +211,7 @@ impl Restore {
     fn restore_part(&self) -> Outcome {
         let names = |source| {
             let target = self.new_name.as_deref().unwrap_or(source);
-            Names { source, target, replace: self.replace }
+            Names { source, target, replace: self.replace, in_place: self.in_place }
         };
         let copy = || PartCopy::open(&self.backup, self.key_file.read()?, &self.cluster);
         match (&self.table, &self.topic, &self.directory, &self.queue) {

@@ -62,7 +62,7 @@ fn open_storage(path: &Path) -> Result<Storage> {
 }
 
 impl Replayed {
-    /// Without `with_partitions`, the manifest lists the states that are in the engine, also the deleted ones.
+    /// Without `with_partitions`, the manifest lists all states in the engine, also the deleted ones.
     fn write_backup(&self, path: &Path, with_partitions: bool) -> Result<()> {
         let Replayed { replay, cut, protocol } = self;
         let engine = &replay.storage.engine;

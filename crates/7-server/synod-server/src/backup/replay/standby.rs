@@ -322,7 +322,10 @@ impl Replica {
         let Replica { replay, copies, .. } = self;
         read_logs(logs, &|log| copies.read_log(log), &mut |log, file| {
             replay.apply(&file)?;
-            Ok(if log == cut { replay.finish(&file.header, false)? } else { () })
+            if log == cut {
+                replay.finish(&file.header, false)?;
+            }
+            Ok(())
         })?;
         let partitions = &replay.partitions;
         let is_stored =

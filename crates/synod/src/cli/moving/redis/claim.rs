@@ -207,7 +207,7 @@ fn refuse_any_loss(
         format!(
             "all of Synod's nodes may have restarted with older data, and a new copy would \
              change or delete {} in Redis; if Synod has lost nothing, use --discard-copy; to use \
-             Redis as it is, reset its {SETTING}",
+             Redis as it is, stop whatever restarts this command, and only then reset its {SETTING}",
             counted(lost, "key")
         )
     }))
