@@ -6,6 +6,7 @@
 //! applies the log files to a base. `synod-archive` stores the files. `DESIGN.md` has the reasons.
 
 mod base;
+mod catalog;
 mod chain;
 mod cut;
 mod error;
@@ -16,6 +17,7 @@ mod replay;
 mod shipper;
 
 pub use base::{CapturedBase, PendingBase};
+pub use catalog::{catalog_records, put_all, write_catalog};
 pub use chain::{CHAIN_KEY, Chain};
 pub use cut::newest_moment_ms;
 pub use error::ShipError;
