@@ -46,7 +46,7 @@ pub use duplicates::Duplicates;
 pub use effects::{LogBatch, StopReason};
 pub use full_peers::FullPeers;
 pub use host::{BulkRoom, MEMBER_CHECK_INTERVAL, OpenError, PartitionHost, term_at};
-pub use kinds::KINDS;
+pub use kinds::{KINDS, replicated_part};
 pub use led_outboxes::LedOutboxes;
 pub use logged::Logged;
 pub use marks::Marks;

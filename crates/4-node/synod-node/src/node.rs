@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Instant, LogIndex, NodeId, ProposalId, Term};
+use synod_base::{DecodeError, GroupId, Instant, LogIndex, LogStart, NodeId, ProposalId, Term};
 use synod_consensus::{Core, Role, StepError};
 use synod_groups::tuning::Tuning;
 use synod_groups::{Barrier, Duplicates, HOST_FRAME_TAG, Marks, PartitionHost};
@@ -611,6 +611,13 @@ impl Node {
     #[must_use]
     pub fn auth(&self) -> &Auth {
         &self.state.auth
+    }
+
+    /// The commit index and the last position of each log on this node, for checks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn log_ends(&self) -> Vec<(GroupId, LogIndex, LogStart)> {
+        self.groups.log_ends(&*self.consensus.core)
     }
 
     /// Asserts the node's invariants.

@@ -167,17 +167,7 @@ pub fn run(kind: Kind, consensus: Consensus, seed: u64) -> Report {
     run.start();
     run.until(run.heal_at);
     run.heal();
-    run.until(run.stop_at);
-    let end = run.stop_at + DRAIN_TIME;
-    run.until(end);
-    // A lease may expire in the last moment, and followers learn of the commit with the next heartbeat.
-    for _ in 0..4 {
-        if run.is_commit_in_flight() {
-            run.stop_at += 500 * MILLIS;
-            run.until(run.stop_at + DRAIN_TIME);
-        }
-    }
-    run.finish()
+    run.settle()
 }
 
 impl Run {
@@ -318,6 +308,20 @@ impl Run {
             self.start_host(id);
         }
         self.alarm_at(self.world.now + LATE_CHANGES, Alarm::OperatorRefresh);
+    }
+
+    /// Runs a healed cluster to its end, and checks it.
+    fn settle(mut self) -> Report {
+        self.until(self.stop_at);
+        self.until(self.stop_at + DRAIN_TIME);
+        // A lease may expire in the last moment, and followers learn of the commit with the next heartbeat.
+        for _ in 0..4 {
+            if self.is_commit_in_flight() {
+                self.stop_at += 500 * MILLIS;
+                self.until(self.stop_at + DRAIN_TIME);
+            }
+        }
+        self.finish()
     }
 
     fn on_output(&mut self, output: WorldOutput) {

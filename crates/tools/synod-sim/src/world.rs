@@ -405,7 +405,7 @@ impl World {
         self.queue.insert((at.max(self.now), self.sequence), event);
     }
 
-    fn record_trace(&mut self, what: &[u8], number: u64) {
+    pub(crate) fn record_trace(&mut self, what: &[u8], number: u64) {
         self.trace = checksum::crc32c_append(self.trace, what);
         self.trace = checksum::crc32c_append(self.trace, &number.to_le_bytes());
         self.trace = checksum::crc32c_append(self.trace, &self.now.to_le_bytes());

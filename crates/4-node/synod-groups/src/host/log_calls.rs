@@ -94,6 +94,17 @@ impl PartitionHost {
         self.log_reader.needs_after(COORDINATION)
     }
 
+    /// The commit index and the last position of each log on this node. The simulator checks cuts with them.
+    #[must_use]
+    pub fn log_ends(&self, coordination: &dyn Core) -> Vec<(GroupId, LogIndex, LogStart)> {
+        let cores = self.replicas.iter().map(|(group, one)| (*group, &*one.core as &dyn Core));
+        let ends = |(group, core): (GroupId, &dyn Core)| {
+            let (status, index) = (core.status(), core.status().last_index);
+            Some((group, status.commit_index, LogStart { index, term: core.term_at(index)? }))
+        };
+        cores.chain([(COORDINATION, coordination)]).filter_map(ends).collect()
+    }
+
     fn log_report(&self, coordination: &dyn Core, membership: &Membership) -> LogReport {
         let mut report = LogReport::default();
         let mut add = |group, core: &dyn Core, membership: &Membership| {

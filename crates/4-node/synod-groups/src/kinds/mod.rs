@@ -27,3 +27,9 @@ pub const KINDS: &[Kind] = &[
 pub(crate) fn find(kinds: &[Kind], id: PartitionKind) -> Option<Kind> {
     kinds.iter().find(|kind| kind.id == id).copied()
 }
+
+/// The part of a stored value in which all replicas of this kind agree.
+#[must_use]
+pub fn replicated_part(kind: PartitionKind, value: &[u8]) -> &[u8] {
+    find(KINDS, kind).map_or(value, |kind| (kind.replicated_part)(value))
+}

@@ -42,7 +42,7 @@ impl Account {
 }
 
 /// What all clients of a run have seen.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct TableChecker {
     pub is_healed: bool,
     /// Operators may change a table's consensus protocol.
@@ -85,6 +85,23 @@ impl TableChecker {
     /// The number of replicas that an operator may ask for in place of this one.
     pub fn allowed_replicas(&self, wanted: u32) -> u32 {
         if self.damage == Damage::Never { wanted } else { 3 }
+    }
+
+    /// Makes a copy from the moment of a cut the checker of the restored cluster, whose clients are gone.
+    /// `original` is the checker at the end of the first run.
+    pub fn after_restore(mut self, original: &TableChecker) -> Self {
+        self.refused.extend(self.numbers + 1..=original.numbers);
+        self.observations.forget_clients();
+        self.topics.forget_clients();
+        self.tasks.forget_workers();
+        TableChecker {
+            is_corrupted: false,
+            damage: Damage::Never,
+            problems: None,
+            numbers: original.numbers,
+            violations: Vec::new(),
+            ..self
+        }
     }
 
     pub fn number(&mut self) -> u64 {

@@ -35,6 +35,11 @@ pub(super) fn corrupt(engine: &MemoryEngine, rng: &mut Rng) -> bool {
     engine.write(batch).is_ok()
 }
 
+/// Whether [`corrupt`] has added this key of a replica.
+pub(super) fn is_corrupt_key(key: &[u8]) -> bool {
+    key.split_first() == Some((&UNUSED_SPACE, b"corrupt"))
+}
+
 pub(super) fn on_event(checker: &mut TableChecker, event: &ReconcilerEvent) {
     let counted = match event {
         ReconcilerEvent::Replacing(_) => return checker.count("replacements"),

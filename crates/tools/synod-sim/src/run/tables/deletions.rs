@@ -20,7 +20,7 @@ const NAME: &str = "reused";
 const KEYS: [u64; 3] = [0, 1, 2];
 
 /// What the writes have seen while the name certainly belonged to one table.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct History {
     tables: BTreeMap<Bytes, GroupId>,
     overwritten: BTreeSet<(GroupId, Option<Bytes>)>,

@@ -3,7 +3,7 @@
 //! Each host runs the real router and reconciler, and clients (`work.rs`), on a runtime whose clock follows
 //! simulated time. They crash with the host's process. `checker.rs` checks what they observe, and
 //! `convergence.rs` the final state. Redis clients (`redis/`), Kafka clients (`topics/`) or clients of files
-//! (`files/`) can replace the row clients.
+//! (`files/`) can replace the row clients. `recovery/` adds a continuous backup.
 
 mod backups;
 mod checker;
@@ -16,6 +16,7 @@ mod feeds;
 mod files;
 mod peer_reads;
 mod queue;
+mod recovery;
 mod redis;
 mod shop;
 mod topics;
@@ -39,6 +40,7 @@ use crate::faults::MILLIS;
 use crate::history::{TrueTime, Violation};
 use checker::Shared;
 use convergence::Workload;
+use recovery::Recovery;
 use redis::Endpoint;
 
 /// Everything about tables in one run.
@@ -52,10 +54,12 @@ pub(super) struct Tables {
     checker: Shared,
     peer: redis::sites::Peer,
     peer_reads: peer_reads::PeerReads,
+    recovery: Option<Recovery>,
 }
 
 /// What runs in one process beside its node.
 struct Site {
+    node: NodeHandle,
     clock: ClusterClock,
     /// The host's monotonic clock and wall clock during the current step, also if its node is paused.
     host_clocks: Arc<Mutex<(Instant, Duration)>>,
@@ -76,6 +80,7 @@ impl Default for Tables {
             checker: Shared::default(),
             peer: redis::sites::Peer::default(),
             peer_reads: peer_reads::PeerReads::default(),
+            recovery: None,
         }
     }
 }
@@ -90,9 +95,15 @@ impl Run {
             checker.is_closed = now >= self.heal_at + WORK_AFTER_HEALING;
             checker.problems.as_ref().is_some_and(Vec::is_empty)
         };
-        if is_inspected || now >= self.stop_at {
+        if now == 0 && Recovery::is_in(self.seed) {
+            self.tables.recovery = Some(Recovery::new(&self.tables.checker, &mut self.rng));
+        }
+        if (is_inspected && self.has_backup_caught_up()) || now >= self.stop_at {
             self.stop_at = now;
             return self.tables.sites.clear();
+        }
+        if let Some(recovery) = &self.tables.recovery {
+            recovery.tick(&self.world);
         }
         self.maybe_damage_a_replica();
         let nodes = self.world.hosts.len() as u64;
@@ -176,10 +187,18 @@ impl Run {
                     }))
                 };
                 tasks.spawn(backups::take_backups(router.clone(), checker.clone(), rng.fork()));
-                if host.id == NodeId(1) {
-                    tasks.spawn(convergence::inspect(node, router, checker.clone(), workload));
+                if let Some(recovery) = &self.tables.recovery {
+                    recovery.start(&mut tasks, (host, &node, &router), checker, rng);
                 }
-                Site { clock, host_clocks, inbox, waiting: BTreeMap::new(), tasks }
+                if host.id == NodeId(1) {
+                    tasks.spawn(convergence::inspect(
+                        node.clone(),
+                        router,
+                        checker.clone(),
+                        workload,
+                    ));
+                }
+                Site { node, clock, host_clocks, inbox, waiting: BTreeMap::new(), tasks }
             });
             if let Some((at, time)) = host.process.as_ref().and_then(|own| own.cluster_time) {
                 site.clock.set(
@@ -241,6 +260,7 @@ impl Run {
         for id in Vec::from_iter(self.world.hosts.keys().copied()) {
             self.check_files_at_end(id);
         }
+        self.check_recovery();
         let mut checker = self.tables.checker.open();
         let problems = checker.problems.take().unwrap_or_else(|| vec!["nobody could look".into()]);
         let problems = problems.into_iter().map(|what| Violation::new("tables-settle", what));
@@ -255,7 +275,8 @@ impl Run {
             Kind::Shop => shop::COUNTED,
             _ => work::COUNTED,
         };
-        let mut counts = BTreeMap::from_iter(counted.split(' ').map(|name| (name, 0)));
+        let names = counted.split(' ').chain(recovery::COUNTED.split(' '));
+        let mut counts = BTreeMap::from_iter(names.map(|name| (name, 0)));
         counts.extend(&checker.counts);
         counts
     }
@@ -268,10 +289,15 @@ impl Run {
             let (host, now) = (&self.world.hosts[id], self.world.now);
             *lock(&site.host_clocks) = (host.clock.at(now), host.read_wall_clock(now));
         }
-        self.tables.runtime.block_on(async {
+        let Tables { runtime, recovery, sites, .. } = &mut self.tables;
+        recovery.iter().for_each(|recovery| recovery.set_time(&self.world));
+        runtime.block_on(async {
             tokio::time::advance(Duration::from_nanos(passed)).await;
             tokio::task::yield_now().await;
         });
+        if let Some(recovery) = recovery {
+            recovery.record_moments(&self.world, sites, runtime.handle());
+        }
         self.send_peer_reads();
         for (host, site) in &mut self.tables.sites {
             while let Ok(Inbound::Request(request, reply)) = site.inbox.try_recv() {

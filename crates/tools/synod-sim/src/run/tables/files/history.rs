@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_files::FileError;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::run::tables) struct FileHistory {
     /// The first change of each path is its initial absence.
     changes: BTreeMap<String, Vec<Change>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Change {
     /// `None` for a removal.
     contents: Option<Bytes>,

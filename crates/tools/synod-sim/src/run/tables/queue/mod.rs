@@ -30,7 +30,7 @@ pub(super) const COUNTED: &str = "submissions cancellations attempts lost_worker
     lookups duplicates reschedulings forced_cancellations results time_limits";
 
 /// Tasks by their payloads.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct TaskHistory {
     must_succeed: BTreeSet<String>,
     must_not_run: BTreeSet<String>,
@@ -41,6 +41,13 @@ pub(super) struct TaskHistory {
     succeeded: BTreeSet<String>,
     /// The queue was found empty at the end, so the workers stop.
     is_drained: bool,
+}
+
+impl TaskHistory {
+    pub fn forget_workers(&mut self) {
+        self.running.clear();
+        self.is_drained = false;
+    }
 }
 
 /// Starts the clients of a running host.

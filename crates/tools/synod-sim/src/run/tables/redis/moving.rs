@@ -20,7 +20,7 @@ use crate::run::tables::work::pause;
 pub(in crate::run::tables) const COUNTED: &str =
     "applies resumes restarts finishes fenced changes gaps tryagains";
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct MoveHistory {
     newest_token: i64,
     /// The highest acknowledged position of each copy.

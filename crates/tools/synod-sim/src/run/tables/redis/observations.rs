@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::run::tables::checker::TableChecker;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::run::tables) struct Observations {
     pub sites: super::sites::SiteHistory,
     pub(super) moving: super::moving::MoveHistory,
@@ -30,13 +30,19 @@ pub(in crate::run::tables) struct Observations {
     pub(super) decided_pairs: BTreeSet<u64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Counter {
     /// The highest number that anybody was told.
     pub least: u64,
     /// Increments that may have happened.
     pub most: u64,
     given: BTreeSet<u64>,
+}
+
+impl Observations {
+    pub fn forget_clients(&mut self) {
+        self.connections = 0;
+    }
 }
 
 impl TableChecker {

@@ -14,7 +14,7 @@ use crate::history::Violation;
 /// A register, and a value of it.
 type Held = (u64, u64);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::run::tables) struct Registers {
     /// Writes that may have happened; of a swap, what it expects.
     pub writes: BTreeMap<Held, Option<u64>>,

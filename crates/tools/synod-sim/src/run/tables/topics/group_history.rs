@@ -14,7 +14,7 @@ use super::super::checker::TableChecker;
 /// A group, and the index of a partition.
 type Place = (&'static str, i32);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct GroupHistory {
     /// By generation and partition. KIP-848 has no generation.
     owners: BTreeMap<(Option<i32>, i32), String>,

@@ -17,7 +17,7 @@ use synod_kafka_wire::Record;
 use super::super::checker::TableChecker;
 use super::{COMPACTED, Partition};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct History {
     sent: BTreeMap<i64, Sent>,
     /// The ID at each offset that was acknowledged or read.
@@ -44,7 +44,7 @@ pub(super) struct Origin {
     pub txn: Option<u64>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Sent {
     origin: Origin,
     record: Record,
@@ -53,7 +53,7 @@ struct Sent {
 }
 
 /// One fetch response.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Read {
     pub partition: Partition,
     pub offsets: Range<i64>,

@@ -55,7 +55,7 @@ const INITIAL_PARTITIONS: i32 = 2;
 const COMPACTED: Partition = ("compacted", 0);
 
 /// What the clients of a run share.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Topics {
     listeners: BTreeMap<NodeId, mpsc::UnboundedSender<DuplexStream>>,
     added_partitions: i32,
@@ -67,6 +67,12 @@ pub(super) struct Topics {
 }
 
 impl Topics {
+    /// For a restored cluster, which places its replicas anew. Its only client is [`check_restored`].
+    pub fn forget_clients(&mut self) {
+        self.listeners.clear();
+        (self.running_clients, self.last_assignment) = (1, None);
+    }
+
     fn event_partitions(&self) -> i32 {
         INITIAL_PARTITIONS + self.added_partitions
     }
@@ -134,4 +140,16 @@ pub(super) async fn run_clients(checker: Shared, mut rng: Rng) {
         ended.expect("a client does not panic");
         checker.open().topics.running_clients = tasks.len();
     }
+}
+
+/// Creates the topics that a restored cluster lacks, and checks the offsets of its transactions.
+pub(super) async fn check_restored(checker: Shared, rng: Rng) {
+    let mut client = Client::new(checker.clone(), rng);
+    operator::create_topics(Client::new(checker.clone(), client.rng.fork())).await;
+    for id in transactions::IDS {
+        if let Ok(txn) = client.committed_offset(id, 0).await.try_into() {
+            checker.open().on_outcome(txn, history::Outcome::Committed, "txn-offset");
+        }
+    }
+    checker.open().topics.running_clients = 0;
 }

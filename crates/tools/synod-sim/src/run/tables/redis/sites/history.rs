@@ -26,7 +26,7 @@ pub struct Items {
 
 pub type ItemsByKey = BTreeMap<u64, Items>;
 
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct SiteHistory {
     /// The prefix is declared at both sites.
     pub(super) is_linked: bool,
