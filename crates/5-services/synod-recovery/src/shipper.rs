@@ -116,12 +116,14 @@ impl<S: LogStore> Shipper<'_, S> {
         let Some(mut chain) = chain.filter(|chain| chain.key_id == self.store.key_id()) else {
             return Ok(None);
         };
-        let Some((last, logged_bytes)) = self.find_end(&chain).await? else { return Ok(None) };
-        let Some(header) = self.store.header(last).await? else { return Ok(None) };
-        chain.writers = vec![random.u32(..), last.writer, chain.writers[0]];
+        let Some((seen, _)) = self.find_end(&chain).await? else { return Ok(None) };
+        chain.writers = vec![random.u32(..), seen.writer, chain.writers[0]];
         if !chain.save(&tenure.kv, revision).await? {
             return Err(ShipError::Superseded);
         }
+        // The old shipper may have gone on until now. A base relies on all files before the last being final.
+        let Some((last, logged_bytes)) = self.find_end(&chain).await? else { return Ok(None) };
+        let Some(header) = self.store.header(last).await? else { return Ok(None) };
         let partitions = header.partitions.iter().map(|one| (one.group, one.position));
         tenure.cursors = partitions.chain([(COORDINATION, header.store)]).collect();
         if tenure.moment_ms == 0 && last.end.is_complete() && chain.base.is_some() {

@@ -10,6 +10,8 @@ mod cuts;
 mod location;
 mod moments;
 mod restored;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
