@@ -121,7 +121,9 @@ impl Run {
 
     pub(super) fn check_recovery(&mut self) {
         let has_caught_up = self.has_backup_caught_up();
-        let Some(Recovery { location, moments, .. }) = self.tables.recovery.take() else { return };
+        let Some(Recovery { location, moments, .. }) = self.tables.recovery.take() else {
+            return;
+        };
         let (files, mut moments) = (lock(&location.files), lock(&moments));
         let mut checker = self.tables.checker.open();
         checker.require(has_caught_up, "cut-progress", || {
@@ -132,6 +134,11 @@ impl Run {
         let mut plans = cuts::check_all(&files, &moments, &mut checker, &mut self.rng);
         drop(checker);
         plans.retain(|plan| moments.all[&plan.cut().time_ms].history.is_some());
+        // The cuts after healing are the more numerous, and the less interesting.
+        let healed_ms = moments::time_ms(self.heal_at);
+        if plans.iter().any(|plan| plan.cut().time_ms < healed_ms) {
+            plans.retain(|plan| plan.cut().time_ms < healed_ms);
+        }
         // The other site of a linked cluster cannot go back with it.
         if let Some(plan) = self.rng.choice(plans).filter(|_| self.kind != Kind::RedisSites)
             && let Some(moment) = moments.all.remove(&plan.cut().time_ms)

@@ -162,4 +162,4 @@ pub(super) fn record_replica(
 /// The files follow it. The keys include their checksums.
 pub(super) const END_OF_KEYS: Bytes = Bytes::from_static(&[u8::MAX]);
 
-const MOMENTS_PER_SAMPLE: u32 = 4;
+const MOMENTS_PER_SAMPLE: u32 = 3;
