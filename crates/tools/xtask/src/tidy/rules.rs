@@ -244,6 +244,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-tables/src/function.rs", &["clock"], "pauses between runs, and their deadline"),
     ("synod-tables/src/reconciler/preferred_leaders.rs", &["clock"], "the deadline of a call"),
     ("synod-tables/src/reconciler/purges.rs", &["clock"], "the deadline of a call"),
+    ("synod-recovery/src/", &["clock"], "when to take a cut, and the deadlines of calls"),
     ("synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),
     ("synod-kafka/src/", &["clock"], "timeouts of clients, and periodic maintenance"),
     ("synod-feeds/src/", &["clock"], "pauses between rounds, and the lag"),

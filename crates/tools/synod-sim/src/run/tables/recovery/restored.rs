@@ -1,8 +1,8 @@
 //! Starts a second cluster on a cut, and runs the workload's last checks there.
 //!
 //! Its checker is a copy from the cut's moment. To that, the restore looks like a power failure of all hosts
-//! and clients: what was acknowledged must be there, what was under way is whole or absent, and anything later
-//! is unknown data. The steps of the restore follow `synod-server/src/backup/archive_restore.rs`.
+//! and clients: what was acknowledged must be there, what was under way is whole or absent, and anything
+//! later is unknown data. The steps of the restore follow `synod-server/src/backup/archive_restore.rs`.
 
 use std::collections::BTreeMap;
 use std::error::Error;
