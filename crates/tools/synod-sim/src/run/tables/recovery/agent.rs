@@ -22,7 +22,7 @@ use synod_recovery::{
 use synod_request::auth::{AuthCommand, PasswordHash};
 use synod_request::kv::{Command, PutRequest};
 use synod_request::logs::COORDINATION;
-use synod_storage::engine::{Engine, EngineError, MemoryEngine};
+use synod_storage::engine::{Engine, EngineError, EngineRead, MemoryEngine};
 use synod_tables::{Capture, Router, Section};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep};
@@ -141,22 +141,14 @@ impl Agent {
         let (backup, ()) = router.capture(id, |_| ()).await?;
         let mut chunks = self.read_and_release(&backup).await?;
         let source = (format!("{id:x}"), &backup);
-        let captured = pending.capture(router, kv, source, true, |_| self.export_store());
+        let captured = pending.capture(router, kv, source, true, |_| self.engine.snapshot());
         let CapturedBase { name, header, rest, store } = captured.await?;
+        let store = store.and_then(|view| export_store(&*view));
         chunks.extend(self.read_and_release(&rest).await?);
         chunks.extend(store.map_err(|error| ShipError::Location(error.to_string()))?);
         let size_bytes = chunks.iter().map(|(_, pairs)| pairs.len() as u64).sum();
         self.location.put_base(&name, Base { header, chunks }).await?;
         PendingBase::record(kv, &name, size_bytes).await
-    }
-
-    fn export_store(&self) -> Result<Chunks, EngineError> {
-        let mut chunks = Chunks::new();
-        StoreReplay::export::<EngineError>(&*self.engine.snapshot()?, &mut |pairs| {
-            chunks.push((COORDINATION, pairs));
-            Ok(())
-        })?;
-        Ok(chunks)
     }
 
     async fn read_and_release(&self, capture: &Capture) -> Result<Chunks, ShipError> {
@@ -203,6 +195,15 @@ impl Agent {
             sleep(Duration::from_secs(1)).await;
         }
     }
+}
+
+fn export_store(view: &dyn EngineRead) -> Result<Chunks, EngineError> {
+    let mut chunks = Chunks::new();
+    StoreReplay::export::<EngineError>(view, &mut |pairs| {
+        chunks.push((COORDINATION, pairs));
+        Ok(())
+    })?;
+    Ok(chunks)
 }
 
 type Chunks = Vec<(synod_base::GroupId, Bytes)>;
