@@ -1,4 +1,4 @@
-//! Takeovers in an order of events that seeds rarely reach.
+//! Orders of events that seeds rarely reach.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,8 +8,12 @@ use synod_base::{ConsensusProtocol, FormatVersion, NodeId, lock};
 use synod_client::Kv;
 use synod_client::background::LoopStatus;
 use synod_node::Start;
-use synod_recovery::{Listing, LogFile, LogHeader, LogName, LogStore, Pace, ShipError, Shipper};
+use synod_recovery::{
+    Chain, Listing, LogFile, LogHeader, LogName, LogStore, Pace, PendingBase, ShipError, Shipper,
+};
 use synod_request::kv::Change;
+use synod_storage::engine::Engine;
+use synod_tables::Capture;
 use tokio::time::sleep;
 
 use super::super::checker::Shared;
@@ -20,13 +24,7 @@ use crate::host::{Clock, Host, members};
 /// A base that begins at the old shipper's last file would not lead to the cuts of a branch from before it.
 #[test]
 fn a_successor_with_a_slow_listing_continues_from_the_end_of_the_chain() {
-    let (mut cluster, checker) = (Cluster::new(&mut Rng::with_seed(1)), Shared::default());
-    let start = Start::Bootstrap(members(1), ConsensusProtocol::Raft, FormatVersion::CURRENT);
-    cluster.start_host(Host::new(NodeId(1), 1, Clock::new(1, 0), start, 1 << 30));
-    cluster.run_ms(3_000);
-    checker.open().is_healed = true;
-    let (location, endpoint) =
-        (Location::new(checker, Rng::with_seed(1)), cluster.endpoint(NodeId(1)));
+    let (mut cluster, location, endpoint) = one_host();
     cluster.runtime.spawn(write_keys(endpoint.clone()));
     cluster.runtime.spawn(ship(endpoint.clone(), location.clone(), 1));
     cluster.run_ms(2_000);
@@ -40,9 +38,44 @@ fn a_successor_with_a_slow_listing_continues_from_the_end_of_the_chain() {
     assert!(repeated <= 1, "{repeated} sequence numbers were used twice");
 }
 
+#[test]
+fn a_node_whose_engine_lacks_applied_entries_takes_no_base() {
+    let (mut cluster, location, endpoint) = one_host();
+    cluster.runtime.spawn(write_keys(endpoint.clone()));
+    cluster.runtime.spawn(ship(endpoint.clone(), location.clone(), 1));
+    for is_full in [false, true] {
+        let engine = cluster.world.hosts[&NodeId(1)].engine.clone();
+        engine.set_full(is_full);
+        cluster.run_ms(1_000);
+        let (router, location) = (endpoint.router.clone(), location.clone());
+        let result = cluster.finish(async move {
+            let chain = Chain::load(router.store()).await?.0.unwrap();
+            let pending = PendingBase::begin(&chain, &location).await?;
+            let backup = (String::new(), &Capture::default());
+            let view = |_| engine.snapshot();
+            pending.capture(&router, router.store(), backup, true, view).await.map(drop)
+        });
+        match result {
+            Ok(()) => assert!(!is_full),
+            Err(error) => assert!(is_full && error.to_string().contains("not written"), "{error}"),
+        }
+    }
+}
+
+fn one_host() -> (Cluster, Location, Endpoint) {
+    let (mut cluster, checker) = (Cluster::new(&mut Rng::with_seed(1)), Shared::default());
+    let start = Start::Bootstrap(members(1), ConsensusProtocol::Raft, FormatVersion::CURRENT);
+    cluster.start_host(Host::new(NodeId(1), 1, Clock::new(1, 0), start, 1 << 30));
+    cluster.run_ms(3_000);
+    checker.open().is_healed = true;
+    let (location, endpoint) =
+        (Location::new(checker, Rng::with_seed(1)), cluster.endpoint(NodeId(1)));
+    (cluster, location, endpoint)
+}
+
 async fn write_keys(Endpoint { router, .. }: Endpoint) {
     loop {
-        router.store().txn(Change::new().put("key", "").into_txn()).await.unwrap();
+        let _done_or_not = router.store().txn(Change::new().put("key", "").into_txn()).await;
         sleep(Duration::from_millis(100)).await;
     }
 }
