@@ -16,7 +16,7 @@ use crate::error::TableError;
 use crate::overview::{GroupStatus, Overview};
 use crate::router::Router;
 use crate::router::deletion::PURGES_PER_EDIT;
-use crate::router::records::{Records, SURVEY_TIMEOUT};
+use crate::router::records::{REPLACED_KEY, Records, SURVEY_TIMEOUT};
 use crate::table::Table;
 
 /// The history kept between rounds. Times are relative to an arbitrary origin.
@@ -42,7 +42,11 @@ impl Purges {
         if records.deletions.is_empty() {
             return Ok(Vec::new());
         }
-        records.catalog = overview.catalog.clone();
+        // This read follows that of the deletions, so it has each of them that was a replacement.
+        let Some(Records { replaced, .. }) = router.read_locally(REPLACED_KEY).await else {
+            return Err(TableError::Unavailable("the catalog cannot be read".into()));
+        };
+        (records.catalog, records.replaced) = (overview.catalog.clone(), replaced);
         let (rooms, now_ms) = (rooms(router, overview).await, router.now_ms().await?);
         let mut plan = self.plan_early(now, &records, overview, &rooms);
         let deleted = records.deleted();

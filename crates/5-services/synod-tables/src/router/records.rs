@@ -402,7 +402,7 @@ const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 const REUSED_KEY: &str = "synod/tables/.reused";
 
 /// Exists only while a replaced table is kept. Older versions skip it.
-const REPLACED_KEY: &str = "synod/tables/.replaced";
+pub(crate) const REPLACED_KEY: &str = "synod/tables/.replaced";
 
 /// Followed by the name of a topic's table. Older versions skip these keys.
 const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";

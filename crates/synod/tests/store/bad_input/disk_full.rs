@@ -136,6 +136,34 @@ fn a_node_whose_reserve_is_touched_refuses_writes_reads_on_and_recovers() {
 }
 
 #[test]
+fn a_short_disk_purges_a_deleted_topic_but_not_an_older_replaced_one() {
+    let Some(mut disk) = SmallDisk::mount(256, &["--jobs=false"]) else { return };
+    disk.node.start();
+    disk.node.wait_ready();
+    let (client, saved) = (disk.node.client(), disk.folder.path().join("saved"));
+    let run = |line: &str| {
+        succeed(&Vec::from_iter(line.split(' ').chain(["--endpoints", client.as_str()])))
+    };
+    for topic in ["replaced", "deleted"] {
+        run(&format!("topics create {topic}"));
+        run(&format!("topics produce {topic} old"));
+    }
+    run(&format!("backups create {}", saved.display()));
+    run("topics produce replaced new");
+    run(&format!("backups restore {} --topic replaced --replace", saved.display()));
+    run("topics delete deleted");
+
+    disk.fill(80 * MIB);
+    let kept = wait_for("a purge", TIMEOUT, || {
+        Some(run("topics list --deleted")).filter(|kept| !kept.contains("deleted "))
+    });
+    assert!(kept.contains("replaced "), "{kept}");
+    disk.make_room();
+    run("topics undelete replaced --replace");
+    assert!(run("topics consume replaced").contains("new"));
+}
+
+#[test]
 fn a_disk_that_is_really_full_loses_nothing_that_was_acknowledged() {
     let Some(mut disk) = SmallDisk::mount(112, &["--disk-reserve-bytes", "0"]) else { return };
     disk.node.start();
