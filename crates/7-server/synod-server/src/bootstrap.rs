@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::cluster_naming::{cluster_id, first_members};
 use crate::data_folder::{DataFolder, DirectoryId, Identity, Stage};
-use crate::error::{JoinError, ServerError};
+use crate::error::{FoundingError, JoinError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::options::{InitialState, ServerOptions};
@@ -89,8 +89,9 @@ pub(crate) async fn find_origin(
                 folder.store(&origin.identity)?;
                 return Ok(origin);
             }
-            Err(JoinError::Removed { .. }) if extra.auto_join => {}
-            Err(error) => return Err(error.into()),
+            Err(FoundingError::Join(JoinError::Removed { .. })) if extra.auto_join => {}
+            Err(FoundingError::Join(error)) => return Err(error.into()),
+            Err(error) => return Err(ServerError::Runtime(io::Error::other(error))),
         }
     }
     if extra.auto_join {

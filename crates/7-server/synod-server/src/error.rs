@@ -183,6 +183,19 @@ pub enum JoinError {
     },
 }
 
+/// Why an initial member must not create its cluster. [`JoinError`] is released, and takes no new variant.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub(crate) enum FoundingError {
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    #[error(
+        "the data directory is empty, but the initial member at {peer} runs in a cluster that was \
+         restored, recovered or created with other flags. To create a new cluster, stop that one \
+         first. Otherwise this node must join it. {REJOIN_ADVICE}"
+    )]
+    OtherCluster { peer: String },
+}
+
 /// How a member that lost what it had becomes one again.
 const REJOIN_ADVICE: &str = "Remove the member with `member remove` if it is still listed, add it again \
     with `member add`, and start it with an empty data directory and --initial-cluster-state \

@@ -134,7 +134,8 @@ impl Decider {
 
     /// Describes a sign that the original is alive now.
     pub async fn find_original(&self, record: &Record) -> Result<Option<String>, DecisionError> {
-        let mut finding = record.find_original(&self.dialer).await;
+        let (header, _) = self.kv.get(KEY).await?;
+        let mut finding = record.find_original(&self.dialer, Some(header.cluster)).await;
         for OriginalDetector(detect) in self.extensions.get::<Vec<_>>().unwrap_or_default() {
             if finding.is_none() {
                 finding = detect().await.map_err(DecisionError::Detector)?;

@@ -54,18 +54,30 @@ impl Record {
     }
 
     /// Asks all addresses of the original, and describes the first at which it may be running.
-    pub async fn find_original(&self, dialer: &Dialer) -> Option<String> {
+    /// `restored` is the ID of this cluster, which a restore does not know yet.
+    pub async fn find_original(
+        &self,
+        dialer: &Dialer,
+        restored: Option<ClusterId>,
+    ) -> Option<String> {
         let asked = self.peers.iter().map(|peer| identify(dialer, &peer.address));
-        self.peers.iter().zip(join_all(asked).await).find_map(|(peer, found)| peer.judge(found))
+        let mut answers = self.peers.iter().zip(join_all(asked).await);
+        answers.find_map(|(peer, found)| peer.judge(found, restored))
     }
 }
 
 impl Peer {
-    fn judge(&self, occupant: Occupant) -> Option<String> {
+    fn judge(&self, occupant: Occupant, restored: Option<ClusterId>) -> Option<String> {
         let address = &self.address;
         match occupant {
             Occupant::Member(ClusterId(id)) if id == self.cluster => {
                 Some(format!("a member of the original answers at {address}"))
+            }
+            // A restore or a recovery of the original has given it another ID.
+            Occupant::Member(id) if restored.is_some_and(|restored| restored != id) => {
+                Some(format!(
+                    "another cluster answers at {address}, the address of a member of the original"
+                ))
             }
             // A secure original tells a copy without its key nothing.
             Occupant::Unknown if !self.is_reused => Some(format!(
@@ -86,10 +98,17 @@ mod tests {
         let occupants = [occupants[0], occupants[1], Occupant::None, Occupant::Unknown];
         let judge = |is_reused| {
             let peer = Peer { cluster: 7, address: "n1:2380".into(), is_reused };
-            occupants.map(|occupant| peer.judge(occupant).is_some())
+            occupants.map(|occupant| peer.judge(occupant, Some(ClusterId(8))).is_some())
         };
         assert_eq!(judge(false), [true, false, false, true]);
         assert_eq!(judge(true), [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_third_cluster_counts_as_the_original_once_the_restored_one_knows_its_id() {
+        let peer = Peer { cluster: 7, address: "n1:2380".into(), is_reused: false };
+        let judge = |restored| peer.judge(Occupant::Member(ClusterId(9)), restored).is_some();
+        assert_eq!([None, Some(ClusterId(8))].map(judge), [false, true]);
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub(crate) fn record_original(
 fn look_for_original(record: &Record, folder: &Path) -> io::Result<bool> {
     let look = || {
         let runtime = make_runtime()?;
-        let finding = runtime.block_on(record.find_original(&Dialer::default()));
+        let finding = runtime.block_on(record.find_original(&Dialer::default(), None));
         // A name may still be looked up.
         runtime.shutdown_background();
         io::Result::Ok(finding)

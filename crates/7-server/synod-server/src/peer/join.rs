@@ -31,7 +31,7 @@ use super::hello::{Hello, HelloAnswer, HelloRefusal, JoinAnswer};
 use super::link::exchange;
 use super::outdated::ask_any_version;
 use crate::data_folder::DirectoryId;
-use crate::error::JoinError;
+use crate::error::{FoundingError, JoinError};
 
 /// Asks the others again and again until one lists a member with one of `own_urls` that none of them has
 /// seen running. Returns the answer and that member. One that lags may still list a former member with this
@@ -103,7 +103,7 @@ pub(crate) async fn check_founder(
     others: &[String],
     dialer: &Dialer,
     time_limit: Duration,
-) -> Result<FormatVersion, JoinError> {
+) -> Result<FormatVersion, FoundingError> {
     let mut asking = FuturesUnordered::new();
     for peer in others {
         asking.push(async move { (peer, ask_founder(dialer, peer).await) });
@@ -111,11 +111,12 @@ pub(crate) async fn check_founder(
     let mut silent = others.to_vec();
     let (started, mut warnings) = (Instant::now(), LogLimit::new());
     let (mut format, mut cluster_exists) = (FormatVersion::CURRENT, false);
-    let mut missing: Vec<String> = Vec::new();
+    let (mut missing, mut foreign): (Vec<String>, _) = (Vec::new(), Ok(()));
     loop {
         match timeout(FOUNDER_ASK_TIMEOUT, asking.next()).await {
             Ok(None) if cluster_exists || missing.is_empty() => return Ok(format),
             Ok(None) => {
+                foreign?;
                 tracing::info!(
                     "starting without initial members that may hold earlier data (--auto-join \
                      waits for them): {}",
@@ -127,10 +128,15 @@ pub(crate) async fn check_founder(
                 silent.retain(|other| other != peer);
                 cluster_exists |= answer.as_ref().is_ok_and(|answer| is_running(cluster, answer));
                 let answers = vec![answer];
+                foreign =
+                    foreign.and(refuse_foreign(cluster, std::slice::from_ref(peer), &answers));
                 format = format.min(first_format(cluster, &answers));
                 missing.extend(check_answers(cluster, own, std::slice::from_ref(peer), answers)?);
             }
             Err(_) if cluster_exists || started.elapsed() >= time_limit => {
+                if !cluster_exists {
+                    foreign?;
+                }
                 tracing::warn!("starting without a response from {}", silent.join(", "));
                 return Ok(format);
             }
@@ -168,12 +174,15 @@ pub(crate) async fn wait_for_founders(
     others: &[String],
     dialer: &Dialer,
     accepts_running: bool,
-) -> Result<FormatVersion, JoinError> {
+) -> Result<FormatVersion, FoundingError> {
     let mut warnings = LogLimit::new();
     loop {
         let answers = ask_all(others, dialer, ASK_TIMEOUT).await;
         let format = first_format(cluster, &answers);
         let cluster_exists = answers.iter().flatten().any(|answer| is_running(cluster, answer));
+        if !cluster_exists {
+            refuse_foreign(cluster, others, &answers)?;
+        }
         let missing = check_answers(cluster, own, others, answers)?;
         if missing.is_empty() || (accepts_running && cluster_exists) {
             return Ok(format);
@@ -204,6 +213,20 @@ fn first_format(cluster: ClusterId, answers: &[Result<JoinAnswer, DialError>]) -
         answers.iter().flatten().filter(|own| own.cluster == cluster && !own.members.is_empty());
     let format = running.map(|answer| answer.format).min().unwrap_or(FormatVersion::CURRENT);
     format.clamp(FormatVersion::V4, FormatVersion::CURRENT)
+}
+
+/// Fails if another cluster runs at a peer's address. It may be this one after a restore or a recovery, whose
+/// clients would accept the empty one too.
+fn refuse_foreign(
+    cluster: ClusterId,
+    others: &[String],
+    answers: &[Result<JoinAnswer, DialError>],
+) -> Result<(), FoundingError> {
+    let is_foreign =
+        |answer: &JoinAnswer| answer.cluster != cluster && answer.members.iter().any(has_run);
+    let found =
+        others.iter().zip(answers).find(|(_, answer)| answer.as_ref().is_ok_and(is_foreign));
+    found.map_or(Ok(()), |(peer, _)| Err(FoundingError::OtherCluster { peer: peer.clone() }))
 }
 
 /// Returns the peers that did not respond as initial members of this cluster, each with the reason.

@@ -19,7 +19,7 @@ use super::frame::{FrameReader, put_frame};
 use super::hello::{Hello, HelloAnswer, HelloRefusal};
 use super::*;
 use crate::data_folder::DirectoryId;
-use crate::error::JoinError;
+use crate::error::{FoundingError, JoinError};
 
 const OWN_URL: &str = "http://127.0.0.1:1";
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -357,12 +357,16 @@ async fn a_member_that_one_of_the_others_has_seen_running_does_not_start_anew() 
     let founds = async |cluster, own, others| {
         check_founder(ClusterId(cluster), NodeId(own), others, &Dialer::default(), TIMEOUT).await
     };
-    assert_eq!(founds(1, 3, &others).await, Err(ran_before));
+    assert_eq!(founds(1, 3, &others).await, Err(ran_before.into()));
     assert_eq!(founds(1, 3, &others[..1]).await, Ok(FormatVersion::CURRENT));
     let removed = JoinError::Removed { peer: lags, member: NodeId(4) };
-    assert_eq!(founds(1, 4, &others).await, Err(removed));
-    // Another cluster, a node that has not been brought up, and one that is away say nothing.
-    assert_eq!(founds(7, 3, &others).await, Ok(FormatVersion::CURRENT));
+    assert_eq!(founds(1, 4, &others).await, Err(removed.into()));
+    let foreign = FoundingError::OtherCluster { peer: others[0].clone() };
+    assert_eq!(founds(7, 3, &others[..1]).await, Err(foreign.clone()));
+    let waited =
+        wait_for_founders(ClusterId(7), NodeId(3), &others, &Dialer::default(), true).await;
+    assert_eq!(waited, Err(foreign));
+    // A node that has not been brought up, and one that is away, say nothing.
     let silent = [port_listing(Vec::new()).await, closed_port()];
     assert_eq!(founds(1, 3, &silent).await, Ok(FormatVersion::CURRENT));
 }
@@ -416,7 +420,7 @@ async fn a_founder_waits_for_a_booting_peer_that_knows_only_its_directory() {
         }
     });
     let ran_before = JoinError::RanBefore { peer: others[0].clone(), member: NodeId(3) };
-    assert_eq!(waiting.await, Err(ran_before));
+    assert_eq!(waiting.await, Err(ran_before.into()));
     let inherited = recorded_directories(ClusterId(1), &others, &Dialer::default()).await;
     assert_eq!(inherited.get(&NodeId(3)), Some(&DirectoryId(30)));
 }

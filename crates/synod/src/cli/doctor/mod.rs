@@ -3,6 +3,7 @@
 
 mod backup_keys;
 mod checks;
+mod clusters;
 pub(super) mod nodes;
 mod released;
 mod space;
@@ -13,6 +14,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::try_join;
 use synod::alerts::doctor::{Diagnostics, Finding};
 use synod::client::{Consistency, Kv};
 use synod::kv::{KeyRange, RangeRequest};
@@ -46,12 +48,13 @@ pub struct Doctor {
 impl Doctor {
     pub fn run(self) -> Outcome {
         let (examination, others) = block_on(async {
-            let mut examination = nodes::examine(&self.cluster).await?;
+            let both = try_join(nodes::examine(&self.cluster), clusters::examine(&self.cluster));
+            let (mut examination, of_clusters) = Box::pin(both).await?;
             Box::pin(work::examine(&self.cluster, &mut examination)).await?;
             let of_tables = Box::pin(tables::examine(&self.cluster, &mut examination)).await?;
             let of_checks = Box::pin(checks::examine(&self.cluster, &mut examination)).await?;
             let of_space = Box::pin(space::examine(&self.cluster, &examination)).await?;
-            Ok((examination, [of_space, of_tables, of_checks]))
+            Ok((examination, [Vec::from_iter(of_clusters), of_space, of_tables, of_checks]))
         })?;
         let mut findings = examination.findings();
         findings.extend(others.into_iter().flatten());

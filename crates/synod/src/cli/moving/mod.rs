@@ -119,7 +119,8 @@ struct Finish {
 struct Back {
     #[command(flatten)]
     source: Source,
-    /// Delete the data that the server already has; for a copy from Synod, see --discard-copy
+    /// Delete the data that the server already has; give it only once, and not under a supervisor; for a
+    /// copy from Synod, see --discard-copy
     #[arg(long)]
     replace: bool,
     /// Overwrite the copy from an earlier run, even if Synod has lost writes since then

@@ -2,7 +2,7 @@
 //!
 //! The same rules apply to the first copy and to each later one. A copy from Synod may be overwritten if
 //! Synod has lost nothing since (`witness.rs`), if the copy loses nothing, or with `--discard-copy`. Other
-//! data needs `--replace`, which a supervisor can therefore repeat without danger to the copy.
+//! data needs `--replace`. So a supervisor needs neither flag.
 
 use std::thread::sleep;
 use std::time::Instant;
@@ -21,7 +21,7 @@ use super::synod_port::{Synod, is_synod};
 use super::topology::{Master, write_count};
 use super::verify::{compare_snapshots, snapshots_of};
 use super::witness::Witnesses;
-use super::{checked, copier, databases, failed, items, text};
+use super::{checked, copier, databases, failed, items, text, warn};
 use crate::cli::import::Connection;
 use crate::cli::output::counted;
 use crate::cli::{Failure, Outcome};
@@ -78,10 +78,13 @@ impl Claim {
             if status.is_copy() {
                 return failed("Synod is still following, so the source has all the data");
             } else if status.is_frozen {
-                return failed("Synod has been moved back already; see `synod move abandon`");
+                return failed(MOVED_BACK);
             }
             let has_libraries = !items(&checked(connection, &LIST_LIBRARIES)?).is_empty();
             let has_data = master.keys() > 0 || has_libraries;
+            if *mode == Mode::Receiving && consent.other_data {
+                warn(NEEDLESS_REPLACE);
+            }
             if has_data && *mode != Mode::Receiving && !consent.other_data {
                 return Ok(Err(Refusal(format!("{} {HAS_DATA}", master.address))));
             }
@@ -214,5 +217,9 @@ fn refuse_any_loss(
 }
 
 const TAKEN_OVER: &str = "another `synod move back` has taken over";
+const MOVED_BACK: &str = "Synod has been moved back already; stop whatever restarts this command, \
+                          because it would overwrite Redis after `synod move abandon`";
+const NEEDLESS_REPLACE: &str = "Redis is a copy already, so leave out --replace; if a supervisor \
+                                repeats it after this move, it overwrites Redis again";
 const HAS_DATA: &str = "has data; use --replace to delete it";
 const IN_USE: &str = "clients are writing to this Redis; stop them before it is replaced";

@@ -270,6 +270,38 @@ fn lost_disk() {
     cluster.verify((lost + 1) % 3);
 }
 
+/// A restore gives the cluster another ID than its member list does. A majority that has lost its disks must
+/// not create the cluster of that list beside it.
+#[test]
+fn lost_majority() {
+    let (mut trial, mut cluster) = (Trial::new(), Cluster::new(3, &[]));
+    cluster.start();
+    let address = cluster.nodes[0].address.clone();
+    let create = format!("backups create {}", cluster.path("backups").display());
+    eventually("a backup", || address.try_cli(&create));
+    cluster.kill();
+    let (source, members) = (Source::new(&cluster, "backups", false), cluster.members_flag());
+    for node in &mut cluster.nodes {
+        node.erase();
+        source.restore(&mut trial, node, &members, Fault::None, &mut []);
+    }
+    cluster.start();
+
+    let survivor = trial.choose(&[0, 1, 2]);
+    trial.announce(&format!("all members but n{survivor} lose their disks"));
+    let lost = [1, 2].map(|offset| (survivor + offset) % 3);
+    for index in lost {
+        cluster.nodes[index].kill();
+        cluster.nodes[index].erase();
+    }
+    lost.iter().for_each(|index| cluster.nodes[*index].start());
+    for index in lost {
+        let node = &mut cluster.nodes[index];
+        assert!(!node.wait_for_start(), "members without their data serve as an empty cluster");
+        assert!(node.kill().contains("restored, recovered or created with other flags"));
+    }
+}
+
 /// Starts a cluster with all workloads, and takes a backup under their writes. Also returns how many
 /// writes of each client had ended before.
 fn back_up(size: usize) -> (Cluster, Outside, Vec<usize>) {
