@@ -79,8 +79,17 @@ enum Wanted<'a> {
 impl Capture {
     /// A capture without views yet. `records` are the catalog's keys, in order.
     pub fn of_catalog(id: u64, records: Vec<KeyValue>) -> Result<Self, TableError> {
-        let Records { mut catalog, protocols, .. } = Records::decode(records)?;
-        catalog.tables.retain(|table| !table.is_deleted());
+        Capture::of_kinds(id, records, |_| true)
+    }
+
+    /// Like [`Self::of_catalog`], with only the tables of some kinds.
+    pub fn of_kinds(
+        id: u64,
+        records: Vec<KeyValue>,
+        is_wanted: impl Fn(PartitionKind) -> bool,
+    ) -> Result<Self, TableError> {
+        let Records { mut catalog, protocols, kinds, .. } = Records::decode(records)?;
+        catalog.tables.retain(|table| !table.is_deleted() && is_wanted(kinds.of(table)));
         Ok(Capture { id, catalog, protocols, partitions: Vec::new() })
     }
 

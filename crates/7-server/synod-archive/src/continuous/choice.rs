@@ -6,7 +6,7 @@ use std::fs;
 
 use synod_recovery::{BaseName, Listing, LogFile, LogName, Plan, PlanError, TimeRange};
 
-use super::{BASES, Chains, LOGS, backup_of, is_about_key};
+use super::{BASES, Chains, LOGS, Orphan, backup_of, is_about_key};
 use crate::encryption::BackupKey;
 use crate::error::BackupError;
 use crate::format::Reader;
@@ -16,8 +16,7 @@ use crate::name::{self, SUFFIX, Series};
 /// The continuous backup of one cluster.
 pub struct Restorable {
     listing: Listing,
-    /// Its bases whose backups are missing.
-    orphans: Vec<BaseName>,
+    orphans: Vec<Orphan>,
     series: Series,
     /// The path of a backup that stands for it.
     pub backup: String,
@@ -37,11 +36,6 @@ impl Restorable {
         &self.listing
     }
 
-    fn has(&self, at_ms: u64) -> bool {
-        let covers = |range: &TimeRange| (range.first_ms..=range.last_ms).contains(&at_ms);
-        self.listing.ranges().iter().any(covers)
-    }
-
     /// The chain's last cut up to this time.
     pub fn choose<'a>(
         &'a self,
@@ -59,9 +53,9 @@ impl Restorable {
                 format!("{} is missing", location.path_of(&format!("{LOGS}/{pattern}")))
             }
             Err(PlanError::MissingBase(chain)) => {
-                let orphans = self.orphans.iter().filter(|base| base.time_ms <= at_ms);
-                match orphans.filter(|base| base.chain == chain).max_by_key(|base| base.revision) {
-                    Some(base) => format!("{} is missing", location.path_of(&backup_of(base))),
+                let fits = |one: &&Orphan| one.base.chain == chain && one.base.time_ms <= at_ms;
+                match self.orphans.iter().filter(fits).max_by_key(|one| one.base.revision) {
+                    Some(orphan) => format!("{} is missing", orphan.missing),
                     None if first_ms > Some(at_ms) => return Err(BackupError::TooEarly(first_ms)),
                     None => format!(
                         "no base {} is from before that time: it is missing, or was not finished yet",
@@ -94,7 +88,7 @@ impl Chains {
         let (all, orphans) = self.list_with_orphans("")?;
         let series_of = |base: &BaseName| name::series(&backup_of(base)).unwrap_or_default();
         let mut chains = BTreeMap::<Series, BTreeSet<_>>::new();
-        for base in all.bases.iter().chain(&orphans) {
+        for base in all.bases.iter().chain(orphans.iter().map(|orphan| &orphan.base)) {
             chains.entry(series_of(base)).or_default().insert(base.chain);
         }
         let based = BTreeSet::from_iter(chains.values().flatten().copied());
@@ -113,7 +107,7 @@ impl Chains {
             listing.retain_logs(|log| own_chains.contains(&log.chain));
             listing.bases.retain(|base| series_of(base) == series);
             let orphans =
-                orphans.iter().filter(|base| series_of(base) == series).cloned().collect();
+                orphans.iter().filter(|one| series_of(&one.base) == series).cloned().collect();
             let newest = listing.bases.iter().max_by_key(|base| base.time_ms);
             let backup = self.location.path_of(&newest.map(backup_of).unwrap_or_default());
             Restorable { listing, orphans, series, backup }
@@ -121,25 +115,19 @@ impl Chains {
         Ok(chains.into_iter().map(restorable).collect())
     }
 
-    /// The only continuous backup that has this time, or else the only one that began before it.
+    /// The continuous backup of the series of the backup with this name, or else the only one. A time cannot
+    /// choose among several, because the range of an idle cluster has no visible end.
     pub fn find(&self, backup: Option<&str>, at_ms: u64) -> Result<Restorable, BackupError> {
         let mut all = self.restorable(backup)?;
-        let has_begun = |one: &Restorable| one.listing.last_reachable(at_ms).is_some();
-        if all.iter().any(|one| one.has(at_ms)) {
-            all.retain(|one| one.has(at_ms));
-        } else if all.iter().any(has_begun) {
-            all.retain(has_begun);
-        } else {
+        // A chain can go on when its cluster starts a new series. Each of the two has some of its bases.
+        let chains =
+            |one: &Restorable| BTreeSet::from_iter(one.listing.logs().map(|log| log.chain));
+        if all.windows(2).all(|pair| chains(&pair[0]) == chains(&pair[1])) {
             synod_base::sort::by_key(&mut all, |one| {
-                one.listing.logs().map(|log| log.time_ms).min()
+                std::cmp::Reverse(one.listing.last_reachable(at_ms).map(|cut| cut.time_ms))
             });
             all.truncate(1);
         }
-        // A chain goes on when its cluster starts a new series.
-        synod_base::sort::by_key(&mut all, |one| {
-            std::cmp::Reverse(one.listing.last_reachable(at_ms).map(|cut| cut.time_ms))
-        });
-        all.dedup_by_key(|one| one.listing.last_reachable(at_ms));
         match all.len() {
             0 => Err(BackupError::NotContinuous),
             1 => Ok(all.remove(0)),
@@ -188,8 +176,8 @@ impl Chains {
             while reader.next_record()?.is_some() {}
             Ok(())
         };
-        for base in &source.orphans {
-            let what = format!("{} is missing", self.location.path_of(&backup_of(base)));
+        for Orphan { base, missing } in &source.orphans {
+            let what = format!("{missing} is missing");
             let last_ms = listing.last_reachable(base.time_ms).map(|cut| cut.time_ms);
             errors.push(BackupError::Unreachable { what, last_ms });
         }

@@ -21,13 +21,21 @@ use crate::envelope::Envelope;
 use crate::error::BackupError;
 use crate::format::{BlockEncoder, Manifest, Reader, Record};
 use crate::location::{Location, delete, open_folder};
-use crate::name::SUFFIX;
+use crate::name::{self, SUFFIX};
 
 /// The continuous backups in a location. All calls block.
 pub struct Chains {
     pub(crate) location: Location,
     logs: Arc<dyn Folder>,
     bases: Arc<dyn Folder>,
+}
+
+/// A base that cannot be used.
+#[derive(Clone)]
+struct Orphan {
+    base: BaseName,
+    /// The path of its backup, or of a piece of that.
+    missing: String,
 }
 
 /// Takes the records of a base file.
@@ -40,19 +48,34 @@ impl Chains {
         Ok(Chains { logs: open_folder(&logs)?, bases: open_folder(&bases)?, location })
     }
 
-    /// Lists the bases whose backups exist, and the log files whose names sort after `after`.
+    /// Lists the bases whose backups have all their files, and the log files whose names sort after `after`.
     pub fn list(&self, after: &str) -> Result<Listing, BackupError> {
         Ok(self.list_with_orphans(after)?.0)
     }
 
-    /// Also returns the bases whose backups are missing. A file is listed after those that need it, because
-    /// it is stored before them.
-    fn list_with_orphans(&self, after: &str) -> Result<(Listing, Vec<BaseName>), BackupError> {
-        let bases = base_names(&*self.bases)?;
+    /// Also returns the other bases. A file is listed after those that need it, because it is stored before
+    /// them.
+    fn list_with_orphans(&self, after: &str) -> Result<(Listing, Vec<Orphan>), BackupError> {
+        let all = base_names(&*self.bases)?;
         let backups = list_or_empty(&*self.location.folder, "")?;
         let backups = BTreeSet::from_iter(backups.into_iter().map(|(name, _)| name));
-        let (bases, orphans) =
-            bases.into_iter().partition(|base| backups.contains(&backup_of(base)));
+        let pieces = self.location.pieces()?.list()?;
+        let find_missing = |backup: String| {
+            if !backups.contains(&backup) {
+                return Some(backup);
+            }
+            // Whoever reads a damaged backup gets an error that says more.
+            let needed = self.location.envelope_of(&backup).ok()?.pieces?;
+            let lost = needed.iter().find(|(name, size)| pieces.get(*name) != Some(*size));
+            lost.map(|(name, _)| format!("pieces/{name}"))
+        };
+        let (mut bases, mut orphans) = (Vec::new(), Vec::new());
+        for base in all {
+            match find_missing(backup_of(&base)) {
+                Some(name) => orphans.push(Orphan { base, missing: self.location.path_of(&name) }),
+                None => bases.push(base),
+            }
+        }
         Ok((Listing::new(self.list_logs(after)?, bases), orphans))
     }
 
@@ -67,6 +90,26 @@ impl Chains {
     /// Whether the location has any base.
     pub fn has_bases(&self) -> Result<bool, BackupError> {
         Ok(!base_names(&*self.bases)?.is_empty())
+    }
+
+    /// The path of a backup of another series than this base's, if that has begun a base of another chain after
+    /// this time. With `same_cluster`, only a series with the same cluster ID counts.
+    pub fn find_newer_series(
+        &self,
+        known: &BaseName,
+        after_ms: u64,
+        same_cluster: bool,
+    ) -> Result<Option<String>, BackupError> {
+        let bases = base_names(&*self.bases)?;
+        let related = bases.iter().filter(|base| base.chain == known.chain).chain([known]);
+        let series = Vec::from_iter(related.map(|base| name::series(&backup_of(base))));
+        let is_newer = |base: &&BaseName| {
+            base.time_ms > after_ms
+                && !series.contains(&name::series(&backup_of(base)))
+                && (!same_cluster || base.chain.cluster == known.chain.cluster)
+        };
+        let newest = bases.iter().filter(is_newer).max_by_key(|base| base.time_ms);
+        Ok(newest.map(|base| self.location.path_of(&backup_of(base))))
     }
 
     /// Returns the size of the file.

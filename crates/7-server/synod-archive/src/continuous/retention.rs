@@ -20,7 +20,8 @@ impl Chains {
             if !expired.is_empty() {
                 self.check_readable(&oldest)?;
             }
-            for base in expired.iter().chain(orphans.iter().filter(|base| is_expired(base))) {
+            let orphans = orphans.iter().map(|orphan| &orphan.base);
+            for base in expired.iter().chain(orphans.filter(|base| is_expired(base))) {
                 // If this is interrupted, the base file is left, and is deleted the next time.
                 if base.owns_backup {
                     delete(&*self.location.folder, &backup_of(base))?;

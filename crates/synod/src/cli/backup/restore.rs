@@ -10,7 +10,7 @@ use synod_base::readable::counted;
 use synod_request::groups::PartitionKind;
 use synod_resp::limits::DATABASES;
 use synod_server::restore_moment;
-use synod_tables::REDIS_TABLE;
+use synod_tables::{QUEUE_PREFIX, REDIS_TABLE};
 
 use super::bar::Bar;
 use super::copy::PartCopy;
@@ -173,7 +173,9 @@ impl Restore {
     fn find_complete(&self) -> Result<String, Failure> {
         let (reader, path, _) = open(&self.backup, self.key_file.read()?)?;
         let topic = self.topic.as_ref().map(|name| Kind::Topic.catalog_name(name));
-        let gaps = reader.manifest.gaps_of(|table| match self.table.as_ref().or(topic.as_ref()) {
+        let queue = self.queue.as_ref().map(|name| format!("{QUEUE_PREFIX}{name}"));
+        let name = self.table.clone().or(topic).or(queue);
+        let gaps = reader.manifest.gaps_of(|table| match &name {
             Some(name) => table.name == *name,
             None => self.needed_kinds().contains(&table.kind()),
         });

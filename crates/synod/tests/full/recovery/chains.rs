@@ -5,10 +5,11 @@ use std::path::Path;
 
 use synod_client::system_time_ms;
 use synod_testkit::cluster::Cluster;
-use synod_testkit::{TIMEOUT, wait_for};
+use synod_testkit::process::Process;
+use synod_testkit::{TIMEOUT, synod, wait_for};
 use tempfile::TempDir;
 
-use super::location::Location;
+use super::location::{Location, run};
 use super::{Source, cli, has, let_pass, value};
 
 #[test]
@@ -90,7 +91,11 @@ fn two_clusters_in_one_location_keep_their_own_moments() {
         ends.iter().copied().min().filter(|end| ends.len() == 2 && *end > written_ms + 10_000)
     });
     drop(second);
-    let refusal = first.try_restore(&first.location, system_time_ms(), &[]).unwrap_err();
+    // Only the first cluster's range has this moment, but the second may have been idle.
+    let later_ms = system_time_ms();
+    let_pass(1);
+    first.checkpoint();
+    let refusal = first.try_restore(&first.location, later_ms, &[]).unwrap_err();
     let paths = refusal.split_whitespace().map(|word| word.trim_end_matches([',', ';']));
     let name_in = |path: &str| {
         let backup = Location { path: path.into(), key_file: None, wrapper: Vec::new() };
@@ -129,6 +134,40 @@ fn a_data_directory_that_was_rolled_back_starts_a_new_chain() {
         assert_eq!(["get mode", "get undone"].map(|words| value(&restored, words)), expected);
     }
     source.location.run("verify").unwrap();
+}
+
+#[test]
+fn a_standby_reports_that_its_cluster_goes_on_in_a_new_series() {
+    let mut source = Source::start(1, "1h", &[]);
+    let moment_ms = source.checkpoint();
+    let data = format!("--data={}", source.path("standby").display());
+    let mut follow = synod(&["backups", "follow", &data]);
+    let mut follower =
+        Process::start("follow", source.location.add_to(&mut follow), source.directory.path());
+    follower.wait_for_output(|output| output.contains("has the cluster as of"));
+    source.cluster.nodes[0].kill();
+    let mut restored = source.restore(moment_ms);
+    restored.kill();
+    restored.arguments.extend(source.location.flags("1h"));
+    restored.start();
+    follower.wait_for_output(|output| output.contains("a newer series has begun"));
+    has(&run(&mut synod(&["backups", "lag", &data])).unwrap(), "a newer series has begun");
+    has(&run(&mut synod(&["backups", "promote", &data])).unwrap_err(), "--as-it-is");
+}
+
+#[test]
+fn a_base_that_has_lost_a_piece_restores_nothing_and_is_replaced() {
+    let mut source = Source::start(1, "1h", &["--backup-incremental"]);
+    source.cli("tables create users");
+    source.cli("tables put users 1 ann");
+    let moment_ms = source.checkpoint();
+    source.cluster.nodes[0].kill();
+    fs::remove_dir_all(source.location.directory().join("pieces")).unwrap();
+    assert_eq!(source.location.ranges(), []);
+    has(&source.try_restore(&source.location, moment_ms, &[]).unwrap_err(), ".piece is missing");
+    source.cluster.nodes[0].start();
+    source.cluster.nodes[0].wait_ready();
+    assert_eq!(value(&source.restore(source.checkpoint()), "tables get users 1"), "ann");
 }
 
 /// The directories themselves stay, as with the snapshot of a volume. It follows the link to a WAL directory.

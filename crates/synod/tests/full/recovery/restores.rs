@@ -20,7 +20,9 @@ fn a_cluster_and_each_kind_of_part_are_restored_as_of_a_moment() {
     let (node, mut redis) = (&source.cluster.nodes[0], redis::Client::connect(port.number(0)));
     source.cli("tables create users");
     source.cli("topics create events");
+    source.cli("tasks partitions mails 2");
     let mut write = |text: &str| {
+        source.cli(&format!("tasks submit mails {text}"));
         let file = source.path("report");
         fs::write(&file, text).unwrap();
         source.cli(&format!("put config/mode {text}"));
@@ -40,7 +42,9 @@ fn a_cluster_and_each_kind_of_part_are_restored_as_of_a_moment() {
         let (at, endpoint) = (time_text(moment_ms + 1), node.client());
         let output =
             source.location.run(&format!("restore --at {at} --endpoints {endpoint} {part}"));
-        assert_eq!(time_after("chose the moment ", &output.unwrap()), moment_ms);
+        let output = output.unwrap();
+        assert_eq!(time_after("chose the moment ", &output), moment_ms);
+        output
     };
     restore("--table users --as old");
     assert_eq!(
@@ -52,6 +56,7 @@ fn a_cluster_and_each_kind_of_part_are_restored_as_of_a_moment() {
     restore("--directory reports --as old");
     assert_eq!(source.cli("files get old/good -"), "good");
     cli(node, "files get old/bad -").unwrap_err();
+    has(&restore("--queue mails --as old"), "restored 1 task");
     restore("--etcd --prefix config/ --as old/");
     assert_eq!(value(node, "get old/mode"), "good");
     restore(&format!("--redis redis://{} --replace", port.address(0)));

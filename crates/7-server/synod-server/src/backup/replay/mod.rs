@@ -68,9 +68,8 @@ impl Replayed {
         let engine = &replay.storage.engine;
         // All members of a restored cluster derive its ID from this.
         let id = cut.chain.number ^ u64::from(crc32c(cut.to_string().as_bytes()));
-        let mut capture =
-            Capture::of_catalog(id, catalog_records(&**engine)?).map_err(BackupError::from)?;
-        capture.catalog.tables.retain(|table| replay.wants(table.kind()));
+        let capture = Capture::of_kinds(id, catalog_records(&**engine)?, |kind| replay.wants(kind));
+        let mut capture = capture.map_err(BackupError::from)?;
         let mut listed = Vec::from_iter(capture.catalog.claims().iter().map(|claim| claim.group));
         listed.sort_unstable();
         for (group, position) in replay.partitions.stored() {

@@ -100,7 +100,7 @@ impl Standby {
     /// Applies the cuts that have arrived, and records the result. After an error it can be called again.
     pub fn catch_up(&mut self) -> Result<StandbyStatus> {
         let started_at_ms = system_time_ms();
-        let result = self.follow();
+        let result = self.follow().and_then(|()| self.check_series());
         match &result {
             Ok(()) => (self.state.current_at_ms, self.state.error) = (Some(started_at_ms), None),
             Err(error) => self.state.error = Some(error.to_string()),
@@ -158,6 +158,19 @@ impl Standby {
             return self.load(&chains, &source);
         }
         advanced
+    }
+
+    /// Fails if the cluster may go on in another series. The end of its own looks like an idle cluster.
+    fn check_series(&self) -> Result<()> {
+        let Some(known) = &self.state.replica else { return Ok(()) };
+        let (chains, backup) = open_source(&self.state)?;
+        let newer =
+            chains.find_newer_series(&known.base()?, known.cut()?.time_ms, backup.is_some())?;
+        let Some(newer) = newer else { return Ok(()) };
+        Err(refusal(&format!(
+            "a newer series has begun with {newer}; if that is the same cluster, follow that file in an \
+             empty directory, and otherwise follow a backup file of the right one"
+        )))
     }
 
     /// Loads the newest base into a new directory, and brings it to the newest cut.
@@ -296,10 +309,17 @@ impl Standby {
 
     /// Returns why the location does not answer, if it does not.
     fn catch_up_if_reachable(&mut self) -> Result<Option<String>> {
-        let (state, (sender, answer)) = (self.state.clone(), mpsc::channel());
+        let without_cuts = |error: BackupRestoreError| {
+            refusal(&format!(
+                "cannot apply the last cuts: {error}; --as-it-is promotes the standby without them"
+            ))
+        };
+        let key = read_key(&self.state).map_err(without_cuts)?;
+        let (source, (sender, answer)) = (self.state.source.clone(), mpsc::channel());
         // The thread is left behind if the location hangs.
         thread::spawn(move || {
-            let listed = open_source(&state).and_then(|(chains, _)| Ok(chains.has_bases()?));
+            let listed =
+                Chains::open_source(&source, key).and_then(|(chains, _)| chains.has_bases());
             drop(sender.send(listed));
         });
         match answer.recv_timeout(LOCATION_TIMEOUT) {
@@ -308,11 +328,7 @@ impl Standby {
             Ok(Err(error)) => return Ok(Some(error.to_string())),
             Err(_) => return Ok(Some("it does not answer".into())),
         }
-        self.catch_up().map(|_| None).map_err(|error| {
-            refusal(&format!(
-                "cannot apply the last cuts: {error}; --as-it-is promotes the standby without them"
-            ))
-        })
+        self.catch_up().map(|_| None).map_err(without_cuts)
     }
 }
 
@@ -345,9 +361,12 @@ fn is_member(data: &Path) -> Result<bool> {
 }
 
 fn open_source(state: &State) -> Result<(Chains, Option<String>)> {
+    Ok(Chains::open_source(&state.source, read_key(state)?)?)
+}
+
+fn read_key(state: &State) -> Result<Option<BackupKey>> {
     let key = state.key_file.as_deref().map(BackupKey::read).transpose();
-    let key = key.map_err(|why| io::Error::other(format!("--key-file: {why}")))?;
-    Ok(Chains::open_source(&state.source, key)?)
+    key.map_err(|why| refusal(&format!("the --key-file of `follow`: {why}")))
 }
 
 fn copies_in(replica: &Path) -> Result<Chains> {
