@@ -129,8 +129,13 @@ fn a_data_directory_that_was_rolled_back_starts_a_new_chain() {
     let second_ms = source.checkpoint();
     assert_eq!(source.location.chain_count(), 2);
 
-    for (moment_ms, expected) in [(undone_ms, ["first", "1"]), (second_ms, ["second", ""])] {
-        let restored = source.restore(moment_ms);
+    let backups = source.location.files("", "backup");
+    for (backup, moment_ms, expected) in
+        [(backups.first(), undone_ms, ["first", "1"]), (backups.last(), second_ms, ["second", ""])]
+    {
+        let path = backup.unwrap().clone();
+        let series = Location { path, key_file: None, wrapper: Vec::new() };
+        let (restored, _) = source.try_restore(&series, moment_ms, &[]).unwrap();
         assert_eq!(["get mode", "get undone"].map(|words| value(&restored, words)), expected);
     }
     source.location.run("verify").unwrap();
@@ -160,10 +165,16 @@ fn a_base_that_has_lost_a_piece_restores_nothing_and_is_replaced() {
     let mut source = Source::start(1, "1h", &["--backup-incremental"]);
     source.cli("tables create users");
     source.cli("tables put users 1 ann");
+    // Only large parts become pieces, so the first base has none.
+    fs::write(source.path("large"), vec![1; 4 << 20]).unwrap();
+    source.cli(&format!("files put {} large", source.path("large").display()));
+    source.location.wait_for_moment(0);
+    source.cli("del synod/backup/chain");
+    wait_for("a second chain", TIMEOUT, || (source.location.chain_count() == 2).then_some(()));
     let moment_ms = source.checkpoint();
     source.cluster.nodes[0].kill();
     fs::remove_dir_all(source.location.directory().join("pieces")).unwrap();
-    assert_eq!(source.location.ranges(), []);
+    assert!(!source.location.ranges().iter().any(|range| range.contains(&moment_ms)));
     has(&source.try_restore(&source.location, moment_ms, &[]).unwrap_err(), ".piece is missing");
     source.cluster.nodes[0].start();
     source.cluster.nodes[0].wait_ready();
