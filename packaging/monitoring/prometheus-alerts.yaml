@@ -84,6 +84,14 @@ groups:
           summary: "{{ $labels.instance }} has used 90% of its quota"
           description: Raise --quota-bytes, delete data, or compact the key history.
 
+      - alert: SynodSlowNode
+        expr: synod_node_slow == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.part }} of {{ $labels.instance }} is much slower than those of its peers"
+          description: Its own clients wait, and so will all others if another node fails. Repair or replace it.
+
       - alert: SynodSlowDisk
         expr: histogram_quantile(0.99, rate(synod_log_write_seconds_bucket[5m])) > 0.25
         for: 10m

@@ -25,6 +25,8 @@ tests:
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="synod-broken"}', values: '95x70'}
       - {series: 'etcd_server_quota_backend_bytes{job="synod-healthy"}', values: '100x70'}
       - {series: 'etcd_server_quota_backend_bytes{job="synod-broken"}', values: '100x70'}
+      - {series: 'synod_node_slow{job="synod-healthy",part="disk"}', values: '0x70'}
+      - {series: 'synod_node_slow{job="synod-broken",part="disk"}', values: '1x70'}
       - {series: 'synod_log_write_seconds_bucket{job="synod-healthy",le="0.25"}', values: '0+100x70'}
       - {series: 'synod_log_write_seconds_bucket{job="synod-broken",le="0.25"}', values: '0+90x70'}
       - {series: 'synod_log_write_seconds_bucket{job="synod-healthy",le="1.0"}', values: '0+100x70'}
@@ -71,5 +73,5 @@ tests:
       - expr: count by (job, alertstate) (ALERTS)
         eval_time: 65m
         exp_samples:
-          - {labels: '{job="synod-broken",alertstate="firing"}', value: 25}
+          - {labels: '{job="synod-broken",alertstate="firing"}', value: 26}
           - {labels: '{job="synod-gone",alertstate="firing"}', value: 1}

@@ -77,6 +77,9 @@ pub enum Call {
     Backup { backup: u64, call: BackupCall },
     /// Reports the groups whose clients would be served best by a particular leader.
     PreferredLeaders,
+    /// Answers with an encoded `Vec<NodeId>`: the members that are too slow to lead. It is never sent to
+    /// another node.
+    SlowMembers,
     /// Answers with an encoded `Vec<(GroupId, Vec<VoterProgress>)>`, for the topic partitions that it leads.
     Progress,
     /// Answers with an encoded `u64`: how many more bytes the node's partitions may take. Since format 5.
@@ -284,6 +287,8 @@ pub struct NodeSummary {
     /// The node leads the coordination group.
     pub leads: bool,
     pub is_learner: bool,
+    /// The node is or was slow, and leaves to others what they can do.
+    pub is_handing_over: bool,
     /// Partitions are in use, on this node or on a peer.
     pub has_groups: bool,
     pub member_count: usize,
@@ -313,7 +318,7 @@ wire!(enum Call {
     0 => Leader { group, call }, 1 => CreateUntyped(groups), 2 => Remove(groups), 3 => HostReport,
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
     7 => Backup { backup, call }, 8 => PreferredLeaders, 80 => KeyChanges(read),
-    45 => Quarantines, 46 => Repair { group, call },
+    45 => Quarantines, 46 => Repair { group, call }, 81 => SlowMembers,
     70 => Progress, 9 => Room, 100 => Logs(call),
 });
 wire!(struct VoterProgress { node, durable, lag_ms });

@@ -8,6 +8,7 @@ use synod_base::{
 pub use synod_consensus::Heartbeat;
 
 use crate::request::RequestError;
+pub use crate::slowness::SpeedReport;
 
 pub use synod_groups::COORDINATION;
 
@@ -90,6 +91,8 @@ pub enum Frame {
         number: u64,
         format: FormatVersion,
     },
+    /// Since format 6.
+    Speed(SpeedReport),
 }
 
 /// What a leader may refuse a forwarded proposal for, by its number on the wire.
@@ -155,6 +158,10 @@ impl Frame {
                 out.u8(9).var(*number).var(supported.0.into()).var(cluster.0.into())
             }
             Frame::StoreFormat { number, format } => out.u8(10).var(*number).var(format.0.into()),
+            Frame::Speed(report) => {
+                report.put(out.u8(11));
+                &mut out
+            }
             Frame::Refuse { items } => {
                 out.u8(8).var(items.len() as u64);
                 for (id, error) in items {
@@ -200,6 +207,7 @@ impl Frame {
                 supported: FormatVersion(input.var_u32("format")?),
                 cluster: FormatVersion(input.var_u32("format")?),
             },
+            11 => Frame::Speed(Wire::take(&mut input)?),
             10 => Frame::StoreFormat {
                 number: input.var("poll")?,
                 format: FormatVersion(input.var_u32("format")?),
@@ -254,6 +262,7 @@ mod tests {
             Frame::SnapshotEnd { transfer: 9, sequence: 1, message: Bytes::from_static(b"m") },
             Frame::SnapshotAck { transfer: 9, next: 1 },
             Frame::SnapshotRefused { transfer: 9 },
+            Frame::Speed(SpeedReport::default()),
             Frame::Refuse { items: REFUSALS.iter().map(|error| (id, error.clone())).collect() },
         ]
     }

@@ -38,6 +38,7 @@ impl Node {
         NodeSummary {
             leads: self.state.leading.is_some(),
             is_learner: self.is_learner(self.config.node),
+            is_handing_over: self.is_handing_over(),
             has_groups: self.groups.is_in_use,
             member_count: self.state.applied.members.len(),
             format: self.format(),
@@ -152,6 +153,7 @@ impl Node {
             || self.oldest_write().is_some()
             || self.io.now < self.io.heartbeats.election_until
             || self.is_full()
+            || self.slowness.is_active()
             || self.is_installing()
             || self.io.clocks.is_undecided()
     }

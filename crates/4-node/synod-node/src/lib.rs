@@ -33,6 +33,7 @@ mod requests;
 mod reserved;
 mod retention;
 mod rules;
+mod slowness;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -50,6 +51,7 @@ pub use effects::{DeferredRead, Effects, LogBatch, StopReason};
 pub use node::{FrameError, Node};
 pub use replay::StoreReplay;
 pub use rules::Rules;
+pub use slowness::SlowPart;
 pub use synod_groups::tuning::{PlacementReason, TimeoutReason, Tuning};
 pub use synod_groups::{BulkRoom, Readers, Storage, Task, run_tasks};
 pub use synod_request::{Identity, Member, member, request, request::*};

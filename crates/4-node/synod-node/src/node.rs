@@ -53,6 +53,7 @@ use crate::ranges::Ranges;
 use crate::request::{Header, NodeStatus, Reply, RequestError, RequestToken, Response};
 use crate::requests::Read;
 use crate::reserved;
+use crate::slowness::Slowness;
 use crate::snapshot::{Incoming, Outgoing};
 use crate::tuning::{Probe, Tuner};
 use crate::txn_reads::TxnReads;
@@ -101,6 +102,7 @@ pub struct Node {
     pub(crate) rewritten: BTreeMap<RequestToken, Command>,
     pub(crate) groups: PartitionHost,
     pub(crate) tuner: Tuner,
+    pub(crate) slowness: Slowness,
     pub(crate) voters: VoterSelection,
     pub(crate) versions: Versions,
 }
@@ -334,6 +336,7 @@ impl Node {
             rewritten,
             groups,
             tuner,
+            slowness: Slowness::default(),
             voters,
             versions,
         }
@@ -356,7 +359,11 @@ impl Node {
         if self.on_poll_frame(from, &frame) || self.on_clock_frame(now, from, &frame) {
             return Ok(());
         }
-        // A probe does not show that the peer takes part in consensus.
+        // Neither of these shows that the peer takes part in consensus.
+        if let Frame::Speed(report) = frame {
+            self.on_speed_report(now, from, report);
+            return Ok(());
+        }
         if let Some(probe) = Probe::from_frame(&frame) {
             self.on_probe(now, from, probe);
             return Ok(());
@@ -395,8 +402,8 @@ impl Node {
                 self.on_snapshot_ack(now, from, transfer, next);
             }
             Frame::SnapshotRefused { transfer } => self.on_snapshot_refused(from, transfer),
-            // `on_poll_frame` has handled them.
-            Frame::Format { .. } | Frame::StoreFormat { .. } => {}
+            // They were handled above.
+            Frame::Format { .. } | Frame::StoreFormat { .. } | Frame::Speed(_) => {}
         }
         Ok(())
     }
@@ -428,6 +435,7 @@ impl Node {
         }
         self.on_commit_record_durable(number);
         self.groups.on_log_durable(number);
+        self.slowness.on_log_durable(self.io.now, number);
     }
 
     /// The disk has filled up (writes are refused from now on) or has room again.
@@ -490,6 +498,7 @@ impl Node {
         if self.groups.is_in_use {
             self.turn_groups(now, effects, earlier_batches);
         }
+        self.measure_writes(now, effects, earlier_batches);
         for batch in &mut effects.log[earlier_batches..] {
             self.groups.logged.on_write(&mut batch.records);
         }

@@ -331,7 +331,9 @@ impl PartitionHost {
             Call::Room => Some(Ok(answer(&self.room_bytes()))),
             Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.
-            Call::ClusterView | Call::KeyChanges(_) => Some(Err(CallError::Malformed)),
+            Call::ClusterView | Call::KeyChanges(_) | Call::SlowMembers => {
+                Some(Err(CallError::Malformed))
+            }
         };
         match result {
             Some(result) if reveals_records => self.answer_when_durable(id, result),

@@ -8,6 +8,7 @@
 
 mod backups;
 mod calls;
+mod handover;
 mod invariants;
 mod lifecycle;
 mod liveness;
@@ -81,6 +82,8 @@ pub struct PartitionHost {
     /// The node updates these two, also while the host is not in use.
     pub detector: FailureDetector,
     pub round_trips: RoundTrips,
+    /// The peers that should take over what this node leads. Empty unless it is slow.
+    pub successors: Vec<NodeId>,
     /// The node stores more than its quota, so its leaders reject commands that add data.
     pub is_over_quota: bool,
     /// How much its leaders accept in renewed certificates until there is room again.
@@ -153,6 +156,7 @@ impl PartitionHost {
             full_peers: FullPeers::default(),
             detector: FailureDetector::new(config.node, config.timing, Tuning::NONE),
             round_trips: RoundTrips::default(),
+            successors: Vec::new(),
             is_over_quota: false,
             renewal_allowance_bytes: 0,
             certificate_group: None,
@@ -344,6 +348,7 @@ impl PartitionHost {
                 self.release_votes(now, group)?;
             }
             self.tick();
+            self.hand_over_to_successors();
             self.tick_quarantine();
             self.divide_memory();
             self.out.throttle.tick();

@@ -12,6 +12,8 @@ pub struct Tuning {
     pub fast_failover: bool,
     /// Leaders move to the node at which most calls arrive.
     pub leader_placement: bool,
+    /// A node that is much slower than its peers hands over what it leads.
+    pub slow_handover: bool,
     /// The rules count their observation and cooldown times in these. Only simulations change it.
     #[doc(hidden)]
     pub window: Duration,
@@ -26,6 +28,7 @@ impl Tuning {
         election_timeout: true,
         fast_failover: true,
         leader_placement: true,
+        slow_handover: true,
         ..Tuning::NONE
     };
 
@@ -34,6 +37,7 @@ impl Tuning {
         election_timeout: false,
         fast_failover: false,
         leader_placement: false,
+        slow_handover: false,
         window: Duration::from_secs(10),
         small_cluster_members: synod_request::groups::SMALL_CLUSTER_MEMBERS,
     };

@@ -86,6 +86,9 @@ impl Node {
                 members,
             });
             self.reply(token, Ok((self.header(), Response::Groups(Ok(view)))));
+        } else if call == Call::SlowMembers {
+            let answer = Outcome::Answer(self.slow_members().to_bytes());
+            self.reply(token, Ok((self.header(), Response::Groups(Ok(answer)))));
         } else if let Call::KeyChanges(read) = &call {
             let result = match self.is_installing() {
                 true => Err(CallError::Overloaded),

@@ -29,6 +29,7 @@ const PUBLICATION_INTERVAL: Duration = Duration::from_secs(1);
 impl Node {
     pub(super) fn run(&mut self, now: Instant, effects: &mut Effects) {
         self.io.now = now;
+        self.measure_stall(now);
         self.tick(now);
         self.update_view(now);
         self.detect_log_stall(now);
@@ -41,6 +42,8 @@ impl Node {
         self.report_disk(now);
         self.check_lag(now);
         self.transfer_leader_if_full(now);
+        self.sample_speed(now);
+        self.hand_over_if_slow();
         self.tune(now);
         self.propose(now);
         self.start_read_round(now);

@@ -60,6 +60,7 @@ impl Node {
         let least = core.status().commit_index.0.saturating_sub(MAX_LAG_ENTRIES);
         if let Some(PlacementReason::Moving(to)) = own.decision
             && core.proposal_room() > 0
+            && self.slowness.slow_peers().all(|slow| slow != to)
             && core.progress().iter().any(|one| one.node == to && one.matched.0 >= least)
         {
             own.cooldown_until = now + rules.cooldown();

@@ -11,6 +11,7 @@ use super::placement::Placement;
 use super::probing::Probing;
 use crate::frame::Frame;
 use crate::node::Node;
+use crate::slowness::SlowPart;
 
 pub(crate) struct Tuner {
     pub rules: Tuning,
@@ -31,6 +32,12 @@ pub struct TuningStatus {
     pub placement: PlacementReason,
     /// The number of partitions that this node leads, by [`PlacementReason::name`].
     pub partitions: BTreeMap<&'static str, u32>,
+    /// What makes this node much slower than its peers.
+    #[doc(hidden)]
+    pub slow_part: Option<SlowPart>,
+    /// It leaves leadership to others, because it is or was slow.
+    #[doc(hidden)]
+    pub is_handing_over: bool,
 }
 
 impl Tuner {
@@ -80,6 +87,8 @@ impl Node {
             fast_failover: self.tuner.rules.fast_failover,
             placement: self.placement_reason(),
             partitions,
+            slow_part: self.slowness.slow_part(),
+            is_handing_over: self.is_handing_over(),
         }
     }
 

@@ -7,6 +7,7 @@ mod backup_files;
 mod clocks;
 mod nodes;
 mod security;
+mod slow_nodes;
 mod workloads;
 
 use std::collections::BTreeMap;

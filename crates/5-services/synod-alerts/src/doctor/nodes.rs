@@ -20,6 +20,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
             Err(reason) => found.push(down(node, reason, has_leader)),
             Ok(pages @ [_, scrape]) => {
                 let name = name(node);
+                found.extend(super::slow_nodes::finding(&name, scrape));
                 if has_leader && !node.has_leader() {
                     let what = format!("{name} is running but cannot reach the leader.");
                     found.push(problem(what, PEER_PORTS_ADVICE));

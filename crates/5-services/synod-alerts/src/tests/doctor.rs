@@ -124,3 +124,18 @@ fn an_initial_member_that_was_never_seen_may_hold_earlier_data() {
         assert_eq!(found.iter().any(|one| one.what.contains("earlier data")), is_initial);
     }
 }
+
+#[test]
+fn a_slow_node_is_a_problem_until_it_is_fast_again() {
+    let page = |disk: u8, is_handing_over: u8| {
+        let parts = format!(
+            "synod_node_slow{{part=\"network\"}} 0\nsynod_node_slow{{part=\"disk\"}} {disk}"
+        );
+        problems(["", &format!("{parts}\nsynod_node_handing_over {is_handing_over}")])
+    };
+    assert!(
+        page(1, 1).starts_with("The disk of n1 is much slower than those of its peers. It hands")
+    );
+    assert!(page(1, 0).contains("It keeps what it leads"));
+    assert_eq!([page(0, 1), page(0, 0)], ["", ""]);
+}

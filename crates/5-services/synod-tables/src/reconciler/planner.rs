@@ -210,7 +210,8 @@ impl Round<'_> {
             synod_base::sort::by_key(&mut voters, |node| *node != status.node);
         }
         let is_intact = |node: &NodeId| !self.quarantined.contains(&(*node, partition.group));
-        let can_lead = |node: &NodeId| is_available(node) && is_intact(node);
+        let is_usable = |node: &NodeId| is_available(node) && is_intact(node);
+        let can_lead = |node: &NodeId| is_usable(node) && !self.preferred.is_slow(*node);
         if !voters.iter().any(is_intact) {
             // The voters that should leave may have the last intact copies.
             let is_kept =
@@ -219,8 +220,12 @@ impl Round<'_> {
             voters.extend(kept);
         }
         let preferred = self.preferred.of(partition.group, status.node).filter(can_lead);
+        // The successor that a slow node has chosen stays, which saves a second move.
+        let has_slow_first = voters.first().is_some_and(|node| self.preferred.is_slow(*node));
+        let preferred = preferred.or(has_slow_first.then_some(status.node).filter(can_lead));
         let leader = voters.iter().position(|node| Some(*node) == preferred);
         let leader = leader.or_else(|| voters.iter().position(can_lead));
+        let leader = leader.or_else(|| voters.iter().position(is_usable));
         let leader = leader.or_else(|| voters.iter().position(is_available))?;
         voters.swap(0, leader);
         let is_converged = status.members().count() == voters.len()

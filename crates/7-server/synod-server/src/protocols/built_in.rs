@@ -91,6 +91,7 @@ pub(crate) fn start(
     };
     let built_in = BUILT_IN.iter().filter_map(|start| start(&context));
     let mut all = built_in.fold(security_warnings::start(&context, &listeners), Service::merge);
+    all = all.merge(super::slow_node::start(&context));
     for protocol in protocols {
         context.shared.acceptor = acceptor_of(pki::port_name(protocol).unwrap_or("client"));
         all = all.merge((protocol.start)(&context, &mut listeners.protocols)?);

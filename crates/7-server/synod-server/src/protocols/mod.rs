@@ -33,6 +33,7 @@ mod reflection;
 pub(crate) mod released;
 mod security_warnings;
 pub(crate) mod services;
+mod slow_node;
 pub(crate) mod tables;
 mod tls_keys;
 mod topic_metrics;

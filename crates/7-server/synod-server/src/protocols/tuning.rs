@@ -32,10 +32,10 @@ const LEASES_HELP: &str = "Let the partitions that this node leads answer reads 
     trip; reads can be stale if a monotonic clock stops, or runs 25% faster than another";
 
 const HELP: &str = "Rules of self-tuning: `all`, `none`, or a comma-separated list of \
-    `election-timeout`, `fast-failover` and `leader-placement` [default: all]";
+    `election-timeout`, `fast-failover`, `leader-placement` and `slow-handover` [default: all]";
 
-const EXPECTED: &str =
-    "`all`, `none`, or a list of `election-timeout`, `fast-failover` and `leader-placement`";
+const EXPECTED: &str = "`all`, `none`, or a list of `election-timeout`, `fast-failover`, \
+    `leader-placement` and `slow-handover`";
 
 pub(crate) fn rules(settings: &Settings) -> Tuning {
     settings.value(&SELF_TUNING).unwrap_or(Tuning::ALL)
@@ -46,6 +46,7 @@ fn format(rules: &Tuning) -> String {
         rules.election_timeout.then_some("election-timeout"),
         rules.fast_failover.then_some("fast-failover"),
         rules.leader_placement.then_some("leader-placement"),
+        rules.slow_handover.then_some("slow-handover"),
     ];
     let names = Vec::from_iter(names.into_iter().flatten());
     if names.is_empty() { "none".into() } else { names.join(",") }
@@ -63,6 +64,7 @@ fn parse(text: &str) -> Result<Tuning, String> {
             "election-timeout" => rules.election_timeout = true,
             "fast-failover" => rules.fast_failover = true,
             "leader-placement" => rules.leader_placement = true,
+            "slow-handover" => rules.slow_handover = true,
             _ => return Err(format!("unknown rule `{name}`; expected {EXPECTED}")),
         }
     }

@@ -2,10 +2,12 @@
 
 use std::future::pending;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use synod_client::background::fail_essential;
 use synod_client::single_node::{while_leader, while_locked};
 use synod_client::{Embedded, Kv, OwnershipError, Session};
+use synod_request::groups::NodeSummary;
 use synod_server::protocol::{Protocol, Service};
 use synod_server::{ExtraOptions, Server, ServerError, ServerOptions};
 use synod_state::kv::{DeleteRangeRequest, KeyRange};
@@ -108,4 +110,34 @@ async fn a_task_is_dropped_when_its_lock_is_deleted() {
     };
     let ended = timeout(PATIENCE, while_locked(&kv, b"task", 600, task)).await.unwrap();
     assert!(matches!(ended, Err(OwnershipError::SessionLost)), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_slow_node_runs_a_locked_task_only_while_no_other_wants_it() {
+    let data = TempDir::new().unwrap();
+    let server = lone_server(data.path());
+    let slow = NodeSummary { is_handing_over: true, ..NodeSummary::default() };
+    let (_summary, receiver) = tokio::sync::watch::channel(slow);
+    let slow = Embedded::new(server.node().clone().with_summary(receiver));
+    let fast = Embedded::new(server.node().clone());
+    let (started, has_started) = tokio::sync::oneshot::channel();
+    let first = while_locked(&slow, b"task", 600, async {
+        started.send(()).unwrap();
+        pending::<()>().await;
+    });
+    let second = async {
+        has_started.await.unwrap();
+        let again = while_locked(&slow, b"task", 600, pending::<()>());
+        let revision = async || fast.get("key").await.unwrap().0.revision;
+        let task = async {
+            let before = revision().await;
+            assert!(timeout(Duration::from_millis(1500), again).await.is_err());
+            (before, revision().await)
+        };
+        while_locked(&fast, b"task", 600, task).await.unwrap()
+    };
+    let (ended, (before, after)) =
+        timeout(PATIENCE, async { tokio::join!(first, second) }).await.unwrap();
+    assert!(matches!(ended, Err(OwnershipError::SessionLost)), "{ended:?}");
+    assert_eq!(before, after, "the slow node has queued for the lock");
 }
