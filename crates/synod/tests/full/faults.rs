@@ -1,4 +1,4 @@
-//! The fault search: the real binary under damage, power loss, exhaustion, mistaken identity and age.
+//! The fault search: the real binary under damage, power loss, exhaustion, slowness, mistaken identity and age.
 //!
 //! Each test in these modules is one trial, whose seed chooses the fault. `cargo xtask faults` repeats them
 //! with consecutive seeds. docs/operations/fault-testing.md states what each requires of a node.
@@ -12,8 +12,10 @@ mod disk;
 mod exhaustion;
 mod file_damage;
 mod identity;
+mod links;
 mod node;
 mod operator;
 mod power_loss;
+mod slowness;
 mod trial;
 mod unsynced;

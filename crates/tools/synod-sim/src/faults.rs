@@ -54,11 +54,17 @@ pub enum Fault {
     SlowDisk,
     /// Only the links of one host work, and its link to the leader does not.
     Hub,
+    /// Each sync of one host takes up to 2.5 s for a while.
+    ThrottledDisk,
+    /// The frames from one host, to it, or both, take up to 1.5 s longer for a while.
+    SlowLink,
+    /// A process is stopped again and again, and runs only briefly in between.
+    ThrottledProcess,
 }
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Fault; 16] = [
+    pub const ALL: [Fault; 19] = [
         Fault::Partition,
         Fault::Isolation,
         Fault::OneWay,
@@ -75,6 +81,9 @@ impl Fault {
         Fault::EngineFull,
         Fault::SlowDisk,
         Fault::Hub,
+        Fault::ThrottledDisk,
+        Fault::SlowLink,
+        Fault::ThrottledProcess,
     ];
 
     /// Its name in the summary.
@@ -97,6 +106,9 @@ impl Fault {
             Fault::EngineFull => "engine_full",
             Fault::SlowDisk => "slow_disk",
             Fault::Hub => "hub",
+            Fault::ThrottledDisk => "throttled_disk",
+            Fault::SlowLink => "slow_link",
+            Fault::ThrottledProcess => "throttled_process",
         }
     }
 }
@@ -238,6 +250,26 @@ impl FaultPlan {
                 }
                 return (Vec::new(), vec![(end, Recovery::RestoreDiskSpeed(victim))]);
             }
+            Fault::ThrottledDisk => {
+                if let Some(host) = world.hosts.get_mut(&victim) {
+                    host.sync_interval_nanos = self.rng.u64(200..2_500) * MILLIS;
+                }
+                return (Vec::new(), vec![(end, Recovery::RestoreDiskSpeed(victim))]);
+            }
+            Fault::SlowLink => {
+                let (nanos, directions) = (self.rng.u64(200..1_500) * MILLIS, self.rng.u8(..3));
+                for other in hosts {
+                    if directions != 0 {
+                        world.network.slow_down(victim, other, nanos);
+                    }
+                    if directions != 1 {
+                        world.network.slow_down(other, victim, nanos);
+                    }
+                }
+            }
+            Fault::ThrottledProcess => {
+                world.throttle(victim, self.rng.u64(200..700) * MILLIS, end);
+            }
         }
         (Vec::new(), vec![(end, Recovery::HealNetwork)])
     }
@@ -289,7 +321,7 @@ impl Recovery {
             }
             Recovery::RestoreDiskSpeed(id) => {
                 if let Some(host) = world.hosts.get_mut(&id) {
-                    host.sync_nanos = 200_000;
+                    (host.sync_nanos, host.sync_interval_nanos) = (200_000, 0);
                     host.engine.set_behind(false);
                 }
             }

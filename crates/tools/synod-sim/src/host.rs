@@ -106,6 +106,8 @@ pub struct Host {
     pub wake_at: Option<TrueTime>,
     /// A sync takes up to this long.
     pub sync_nanos: u64,
+    /// Unless it is 0, syncs end only at multiples of this time.
+    pub sync_interval_nanos: u64,
     /// When the sync under way ends.
     pub sync_ends: TrueTime,
     /// No new sync ends before this.
@@ -151,6 +153,7 @@ impl Host {
             paused_until: 0,
             wake_at: None,
             sync_nanos: 200_000,
+            sync_interval_nanos: 0,
             sync_ends: 0,
             hangs_until: 0,
             vote_crashes: 0,

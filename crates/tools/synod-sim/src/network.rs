@@ -3,7 +3,7 @@
 //! Every frame is a message of its own (nothing keeps their order), may be lost, late, or delivered
 //! twice, and a partition cuts single directions between single hosts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 use synod_base::NodeId;
@@ -58,7 +58,9 @@ pub struct Network {
     /// How it treats frames now.
     pub quality: LinkQuality,
     cuts: BTreeSet<(NodeId, NodeId)>,
-    newest_arrival: std::collections::BTreeMap<(NodeId, NodeId), TrueTime>,
+    /// What is added to the delay of single directions, in nanoseconds.
+    slow_links: BTreeMap<(NodeId, NodeId), u64>,
+    newest_arrival: BTreeMap<(NodeId, NodeId), TrueTime>,
     pub counts: NetworkCounts,
 }
 
@@ -70,7 +72,8 @@ impl Network {
             rng,
             quality,
             cuts: BTreeSet::new(),
-            newest_arrival: std::collections::BTreeMap::new(),
+            slow_links: BTreeMap::new(),
+            newest_arrival: BTreeMap::new(),
             counts: NetworkCounts::default(),
         }
     }
@@ -80,9 +83,15 @@ impl Network {
         self.cuts.insert((from, to));
     }
 
-    /// Ends all partitions.
+    /// Delays the frames of one direction.
+    pub fn slow_down(&mut self, from: NodeId, to: NodeId, nanos: u64) {
+        self.slow_links.insert((from, to), nanos);
+    }
+
+    /// Ends all partitions and slow links.
     pub fn heal(&mut self) {
         self.cuts.clear();
+        self.slow_links.clear();
     }
 
     /// Whether frames pass in this direction.
@@ -112,7 +121,7 @@ impl Network {
             delay *= self.rng.u64(2..=100);
             self.counts.delayed += 1;
         }
-        let at = now + delay;
+        let at = now + delay + self.slow_links.get(&(from, to)).unwrap_or(&0);
         let newest = self.newest_arrival.entry((from, to)).or_default();
         if at < *newest {
             self.counts.reordered += 1;

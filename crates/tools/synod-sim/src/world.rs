@@ -42,6 +42,7 @@ enum SimEvent {
     RetryLog { host: NodeId, generation: u32 },
     Read { host: NodeId, generation: u32, read: Box<DeferredRead> },
     Task { host: NodeId, generation: u32, task: Task, has_run: bool },
+    Throttle { host: NodeId, pause_nanos: u64, until: TrueTime },
     Alarm { number: u64 },
 }
 
@@ -192,6 +193,15 @@ impl World {
         }
     }
 
+    /// Pauses a host again and again until that time. It runs for a tenth of a pause in between.
+    pub fn throttle(&mut self, host: NodeId, pause_nanos: u64, until: TrueTime) {
+        if self.now + pause_nanos <= until {
+            self.pause(host, pause_nanos);
+            let at = self.now + pause_nanos + pause_nanos / 10;
+            self.schedule(at, SimEvent::Throttle { host, pause_nanos, until });
+        }
+    }
+
     /// Moves a host's clock ahead.
     pub fn jump_clock(&mut self, id: NodeId, by: Duration) {
         if let Some(host) = self.hosts.get_mut(&id) {
@@ -326,6 +336,9 @@ impl World {
                 if self.is_current(host, generation) {
                     self.continue_task(host, generation, task, has_run);
                 }
+            }
+            SimEvent::Throttle { host, pause_nanos, until } => {
+                self.throttle(host, pause_nanos, until)
             }
             SimEvent::Alarm { number } => self.outputs.push(WorldOutput::Alarm(number)),
         }

@@ -1,6 +1,7 @@
 //! Each rule of self-tuning wins its measurement, and yields to explicit settings.
 
 mod full_tier;
+mod slow_nodes;
 
 use synod_base::ConsensusProtocol::{self, Raft};
 use synod_node::{PlacementReason, Request, Tuning};

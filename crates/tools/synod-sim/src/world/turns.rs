@@ -208,7 +208,7 @@ impl World {
                     process.node.on_disk_full(false);
                     let nanos = self.rng.u64(host.sync_nanos / 4..=host.sync_nanos);
                     host.sync_ends = host.sync_ends.max(now).max(host.hangs_until) + nanos;
-                    let at = host.sync_ends;
+                    let at = host.sync_ends.next_multiple_of(host.sync_interval_nanos.max(1));
                     self.schedule(at, SimEvent::Synced { host: id, generation });
                 }
                 Ok(false) => {
