@@ -30,6 +30,7 @@ use crate::{
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench large-cluster                  100 nodes: idle, then without a zone\n  \
+    cargo xtask bench slow-node                      clients beside a node with a slow disk\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
     cargo xtask bench one-client --protocols redis   one request at a time, beside Valkey\n  \
     cargo xtask bench instructions                   fails if a request has become costlier\n  \
@@ -95,6 +96,8 @@ enum Part {
     Gateway(gateway::GatewayOptions),
     /// A hundred nodes: their idle cost, and the loss of a zone under light load.
     LargeCluster(large_cluster::LargeClusterOptions),
+    /// How soon clients are fast again when the disk of another node becomes slow.
+    SlowNode(crate::slow_node::SlowNodeOptions),
     /// Backup and restore of a large table, and the latency of puts meanwhile.
     Backup(backup::BackupOptions),
     /// What an incremental backup writes after 1 % was added to topics and files, and its restore.
@@ -145,6 +148,7 @@ impl Part {
         parts.push(Part::Ceilings(Parser::parse_from(["ceilings"])));
         parts.push(Part::Orders(Parser::parse_from(["orders", "--parts=events,orders"])));
         parts.push(Part::LargeCluster(Parser::parse_from(["large-cluster"])));
+        parts.push(Part::SlowNode(Parser::parse_from(["slow-node"])));
         parts.push(Part::Backup(Parser::parse_from(["backup"])));
         parts.push(Part::Incremental(Parser::parse_from(["incremental"])));
         parts.push(Part::Continuous(Parser::parse_from(["continuous"])));
@@ -174,6 +178,7 @@ impl Part {
             Part::LargeCluster(options) => {
                 ("large_cluster", large_cluster::run(options, synod, work)?)
             }
+            Part::SlowNode(options) => ("slow_node", crate::slow_node::run(options, synod, work)?),
             Part::Sql(options) => ("sql", sql::run(options, synod, work)?),
             Part::Orders(options) => ("orders", crate::orders::run(options, synod, work)?),
             Part::Gateway(options) => ("gateway", gateway::run(options, synod, work)?),

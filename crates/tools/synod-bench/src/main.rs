@@ -23,6 +23,7 @@ mod redis_suite;
 mod report;
 mod services;
 mod sites;
+mod slow_node;
 mod sql;
 mod statistics;
 mod storage;

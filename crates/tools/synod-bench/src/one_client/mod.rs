@@ -3,7 +3,7 @@
 pub mod clients;
 pub mod instructions;
 pub mod latency;
-mod mysql;
+pub mod mysql;
 mod subjects;
 
 #[derive(Clone, Copy, PartialEq, clap::ValueEnum)]
