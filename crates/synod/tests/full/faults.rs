@@ -1,4 +1,4 @@
-//! The fault search: the real binary under damage, power loss, exhaustion, slowness, mistaken identity and age.
+//! The fault search: the binary under damage, power loss, exhaustion, slowness, mistaken identity and age.
 //!
 //! Each test in these modules is one trial, whose seed chooses the fault. `cargo xtask faults` repeats them
 //! with consecutive seeds. docs/operations/fault-testing.md states what each requires of a node.

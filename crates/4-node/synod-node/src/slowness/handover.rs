@@ -1,8 +1,8 @@
 //! A slow node transfers its leaderships itself, because the reconciler may not get its answers in time, or
 //! may run on it. The reconciler only has to leave them where they are (`Call::SlowMembers`).
 //!
-//! A transfer is aborted after an election timeout, which a slow link can outlast. So it is renewed before the
-//! leader proposes again, and the successor's log then has time to become complete.
+//! A transfer is aborted after an election timeout, which a slow link can outlast. So it is renewed before
+//! the leader proposes again, and the successor's log then has time to become complete.
 
 use synod_base::NodeId;
 

@@ -58,7 +58,7 @@ impl Delays {
         self.culprit(Duration::ZERO, 1).is_some()
     }
 
-    /// The part that is too slow beside this delay of the peers, with limits that are divided by `strictness`.
+    /// The part that is too slow beside this delay of the peers, with the limits divided by `strictness`.
     fn culprit(self, of_peers: Duration, strictness: u32) -> Option<SlowPart> {
         let is_slow = |part: &SlowPart| {
             self.of(*part).saturating_mul(strictness)

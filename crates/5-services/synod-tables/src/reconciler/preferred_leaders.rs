@@ -1,5 +1,5 @@
 //! [`PreferredLeaders`]: the leaders that the nodes prefer because of where calls arrive. They override the
-//! catalog's evenly spread leaders, and are not stored. The same holds for the members that are too slow to lead.
+//! catalog's evenly spread leaders, and are not stored. Neither are the members that are too slow to lead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The metrics and default alert rules of a node that is much slower than its peers.
 //!
-//! Rules are keys, which etcd's clients count. So they are added only when a node is first slow, and only in a
-//! cluster that has keys of alerts or tables already.
+//! Rules are keys, which etcd's clients count. So they are added only when a node is first slow, and only in
+//! a cluster that has keys of alerts or tables already.
 
 use std::fmt;
 use std::time::Duration;

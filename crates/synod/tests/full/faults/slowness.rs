@@ -1,6 +1,6 @@
 //! One node of three is slow, paused or cut off in one direction, while the clients of all three write.
 //!
-//! The trials wait for events, such as a handover, and do not time requests. `cargo xtask bench slow-node` does.
+//! The trials wait for events, such as a handover, and time no requests. The benchmark `slow-node` does.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;

@@ -263,6 +263,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-bench/src/files/", &["thread::sleep"], "times a kill, and waits for other processes"),
     ("synod-bench/src/one_client/", &["thread::sleep"], "waits for servers, and counts idle work"),
     ("synod-bench/src/report/minio.rs", &["thread::sleep"], "waits for a server"),
+    ("synod-bench/src/slow_node/", &["thread::sleep"], "paces clients, and polls the nodes"),
     ("xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep", "debug_assert"], "it names them"),
 ];
 
