@@ -17,6 +17,8 @@ pub mod request;
 pub mod rows;
 pub mod tasks;
 pub mod watch;
+#[doc(hidden)]
+pub mod zones;
 
 pub use auth::Identity;
 pub use member::Member;

@@ -294,7 +294,12 @@ impl Node {
         }
     }
 
-    /// Tells the others this node's name and client addresses, if they do not know them yet.
+    /// Makes the node keep its entry in the member list at these peer URLs, to which it has moved.
+    pub fn set_peer_urls(&mut self, peer_urls: Vec<String>) {
+        self.consensus.moved_to = Some(peer_urls);
+    }
+
+    /// Tells the others this node's name and addresses, if they do not know them yet.
     pub(crate) fn publish_attributes(&mut self) {
         let me = self.config.node;
         let Some(known) = self.state.applied.members.get(&me) else {
@@ -305,6 +310,11 @@ impl Node {
         if known.name != name || known.client_urls != client_urls {
             let item = Item::Attributes { member: me, name, client_urls };
             self.consensus.proposals.push_own(item.to_bytes());
+        }
+        // Another member may still be listed at these URLs, because members can swap their addresses.
+        if let Some(peer_urls) = self.consensus.moved_to.clone().filter(|to| *to != known.peer_urls)
+        {
+            self.consensus.proposals.push_own(Item::PeerUrls { member: me, peer_urls }.to_bytes());
         }
     }
 

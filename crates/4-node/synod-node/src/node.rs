@@ -178,6 +178,8 @@ pub(crate) struct ConsensusState {
     pub change_in_progress: Option<(LogIndex, Term, ProposalId)>,
     /// This leader's own removal, to be forwarded to the next leader, and its deadline.
     pub own_removal: Option<(ProposalId, ChangeOp, Instant)>,
+    /// This node's peer URLs, if an operator has moved it.
+    pub moved_to: Option<Vec<String>>,
     /// A removal that waits for enough voters to respond to this leader, and its deadline.
     pub deferred_removal: Option<(ProposalId, NodeId, Instant)>,
     /// Clients that wait until another member leads.
@@ -293,6 +295,7 @@ impl Node {
             held: None,
             change_in_progress: None,
             own_removal: None,
+            moved_to: None,
             deferred_removal: None,
             leader_transfers: Vec::new(),
             outgoing: BTreeMap::new(),

@@ -11,6 +11,7 @@ use crate::draft::final_name;
 use crate::error::{TableError, ensure};
 use crate::placement::{Claim, Host, place_around};
 use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table, is_internal};
+use crate::zones::replica_limit;
 
 /// The prefix of the catalog's keys in the key-value store.
 pub const CATALOG_PREFIX: &str = "synod/tables/";
@@ -107,11 +108,17 @@ impl Catalog {
     /// The placement request of every partition.
     #[must_use]
     pub fn claims(&self) -> Vec<Claim> {
+        self.claims_on(&[])
+    }
+
+    /// Like [`Catalog::claims`], with the numbers of replicas that suit the zones of these hosts.
+    pub(crate) fn claims_on(&self, hosts: &[Host]) -> Vec<Claim> {
         let all = self.tables.iter().flat_map(|table| {
-            table.all_partitions().map(move |own| Claim {
-                group: own.group,
-                replicas: table.wanted_replicas(own),
-                nodes: own.nodes.clone(),
+            let limit = replica_limit(table, hosts);
+            table.all_partitions().map(move |partition| Claim {
+                group: partition.group,
+                replicas: table.wanted_replicas(partition).min(limit),
+                nodes: partition.nodes.clone(),
             })
         });
         all.collect()
@@ -139,7 +146,7 @@ impl Catalog {
         let hosts = self.hosts(members);
         // Otherwise a partition that has to shrink would not grow again.
         self.unassign(&|_, partition| partition.nodes.len() > hosts.len());
-        let mut claims = self.claims();
+        let mut claims = self.claims_on(&hosts);
         place_around(&hosts, &mut claims, &self.assigned_groups());
         let mut placed: BTreeMap<_, _> = claims.into_iter().map(|c| (c.group, c.nodes)).collect();
         let founded = self.tables.iter_mut().filter(|table| table.is_founded);
@@ -214,7 +221,8 @@ impl Catalog {
         check_replicas(settings.replicas)?;
         let (name, partitions) = (name.to_owned(), Vec::new());
         let mut table = Table { name, settings, is_founded: false, partitions, handover: None };
-        let replicas = table.wanted_replicas(&Partition::default());
+        let limit = replica_limit(&table, &self.hosts(members));
+        let replicas = table.wanted_replicas(&Partition::default()).min(limit);
         table.partitions = self.new_partitions(count as usize, replicas, members)?;
         if table.is_topic() {
             table.settings.scheme = Scheme::Modulo(0);

@@ -39,9 +39,10 @@ impl RestoredCatalog {
             catalog.ledger.sites.clear();
         }
         catalog.unassign(&|_, _| true);
-        let mut claims = catalog.claims();
+        let hosts = catalog.hosts(members);
+        let mut claims = catalog.claims_on(&hosts);
         claims.iter_mut().for_each(|claim| claim.nodes.clear());
-        place(&catalog.hosts(members), &mut claims);
+        place(&hosts, &mut claims);
         let placed: BTreeMap<_, _> = claims.into_iter().map(|c| (c.group, c.nodes)).collect();
         for Table { partitions, handover, .. } in &mut catalog.tables {
             let taker = handover.as_mut().map(|handover| &mut handover.taker);

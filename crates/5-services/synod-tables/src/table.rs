@@ -1,5 +1,6 @@
 //! One table in the catalog: its settings, its partitions, and which of them has a key.
 
+use synod_base::secret_tables::SECRET_TABLES;
 use synod_base::{ConsensusProtocol, GroupId, NodeId, wire};
 use synod_request::groups::PartitionKind;
 use synod_request::rows::{Key, MAX_KEY_BYTES, Span};
@@ -196,6 +197,12 @@ impl Table {
     #[must_use]
     pub fn is_internal(&self) -> bool {
         is_internal(&self.name) || is_draft(&self.name)
+    }
+
+    /// Whether it holds Synod's own data, such as access keys, and is no topic.
+    pub(crate) fn is_system(&self) -> bool {
+        let name = self.original_name();
+        (is_internal(name) && !self.is_topic()) || SECRET_TABLES.contains(&name)
     }
 
     /// How many of its partitions have started serving. A topic can grow, so its scheme records that number.

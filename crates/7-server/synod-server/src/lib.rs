@@ -3,6 +3,7 @@
 //! The node's decisions are made in `synod-node` and below. [`PROTOCOLS`] lists what clients can connect
 //! to, and [`protocol`] is the interface for adding to it.
 
+mod address_change;
 mod backup;
 mod bootstrap;
 mod cluster_naming;
@@ -30,6 +31,8 @@ mod threads;
 mod timed_engine;
 mod worker;
 
+#[doc(hidden)]
+pub use address_change::{MoveError, move_member};
 pub use backup::{
     BackupRestore, BackupRestoreError, Bump, ExtractError, ExtractedDirectory, ExtractedKey,
     ExtractedKeys, ExtractedQueue, ExtractedTopic, HashCheck, RecoverError, RestoreFailure,

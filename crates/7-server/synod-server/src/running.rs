@@ -1,9 +1,12 @@
 //! Starts a server: determines its identity, boots the node, starts the protocols, and serves.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus_client::metrics::gauge::Gauge;
+use synod_base::address::host_and_port;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_base::{MemoryBudget, MemoryUse};
@@ -32,6 +35,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use crate::address_change;
 use crate::backup::Snapshots;
 use crate::bootstrap::{Origin, find_origin};
 use crate::data_folder::{DataFolder, Rebuild};
@@ -43,7 +47,7 @@ use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
 use crate::options::ServerOptions;
 use crate::peer::{
-    Capacity, Dialer, DirectReads, Directories, HELLO_TIMEOUT, Listener, Local,
+    AddressCheck, Capacity, Dialer, DirectReads, Directories, HELLO_TIMEOUT, Listener, Local,
     PEER_EVENTS_WAITING, Replacer, Topic, Transport, refuse_all,
 };
 use crate::pki::{self, AuthGate, Authority, JoinTokens};
@@ -80,13 +84,14 @@ pub(crate) struct Running {
 impl Running {
     /// Boots the node. `None` if it was told to stop while it waited to join.
     pub(crate) async fn boot(
-        options: ServerOptions,
+        mut options: ServerOptions,
         extra: ExtraOptions,
         folder: DataFolder,
         listeners: Listeners,
         supervisor: Supervisor,
         mut stop: watch::Receiver<bool>,
     ) -> Result<Option<Self>, ServerError> {
+        let new_urls = address_change::find_new_urls(&mut options, folder.path())?;
         let prepared = Box::pin(pki::prepare(&options, &extra, client_urls(&options, &listeners)));
         let authority = tokio::select! {
             biased;
@@ -134,6 +139,8 @@ impl Running {
             extra: &extra,
             folder: &folder,
             client_urls: client_urls(&options, &listeners),
+            bound_peer_urls: listeners.peer_urls(),
+            new_urls,
             client_tls,
             authority,
             is_ready: watch::Sender::new(false),
@@ -229,6 +236,9 @@ struct Startup<'a> {
     extra: &'a ExtraOptions,
     folder: &'a DataFolder,
     client_urls: Vec<String>,
+    bound_peer_urls: Vec<String>,
+    /// The peer URLs, if the node runs at the address of its move.
+    new_urls: Option<Vec<String>>,
     client_tls: Option<PortTls>,
     authority: Option<Arc<Authority>>,
     is_ready: watch::Sender<bool>,
@@ -319,6 +329,12 @@ impl Startup<'_> {
             peer_event,
             capacity,
         );
+        if let Some(urls) = self.new_urls.as_ref().filter(|_| is_restart) {
+            address_change::record_new_urls(folder, &identity, urls);
+            transport.set_moved_url(&urls[0]);
+            node.set_peer_urls(urls.clone());
+        }
+        let listed_url = transport.own_url();
         for member in origin.known.iter().filter(|m| m.id != identity.node) {
             transport.learn(member.id, member.peer_urls.first().map_or("", String::as_str));
         }
@@ -364,6 +380,7 @@ impl Startup<'_> {
             directories.run(folder.path().into(), metrics.clone(), node_loop.has_leader()),
         ));
         let peers = PeerPort { local, dialer, listener: peers };
+        self.start_address_check(&peers, &handle, &node_loop, listed_url, &metrics);
         Ok(BootedNode {
             node_loop,
             handle,
@@ -375,6 +392,40 @@ impl Startup<'_> {
             peers,
             gate,
         })
+    }
+
+    fn start_address_check(
+        &self,
+        peers: &PeerPort,
+        node: &NodeHandle,
+        node_loop: &NodeLoop,
+        listed: watch::Receiver<String>,
+        metrics: &Metrics,
+    ) {
+        let is_wildcard = |url: &String| {
+            host_and_port(url).parse::<SocketAddr>().is_ok_and(|bound| bound.ip().is_unspecified())
+        };
+        // `--initial-cluster` may be outdated, so it counts only if the sockets do not name a host.
+        let forwarded = match self.bound_peer_urls.iter().any(is_wildcard) {
+            true => self.options.advertised_peer_urls(),
+            false => self.options.advertise_peer.clone(),
+        };
+        let PeerPort { local, dialer, listener } = peers.clone();
+        let check = AddressCheck {
+            local,
+            dialer,
+            listener,
+            node: node.clone(),
+            has_leader: node_loop.has_leader(),
+            listed,
+            bound: self.bound_peer_urls.clone(),
+            forwarded,
+            is_unknown: Gauge::default(),
+        };
+        let help = "1 if this node's address in the member list does not lead to it";
+        metrics
+            .with(|all| all.register("synod_peer_address_unknown", help, check.is_unknown.clone()));
+        tokio::spawn(essential("peer-address", check.run()));
     }
 
     fn start_protocols(

@@ -1,4 +1,5 @@
-//! `synod members list|add|promote`. Those that move partitions are in `partitions/members.rs`.
+//! `synod members list|add|promote`. Those that move partitions are in `partitions/members.rs`, and
+//! `move` is in `member_move.rs`.
 
 use std::io::{IsTerminal, Write};
 
@@ -9,7 +10,7 @@ use synod::client::Member;
 use synod_base::address;
 
 use super::connect::{Cluster, block_on};
-use super::{Outcome, output, parse, partitions};
+use super::{Outcome, member_move, output, parse, partitions};
 
 /// Manage cluster members
 #[derive(Args, Debug)]
@@ -49,6 +50,7 @@ enum Change {
     Remove(partitions::Remove),
     Place(partitions::Place),
     Drain(partitions::Drain),
+    Move(member_move::Move),
     /// Promote a learner to a voting member
     #[command(after_help = "Example:\n  synod members promote 8e9e05c52164694d")]
     Promote {
@@ -83,6 +85,7 @@ impl MemberCommand {
                 Change::Remove(command) => command.run().await?,
                 Change::Place(command) => return command.run().await,
                 Change::Drain(command) => return command.run().await,
+                Change::Move(command) => return command.run().await,
                 Change::Promote { id, cluster } => cluster.connect()?.member_promote(id).await?.1,
             };
             sort_for_terminal(&mut members);

@@ -44,6 +44,7 @@ mod key_service;
 mod lease;
 mod lock;
 mod member;
+mod member_move;
 mod mesh;
 mod minio;
 mod moving;

@@ -32,7 +32,7 @@ pub struct Recover {
     /// Start the partitions that no survivor has empty, instead of refusing
     #[arg(long)]
     discard_missing: bool,
-    /// Peer addresses to advertise [default: those of the member's first start]
+    /// Peer addresses to advertise [default: those of the member's first start or last move]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     initial_advertise_peer_urls: Vec<String>,
 }

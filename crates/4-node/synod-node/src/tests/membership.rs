@@ -388,3 +388,17 @@ fn a_removal_is_not_shown_where_the_engine_breaks_before_it_remembers_it() {
     world.write(breaks, "k", "v");
     assert!(!world.is_up(gone));
 }
+
+#[test]
+fn members_that_have_swapped_their_addresses_update_the_member_list() {
+    let mut world = World::new(3);
+    let urls = |world: &World, at: u64| {
+        Vec::from_iter(world.node(NodeId(at)).members().into_iter().map(|member| member.peer_urls))
+    };
+    let mut swapped = urls(&world, 1);
+    swapped.rotate_left(1);
+    for (id, peer_urls) in (1..).zip(&swapped) {
+        world.node_mut(NodeId(id)).set_peer_urls(peer_urls.clone());
+    }
+    world.until("the new addresses", |world| (1..=3).all(|at| urls(world, at) == swapped));
+}

@@ -76,7 +76,10 @@ impl Node {
         self.voters.next_check = now + CHECK_INTERVAL;
         self.voters.offers.retain(|_, expires_at| now < *expires_at);
         self.observe_members(now);
-        if self.voters.offers.is_empty() && self.state.applied.demoted.is_empty() {
+        let has_automatic =
+            !self.voters.offers.is_empty() || !self.state.applied.demoted.is_empty();
+        // Three voters that an operator has chosen cannot be improved by a demotion.
+        if !has_automatic && self.state.applied.membership.voters.len() <= 3 {
             return;
         }
         let (zones, members) = (self.zones(), self.state.applied.members.values());

@@ -20,7 +20,9 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
             Err(reason) => found.push(down(node, reason, has_leader)),
             Ok(pages @ [_, scrape]) => {
                 let name = name(node);
-                if has_leader && !node.has_leader() {
+                if let Some(finding) = wrong_address(node, scrape) {
+                    found.push(finding);
+                } else if has_leader && !node.has_leader() {
                     let what = format!("{name} is running but cannot reach the leader.");
                     found.push(problem(what, PEER_PORTS_ADVICE));
                 } else if let Some([earlier, _]) = leader {
@@ -58,6 +60,25 @@ fn several_leaders(nodes: &[NodeDiagnostics]) -> Option<Finding> {
     let advice = "If one was started on an empty data directory, it has founded a second cluster. Stop \
                   it, save what clients have written to it, and replace it as a member of the first.";
     (names.len() > 1).then(|| problem(what, advice))
+}
+
+fn wrong_address(node: &NodeDiagnostics, scrape: &Scrape) -> Option<Finding> {
+    let name = name(node);
+    if scrape.is_set("synod_data_directory_superseded") {
+        return Some(problem(
+            format!(
+                "The node at {} is an outdated copy of {name}, which has moved.",
+                node.endpoint
+            ),
+            "The members reject it. Stop it, and do not start it again.",
+        ));
+    }
+    let listed = node.member.as_ref().and_then(|member| member.peer_urls.first());
+    let listed = listed.map_or("another one", String::as_str);
+    let what = format!("{name} is not known at its address: the members dial {listed}.");
+    let advice = "If it has moved, stop it, run `synod members move`, and start it again. Otherwise check \
+                  --listen-peer, and what lies between that address and the node.";
+    scrape.is_set("synod_peer_address_unknown").then(|| problem(what, advice))
 }
 
 fn damage(name: &str, scrape: &Scrape) -> Vec<Finding> {

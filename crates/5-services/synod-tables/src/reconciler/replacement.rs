@@ -18,6 +18,7 @@ use crate::catalog::SiteChange;
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::router::Router;
+use crate::table::Table;
 
 /// Followed by a member's name, the key marks that it was drained automatically. The value is its ID.
 pub const REPLACED_PREFIX: &str = "synod/replaced/";
@@ -51,12 +52,19 @@ fn can_replace(member: &Member, overview: &Overview) -> bool {
     }
     let has_space = |node| overview.survey(node).is_some_and(|own| !own.is_full);
     let usable = hosts.iter().filter(|host| has_space(host.id)).count();
-    let mut own = overview.catalog.claims();
-    own.retain(|claim| claim.nodes.contains(&member.id));
+    let held = overview.catalog.tables.iter().flat_map(|table| {
+        let partitions = table.all_partitions().filter(|one| one.nodes.contains(&member.id));
+        partitions.map(move |partition| (table, partition))
+    });
+    let held = Vec::from_iter(held);
     let statuses = overview.group_statuses();
     let serves = |group| statuses.get(&group).is_some_and(|status| overview.can_serve(status));
-    own.iter().any(|claim| serves(claim.group))
-        && own.iter().all(|claim| claim.nodes.len() <= usable)
+    // Synod's own tables ask for five replicas, which would rule out any replacement in up to five nodes.
+    let may_shrink = |table: &Table| table.is_system() && usable >= 3;
+    held.iter().any(|(_, partition)| serves(partition.group))
+        && held
+            .iter()
+            .all(|(table, partition)| partition.nodes.len() <= usable || may_shrink(table))
 }
 
 impl Router {
@@ -124,6 +132,7 @@ const MAX_REPLACED_AT_ONCE: usize = 64;
 
 #[cfg(test)]
 mod tests {
+    use synod_base::secret_tables::S3_KEYS;
     use synod_request::groups::{HostReport, ReplicaReport};
 
     use super::*;
@@ -186,6 +195,16 @@ mod tests {
         let settings = Settings { replicas: 1, ..Scheme::Hash(8).into() };
         overview.catalog.create("scratch", settings, &overview.members).unwrap();
         assert_eq!([0, 900].map(|at| replaced(&mut down, at, &overview)), [None, Some(1)]);
+    }
+
+    #[test]
+    fn a_system_table_on_all_members_does_not_hold_up_the_replacement() {
+        for (size, expected) in [(3, None), (4, Some(1)), (5, Some(1))] {
+            let (mut down, mut overview) = (DownMembers::default(), cluster(size, 3));
+            let settings = Settings { replicas: 5, ..Settings::default() };
+            overview.catalog.create(S3_KEYS, settings, &overview.members).unwrap();
+            assert_eq!([0, 900].map(|at| replaced(&mut down, at, &overview)), [None, expected]);
+        }
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(crate) struct Identity {
     pub(crate) cluster_token: String,
     pub(crate) node: NodeId,
     pub(crate) name: String,
-    /// Where its peers reach it, as told at its first start.
+    /// Where its peers reach it, as told at its first start, or at the first after a move.
     pub(crate) peer_urls: Vec<String>,
     /// How far the first start came.
     pub(crate) stage: Stage,

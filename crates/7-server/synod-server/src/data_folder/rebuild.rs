@@ -56,7 +56,7 @@ impl Rebuild {
         folder.join(self.file_name()).exists()
     }
 
-    pub(super) fn is_any_pending(folder: &Path) -> bool {
+    pub(crate) fn is_any_pending(folder: &Path) -> bool {
         Rebuild::Repair.is_pending(folder) || Rebuild::Recovery.is_pending(folder)
     }
 

@@ -140,8 +140,8 @@ fn survives_any_damage<T: Mirrored + PartialEq + std::fmt::Debug>(older: &T, cur
 #[test]
 fn the_identity_and_the_directory_ids_survive_any_damage_to_one_file() {
     survives_any_damage(&identity(Stage::Starting), &identity(Stage::Started));
-    let older = DirectoryIds { own: DirectoryId(7), peers: [].into() };
-    let current = DirectoryIds { peers: [(NodeId(2), DirectoryId(8))].into(), ..older };
+    let older = DirectoryIds { own: DirectoryId(7), ..DirectoryIds::generate() };
+    let current = DirectoryIds { peers: [(NodeId(2), DirectoryId(8))].into(), ..older.clone() };
     survives_any_damage(&older, &current);
 }
 

@@ -56,7 +56,7 @@ pub(super) fn replace(wal: &Path, label: Option<&str>) -> Result<(), FolderError
 
 fn own_label(data: &Path, identity: &Identity) -> Result<Option<String>, FolderError> {
     let ids = DirectoryIds::load(data)?;
-    Ok(ids.map(|ids| format!("{}{:016x}", member_prefix(identity), ids.own.0)))
+    Ok(ids.map(|ids| format!("{}{:016x}", member_prefix(identity), ids.first().0)))
 }
 
 fn member_prefix(identity: &Identity) -> String {

@@ -11,6 +11,9 @@
 //!
 //! A member that joins starts with the IDs that its cluster knows. Before it dials a peer whose ID it lacks,
 //! it compares them with that peer's, which may be a survivor of an earlier cluster.
+//!
+//! A move gives a directory a new ID, and its hellos list the former ones. A peer that has recorded one of
+//! those takes the new ID instead, and from then on rejects the copies that were left behind.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -44,6 +47,10 @@ struct State {
     pending: BTreeMap<NodeId, DirectoryId>,
     /// Members that have lost their data, and when a handshake last showed it.
     lost: BTreeMap<NodeId, (Instant, LogLimit)>,
+    /// `recorded` has a peer's move that the file lacks.
+    has_unstored_move: bool,
+    /// Set once a peer has said that this member has moved with another copy of its directory.
+    superseded: Option<LogLimit>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -89,9 +96,12 @@ impl Directories {
 
     /// What to send in a hello to this peer.
     pub(super) fn expected(&self, peer: NodeId) -> Option<ExpectedDirectories> {
-        let state = self.state();
-        let recorded = state.recorded.as_ref()?;
-        Some(ExpectedDirectories { from: recorded.own, to: recorded.peers.get(&peer).copied() })
+        Some(ExpectedDirectories::new(self.state().recorded.as_ref()?, peer))
+    }
+
+    /// The address that this node's last move has given for the member with this name.
+    pub(super) fn moved_address(&self, name: &str) -> Option<String> {
+        self.state().recorded.as_ref()?.addresses.get(name).cloned()
     }
 
     /// The recorded IDs, with that of this node, `own`.
@@ -144,13 +154,26 @@ impl Directories {
         &self,
         from: NodeId,
         to: NodeId,
-        expected: ExpectedDirectories,
+        expected: &ExpectedDirectories,
     ) -> Result<(), HelloRefusal> {
-        let mut state = self.state();
-        let Some(recorded) = &state.recorded else { return Ok(()) };
+        let mut guard = self.state();
+        let state = &mut *guard;
+        let Some(recorded) = &mut state.recorded else { return Ok(()) };
+        let is_superseded = |id| recorded.superseded.contains(id);
         let lost = match recorded.peers.get(&from) {
-            _ if expected.to.is_some_and(|id| id != recorded.own) => to,
-            Some(id) if *id == expected.from => return Ok(()),
+            _ if expected.to.is_some_and(|id| !recorded.has_had(id)) => to,
+            Some(id) if *id == expected.from || expected.former.contains(id) => {
+                if !expected.former.iter().all(is_superseded) {
+                    recorded.peers.insert(from, expected.from);
+                    recorded.superseded.extend(&expected.former);
+                    state.has_unstored_move = true;
+                    self.changed.notify_one();
+                }
+                return Ok(());
+            }
+            Some(_) if expected.former.iter().chain([&expected.from]).any(is_superseded) => {
+                return Err(HelloRefusal::Superseded);
+            }
             Some(_) => from,
             None => {
                 if recorded.peers.len() + state.pending.len() < MAX_PEERS {
@@ -160,7 +183,7 @@ impl Directories {
                 return Ok(());
             }
         };
-        drop(state);
+        drop(guard);
         self.report_lost(lost);
         Err(HelloRefusal::LostData(lost))
     }
@@ -182,7 +205,18 @@ impl Directories {
         self.changed.notify_one();
     }
 
-    /// Records the IDs of new peers and updates the metric. Never returns.
+    /// A peer has rejected this node's directory as a copy from before a move.
+    pub(super) fn report_superseded(&self) {
+        if self.state().superseded.get_or_insert_with(LogLimit::new).pass().is_some() {
+            tracing::error!(
+                "this member has moved to another address with another copy of this data directory, \
+                 so the members reject this node. Stop it, and do not start it again"
+            );
+        }
+        self.changed.notify_one();
+    }
+
+    /// Records the IDs of new peers and updates the metrics. Never returns.
     pub(crate) async fn run(
         self: Arc<Self>,
         folder: PathBuf,
@@ -192,8 +226,14 @@ impl Directories {
         let gauges = Family::<[(&str, String); 1], Gauge>::default();
         let help = "1 for each member that runs under its old ID after losing its data directory";
         metrics.with(|registry| registry.register("synod_member_lost_data", help, gauges.clone()));
+        let is_superseded: Gauge = Gauge::default();
+        let help = "1 if this node's member has moved with another copy of its data directory";
+        metrics.with(|all| {
+            all.register("synod_data_directory_superseded", help, is_superseded.clone())
+        });
         let status = LoopStatus::new("peer-directories");
         loop {
+            is_superseded.set(self.state().superseded.is_some().into());
             self.state().lost.retain(|member, (seen, _)| {
                 let label = [("member", member.to_string())];
                 let is_recent = seen.elapsed() < REPORT_FOR;
@@ -205,9 +245,12 @@ impl Directories {
                 is_recent
             });
             let is_led = *has_leader.borrow_and_update();
-            if is_led {
+            let has_move = std::mem::take(&mut self.state().has_unstored_move);
+            if is_led || has_move {
                 let _attempt = status.attempt();
-                status.record(self.record_pending(&folder).await);
+                if status.record(self.record(&folder, is_led, has_move).await).is_none() {
+                    self.state().has_unstored_move |= has_move;
+                }
             }
             tokio::select! {
                 () = self.changed.notified() => {}
@@ -217,21 +260,22 @@ impl Directories {
         }
     }
 
-    async fn record_pending(&self, folder: &Path) -> Result<(), RecordError> {
-        let ids = {
+    async fn record(&self, folder: &Path, is_led: bool, has_move: bool) -> Result<(), RecordError> {
+        let (ids, new) = {
             let State { recorded, pending, .. } = &*self.state();
-            let Some(mut ids) = recorded.clone().filter(|_| !pending.is_empty()) else {
+            let new = if is_led { pending.clone() } else { BTreeMap::new() };
+            let Some(mut ids) = recorded.clone().filter(|_| has_move || !new.is_empty()) else {
                 return Ok(());
             };
-            ids.peers.extend(pending);
-            ids
+            ids.peers.extend(&new);
+            (ids, new)
         };
         let folder = folder.to_owned();
-        let stored = tokio::task::spawn_blocking(move || ids.store(&folder).map(|()| ids)).await;
-        let ids = stored??;
+        tokio::task::spawn_blocking(move || ids.store(&folder)).await??;
+        // A handshake may have changed the recorded IDs during the write.
         let mut state = self.state();
-        state.pending.retain(|peer, _| !ids.peers.contains_key(peer));
-        state.recorded = Some(ids);
+        state.pending.retain(|peer, _| !new.contains_key(peer));
+        state.recorded.iter_mut().for_each(|ids| ids.peers.extend(&new));
         Ok(())
     }
 
@@ -274,11 +318,35 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let new = Directories::open(folder.path(), true, BTreeMap::new()).unwrap();
         new.on_format_stored(FormatVersion::V5);
-        let hello = ExpectedDirectories { from: DirectoryId(21), to: None };
-        new.check(NodeId(2), NodeId(3), hello).unwrap();
+        let hello = ExpectedDirectories { from: DirectoryId(21), to: None, former: Vec::new() };
+        new.check(NodeId(2), NodeId(3), &hello).unwrap();
         assert!(new.needs_comparison(NodeId(1)) && !new.needs_comparison(NodeId(2)));
         assert!(new.compare(NodeId(3), &ids(&[(1, 10), (2, 20)])).is_err());
         assert!(new.compare(NodeId(3), &ids(&[(1, 10), (2, 21)])).is_ok());
         assert!(new.compare(NodeId(3), &ids(&[(2, 22)])).is_ok());
+    }
+
+    #[tokio::test]
+    async fn after_a_move_a_peer_rejects_every_other_copy_even_when_it_has_restarted() {
+        let folder = tempfile::tempdir().unwrap();
+        let original = DirectoryIds::generate();
+        let (mut moved, mut other_copy) = (original.clone(), original.clone());
+        other_copy.renew();
+        // The peer was down during the first move.
+        moved.renew();
+        moved.renew();
+        let check = |peer: &Directories, ids: &DirectoryIds| {
+            peer.check(NodeId(2), NodeId(1), &ExpectedDirectories::new(ids, NodeId(1)))
+        };
+        let peer =
+            Directories::open(folder.path(), true, [(NodeId(2), original.own)].into()).unwrap();
+        assert_eq!([check(&peer, &original), check(&peer, &moved)], [Ok(()), Ok(())]);
+        peer.record(folder.path(), false, true).await.unwrap();
+        let peer = Directories::open(folder.path(), false, BTreeMap::new()).unwrap();
+        for copy in [&original, &other_copy] {
+            assert_eq!(check(&peer, copy), Err(HelloRefusal::Superseded));
+        }
+        assert_eq!(check(&peer, &DirectoryIds::generate()), Err(HelloRefusal::LostData(NodeId(2))));
+        assert_eq!(check(&peer, &moved), Ok(()));
     }
 }

@@ -7,7 +7,7 @@ use synod_base::{ClusterId, DecodeError, Decoder, Encoder, FormatVersion, NodeId
 use synod_node::Member;
 use thiserror::Error;
 
-use crate::data_folder::DirectoryId;
+use crate::data_folder::{DirectoryId, DirectoryIds};
 
 /// A node as its peer connections present it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,11 +28,13 @@ pub(crate) enum Topic {
 }
 
 /// The data directories that the sender of a hello expects at both ends (`directories.rs`).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ExpectedDirectories {
     pub(super) from: DirectoryId,
     /// `None` until the sender has recorded it.
     pub(super) to: Option<DirectoryId>,
+    /// The IDs of the sender's directory before its moves, which need format 6.
+    pub(super) former: Vec<DirectoryId>,
 }
 
 /// The first message of the dialing node.
@@ -132,6 +134,9 @@ pub(super) enum HelloRefusal {
     /// The response to `Hello::Replace`, `Hello::Add` or `Hello::Join`, with the reason.
     #[error("{0}")]
     MembersUnchanged(String),
+    /// The sender's directory is a copy from before a move. Needs format 6.
+    #[error("the member has moved, with another copy of this data directory")]
+    Superseded,
 }
 
 impl JoinAnswer {
@@ -314,15 +319,29 @@ impl Hello {
 }
 
 impl ExpectedDirectories {
+    pub(super) fn new(ids: &DirectoryIds, peer: NodeId) -> Self {
+        let (to, former) = (ids.peers.get(&peer).copied(), ids.former.clone());
+        ExpectedDirectories { from: ids.own, to, former }
+    }
+
     fn encode(&self, out: &mut Encoder) {
         out.u64(self.from.0).u64(self.to.map_or(0, |id| id.0));
+        for id in &self.former {
+            out.u64(id.0);
+        }
     }
 
     fn decode(input: &mut Decoder) -> Result<Self, DecodeError> {
         let what = "directory ID";
-        let mut next = || input.u64(what).map(|id| (id != 0).then_some(DirectoryId(id)));
-        let from = next()?.ok_or(DecodeError::Invalid { what, value: 0 })?;
-        Ok(ExpectedDirectories { from, to: next()? })
+        let next =
+            |input: &mut Decoder| input.u64(what).map(|id| (id != 0).then_some(DirectoryId(id)));
+        let required =
+            |input: &mut Decoder| next(input)?.ok_or(DecodeError::Invalid { what, value: 0 });
+        let (from, to, mut former) = (required(input)?, next(input)?, Vec::new());
+        while input.remaining() > 0 {
+            former.push(required(input)?);
+        }
+        Ok(ExpectedDirectories { from, to, former })
     }
 }
 
@@ -349,6 +368,7 @@ impl HelloAnswer {
             HelloAnswer::Refused(HelloRefusal::Starting) => out.u8(7),
             HelloAnswer::Refused(HelloRefusal::LostData(member)) => out.u8(8).u64(member.0),
             HelloAnswer::Refused(HelloRefusal::MembersUnchanged(why)) => out.u8(9).str(why),
+            HelloAnswer::Refused(HelloRefusal::Superseded) => out.u8(10),
         };
         out.into_bytes()
     }
@@ -384,6 +404,7 @@ impl HelloAnswer {
             7 => HelloAnswer::Refused(HelloRefusal::Starting),
             8 => HelloAnswer::Refused(HelloRefusal::LostData(NodeId(input.u64("member")?))),
             9 => HelloAnswer::Refused(HelloRefusal::MembersUnchanged(input.str("reason")?)),
+            10 => HelloAnswer::Refused(HelloRefusal::Superseded),
             v => return Err(DecodeError::Invalid { what: "answer kind", value: u64::from(v) }),
         };
         input.finish()?;
@@ -435,8 +456,10 @@ mod tests {
             peer_url: "http://h:1".into(),
             directories,
         };
-        let expecting = |to| peer(Some(ExpectedDirectories { from: DirectoryId(4), to }));
-        for mut hello in [peer(None), expecting(None), expecting(Some(DirectoryId(5))), JOIN] {
+        let expecting =
+            |to, former| peer(Some(ExpectedDirectories { from: DirectoryId(4), to, former }));
+        let moved = expecting(Some(DirectoryId(5)), vec![DirectoryId(6), DirectoryId(7)]);
+        for mut hello in [peer(None), expecting(None, Vec::new()), moved, JOIN] {
             assert_eq!(Hello::decode(hello.encode()), Ok(hello.clone()));
             while hello.downgrade() {
                 assert_eq!(Hello::decode(hello.encode()), Ok(hello.clone()));
@@ -458,6 +481,7 @@ mod tests {
             HelloAnswer::Refused(HelloRefusal::TooMany),
             HelloAnswer::Refused(HelloRefusal::Starting),
             HelloAnswer::Refused(HelloRefusal::LostData(NodeId(4))),
+            HelloAnswer::Refused(HelloRefusal::Superseded),
         ] {
             assert_eq!(HelloAnswer::decode(answer.encode()), Ok(answer));
         }

@@ -1,6 +1,7 @@
 //! The peer port: accepts connections, runs the handshake, and reads frames until an error or the end.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -95,6 +96,9 @@ struct Shared {
     join_tokens: OnceLock<JoinTokens>,
     warnings: Mutex<LogLimit>,
     hello_timeout: Duration,
+    /// Random. A hello from this sender is this process's own (`own_address.rs`).
+    own_probe_sender: NodeId,
+    has_own_probe: AtomicBool,
 }
 
 /// What follows a hello.
@@ -139,6 +143,8 @@ impl Listener {
                 join_tokens: OnceLock::new(),
                 warnings: Mutex::new(LogLimit::new()),
                 hello_timeout,
+                own_probe_sender: NodeId(fastrand::u64(1..)),
+                has_own_probe: AtomicBool::new(false),
             }),
         }
     }
@@ -161,6 +167,16 @@ impl Listener {
     /// Lets it answer probes.
     pub(crate) fn set_health(&self, health: NodeHealth) {
         self.shared.health.get_or_init(|| health);
+    }
+
+    /// The sender with which this process dials itself.
+    pub(super) fn own_probe_sender(&self) -> NodeId {
+        self.shared.own_probe_sender
+    }
+
+    /// Whether a hello from that sender has arrived since the last call.
+    pub(super) fn take_own_probe(&self) -> bool {
+        self.shared.has_own_probe.swap(false, Ordering::SeqCst)
     }
 
     /// The gossip state of a topic, which bypasses the node.
@@ -298,9 +314,9 @@ impl Shared {
             hello.check(&self.local)?;
             if let Hello::Peer { from, to, directories: Some(expected), .. }
             | Hello::Reads { from, to, directories: Some(expected), .. }
-            | Hello::Transfer { from, to, directories: Some(expected), .. } = hello
+            | Hello::Transfer { from, to, directories: Some(expected), .. } = &hello
             {
-                self.directories.check(from, to, expected)?;
+                self.directories.check(*from, *to, expected)?;
             }
             Ok(hello)
         });
@@ -353,7 +369,8 @@ impl Shared {
                 }
                 Ok(Session::Done)
             }
-            Ok(Hello::Gossip { topic, .. }) => {
+            Ok(Hello::Gossip { topic, from, .. }) => {
+                self.has_own_probe.fetch_or(from == self.own_probe_sender, Ordering::SeqCst);
                 answer(reader, &HelloAnswer::Welcome).await?;
                 Ok(Session::Gossip(topic))
             }
@@ -431,6 +448,9 @@ pub(super) fn describe(refusal: &HelloRefusal) -> &'static str {
         HelloRefusal::Starting => "this node is starting for the first time",
         HelloRefusal::LostData(_) => "the sender or this node has lost its data directory",
         HelloRefusal::MembersUnchanged(_) => "the sender cannot be replaced or added now",
+        HelloRefusal::Superseded => {
+            "the sender runs on an outdated copy of a member that has moved"
+        }
     }
 }
 

@@ -59,11 +59,10 @@ async fn check_directory(
         Err(DialError::Refused(HelloRefusal::Malformed)) => return Ok(()),
         other => return other,
     };
-    let known = ids.peers.get(&to).copied();
-    if known.is_none() && !ids.peers.is_empty() {
+    if !ids.peers.contains_key(&to) && !ids.peers.is_empty() {
         return Err(DialError::UnknownDirectory);
     }
-    let directories = Some(ExpectedDirectories { from: ids.own, to: known });
+    let directories = Some(ExpectedDirectories::new(ids, to));
     ask(dialer, url, &Hello::Transfer { cluster, from, to, directories }).await
 }
 

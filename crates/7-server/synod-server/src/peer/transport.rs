@@ -28,6 +28,8 @@ pub(crate) struct Transport {
     /// Links with frames queued since the last flush.
     queued: Vec<Arc<Link>>,
     pub(super) read_links: Arc<ReadLinks>,
+    /// The node runs at the address of its move, whatever the member table says.
+    has_moved: bool,
 }
 
 #[derive(Debug)]
@@ -63,7 +65,19 @@ impl Transport {
             peers: BTreeMap::new(),
             queued: Vec::new(),
             read_links: Arc::default(),
+            has_moved: false,
         }
+    }
+
+    /// From now on, hellos name this URL instead of the one in the member table.
+    pub(crate) fn set_moved_url(&mut self, url: &str) {
+        self.has_moved = true;
+        self.origin.own_url.send_replace(url.into());
+    }
+
+    /// The URL that hellos name.
+    pub(crate) fn own_url(&self) -> watch::Receiver<String> {
+        self.origin.own_url.subscribe()
     }
 
     /// Follows the member table: new voters are dialled, and connected peers are told where this node has
@@ -73,10 +87,12 @@ impl Transport {
         for member in members {
             let Some(url) = member.peer_urls.first() else { continue };
             if member.id != self.origin.local.node {
+                let expected = self.origin.directories.moved_address(&member.name);
                 let peer = self.add(member.id, url);
+                peer.main.link.route.set_expected(expected.as_deref());
                 peer.is_member = true;
                 peer.main.link.keep_open(!member.is_learner);
-            } else if *url != *self.origin.own_url.borrow() {
+            } else if !self.has_moved && *url != *self.origin.own_url.borrow() {
                 self.origin.own_url.send_replace(url.clone());
             }
         }

@@ -19,6 +19,6 @@ pub(crate) use authority::Authority;
 pub(crate) use directory::NAME as DIRECTORY;
 pub(crate) use error::PkiError;
 pub(crate) use join_tokens::{JoinToken, JoinTokens};
-pub(crate) use options::{configure, is_secure, port_name, requires_certificate};
+pub(crate) use options::{configure, is_secure, port_name, requires_certificate, stored_peer_tls};
 pub(crate) use root_user::{AuthGate, enable_authentication};
 pub(crate) use startup::prepare;

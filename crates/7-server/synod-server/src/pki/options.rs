@@ -1,10 +1,12 @@
 //! What `--secure` means for a node's other options, and which ports require client certificates.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use synod_base::address::{self, Scheme, host_and_port};
-use synod_net::tls::{IdentityFiles, TlsOptions};
+use synod_client::tls::Tls;
+use synod_net::tls::{IdentityFiles, TlsError, TlsOptions, client_tls};
 use synod_protocol::{Protocol, Settings};
 
 use super::authority::MAX_LIFETIME;
@@ -38,6 +40,14 @@ pub(crate) fn requires_certificate(options: &ServerOptions, given: &Settings, po
 pub(crate) fn port_name(protocol: &Protocol) -> Option<&'static str> {
     let listener = protocol.listeners.iter().find(|listener| listener.uses_client_tls())?;
     Some(listener.listen.name.trim_start_matches("listen-"))
+}
+
+/// What a stopped node with `--secure` would dial its peers with. `None` for other nodes.
+pub(crate) fn stored_peer_tls(data: &Path) -> Result<Option<Tls>, TlsError> {
+    let files = Directory::of(data);
+    let (pem, ca) = (files.path(directory::PEER), files.path(directory::PEER_CA));
+    let identity = pem.exists().then(|| IdentityFiles { certificate: pem.clone(), key: pem });
+    identity.map(|identity| client_tls(Some(ca), Some(identity))).transpose()
 }
 
 /// Call it after all other settings are applied. It touches no file.

@@ -8,6 +8,7 @@ mod released;
 mod space;
 mod tables;
 mod work;
+mod zones;
 
 use std::io::{self, Write};
 use std::time::Duration;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use synod::alerts::doctor::{Diagnostics, Finding};
 use synod_client::Consistency;
-use synod_tables::{GroupId, Overview, Partition, QuarantinedReplica, Table, Tables};
+use synod_tables::{GroupId, Overview, QuarantinedReplica, Table, Tables};
 
-use super::within;
+use super::{within, zones};
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::partitions::{has_tables, listed, matching_partitions, partitions_of, voters};
@@ -30,9 +30,11 @@ pub(super) async fn examine(
     let overview = if has_tables { all.record_error("tables", overview) } else { overview.ok() };
     let Some(mut overview) = overview else { return Ok(Vec::new()) };
     let (unlisted, of_deleted) = (unlisted_groups(&overview), unavailable_deleted(&overview));
+    let of_zones = zones::findings(&overview);
     overview.catalog.tables.retain(|table| !table.is_deleted());
     let mut findings = findings(&overview);
     findings.extend(of_deleted);
+    findings.extend(of_zones);
     // An older version does not know this request, and quarantines nothing.
     let quarantined = within(cluster.timeout, remote.quarantined()).await.unwrap_or_default();
     findings.extend(quarantined.iter().map(quarantine));
@@ -96,42 +98,25 @@ fn unreplicated(overview: &Overview) -> Option<Finding> {
     })
 }
 
-/// Kafka's users expect a second replica to cover the loss of a node, and a second rack that of a rack.
-fn weaker_than_their_factor(overview: &Overview) -> Vec<Finding> {
-    let hosts = overview.catalog.hosts(&overview.members);
-    let zones = BTreeSet::from_iter(hosts.iter().map(|host| &host.zone));
-    let needs_one_zone = |own: &Partition| {
-        let hosts = hosts.iter().filter(|host| own.nodes.contains(&host.id));
-        let counts = zones.iter().map(|zone| hosts.clone().filter(|h| h.zone == **zone).count());
-        zones.len() > 1 && 2 * counts.max().unwrap_or(0) >= own.nodes.len()
-    };
-    let (mut short, mut in_one_zone) = (Vec::new(), Vec::new());
-    for table in &overview.catalog.tables {
-        let is_topic = table.topic_name().is_some();
-        for (index, own) in table.partitions.iter().enumerate() {
-            let list = match own.nodes.len() {
-                2.. if is_topic && table.wanted_replicas(own) > hosts.len() => &mut short,
-                2.. if needs_one_zone(own) => &mut in_one_zone,
-                _ => continue,
-            };
-            list.push(format!("{}/{index}", table.name));
+/// Kafka's users expect a second replica to cover the loss of a node.
+fn weaker_than_their_factor(overview: &Overview) -> Option<Finding> {
+    let host_count = overview.catalog.hosts(&overview.members).len();
+    let mut short = Vec::new();
+    for table in overview.catalog.tables.iter().filter(|table| table.topic_name().is_some()) {
+        for (index, partition) in table.partitions.iter().enumerate() {
+            if partition.nodes.len() > 1 && table.wanted_replicas(partition) > host_count {
+                short.push(format!("{}/{index}", table.name));
+            }
         }
     }
-    let note = |partitions: &[String], what: &str, advice: &str| {
-        (!partitions.is_empty()).then(|| Finding {
-            is_problem: false,
-            what: format!("{what} {}.", listed(partitions)),
-            advice: format!("A partition needs a majority of its replicas. {advice}"),
-        })
-    };
-    let too_small = note(
-        &short,
-        "The cluster is too small for the replication factor of",
-        "Add nodes: it takes 3 to survive one failure, 5 for two, and 7 for three.",
-    );
-    let advice = "Spread them over three zones.";
-    let zoned = note(&in_one_zone, "The loss of one zone can stop", advice);
-    too_small.into_iter().chain(zoned).collect()
+    (!short.is_empty()).then(|| Finding {
+        is_problem: false,
+        what: format!("The cluster is too small for the replication factor of {}.", listed(&short)),
+        advice:
+            "A partition needs a majority of its replicas. Add nodes: it takes 3 to survive one \
+                 failure, 5 for two, and 7 for three."
+                .into(),
+    })
 }
 
 fn unlisted_groups(overview: &Overview) -> BTreeSet<GroupId> {

@@ -51,6 +51,22 @@ impl Node {
         }
     }
 
+    /// The same member on another machine: with other ports, and without data.
+    pub fn elsewhere(&self, directory: &Path) -> Node {
+        fs::create_dir_all(directory).unwrap();
+        let mut node = Node::new(self.name.clone(), directory);
+        let is_local = |flag: &str| flag.starts_with("--listen-") || flag.starts_with("--wal-dir");
+        node.flags.extend(self.flags.iter().filter(|flag| !is_local(flag)).cloned());
+        self.address.login.iter().for_each(|login| node.address.secure(login));
+        node
+    }
+
+    pub fn set_peer(&mut self, peer: &str) {
+        self.flags.retain(|flag| !flag.starts_with("--listen-peer="));
+        self.flags.push(format!("--listen-peer={peer}"));
+        self.peer = peer.into();
+    }
+
     pub fn data(&self) -> PathBuf {
         self.volume.join("data")
     }

@@ -1,6 +1,7 @@
 //! The operator's commands under the workloads' writes: to their end, interrupted, repeated, and with a node
 //! restarted meanwhile.
 
+mod addresses;
 mod attempt;
 mod backups;
 mod changes;
@@ -11,3 +12,4 @@ mod moves;
 mod parts;
 mod recovery;
 mod snapshots;
+mod zones;

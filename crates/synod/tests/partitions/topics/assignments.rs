@@ -95,7 +95,11 @@ fn a_replication_factor_of_two_survives_the_loss_of_a_replica() {
     });
     let rack = |id| listed.iter().find(|own| own.node_id == id).unwrap().rack.clone().unwrap();
     assert_eq!(ids.map(rack), ["a", "a", "b"]);
-    run_until(&brokers, "doctor", "The loss of one zone can stop 1 partition (topic:t/0).");
+    run_until(
+        &brokers,
+        "doctor",
+        "zone a would stop the coordination group and 1 partition (topic:t/0).",
+    );
 
     // The listed replicas are in different zones, so n3 has one.
     brokers.cluster.nodes[2].kill();

@@ -1,4 +1,5 @@
 //! In a third of the seeds, the leader chooses three voters itself, and replaces them during the faults.
+//! In all seeds it follows the zones, which the workloads with partitions change.
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ impl Run {
             host.voter_policy.is_automatic = is_automatic;
             host.voter_policy.max_voters = MAX_VOTERS;
             host.voter_policy.replace_after = Duration::from_secs(1);
+            host.voter_policy.decode_zones = synod_tables::decode_zones;
         }
     }
 

@@ -5,5 +5,7 @@ mod report;
 mod setup;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod zone_tests;
 
 pub use report::report;

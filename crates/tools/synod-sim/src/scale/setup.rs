@@ -83,7 +83,7 @@ impl Cluster {
         }
     }
 
-    fn add_learner(&mut self, number: u64) -> NodeId {
+    pub(super) fn add_learner(&mut self, number: u64) -> NodeId {
         let node = self.endpoint(FIRST).node;
         let add = Request::MemberAdd { peer_urls: vec![peer_url(number)], learner: true };
         match self.finish(async move { node.request(add).await }) {
@@ -96,7 +96,7 @@ impl Cluster {
 pub(super) type Zones = [Vec<NodeId>; 3];
 
 /// With the settings of `synod server --auto-join`.
-fn new_host(id: NodeId, seed: u64, start: Start) -> Host {
+pub(super) fn new_host(id: NodeId, seed: u64, start: Start) -> Host {
     let log_bytes = LogRetention::default().compact_above_bytes;
     let mut host = Host::new(id, seed, Clock::new(0, 0), start, log_bytes);
     host.tuning = Tuning::ALL;

@@ -88,7 +88,7 @@ impl Survivor {
     /// Clusters with the same configuration share their ID, but their members have other directories.
     fn knows_another_directory_of(&self, other: &Survivor) -> bool {
         let recorded = self.ids.as_ref().and_then(|ids| ids.peers.get(&other.identity.node));
-        recorded.zip(other.ids.as_ref()).is_some_and(|(recorded, ids)| *recorded != ids.own)
+        recorded.zip(other.ids.as_ref()).is_some_and(|(recorded, ids)| !ids.has_had(*recorded))
     }
 }
 

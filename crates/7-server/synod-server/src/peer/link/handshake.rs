@@ -78,8 +78,10 @@ impl Route {
         match exchange(&mut stream, &hello).await? {
             HelloAnswer::Welcome => Ok(stream),
             HelloAnswer::Refused(refusal) => {
-                if let HelloRefusal::LostData(member) = refusal {
-                    self.origin.directories.report_lost(member);
+                match refusal {
+                    HelloRefusal::LostData(member) => self.origin.directories.report_lost(member),
+                    HelloRefusal::Superseded => self.origin.directories.report_superseded(),
+                    _ => {}
                 }
                 Err(DialError::Refused(refusal))
             }

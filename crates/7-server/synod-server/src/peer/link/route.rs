@@ -2,6 +2,10 @@
 //!
 //! Both the member table and the peer's hello give its address. Either can be stale, so failed attempts
 //! alternate between them.
+//!
+//! If both ends have moved, neither would hear from the other. So a failed attempt is followed by a hello at
+//! the address that `synod members move` has given for the peer, which then dials back. That connection carries
+//! no frames, because a copy of the peer that was never moved could be listening there.
 
 use std::sync::{Arc, Mutex};
 
@@ -34,15 +38,19 @@ pub(in crate::peer) struct Route {
 #[derive(Debug)]
 struct Addresses {
     listed: PeerAddress,
-    /// Where the peer said it is, if that is another address.
+    /// Where the peer last said it is.
     advertised: Option<PeerAddress>,
     prefers_advertised: bool,
+    /// Where this node's own move has said that the peer is.
+    expected: Option<PeerAddress>,
 }
 
 impl Route {
     pub fn new(origin: Arc<Origin>, peer: NodeId, url: &str) -> Arc<Self> {
         let listed = origin.dialer.address(url);
-        let addresses = Addresses { listed, advertised: None, prefers_advertised: false }.into();
+        let addresses =
+            Addresses { listed, advertised: None, prefers_advertised: false, expected: None }
+                .into();
         Arc::new(Route { origin, peer, address_changed: Notify::new(), addresses })
     }
 
@@ -59,9 +67,18 @@ impl Route {
     pub fn set_advertised(&self, url: &str) {
         let (mut known, address) = (lock(&self.addresses), self.origin.dialer.address(url));
         if known.listed != address && known.advertised.as_ref() != Some(&address) {
-            known.advertised = Some(address);
             self.address_changed.notify_one();
         }
+        known.advertised = Some(address);
+    }
+
+    /// Where to say hello after a failed attempt.
+    pub fn set_expected(&self, url: Option<&str>) {
+        lock(&self.addresses).expected = url.map(|url| self.origin.dialer.address(url));
+    }
+
+    pub(super) fn expected_address(&self) -> Option<PeerAddress> {
+        lock(&self.addresses).expected.clone()
     }
 
     pub(super) fn address(&self) -> PeerAddress {

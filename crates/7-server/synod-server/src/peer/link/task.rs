@@ -77,7 +77,7 @@ impl Link {
     async fn stay_connected(&self, events: &mpsc::Sender<PeerEvent>) {
         let (route, peer) = (&self.route, self.route.peer);
         let mut backoff = BACKOFF.with_jitter(fastrand::u64(..));
-        let mut warnings = LogLimit::new();
+        let (mut warnings, mut move_warnings) = (LogLimit::new(), LogLimit::new());
         let mut failures = 0;
         let mut last_connection = None;
         for attempt in (0_u64..).take_while(|_| self.needed_until().is_some()) {
@@ -119,6 +119,17 @@ impl Link {
                 tracing::warn!(%peer, %address, suppressed, "no connection to peer: {why}");
             }
             drop(events.send(PeerEvent::Unreachable(peer)).await);
+            if let Some(expected) = route.expected_address().filter(|other| *other != address) {
+                let why = match timeout(CONNECT_TIMEOUT, route.connect(&expected)).await {
+                    Err(_) => Some(TIMED_OUT.to_owned()),
+                    Ok(greeted) => greeted.err().map(|error| error.to_string()),
+                };
+                if let Some(why) = why
+                    .filter(|_| failures >= WARN_AFTER_FAILURES && move_warnings.pass().is_some())
+                {
+                    tracing::warn!(%peer, %expected, "no hello at the peer's new address: {why}");
+                }
+            }
             tokio::select! {
                 () = sleep(backoff.next_delay()) => {}
                 () = route.address_changed.notified() => {}

@@ -24,6 +24,7 @@ const TRIALS: &[(&str, &str)] = &[
     ("recover", "recovery::recover, recovery::recover_on_a_full_disk"),
     ("etcd", "recovery::force_new_cluster"),
     ("members remove", "lost_members::remove"),
+    ("members move", "addresses::change"),
     ("give-up", "lost_members::give_up"),
     (
         "tables delete, tables undelete, topics delete, topics undelete",

@@ -1,9 +1,11 @@
 //! Checks that the cluster converges after healing: each partition is only on its assigned nodes and runs
 //! its table's protocol, its replicas are equal, no transaction is open, and a scan finds every stored row.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_client::NodeHandle;
+use synod_node::Member;
 use synod_tables::{Overview, Router, TableError, Tables};
 
 use super::checker::Shared;
@@ -56,6 +58,7 @@ async fn look(
     }
     let overview = router.overview().await?;
     let mut problems = convergence_problems(&overview);
+    problems.extend(zone_problem(&overview));
     problems.extend(router.quarantined().await?.iter().map(|replica| format!("{replica:?}")));
     let mut consensus = router.consensus().await?.tables;
     consensus.retain(|table| table.pending().next().is_some());
@@ -129,4 +132,15 @@ fn convergence_problems(overview: &Overview) -> Vec<String> {
     }
     problems.extend((there != wanted).then(|| format!("{there} replicas instead of {wanted}")));
     problems
+}
+
+/// With members in three zones, no zone may have half of the coordination group's voters.
+fn zone_problem(overview: &Overview) -> Option<String> {
+    let zone_of = |member: &Member| overview.catalog.site(&member.name).zone;
+    let zones = BTreeSet::from_iter(overview.members.iter().map(zone_of));
+    let voters = Vec::from_iter(overview.members.iter().filter(|one| !one.is_learner).map(zone_of));
+    let is_critical =
+        |zone| 2 * voters.iter().filter(|other| *other == zone).count() >= voters.len();
+    (zones.len() >= 3 && zones.iter().any(is_critical))
+        .then(|| format!("voters in zones {voters:?}"))
 }
