@@ -51,11 +51,11 @@ pub(super) fn next_change(members: &[MemberState<'_>], max_voters: usize) -> Opt
     let safe_size = candidates.largest_safe_group(max_voters.max(voters.len()));
     let has_avoidable_risk =
         safe_size.is_some() && spread.critical_zones(voters.len()).next().is_some();
-    // A learner without a zone may really be in any of them.
-    let is_last_resort = |learner: &MemberState<'_>| learner.zone.is_empty() && !has_avoidable_risk;
-    let best_learner = learners().min_by_key(|one| {
-        (is_last_resort(one), spread.get(one.zone), one.health != Health::Stable)
-    });
+    // A learner without a zone may really be in any of them, so it comes last.
+    let rank = |one: &&MemberState<'_>| {
+        (spread.get(one.zone), one.zone.is_empty(), one.health != Health::Stable)
+    };
+    let best_learner = learners().min_by_key(|one| (one.zone.is_empty(), rank(one)));
 
     let lost = voters.iter().find(|voter| voter.health == Health::Lost).map(|voter| voter.id);
     let has_room = voters.len() < max_voters.min(safe_size.unwrap_or(max_voters));
@@ -77,7 +77,8 @@ pub(super) fn next_change(members: &[MemberState<'_>], max_voters: usize) -> Opt
     let crowded = remaining()
         .filter(|voter| !voter.is_leader && (voter.is_automatic || has_avoidable_risk))
         .max_by_key(|one| (spread.get(one.zone), one.is_automatic, !one.is_newest_voter))?;
-    if let Some(learner) = best_learner.filter(|one| !is_last_resort(one))
+    let exchangeable = learners().filter(|one| has_avoidable_risk || !one.zone.is_empty());
+    if let Some(learner) = exchangeable.min_by_key(rank)
         && spread.get(crowded.zone) > spread.get(learner.zone) + 1
     {
         let exchange = RoleChange { promote: Some(learner.id), demote: Some(crowded.id) };
