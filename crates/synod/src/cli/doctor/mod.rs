@@ -9,6 +9,7 @@ mod released;
 mod space;
 mod tables;
 mod work;
+mod zones;
 
 use std::io::{self, Write};
 use std::time::Duration;
