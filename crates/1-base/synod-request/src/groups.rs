@@ -6,7 +6,7 @@
 use bytes::Bytes;
 pub use synod_base::ConsensusProtocol;
 use synod_base::{
-    DecodeError, Decoder, FormatVersion, GroupId, LogIndex, LogStart, NodeId, Wire, wire,
+    DecodeError, Decoder, FormatVersion, GroupId, LogIndex, LogStart, NodeId, Revision, Wire, wire,
 };
 use thiserror::Error;
 
@@ -69,6 +69,9 @@ pub enum Call {
     Repair { group: GroupId, call: RepairCall },
     /// Answers with an encoded `Option<KeyChanges>`. It is never sent to another node.
     KeyChanges(Box<ReadKeyChanges>),
+    /// Answers with the encoded `Option<CatalogChanges>` after this revision of the ledger: none if they are
+    /// many or compacted. It is never sent to another node.
+    CatalogChanges(Revision),
     /// Reports the cluster's members.
     ClusterView,
     /// Reports the replicas on the node that do not run Raft.
@@ -81,6 +84,9 @@ pub enum Call {
     Progress,
     /// Answers with an encoded `u64`: how many more bytes the node's partitions may take. Since format 5.
     Room,
+    /// `HostReport` and `Progress` for these groups only, which are ascending. The answer is the encoded
+    /// pair of their results. Since format 6.
+    ReportOn(Vec<GroupId>),
     /// Concerns the logs of all groups on the node. Since format 6.
     Logs(LogCall),
 }
@@ -96,6 +102,18 @@ pub struct DeletionMark {
 
 /// The encoded command `ForgetSequences` of a topic's partition. Since format 6.
 pub const FORGET_SEQUENCES_COMMAND: &[u8] = &[51];
+
+/// What changes of the catalog have written, in order.
+pub type CatalogChanges = Vec<CatalogWrite>;
+
+/// A write to one key of the catalog.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CatalogWrite {
+    pub key: Bytes,
+    pub revision: Revision,
+    /// `None` for a deletion.
+    pub value: Option<Bytes>,
+}
 
 /// How far a reachable voter has come, as its leader knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -313,9 +331,11 @@ wire!(enum Call {
     0 => Leader { group, call }, 1 => CreateUntyped(groups), 2 => Remove(groups), 3 => HostReport,
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
     7 => Backup { backup, call }, 8 => PreferredLeaders, 80 => KeyChanges(read),
-    45 => Quarantines, 46 => Repair { group, call },
+    45 => Quarantines, 46 => Repair { group, call }, 71 => ReportOn(groups),
+    81 => CatalogChanges(since),
     70 => Progress, 9 => Room, 100 => Logs(call),
 });
+wire!(struct CatalogWrite { key, revision, value });
 wire!(struct VoterProgress { node, durable, lag_ms });
 wire!(enum BackupCall {
     0 => Capture(group), 1 => Read { group, from, to }, 2 => Renew, 3 => Release,

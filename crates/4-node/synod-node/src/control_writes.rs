@@ -8,11 +8,13 @@
 //! allowance of their own, only for a few records, so no client can use up that of the nodes. Over the quota,
 //! the size of the replicated store limits them too, which neither a restart nor another node changes.
 //!
+//! The cancellation of a task frees space, so it has an allowance too (`cancellations.rs`).
+//!
 //! All this is decided before a command is proposed, so the log has nothing new for older versions.
 
 use std::collections::BTreeMap;
 
-use synod_base::secret_tables::TLS_KEYS;
+use synod_base::secret_tables::SECRET_TABLES;
 use synod_base::{GroupId, LeaseId, Revision, Wire};
 use synod_consensus::Role;
 use synod_request::CONTROL_LEASE;
@@ -23,6 +25,7 @@ use synod_state::kv::{
     TxnRequest,
 };
 
+use crate::cancellations::cancellation_bytes;
 use crate::node::Node;
 use crate::request::RequestError;
 
@@ -60,6 +63,8 @@ enum Writer {
     /// Another node, or its client.
     Follower,
     Client,
+    /// Whoever cancels a task.
+    Canceler,
 }
 
 impl Node {
@@ -68,13 +73,14 @@ impl Node {
         self.wake_coordination();
         self.io.control_writes.room = room;
         if !self.is_installing() {
-            self.groups.certificate_group = self.read_certificate_group();
+            let groups = SECRET_TABLES.iter().filter_map(|table| self.read_first_group(table));
+            self.groups.secrets.groups = groups.collect();
         }
     }
 
     /// Clients cannot write the catalog. If it is unreadable, the reconciler reports that.
-    fn read_certificate_group(&self) -> Option<GroupId> {
-        let range = KeyRange::one(format!("{KIND_PREFIX}{TLS_KEYS}"));
+    fn read_first_group(&self, table: &str) -> Option<GroupId> {
+        let range = KeyRange::one(format!("{KIND_PREFIX}{table}"));
         let request = RangeRequest { range, ..RangeRequest::default() };
         let Ok(Ok(found)) = self.state.kv.range(&request) else { return None };
         let record = found.kvs.first().filter(|record| !record.value.is_empty())?;
@@ -94,7 +100,7 @@ impl Node {
         self.io.quota_alarm = self.is_over_quota();
         // The leader cannot tell who sent a forwarded write, so a follower decides in its place.
         let lacks_space = self.lacks_space()
-            || (self.leader_lacks_space() && control_bytes(Writer::Node, command).is_some());
+            || (self.leader_lacks_space() && chargeable(Writer::Node, command).is_some());
         if !lacks_space && !self.io.quota_alarm {
             if !self.leader_lacks_space() {
                 self.io.control_writes.charged_bytes.clear();
@@ -128,18 +134,16 @@ impl Node {
         }
     }
 
-    /// How many bytes of renewed certificates the partitions accept while they have no room.
-    pub(crate) fn renewal_allowance_bytes(&self) -> u64 {
+    /// How much each table of credentials may grow without room. `None` if it cannot even be written.
+    pub(crate) fn secret_allowance_bytes(&self) -> Option<u64> {
         let quota = self.config.rules.quota_bytes.unwrap_or(u64::MAX);
-        if self.stored_bytes().saturating_sub(quota) > ALLOWANCE_BYTES
-            || (self.is_full() && self.io.control_writes.room.is_exhausted)
-        {
-            0
-        } else if self.is_full() {
-            self.disk_allowance_bytes().min(RENEWAL_BYTES)
-        } else {
-            RENEWAL_BYTES
+        let is_far_over = self.stored_bytes().saturating_sub(quota) > ALLOWANCE_BYTES;
+        let bytes = if is_far_over { 0 } else { SECRET_BYTES };
+        if !self.is_full() {
+            return Some(bytes);
         }
+        let disk_bytes = self.disk_allowance_bytes();
+        (disk_bytes > 0 && !self.io.control_writes.room.is_exhausted).then(|| bytes.min(disk_bytes))
     }
 
     /// A request for a lock rewrites its key with the stored value, which is not charged.
@@ -186,7 +190,7 @@ impl Node {
         command: &Command,
         limit_bytes: u64,
     ) -> Result<(), RequestError> {
-        let bytes = control_bytes(writer, command).ok_or(RequestError::DiskFull)?;
+        let (writer, bytes) = chargeable(writer, command).ok_or(RequestError::DiskFull)?;
         let (own, stored_bytes) = (&mut self.io.control_writes, self.state.kv.stored_bytes());
         let mut freed_bytes =
             std::mem::replace(&mut own.stored_bytes, stored_bytes).saturating_sub(stored_bytes);
@@ -197,6 +201,7 @@ impl Node {
         let charged = own.charged_bytes.entry((writer, frequent_kind(command))).or_default();
         let fits = match writer {
             Writer::Node | Writer::Follower => *charged + bytes <= limit_bytes,
+            Writer::Canceler => *charged + bytes <= limit_bytes.min(CLIENT_BYTES),
             Writer::Client => {
                 bytes <= MAX_CLIENT_WRITE_BYTES && *charged + bytes <= limit_bytes / CLIENT_DIVISOR
             }
@@ -231,6 +236,12 @@ fn puts_in(txn: &TxnRequest) -> Vec<&PutRequest> {
 
 fn has_prefix(put: &PutRequest, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| put.key.starts_with(prefix.as_bytes()))
+}
+
+/// Whose allowance a command may use, and how much of it.
+fn chargeable(writer: Writer, command: &Command) -> Option<(Writer, u64)> {
+    let canceled = cancellation_bytes(command).map(|bytes| (Writer::Canceler, bytes));
+    canceled.or_else(|| Some((writer, control_bytes(writer, command)?)))
 }
 
 /// What the command may add to the store; `None` unless it is a control write.
@@ -271,6 +282,7 @@ fn put_bytes(writer: Writer, put: &PutRequest, conditions: &[Compare]) -> Option
                 .into_iter()
                 .any(is_under)
         }
+        Writer::Canceler => false,
         Writer::Client if is_under(ACME_LOCK) => put.value.len() <= MAX_LOCK_BYTES,
         // It would copy a value of unknown size.
         Writer::Client if put.ignore_value => false,
@@ -322,7 +334,7 @@ const CLIENT_BYTES: u64 = ALLOWANCE_BYTES / CLIENT_DIVISOR;
 const MEASURE_EVERY_BYTES: u64 = 64 * 1024;
 const MAX_CLIENT_WRITE_BYTES: u64 = 64 * 1024;
 const MAX_LOCK_BYTES: usize = 1024;
-const RENEWAL_BYTES: u64 = 4 * 1024 * 1024;
+const SECRET_BYTES: u64 = 4 * 1024 * 1024;
 /// The longest lock delay of a Consul session.
 const MAX_LEASE_SECONDS: i64 = 60;
 const LEASE_BYTES: u64 = 128;

@@ -58,7 +58,7 @@ impl Node {
     pub(crate) fn check_quota(&mut self) {
         let quota = self.config.rules.quota_bytes;
         self.groups.is_over_quota = quota.is_some_and(|quota| self.stored_bytes() > quota);
-        self.groups.renewal_allowance_bytes = self.renewal_allowance_bytes();
+        self.groups.secrets.allowance_bytes = self.secret_allowance_bytes();
         // Only a change sets the alarm, so that an operator can disarm it.
         let is_over = self.is_over_quota();
         if std::mem::replace(&mut self.io.was_over_quota, is_over) != is_over {

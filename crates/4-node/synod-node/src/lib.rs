@@ -6,6 +6,7 @@
 
 mod apply;
 pub mod boot;
+mod cancellations;
 mod cluster_time;
 mod control_writes;
 mod disk_full;

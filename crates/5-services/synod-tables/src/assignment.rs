@@ -113,7 +113,8 @@ impl TopicLayout {
     pub(crate) fn new(records: &Records) -> Self {
         let ledger = Ledger { sites: records.catalog.ledger.sites.clone(), ..Ledger::default() };
         let sites = Catalog { tables: Vec::new(), ledger };
-        let deleted = records.deleted().into_iter().map(|(table, _)| table.id()).collect();
+        let deleted = records.catalog.tables.iter().filter(|table| table.is_deleted());
+        let deleted = deleted.map(Table::id).collect();
         TopicLayout { sites, manual: records.assignments.clone(), deleted }
     }
 

@@ -9,7 +9,7 @@ use synod_request::rows::{Key, Span};
 
 use crate::draft::final_name;
 use crate::error::{TableError, ensure};
-use crate::placement::{Claim, Host, place_around};
+use crate::placement::{Claim, Host, Load, place_around, place_beside};
 use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table, is_internal};
 
 /// The prefix of the catalog's keys in the key-value store.
@@ -189,6 +189,17 @@ impl Catalog {
         settings: Settings,
         members: &[Member],
     ) -> Result<(), TableError> {
+        self.create_beside(name, settings, members, &Load::default())
+    }
+
+    /// `others` stands for the cluster's tables that are not in this copy.
+    pub(crate) fn create_beside(
+        &mut self,
+        name: &str,
+        settings: Settings,
+        members: &[Member],
+        others: &Load,
+    ) -> Result<(), TableError> {
         check_table_name(name)?;
         let Err(index) = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)) else {
             return Err(TableError::Exists(name.into()));
@@ -215,7 +226,7 @@ impl Catalog {
         let (name, partitions) = (name.to_owned(), Vec::new());
         let mut table = Table { name, settings, is_founded: false, partitions, handover: None };
         let replicas = table.wanted_replicas(&Partition::default());
-        table.partitions = self.new_partitions(count as usize, replicas, members)?;
+        table.partitions = self.new_partitions(count as usize, replicas, members, others)?;
         if table.is_topic() {
             table.settings.scheme = Scheme::Modulo(0);
         }
@@ -258,13 +269,14 @@ impl Catalog {
         name: &str,
         count: usize,
         members: &[Member],
+        others: &Load,
     ) -> Result<(), TableError> {
         let index = self.index_of(name)?;
         let (table, old) = (&self.tables[index], self.tables[index].partitions.len());
         ensure(count > old, || format!("the topic already has {old} partitions"))?;
         table.check_settled()?;
         let replicas = table.wanted_replicas(&Partition::default());
-        let new = self.new_partitions(count - old, replicas, members)?;
+        let new = self.new_partitions(count - old, replicas, members, others)?;
         self.tables[index].partitions.extend(new);
         self.tables[index].is_founded = false;
         Ok(())
@@ -296,6 +308,7 @@ impl Catalog {
         name: &str,
         at: &Key,
         is_pinned: bool,
+        others: &Load,
     ) -> Result<(), TableError> {
         let (index, range) = self.range_to_change(name, at)?;
         let table = &mut self.tables[index];
@@ -306,7 +319,7 @@ impl Catalog {
         // Use the source's nodes, where a majority is known to be up. Rebalancing moves it later.
         let Partition { group: giver, nodes, .. } = table.partitions[range].clone();
         let span = Span { from: at.clone(), ..table.span(range) };
-        self.check_capacity(1)?;
+        self.check_capacity(1, others)?;
         let group = GroupId(self.next_number());
         let taker = Partition { group, nodes, from: at.clone(), is_pinned };
         let number = u64::from(self.next_number());
@@ -347,10 +360,11 @@ impl Catalog {
         count: usize,
         replicas: usize,
         members: &[Member],
+        others: &Load,
     ) -> Result<Vec<Partition>, TableError> {
         let (hosts, mut claims) = (self.hosts(members), self.claims());
         let old = claims.len();
-        self.check_capacity(count)?;
+        self.check_capacity(count, others)?;
         if hosts.is_empty() {
             return Err(TableError::Unavailable("no node is available to host replicas".into()));
         }
@@ -358,13 +372,13 @@ impl Catalog {
             let group = GroupId(self.next_number());
             claims.push(Claim { group, replicas, nodes: Vec::new() });
         }
-        place_around(&hosts, &mut claims, &self.assigned_groups());
+        place_beside(&hosts, &mut claims, &self.assigned_groups(), others);
         let new = |Claim { group, nodes, .. }| Partition { group, nodes, ..Partition::default() };
         Ok(claims.drain(old..).map(new).collect())
     }
 
-    fn check_capacity(&self, count: usize) -> Result<(), TableError> {
-        let old = self.tables.iter().flat_map(Table::all_partitions).count();
+    fn check_capacity(&self, count: usize, others: &Load) -> Result<(), TableError> {
+        let old = others.partitions + self.tables.iter().flat_map(Table::all_partitions).count();
         ensure(old + count <= MAX_PARTITIONS, || {
             format!(
                 "the cluster would exceed the limit of {MAX_PARTITIONS} partitions; it already \

@@ -26,8 +26,8 @@ pub const DEFAULT_KEEP_DELETED: Duration = Duration::from_hours(24);
 /// Followed by the current name of a table.
 pub(crate) const DELETION_PREFIX: &str = "synod/tables/.deletion/";
 
-/// Every change of the catalog reads all of them.
-const MAX_DELETED_TABLES: usize = 4096;
+/// Each round of the reconciler reads all of them.
+pub(crate) const MAX_DELETED_TABLES: usize = 4096;
 
 /// Why [`Records::over_limits`] purges.
 pub(crate) const TOO_MANY: &str = "the cluster has too many tables or partitions";
@@ -95,19 +95,29 @@ impl Records {
     }
 
     /// The replaced tables that have been neither undeleted nor purged.
-    pub fn find_replaced(&self) -> BTreeSet<GroupId> {
+    pub fn find_replaced(&self, old: &Records) -> BTreeSet<GroupId> {
         let deleted = self.catalog.tables.iter().filter(|table| table.is_deleted());
-        deleted.map(Table::id).filter(|id| self.replaced.contains(id)).collect()
+        let kept = deleted.map(Table::id).filter(|id| self.replaced.contains(id));
+        kept.chain(old.of_other_tables(&old.replaced)).collect()
     }
 
     /// The deleted topics whose name another topic has had since. `old` is the state before this change.
     pub fn find_reused(&self, old: &Records) -> BTreeSet<GroupId> {
         let topics = self.catalog.tables.iter().filter(|one| one.is_deleted() && one.is_topic());
         let reused = topics.filter(|topic| {
-            let holder = self.catalog.table(topic.original_name());
-            old.reused.contains(&topic.id()) || holder.is_ok()
+            let has_other_holder = |records: &Records| {
+                records.catalog.table(topic.original_name()).is_ok_and(|one| one.id() != topic.id())
+            };
+            old.reused.contains(&topic.id()) || has_other_holder(self) || has_other_holder(old)
         });
-        reused.map(Table::id).collect()
+        reused.map(Table::id).chain(old.of_other_tables(&old.reused)).collect()
+    }
+
+    /// Those of these IDs whose tables were left out of these records.
+    fn of_other_tables(&self, ids: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {
+        let mut ids = if self.others.partitions > 0 { ids.clone() } else { BTreeSet::new() };
+        self.catalog.tables.iter().for_each(|table| _ = ids.remove(&table.id()));
+        ids
     }
 
     /// Whether its partitions can be marked, and it may have data that somebody wants back.

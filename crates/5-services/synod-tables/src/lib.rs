@@ -57,7 +57,7 @@ pub use restore::RestoredCatalog;
 pub use router::CatalogGroups;
 pub use router::{
     Capture, CapturedPartition, ConfigEdit, NewTopic, QuarantinedReplica, Router, Section,
-    StoredConfigs, TopicCatalog, TopicClients, TopicConfig,
+    StoredConfigs, TopicCatalog, TopicChanges, TopicClients, TopicConfig,
 };
 pub use scan::Scan;
 pub use snapshot::{SnapshotCall, TableSnapshot};

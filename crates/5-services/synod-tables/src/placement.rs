@@ -5,7 +5,7 @@
 //! overflow between existing nodes. A node under its share takes from the fullest node the partitions
 //! nearest to it on the ring. Zone diversity has priority over balance.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synod_base::{GroupId, NodeId};
 
@@ -35,6 +35,37 @@ pub struct Claim {
     pub nodes: Vec<NodeId>,
 }
 
+/// The partitions that a placement leaves where they are, as totals.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Load {
+    pub partitions: usize,
+    /// How many replicas each node has, and of how many it is the preferred leader.
+    nodes: BTreeMap<NodeId, [usize; 2]>,
+}
+
+impl Load {
+    /// Counts a partition with these replicas once more, or with -1 once less.
+    pub fn count(&mut self, nodes: &[NodeId], step: isize) {
+        let add = |total: &mut usize| *total = total.saturating_add_signed(step);
+        add(&mut self.partitions);
+        for node in nodes {
+            let [replicas, leads] = self.nodes.entry(*node).or_default();
+            add(replicas);
+            if *node == nodes[0] {
+                add(leads);
+            }
+        }
+    }
+
+    fn replicas(&self, host: &Host) -> usize {
+        self.nodes.get(&host.id).map_or(0, |[replicas, _]| *replicas)
+    }
+
+    fn leads(&self, host: &Host) -> usize {
+        self.nodes.get(&host.id).map_or(0, |[_, leads]| *leads)
+    }
+}
+
 /// The ring of these hosts.
 #[must_use]
 pub fn ring_of(hosts: &[Host]) -> Ring {
@@ -50,14 +81,19 @@ pub fn bound(share: f64) -> usize {
 /// How many replicas each host would have by its weight, given that none has two of a partition.
 #[must_use]
 pub fn shares(hosts: &[Host], claims: &[Claim]) -> Vec<f64> {
+    shares_beside(hosts, claims, &Load::default())
+}
+
+fn shares_beside(hosts: &[Host], claims: &[Claim], others: &Load) -> Vec<f64> {
     let mut left: f64 = claims.iter().map(|claim| claim.replicas.min(hosts.len()) as f64).sum();
+    left += hosts.iter().map(|host| others.replicas(host)).sum::<usize>() as f64;
     let mut weight: f64 = hosts.iter().map(|host| f64::from(host.weight)).sum();
     let mut heaviest: Vec<usize> = (0..hosts.len()).collect();
     synod_base::sort::by_key(&mut heaviest, |host| std::cmp::Reverse(hosts[*host].weight));
     let mut shares = vec![0.0; hosts.len()];
     for host in heaviest {
         let own = f64::from(hosts[host].weight);
-        shares[host] = (left * own / weight).min(claims.len() as f64);
+        shares[host] = (left * own / weight).min((claims.len() + others.partitions) as f64);
         (left, weight) = (left - shares[host], weight - own);
     }
     shares
@@ -70,10 +106,20 @@ pub fn place(hosts: &[Host], claims: &mut [Claim]) {
 
 /// Like [`place`]. The `pinned` groups count as load, but change only where they have lost a host.
 pub(crate) fn place_around(hosts: &[Host], claims: &mut [Claim], pinned: &BTreeSet<GroupId>) {
+    place_beside(hosts, claims, pinned, &Load::default());
+}
+
+/// Like [`place_around`], for some of the cluster's partitions.
+pub(crate) fn place_beside(
+    hosts: &[Host],
+    claims: &mut [Claim],
+    pinned: &BTreeSet<GroupId>,
+    others: &Load,
+) {
     if hosts.is_empty() || claims.is_empty() {
         return;
     }
-    let mut assignment = Assignment::new(hosts, claims, pinned);
+    let mut assignment = Assignment::new(hosts, claims, pinned, others);
     for (number, claim) in claims.iter().enumerate() {
         assignment.trim(number, claim.replicas.max(1));
         assignment.fill(number, claim.replicas.min(hosts.len()));
@@ -84,7 +130,7 @@ pub(crate) fn place_around(hosts: &[Host], claims: &mut [Claim], pinned: &BTreeS
     // First balance with the replicas that have to move anyway.
     while assignment.balance_one(|claim, host| !claims[claim].nodes.contains(&hosts[host].id)) {}
     while assignment.balance_one(|_, _| true) {}
-    assignment.balance_leaders();
+    assignment.balance_leaders(others);
     for (claim, replicas) in claims.iter_mut().zip(assignment.replicas) {
         claim.nodes = replicas.into_iter().map(|host| hosts[host].id).collect();
     }
@@ -106,14 +152,14 @@ struct Assignment<'a> {
 }
 
 impl<'a> Assignment<'a> {
-    fn new(hosts: &'a [Host], claims: &[Claim], pinned: &BTreeSet<GroupId>) -> Self {
+    fn new(hosts: &'a [Host], claims: &[Claim], pinned: &BTreeSet<GroupId>, others: &Load) -> Self {
         let ring = ring_of(hosts);
         let known = |id: &NodeId| hosts.iter().position(|host| host.id == *id);
         let replicas: Vec<Vec<usize>> =
             claims.iter().map(|claim| claim.nodes.iter().filter_map(known).collect()).collect();
         let walks: Vec<Vec<usize>> =
             claims.iter().map(|claim| ring.walk(position_of(claim.group)).collect()).collect();
-        let mut loads = vec![0; hosts.len()];
+        let mut loads = Vec::from_iter(hosts.iter().map(|host| others.replicas(host)));
         replicas.iter().flatten().for_each(|host| loads[*host] += 1);
         let is_pinned = Vec::from_iter(claims.iter().map(|claim| pinned.contains(&claim.group)));
         let mut round: Vec<usize> = (0..claims.len()).filter(|claim| !is_pinned[*claim]).collect();
@@ -122,7 +168,7 @@ impl<'a> Assignment<'a> {
         for (rank, claim) in (0..hosts.len()).flat_map(|r| round.iter().map(move |c| (r, *c))) {
             nearest[walks[claim][rank]].push(claim);
         }
-        let shares = shares(hosts, claims);
+        let shares = shares_beside(hosts, claims, others);
         let held = vec![Vec::new(); hosts.len()];
         Assignment { hosts, shares, loads, replicas, walks, nearest, is_pinned, held }
     }
@@ -213,8 +259,8 @@ impl<'a> Assignment<'a> {
     }
 
     /// Prefers as leaders the hosts with the fewest leaderships for their weight.
-    fn balance_leaders(&mut self) {
-        let mut leads = vec![0; self.hosts.len()];
+    fn balance_leaders(&mut self, others: &Load) {
+        let mut leads = Vec::from_iter(self.hosts.iter().map(|host| others.leads(host) as u32));
         self.replicas.iter().for_each(|replicas| leads[replicas[0]] += 1);
         let mut has_changed = true;
         while std::mem::take(&mut has_changed) {

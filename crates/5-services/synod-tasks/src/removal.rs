@@ -1,18 +1,21 @@
 //! Removes a task in any state, because it is canceled or because a transaction has finished it.
 //!
 //! The write requires the task to be where it was found. If it has moved, it is looked up again.
+//!
+//! A full store accepts a cancellation in the forms that `synod-node/src/cancellations.rs` knows.
 
 use bytes::Bytes;
 use synod_base::LeaseId;
 use synod_client::{ClientError, Happened, Kv};
 use synod_request::kv::KeyValue;
 use synod_request::tasks::{Answer, Command, Ending, Place};
+use synod_request::{CONTROL_LEASE, RequestError};
 
 use crate::bundle;
 use crate::completion::{MAX_ATTEMPTS, succeed};
 use crate::damaged::{listed, record_in};
 use crate::inspection::TaskStatus;
-use crate::keys::KeyKind;
+use crate::keys::{KeyKind, Keys};
 use crate::lookup::{Located, Location, Wanted};
 use crate::names;
 use crate::queue::{Queue, TaskError};
@@ -77,7 +80,7 @@ impl<K: Kv> Queue<K> {
             };
             let is_removed = match location {
                 Location::Key(kind, found) => {
-                    let removal = self.removal(kind, &found, &task);
+                    let removal = self.removal(kind, &found, &task, bundle::put);
                     Box::pin(succeed(&self.kv, &self.keys, removal, &task, result)).await?
                 }
                 Location::Partition { partition, key, place } => {
@@ -104,8 +107,13 @@ impl<K: Kv> Queue<K> {
                     return Ok(false);
                 }
                 // This comes first, so that a call that is repeated after an error still finds the task.
-                let lease = self.kv.lease_grant(LeaseId::NONE, MARKER_TTL_SECONDS).await?.1.id;
-                let marker = self.keys.canceled(id, task.due_ms);
+                let granted = match self.kv.lease_grant(LeaseId::NONE, MARKER_TTL_SECONDS).await {
+                    Err(ClientError::Request(RequestError::DiskFull)) => {
+                        self.kv.lease_grant(CONTROL_LEASE, MARKER_TTL_SECONDS_IF_FULL).await
+                    }
+                    granted => granted,
+                };
+                let (marker, lease) = (self.keys.canceled(id, task.due_ms), granted?.1.id);
                 Change::default().put_leased(marker, &true, lease).commit_known(&self.kv).await?;
             }
             let is_removed = match location {
@@ -128,8 +136,27 @@ impl<K: Kv> Queue<K> {
         found: &KeyValue,
         task: &TaskRecord,
     ) -> Result<bool, ClientError> {
+        let cancel = |put_rest| {
+            Box::pin(self.commit_cancellation(
+                self.removal(kind, found, task, put_rest),
+                found,
+                task,
+            ))
+        };
+        match cancel(bundle::put).await {
+            // The history would keep a copy of the bundle for each of its tasks that is canceled.
+            Err(ClientError::Request(RequestError::DiskFull)) => cancel(bundle::put_each).await,
+            result => result,
+        }
+    }
+
+    async fn commit_cancellation(
+        &self,
+        removal: Change,
+        found: &KeyValue,
+        task: &TaskRecord,
+    ) -> Result<bool, ClientError> {
         let Queue { kv, keys, .. } = self;
-        let removal = self.removal(kind, found, task);
         let name = match task.is_named {
             true => kv.get(keys.one(KeyKind::Name, &task.id)).await?.1,
             false => None,
@@ -152,7 +179,13 @@ impl<K: Kv> Queue<K> {
     }
 
     /// Takes a task out of its key. The rest of a bundle stays ready or delayed, as it was.
-    fn removal(&self, kind: KeyKind, found: &KeyValue, task: &TaskRecord) -> Change {
+    fn removal(
+        &self,
+        kind: KeyKind,
+        found: &KeyValue,
+        task: &TaskRecord,
+        put_rest: PutTasks,
+    ) -> Change {
         let change = Change::default().take(found);
         let as_of_ms = match kind {
             KeyKind::Ready => u64::MAX,
@@ -161,9 +194,11 @@ impl<K: Kv> Queue<K> {
         };
         let mut rest = listed(found);
         rest.retain(|other| other != task);
-        bundle::put(change, &self.keys, &rest, as_of_ms)
+        put_rest(change, &self.keys, &rest, as_of_ms)
     }
 }
+
+type PutTasks = fn(Change, &Keys, &[TaskRecord], u64) -> Change;
 
 fn removal_command(key: Bytes, id: String, place: Place) -> Command {
     match place {
@@ -178,3 +213,5 @@ fn keeps_moving() -> TaskError {
 }
 
 const MARKER_TTL_SECONDS: i64 = 600;
+/// A full store grants no longer lease.
+const MARKER_TTL_SECONDS_IF_FULL: i64 = 60;

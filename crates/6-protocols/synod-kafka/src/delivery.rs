@@ -89,10 +89,7 @@ impl Broker {
         if topic.policy.min_in_sync_replicas <= 1 {
             return Ok(());
         }
-        let placement = match self.placement.cached(MAX_PLACEMENT_AGE) {
-            Some(placement) => placement,
-            None => self.placement.latest().await,
-        };
+        let placement = self.placement.recent(&[group].into(), MAX_PLACEMENT_AGE).await;
         let leader = placement.leader(group).ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?;
         if let Some(required) = Required::of(topic, index as usize, (group, leader), &placement) {
             self.in_sync.wait(required, 0).await.map_err(|_| ErrorCode::NOT_ENOUGH_REPLICAS)?;

@@ -59,11 +59,11 @@ impl Broker {
     }
 
     /// Ascending. In a large cluster it asks no other node, so it may include groups without a majority.
-    async fn led_groups(&self) -> Vec<GroupId> {
+    async fn led_groups(&self, groups: &BTreeSet<GroupId>) -> Vec<GroupId> {
         if is_large_cluster(self.router.member_count().await) {
             return self.router.groups_led_by(self.options.node).await;
         }
-        let placement = self.recent_placement().await;
+        let placement = self.recent_placement(groups).await;
         let groups = placement.groups.keys().copied();
         groups.filter(|group| placement.leader(*group) == Some(self.options.node)).collect()
     }
@@ -104,10 +104,10 @@ impl Broker {
         self.topics.cached().by_id.get(&topic.id).is_some_and(|now| now.policy == topic.policy)
     }
 
-    async fn recent_placement(&self) -> Arc<Placement> {
-        match self.placement.cached(self.options.cleanup_interval) {
+    async fn recent_placement(&self, groups: &BTreeSet<GroupId>) -> Placement {
+        match self.placement.cached(groups, self.options.cleanup_interval) {
             Some(placement) => placement,
-            None => self.placement.latest().await,
+            None => self.placement.latest(groups).await,
         }
     }
 
@@ -116,11 +116,14 @@ impl Broker {
         // Each round reads the catalog, on every node.
         let factor = self.router.member_count().await / SMALL_CLUSTER_MEMBERS;
         sleep(self.options.cleanup_interval * factor.max(1) as u32).await;
-        let mut led = Vec::new();
-        if self.topics.cached().by_name.values().any(|topic| is_wanted(&topic.policy))
+        let (mut led, cached) = (Vec::new(), self.topics.cached());
+        let mut groups = cached.groups();
+        groups.extend(cached.coordinator);
+        self.placement.keep_only(&groups);
+        if cached.by_name.values().any(|topic| is_wanted(&topic.policy))
             && let Some(topics) = self.topics.latest().await
         {
-            let own = self.led_groups().await;
+            let own = self.led_groups(&topics.groups()).await;
             for topic in topics.by_name.values().filter(|topic| is_wanted(&topic.policy)) {
                 for group in topic.partitions.iter().map(|partition| partition.group) {
                     if own.binary_search(&group).is_ok()
@@ -208,7 +211,8 @@ impl Broker {
             sleep(INTERVAL).await;
             if let Some(group) = self.topics.cached().coordinator
                 && self.options.readers.get::<SharedState>(group).is_some_and(|own| !own.is_idle())
-                && self.recent_placement().await.leader(group) == Some(self.options.node)
+                && self.recent_placement(&[group].into()).await.leader(group)
+                    == Some(self.options.node)
             {
                 status.record(self.write_missing_markers().await);
             } else {

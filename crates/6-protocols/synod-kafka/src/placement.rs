@@ -1,24 +1,25 @@
 //! Which nodes hold and lead each partition, as the members last reported it. It is only a hint: a
-//! partition refuses writes unless it leads.
+//! partition refuses writes unless it leads. The members are asked only about the groups that are needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::BoxFuture;
 use synod_base::{GroupId, NodeId, lock};
 use synod_request::Member;
 use synod_request::groups::VoterProgress;
 use synod_tables::{Assignment, GroupStatus, Overview, Router};
 use tokio::time::{Instant, sleep_until};
 
-#[derive(Default)]
+/// The members, and the groups that the caller has asked for.
+#[derive(Clone, Default)]
 pub(crate) struct Placement {
     /// The names of the members.
-    pub members: BTreeMap<NodeId, String>,
-    pub roster: Vec<Member>,
-    pub responding: BTreeSet<NodeId>,
-    pub groups: BTreeMap<GroupId, Replicas>,
+    pub members: Arc<BTreeMap<NodeId, String>>,
+    pub roster: Arc<Vec<Member>>,
+    pub responding: Arc<BTreeSet<NodeId>>,
+    pub groups: BTreeMap<GroupId, Arc<Replicas>>,
 }
 
 pub(crate) struct Replicas {
@@ -39,8 +40,25 @@ pub(crate) struct StoredReplica {
 
 pub(crate) struct PlacementCache {
     router: Router,
-    /// With the start of its survey, unless it has turned out to be wrong.
-    last: Mutex<(Option<Instant>, Arc<Placement>)>,
+    known: Mutex<Known>,
+    /// For few groups and for many, so that a small survey does not wait for a large one.
+    queues: [SurveyQueue; 2],
+}
+
+/// Each time is the start of a survey.
+#[derive(Default)]
+struct Known {
+    /// It has no groups.
+    members: Option<(Instant, Placement)>,
+    /// A group for which no replica was reported has only the time.
+    groups: BTreeMap<GroupId, (Instant, Option<Arc<Replicas>>)>,
+    /// The groups that `recent` has returned since its last survey.
+    in_use: BTreeSet<GroupId>,
+}
+
+struct SurveyQueue {
+    /// What the callers that wait for the next survey need.
+    wanted: Mutex<BTreeSet<GroupId>>,
     /// Held during a survey: the earliest time for the next.
     next_survey: tokio::sync::Mutex<Instant>,
 }
@@ -57,12 +75,13 @@ impl Placement {
             let stored = status
                 .members()
                 .filter_map(|node| StoredReplica::new(overview, node, status, progress));
-            (group, Replicas { leader, voters, size_bytes, stored: stored.collect() })
+            (group, Arc::new(Replicas { leader, voters, size_bytes, stored: stored.collect() }))
         });
+        let names = overview.members.iter().map(|one| (one.id, overview.name(one.id)));
         Placement {
-            members: overview.members.iter().map(|one| (one.id, overview.name(one.id))).collect(),
-            roster: overview.members.clone(),
-            responding: overview.surveys.iter().map(|(node, _)| *node).collect(),
+            members: Arc::new(names.collect()),
+            roster: Arc::new(overview.members.clone()),
+            responding: Arc::new(overview.surveys.iter().map(|(node, _)| *node).collect()),
             groups: groups.collect(),
         }
     }
@@ -135,40 +154,100 @@ impl StoredReplica {
 
 impl PlacementCache {
     pub fn new(router: Router) -> Self {
-        PlacementCache { router, last: Mutex::default(), next_survey: Instant::now().into() }
+        let queue =
+            |_| SurveyQueue { wanted: Mutex::default(), next_survey: Instant::now().into() };
+        PlacementCache { router, known: Mutex::default(), queues: std::array::from_fn(queue) }
     }
 
-    /// `None` if it is older or was invalidated.
-    pub fn cached(&self, max_age: Duration) -> Option<Arc<Placement>> {
-        let (started_at, placement) = lock(&self.last).clone();
-        (started_at?.elapsed() <= max_age).then_some(placement)
+    /// `None` if one of them is unknown, older or invalidated.
+    pub fn cached(&self, groups: &BTreeSet<GroupId>, max_age: Duration) -> Option<Placement> {
+        lock(&self.known).select(groups, &|started_at| started_at.elapsed() <= max_age)
     }
 
-    pub fn invalidate(&self) {
-        lock(&self.last).0 = None;
+    /// For callers that ask again and again. One survey refreshes the groups of all of them.
+    pub async fn recent(&self, groups: &BTreeSet<GroupId>, max_age: Duration) -> Placement {
+        if let Some(placement) = self.cached(groups, max_age) {
+            lock(&self.known).in_use.extend(groups);
+            return placement;
+        }
+        let mut wanted = std::mem::take(&mut lock(&self.known).in_use);
+        wanted.extend(groups);
+        self.latest(&wanted).await
     }
 
-    /// From a survey that starts after this call. Concurrent callers share one.
-    pub fn latest(&self) -> BoxFuture<'_, Arc<Placement>> {
-        Box::pin(async {
-            let called_at = Instant::now();
-            let mut next_survey = self.next_survey.lock().await;
-            if lock(&self.last).0 <= Some(called_at) {
-                sleep_until(*next_survey).await;
-                let started_at = Instant::now();
-                let (overview, progress) =
-                    join(self.router.survey_members(), self.router.survey_progress()).await;
-                let placement = Placement::new(&overview.unwrap_or_default(), &progress);
-                *next_survey = started_at + INTERVAL_PER_GROUP * placement.groups.len() as u32;
-                *lock(&self.last) = (Some(started_at), Arc::new(placement));
+    pub fn invalidate(&self, group: GroupId) {
+        lock(&self.known).groups.remove(&group);
+    }
+
+    /// Forgets the groups of the topics that are gone.
+    pub fn keep_only(&self, groups: &BTreeSet<GroupId>) {
+        let mut known = lock(&self.known);
+        known.groups.retain(|group, _| groups.contains(group));
+        known.in_use.retain(|group| groups.contains(group));
+    }
+
+    /// As `latest`, without any groups.
+    pub async fn latest_members(&self) -> Placement {
+        self.latest(&BTreeSet::new()).await
+    }
+
+    /// From surveys that start after this call. Concurrent callers share one.
+    pub fn latest<'a>(&'a self, groups: &'a BTreeSet<GroupId>) -> BoxFuture<'a, Placement> {
+        Box::pin(async move {
+            let (called_at, queue) =
+                (Instant::now(), &self.queues[usize::from(groups.len() > FEW_GROUPS)]);
+            lock(&queue.wanted).extend(groups);
+            let mut next_survey = queue.next_survey.lock().await;
+            if let Some(placement) = lock(&self.known).select(groups, &|at| at > called_at) {
+                return placement;
             }
-            lock(&self.last).1.clone()
+            sleep_until(*next_survey).await;
+            let mut wanted = std::mem::take(&mut *lock(&queue.wanted));
+            // An earlier survey may have taken them, and then been dropped.
+            wanted.extend(groups);
+            let (started_at, wanted) = (Instant::now(), Vec::from_iter(wanted));
+            let (overview, progress) = self.router.survey_groups(&wanted).await.unwrap_or_default();
+            let placement = Placement::new(&overview, &progress);
+            *next_survey = started_at + INTERVAL_PER_GROUP * placement.groups.len() as u32;
+            lock(&self.known).update(started_at, &wanted, &placement);
+            placement
         })
+    }
+}
+
+impl Known {
+    fn select(
+        &self,
+        groups: &BTreeSet<GroupId>,
+        is_fresh: &dyn Fn(Instant) -> bool,
+    ) -> Option<Placement> {
+        let mut placement = self.members.as_ref().filter(|(at, _)| is_fresh(*at))?.1.clone();
+        for group in groups {
+            let (_, replicas) = self.groups.get(group).filter(|(at, _)| is_fresh(*at))?;
+            placement.groups.extend(replicas.clone().map(|replicas| (*group, replicas)));
+        }
+        Some(placement)
+    }
+
+    /// The two queues' surveys may end in any order.
+    fn update(&mut self, started_at: Instant, wanted: &[GroupId], found: &Placement) {
+        for group in wanted {
+            if self.groups.get(group).is_none_or(|(at, _)| *at <= started_at) {
+                self.groups.insert(*group, (started_at, found.groups.get(group).cloned()));
+            }
+        }
+        if self.members.as_ref().is_none_or(|(at, _)| *at <= started_at) {
+            let (members, roster) = (found.members.clone(), found.roster.clone());
+            let (responding, groups) = (found.responding.clone(), BTreeMap::new());
+            self.members = Some((started_at, Placement { members, roster, responding, groups }));
+        }
     }
 }
 
 /// For a partition whose leader is missing or runs an older version. The reports differ in age.
 const MAX_UNMEASURED_LAG_ENTRIES: u64 = 16;
+
+const FEW_GROUPS: usize = 256;
 
 /// Keeps surveys below a tenth of the event loop's time.
 const INTERVAL_PER_GROUP: Duration = Duration::from_micros(20);

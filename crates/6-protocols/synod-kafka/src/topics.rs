@@ -1,6 +1,6 @@
 //! This node's copy of the topics in the catalog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +9,8 @@ use futures_util::future::BoxFuture;
 use synod_base::{GroupId, NodeId, Revision, lock};
 use synod_kafka_wire::ErrorCode;
 use synod_tables::{
-    Assignment, Partition, Router, StoredConfigs, TopicCatalog, TopicConfig, TopicLayout,
+    Assignment, COORDINATOR_TABLE, Partition, Router, StoredConfigs, TOPIC_PREFIX, TopicCatalog,
+    TopicChanges, TopicConfig, TopicLayout,
 };
 use synod_topic_coordinator::{PartitionId, TopicId};
 use tokio::time::timeout;
@@ -29,6 +30,8 @@ pub(crate) struct Topic {
     pub max_lag_ms: u64,
     pub config: TopicConfig,
     pub policy: Policy,
+    /// Whether an older node would miss a default in its stored config.
+    pub needs_new_copies: bool,
 }
 
 /// All topics at one revision.
@@ -39,12 +42,10 @@ pub(crate) struct Topics {
     pub cluster_id: String,
     pub layout: TopicLayout,
     pub settings: Arc<Settings>,
-    /// Whether an older node would miss a default in the stored config of a topic.
-    pub needs_new_copies: bool,
-    pub by_name: BTreeMap<String, Arc<Topic>>,
+    pub by_name: BTreeMap<Arc<str>, Arc<Topic>>,
     pub by_id: BTreeMap<TopicId, Arc<Topic>>,
     pub coordinator: Option<GroupId>,
-    pub quotas: Quotas,
+    pub quotas: Arc<Quotas>,
 }
 
 pub(crate) struct TopicCache {
@@ -55,6 +56,10 @@ pub(crate) struct TopicCache {
 }
 
 impl Topic {
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.partitions.iter().map(|partition| partition.group)
+    }
+
     pub fn group(&self, index: i32) -> Result<GroupId, ErrorCode> {
         let partition = usize::try_from(index).ok().and_then(|index| self.partitions.get(index));
         Ok(partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.group)
@@ -62,16 +67,28 @@ impl Topic {
 }
 
 impl Topics {
-    fn new(
-        TopicCatalog { cluster, revision, tables }: TopicCatalog,
-        settings: Settings,
-        layout: TopicLayout,
-    ) -> Self {
+    /// Only the topics that have changed are made anew.
+    fn with_changes(&self, changes: TopicChanges, flags: &ConfigFlags) -> Self {
+        let TopicChanges { names, catalog, configs, layout, .. } = changes;
+        let TopicCatalog { cluster, revision, tables } = catalog;
         let cluster_id = format!("synod-{:016x}", cluster.0);
         let mut topics =
             Topics { revision: Some(revision), cluster_id, layout, ..Topics::default() };
-        let max_lag_ms = settings.number("replica.lag.time.max.ms") as u64;
-        topics.settings = Arc::new(settings);
+        if let Some(names) = names {
+            (topics.settings, topics.quotas) = (self.settings.clone(), self.quotas.clone());
+            (topics.by_name, topics.by_id) = (self.by_name.clone(), self.by_id.clone());
+            topics.coordinator = self.coordinator.filter(|_| !names.contains(COORDINATOR_TABLE));
+            for name in names.iter().filter_map(|table| table.strip_prefix(TOPIC_PREFIX)) {
+                if let Some(old) = topics.by_name.remove(name) {
+                    topics.by_id.remove(&old.id);
+                }
+            }
+        } else {
+            topics.settings = Arc::new(Settings::new(flags, &configs));
+            topics.quotas =
+                configs.get(Quotas::RECORD).map(Quotas::decode).unwrap_or_default().into();
+        }
+        let max_lag_ms = topics.settings.number("replica.lag.time.max.ms") as u64;
         for (mut table, config) in tables {
             let first = table.partitions[0].group;
             let Some(name) = table.topic_name().map(String::from) else {
@@ -80,7 +97,7 @@ impl Topics {
             };
             let assignments = topics.layout.assignments(&table);
             table.partitions.truncate(table.started_count());
-            topics.needs_new_copies |= topics.settings.needs_new_copies(&config);
+            let needs_new_copies = topics.settings.needs_new_copies(&config);
             let config = own_config(&config);
             let topic = Arc::new(Topic {
                 id: TopicId(first.0),
@@ -91,11 +108,22 @@ impl Topics {
                 max_lag_ms,
                 policy: Policy::new(&config, &topics.settings),
                 config,
+                needs_new_copies,
             });
             topics.by_id.insert(topic.id, topic.clone());
-            topics.by_name.insert(name, topic);
+            topics.by_name.insert(name.into(), topic);
         }
         topics
+    }
+
+    /// The groups of all topics.
+    pub fn groups(&self) -> BTreeSet<GroupId> {
+        self.by_name.values().flat_map(|topic| topic.groups()).collect()
+    }
+
+    /// The groups of those of these topics that exist.
+    pub fn groups_of<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> BTreeSet<GroupId> {
+        names.into_iter().flat_map(|name| self.get(name)).flat_map(|topic| topic.groups()).collect()
     }
 
     pub fn get(&self, name: &str) -> Result<&Arc<Topic>, ErrorCode> {
@@ -147,12 +175,10 @@ impl TopicCache {
     /// It includes every change that has completed. `None` if the coordination group does not respond.
     pub fn latest(&self) -> BoxFuture<'_, Option<Arc<Topics>>> {
         Box::pin(async {
-            let read = self.router.read_topics_and_configs(self.cached().revision);
-            let new = timeout(READ_TIMEOUT, read).await.ok()?.ok()?;
-            let new = new.map(|(all, rest, layout)| Topics {
-                quotas: rest.get(Quotas::RECORD).map(Quotas::decode).unwrap_or_default(),
-                ..Topics::new(all, Settings::new(&self.flags, &rest), layout)
-            });
+            let old = self.cached();
+            let read = self.router.read_topic_changes(old.revision);
+            let changes = timeout(READ_TIMEOUT, read).await.ok()?.ok()?;
+            let new = changes.map(|changes| old.with_changes(changes, &self.flags));
             let mut topics = lock(&self.topics);
             if let Some(new) = new.filter(|new| new.revision > topics.revision) {
                 *topics = Arc::new(new);

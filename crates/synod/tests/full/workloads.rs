@@ -16,6 +16,7 @@ mod gateway;
 mod kafka_transactions;
 mod login;
 mod mysql;
+mod overwrites;
 mod redis;
 mod settings;
 mod tables;
@@ -36,6 +37,8 @@ pub use client::{Client, in_parallel};
 pub use gateway::Backend;
 pub use login::Login;
 pub use mysql::{connect as connect_to_mysql, prepare as prepare_mysql};
+pub use overwrites::OVERWRITTEN_KEYS;
+use overwrites::Overwrites;
 pub use redis::connect as connect_to_redis;
 pub use target::Target;
 pub use topics::connect as connect_to_kafka;
@@ -114,7 +117,7 @@ impl Kind {
     }
 
     pub fn named(name: &str) -> Kind {
-        Kind::all().into_iter().find(|kind| kind.name == name).expect(name)
+        Kind::all().into_iter().chain(OVERWRITES).find(|kind| kind.name == name).expect(name)
     }
 }
 
@@ -163,6 +166,33 @@ pub const KAFKA_TRANSACTIONS: Kind =
     kind::<kafka_transactions::Transfers>("kafka-transactions", "Topics");
 pub const CATALOG: Kind = kind::<catalog::Tables>("catalog", "Tables");
 
+/// Only the soak test runs this one.
+pub const TABLES_AND_TOPICS: Kind = kind::<catalog::TablesAndTopics>("names", "Tables");
+
+/// The trials of exhaustion and the soak test run these. They cannot tell which moment a restore has.
+pub const OVERWRITES: [Kind; 4] = [
+    Kind {
+        name: "overwritten-rows",
+        feature: "Tables",
+        create: || Overwrites::boxed(overwrites::ROWS),
+    },
+    Kind {
+        name: "overwritten-redis",
+        feature: "Redis",
+        create: || Overwrites::boxed(overwrites::REDIS),
+    },
+    Kind {
+        name: "overwritten-s3",
+        feature: "Files, S3",
+        create: || Overwrites::boxed(overwrites::S3),
+    },
+    Kind {
+        name: "overwritten-consul",
+        feature: "Service discovery",
+        create: || Overwrites::boxed(overwrites::CONSUL),
+    },
+];
+
 /// Runs a command of the cluster's release.
 type Cli<'a> = &'a dyn Fn(&str) -> String;
 
@@ -183,6 +213,13 @@ pub fn prepare_apis(cli: Cli, address: &Address, database: &Server) -> Vec<Kind>
     }
     cli("feeds create sales --table sales --topic changes");
     cli("tasks partitions mails 2");
+    create_bucket(address);
+    mysql::prepare(cli, address, database);
+    [&prepare_basic(cli), FURTHER].concat()
+}
+
+/// Creates what the workloads for S3 need.
+pub fn create_bucket(address: &Address) {
     if let Some(login) = &address.login {
         let key = address.objects("access-keys create root --json").remove(0);
         let key =
@@ -190,11 +227,9 @@ pub fn prepare_apis(cli: Cli, address: &Address, database: &Server) -> Vec<Kind>
         login.access_key.set(key).expect("the workloads are prepared once");
     }
     eventually("the bucket", || address.s3_request("PUT", "/bucket", ""));
-    mysql::prepare(cli, address, database);
-    [&prepare_basic(cli), FURTHER].concat()
 }
 
-/// The same for every feature.
+/// Like [`prepare_apis`], for every feature.
 pub fn prepare_all(address: &Address, database: &Server) -> Vec<Kind> {
     prepare_apis(&|command| address.cli(command), address, database);
     address.cli("sites init paris --prefix merging-");

@@ -248,9 +248,9 @@ pub trait Engine: EngineRead + Send + Sync {
     /// Compactions of partitions that start from now on leave this much of the disk free.
     fn set_coordination_reserve(&self, _bytes: u64) {}
 
-    /// Returns the space of deleted keys to the file system, as far as the free space allows. This
-    /// may take long and may run beside all other calls. It is quick if nothing was deleted since
-    /// the last call.
+    /// Returns the space of deleted and overwritten values to the file system, as far as the free space
+    /// allows. This may take long and may run beside all other calls. It is quick if nothing was deleted
+    /// and little was written since the last call.
     fn reclaim(&self, _control: &ReclaimControl) -> Result<(), EngineError> {
         Ok(())
     }

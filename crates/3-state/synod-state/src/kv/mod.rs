@@ -15,6 +15,7 @@
 //! in `synod-request`.
 
 mod as_machine;
+mod catalog_changes;
 mod feed;
 mod feed_backlog;
 mod following;

@@ -23,6 +23,7 @@ use super::space::Admission;
 use crate::effects::StopReason;
 use crate::kinds::inference;
 use crate::message::Message;
+use crate::replica::Replica;
 use crate::task::Capture;
 use crate::throttle::SMALL_BYTES;
 
@@ -324,6 +325,7 @@ impl PartitionHost {
                 let all = led.map(|(group, one)| (*group, one.progress(&self.peers)));
                 Some(Ok(answer(&Vec::from_iter(all))))
             }
+            Call::ReportOn(groups) => Some(Ok(self.report_on(&groups))),
             Call::Logs(call) => {
                 self.log_reader.calls.push((id, call));
                 None
@@ -331,7 +333,9 @@ impl PartitionHost {
             Call::Room => Some(Ok(answer(&self.room_bytes()))),
             Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.
-            Call::ClusterView | Call::KeyChanges(_) => Some(Err(CallError::Malformed)),
+            Call::ClusterView | Call::KeyChanges(_) | Call::CatalogChanges(_) => {
+                Some(Err(CallError::Malformed))
+            }
         };
         match result {
             Some(result) if reveals_records => self.answer_when_durable(id, result),
@@ -342,12 +346,30 @@ impl PartitionHost {
 
     /// Reports all replicas without waking them.
     pub(crate) fn host_report(&self) -> HostReport {
+        self.report_of(self.replicas.iter())
+    }
+
+    fn report_on(&mut self, groups: &[GroupId]) -> Outcome {
+        let mut progress = Vec::new();
+        for group in groups {
+            if let Some(replica) = self.replicas.get_mut(group).filter(|one| one.leads_topic()) {
+                progress.push((*group, replica.progress(&self.peers)));
+            }
+        }
+        let replicas = groups.iter().filter_map(|group| self.replicas.get_key_value(group));
+        answer(&(self.report_of(replicas), progress))
+    }
+
+    fn report_of<'a>(
+        &self,
+        replicas: impl Iterator<Item = (&'a GroupId, &'a Box<Replica>)>,
+    ) -> HostReport {
         let last = [
             self.replicas.keys().next_back(),
             self.unreadable.keys().next_back(),
             self.tombstones.keys().next_back(),
         ];
-        let reports = self.replicas.iter().map(|(id, one)| {
+        let reports = replicas.map(|(id, one)| {
             let mut report = one.report(!self.awake.contains(id));
             report.remembers &= !self.storage.has_damaged_files(one.prefix);
             report
@@ -383,11 +405,9 @@ impl PartitionHost {
             }
             LeaderCall::Write(command) => {
                 let bytes = command.len();
-                let is_renewal = admission == Admission::Full
-                    && self.certificate_group == Some(group)
-                    && self.space.admit_renewal(&command, self.renewal_allowance_bytes);
+                let is_secret = admission == Admission::Full && self.secrets.admit(group, &command);
                 let written =
-                    replica.write(id, command, admission != Admission::Open && !is_renewal);
+                    replica.write(id, command, admission != Admission::Open && !is_secret);
                 written.map_err(|error| admission.explain(error))?;
                 self.space.charge(bytes);
                 self.space.charge_files(replica.files_for(bytes as u64));

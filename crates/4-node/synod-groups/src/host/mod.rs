@@ -19,6 +19,7 @@ mod quarantine;
 mod quiescence;
 mod repairs;
 mod retention;
+mod secret_writes;
 mod snapshots;
 mod space;
 mod tasks;
@@ -29,6 +30,7 @@ pub(crate) use backups::read_chunk;
 pub(crate) use lifecycle::INITIAL_POSITION;
 pub use lifecycle::{OpenError, term_at};
 pub use liveness::MEMBER_CHECK_INTERVAL;
+use secret_writes::SecretWrites;
 pub use space::BulkRoom;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -83,10 +85,7 @@ pub struct PartitionHost {
     pub round_trips: RoundTrips,
     /// The node stores more than its quota, so its leaders reject commands that add data.
     pub is_over_quota: bool,
-    /// How much its leaders accept in renewed certificates until there is room again.
-    pub renewal_allowance_bytes: u64,
-    /// The partition of the table of TLS keys. No other may use that allowance.
-    pub certificate_group: Option<GroupId>,
+    pub secrets: SecretWrites,
     /// The data of all replicas, as of the last tick.
     pub stored_bytes: u64,
     /// The last known cluster time, since 1970.
@@ -154,8 +153,7 @@ impl PartitionHost {
             detector: FailureDetector::new(config.node, config.timing, Tuning::NONE),
             round_trips: RoundTrips::default(),
             is_over_quota: false,
-            renewal_allowance_bytes: 0,
-            certificate_group: None,
+            secrets: SecretWrites::default(),
             stored_bytes: 0,
             wall_clock_ms: 0,
             awaits_time: false,

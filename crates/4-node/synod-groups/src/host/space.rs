@@ -7,7 +7,7 @@
 //! - A Redis command is rolled back if its effect turns out to be larger than the room.
 //! - A follower stores entries a little longer, and then drops them. It keeps voting.
 //! - A group without room writes only deletions and needs its full followers for them, so they store those.
-//! - Renewed ACME certificates pass like deletions, within an allowance.
+//! - The server's own credentials pass like deletions, within an allowance (`secret_writes.rs`).
 //!
 //! The reconciler rebuilds a replica that is too far behind to see a deletion (`synod-tables`).
 
@@ -15,9 +15,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::{GroupId, Instant, NodeId, Wire};
+use synod_base::{GroupId, Instant, NodeId};
 use synod_request::groups::{CallError, LeaderCall};
-use synod_request::rows::{Command, Expect};
 
 use super::{MEMBER_CHECK_INTERVAL, PartitionHost};
 use crate::message::Message;
@@ -107,8 +106,6 @@ pub(super) struct Space {
     failed_snapshots: BTreeMap<GroupId, Instant>,
     /// The replicas whose leaders execute calls. They run in parallel, so each gets a part of the room.
     pub executing_replicas: u64,
-    /// Of the certificates that were admitted since there last was room.
-    renewed_bytes: u64,
     next_report: Instant,
     /// In a large cluster, to the members of quiesced groups.
     next_full_report: Instant,
@@ -147,17 +144,6 @@ impl Space {
         Ok(())
     }
 
-    /// Whether this command for TLS keys renews a certificate within the allowance. If so, it is charged.
-    pub fn admit_renewal(&mut self, command: &Bytes, allowance_bytes: u64) -> bool {
-        let total = self.renewed_bytes + command.len() as u64;
-        let fits = command.len() <= MAX_RENEWAL_BYTES && total <= allowance_bytes;
-        let is_admitted = fits && is_renewal(command);
-        if is_admitted {
-            self.renewed_bytes = total;
-        }
-        is_admitted
-    }
-
     pub fn must_delay_snapshots(&self) -> bool {
         self.writes.admission() == Admission::Wait
     }
@@ -177,7 +163,7 @@ impl PartitionHost {
         self.space.next_report = Instant::ZERO;
         let peers_have_room = self.space.peers.values().all(|(budget, _)| budget.room_bytes > 0);
         if peers_have_room && !self.is_over_quota && !self.lacks_room() {
-            self.space.renewed_bytes = 0;
+            self.secrets.on_room();
         }
         was_in_use || accepted_bytes > 0
     }
@@ -348,20 +334,6 @@ impl PartitionHost {
         self.replicas.values().map(|replica| replica.accepted_bytes()).sum()
     }
 }
-
-/// Whether it replaces one existing row under `acme/`.
-fn is_renewal(command: &Bytes) -> bool {
-    let Ok(Command::Txn(txn)) = Command::from_bytes(command.clone()) else { return false };
-    match (&txn.conditions[..], &txn.writes[..]) {
-        ([(expected, Expect::Value(_))], [(key, Some(_))]) => {
-            expected == key && key.text().is_some_and(|text| text.starts_with("acme/"))
-        }
-        _ => false,
-    }
-}
-
-/// The old chain and the new one, with their keys.
-const MAX_RENEWAL_BYTES: usize = 32 * 1024;
 
 /// A byte may be on disk this many times: in the WAL, a table and a compaction's output, with overhead.
 const DISK_COPIES: u64 = 4;

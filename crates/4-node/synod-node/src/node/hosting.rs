@@ -93,6 +93,13 @@ impl Node {
             };
             let result = result.map(|page| Outcome::Answer(page.to_bytes()));
             self.reply(token, Ok((self.header(), Response::Groups(result))));
+        } else if let Call::CatalogChanges(since) = call {
+            let result = match self.is_installing() {
+                true => Ok(None),
+                false => self.state.kv.catalog_changes(since).or(Err(CallError::UnreadableFile)),
+            };
+            let result = result.map(|changes| Outcome::Answer(changes.to_bytes()));
+            self.reply(token, Ok((self.header(), Response::Groups(result))));
         } else if !self.state.applied.members.contains_key(&node) {
             self.reply(token, Ok((self.header(), Response::Groups(Err(CallError::Unreachable)))));
         } else if let Err(reason) = self.groups.on_call(now, token, node, call) {

@@ -1,7 +1,7 @@
 //! Nodes without room for bulk data, and nodes that are behind.
 
 use synod_base::disk::Crash;
-use synod_base::secret_tables::TLS_KEYS;
+use synod_base::secret_tables::SECRET_TABLES;
 use synod_base::{GroupId, MemoryBudget, NodeId, Revision, Wire};
 use synod_request::groups::{Call, CallError, KIND_PREFIX, LEDGER_KEY, LeaderCall, PartitionKind};
 use synod_request::rows::{Command, Expect, Span, Summary, Txn};
@@ -35,33 +35,32 @@ fn set_room(world: &mut World, nodes: &[NodeId], room: BulkRoom) {
     world.advance(seconds(2));
 }
 
-fn set_certificate_group(world: &mut World, group: GroupId) {
+fn set_secret_group(world: &mut World, table: &str, group: GroupId) {
     let record = [&[1][..], &(group, PartitionKind::ROWS).to_bytes()].concat();
     let change = kv::Change::new()
         .if_unchanged(LEDGER_KEY, Revision(0))
-        .put(format!("{KIND_PREFIX}{TLS_KEYS}"), record);
+        .put(format!("{KIND_PREFIX}{table}"), record);
     world.ask(ALL[0], Request::Write(kv::Command::Txn(change.into_txn()))).unwrap();
     world.node_mut(ALL[0]).on_control_room(ControlRoom::default());
 }
 
 #[test]
-fn without_room_certificates_are_renewed_within_an_allowance() {
-    let mut world = with_table();
-    let chain = bytes::Bytes::from(vec![7; 15_000]);
-    let swap = |key: &str, old| Command::Txn(Txn::default().when(key, old).put(key, chain.clone()));
-    let renew = |key: &str| swap(key, Expect::Value(chain.clone()));
-    write(&mut world, swap("acme/a", Expect::Absent)).unwrap();
-    set_room(&mut world, &ALL, BulkRoom::NONE);
-    // In a user's table, the name of the row gives no allowance.
-    assert_eq!(write(&mut world, renew("acme/a")), Err(CallError::DiskFull));
-    set_certificate_group(&mut world, GroupId(FIRST.0 + 1));
-    assert_eq!(write(&mut world, renew("acme/a")), Err(CallError::DiskFull));
-    set_certificate_group(&mut world, FIRST);
-    assert_eq!(write(&mut world, swap("acme/b", Expect::Absent)), Err(CallError::DiskFull));
-    assert_eq!(write(&mut world, renew("other")), Err(CallError::DiskFull));
-    write(&mut world, renew("acme/a")).unwrap();
-    let refusal = (0..200).find_map(|_| write(&mut world, renew("acme/a")).err());
-    assert_eq!(refusal, Some(CallError::DiskFull));
+fn without_room_credentials_grow_within_an_allowance_and_are_replaced_without_limit() {
+    for table in SECRET_TABLES {
+        let mut world = with_table();
+        let value = bytes::Bytes::from(vec![7; 15_000]);
+        let swap = |key, old| Command::Txn(Txn::default().when(key, old).put(key, value.clone()));
+        let (insert, renew) =
+            (|key: i64| swap(key, Expect::Absent), swap(2, Expect::Value(value.clone())));
+        write(&mut world, insert(2)).unwrap();
+        set_room(&mut world, &ALL, BulkRoom::NONE);
+        set_secret_group(&mut world, table, GroupId(FIRST.0 + 1));
+        assert_eq!(write(&mut world, renew.clone()), Err(CallError::DiskFull), "a user's table");
+        set_secret_group(&mut world, table, FIRST);
+        let refusal = (3..400).find_map(|key| Some((key, write(&mut world, insert(key)).err()?)));
+        assert!(matches!(refusal, Some((200.., CallError::DiskFull))), "{refusal:?}");
+        write(&mut world, renew).unwrap();
+    }
 }
 
 #[test]

@@ -34,7 +34,17 @@ fn assert_only_control_writes_pass(world: &mut World, at: NodeId) {
         txn.failure.push(TxnOp::Put(put));
         Request::Write(Command::Txn(txn))
     };
+    let unpack = |puts: &[&str]| {
+        let change = Change::new().delete("synod/tasks/q/ready/5/1/a+3");
+        let change =
+            puts.iter().fold(change, |all, key| all.put(format!("synod/tasks/{key}"), "v"));
+        Request::Write(Command::Txn(change.into_txn()))
+    };
     for (request, for_node, for_client) in [
+        (unpack(&["q/ready/b", "q/ready/c"]), true, true),
+        (unpack(&["q/ready/a", "q/ready/b", "q/ready/c"]), false, false),
+        (unpack(&["q/ready/b", "other/ready/c"]), false, false),
+        (unpack(&["q/run/b"]), false, false),
         (put("user", "v"), false, false),
         (put("synod/tasks/q/1", "v"), false, false),
         (Request::Write(Command::Txn(mixed)), false, false),

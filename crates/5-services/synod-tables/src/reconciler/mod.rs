@@ -351,11 +351,11 @@ async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
                 None => router.retry_context(&table).load_split_key(group).await?,
             };
             let Some(at) = middle else { return Ok(()) };
-            router.edit(|catalog, _| catalog.split(&table, &at, false)).await?;
+            router.begin_split(&table, &at, false).await?;
             router.finish(&table).await
         }
         Operation::Merge { table, at } => {
-            router.edit(|catalog, _| catalog.merge(&table, &at)).await?;
+            router.begin_merge(&table, &at).await?;
             router.finish(&table).await
         }
     }

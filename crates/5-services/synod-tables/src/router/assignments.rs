@@ -8,7 +8,7 @@ use synod_client::Consistency;
 use synod_request::groups::{Call, Outcome, PartitionKind, VoterProgress};
 use tokio::time::timeout;
 
-use super::records::{SURVEY_TIMEOUT, TABLES_PER_EDIT};
+use super::records::{SURVEY_TIMEOUT, Scope, TABLES_PER_EDIT};
 use super::{NewTopic, Router};
 use crate::assignment::{AssignmentError, Reassignment};
 use crate::error::TableError;
@@ -24,7 +24,7 @@ impl Router {
     ) -> Result<(), TableError> {
         let view = self.roster().await?;
         self.meet_hosts(&view.members).await;
-        self.make_room(self.read_catalog().await?, lists.len()).await?;
+        self.make_room(lists.len()).await?;
         let up = self.survey_for_assignment().await?.responding();
         let created = self.edit_records(|records, members| {
             records.create_topic(new, PartitionKind::TOPIC, view.protocol, members)?;
@@ -44,9 +44,9 @@ impl Router {
         lists: &[Vec<NodeId>],
     ) -> Result<(), TableError> {
         let up = self.survey_for_assignment().await?.responding();
-        self.make_room(self.read_catalog().await?, lists.len()).await?;
+        self.make_room(lists.len()).await?;
         let grown = self.edit_records(|records, members| {
-            records.catalog.grow(table, count, members)?;
+            records.catalog.grow(table, count, members, &records.others)?;
             records.assign_new(table, lists, members, &up)
         });
         grown.await?;
@@ -81,9 +81,8 @@ impl Router {
         if seen.catalog.assigned_groups().is_empty() {
             return Ok(());
         }
-        let known = self.read_records(Consistency::Serializable).await?;
         let statuses = seen.group_statuses();
-        let edited = self.edit_records_from(Some(known), |records, _| {
+        let edited = self.edit_scope(Scope::All, Consistency::Serializable, |records, _| {
             let mut changed = 0;
             for (name, old) in records.assignments.clone() {
                 if changed < TABLES_PER_EDIT && records.catalog.table(&name).is_ok() {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use synod_base::limits::MAX_TXN_OPS;
 use synod_base::{FormatVersion, GroupId, Wire};
+use synod_client::Consistency;
 use synod_request::groups::{DeletionMark, FORGET_SEQUENCES_COMMAND, LeaderCall};
 use synod_request::rows::Command;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -14,12 +15,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::Router;
 use super::feeds::check_unused;
 use super::lifecycle::MAX_CONCURRENT_ASSIGNMENTS;
-use super::records::{Records, TABLES_PER_EDIT};
+use super::records::{Records, Scope, TABLES_PER_EDIT};
 use super::transaction::ClosedTable;
 use crate::catalog::Catalog;
 use crate::deletion::{DeletedTable, TOO_MANY, deleted_name};
 use crate::error::{TableError, ensure};
-use crate::table::Table;
+use crate::table::{Table, original_name};
 
 type Result<T> = std::result::Result<T, TableError>;
 
@@ -63,12 +64,14 @@ impl Router {
         started_at: Instant,
         check: Check<'_>,
     ) -> Vec<Result<()>> {
-        let (mut results, mut retired, mut known) = (Vec::new(), Vec::new(), None);
+        let (mut results, mut retired) = (Vec::new(), Vec::new());
+        let mut consistency = Consistency::Linearizable;
         for some in names.chunks(DELETIONS_PER_EDIT) {
             let offset = results.len();
             let check = |catalog: &Catalog, index: usize| check(catalog, offset + index);
-            match Box::pin(self.delete_in_one_edit(&mut known, some, &check)).await {
+            match Box::pin(self.delete_in_one_edit(consistency, some, &check)).await {
                 Ok(edited) => {
+                    consistency = Consistency::Serializable;
                     results.extend(edited.kept);
                     retired = edited.retired;
                 }
@@ -78,7 +81,8 @@ impl Router {
         let kept = Vec::from_iter(results.iter().flatten().flatten().map(String::as_str));
         let mut told = Ok(());
         if !kept.is_empty() {
-            told = (timeout_at(started_at + TIMEOUT, Box::pin(self.mark_all(known, &kept))).await)
+            told = (timeout_at(started_at + TIMEOUT, Box::pin(self.mark_all(consistency, &kept)))
+                .await)
                 .unwrap_or_else(|_| Err(TableError::Unavailable(NO_RESPONSE.into())));
         }
         if results.contains(&Ok(None)) {
@@ -95,7 +99,7 @@ impl Router {
 
     async fn delete_in_one_edit(
         &self,
-        known: &mut Option<Records>,
+        consistency: Consistency,
         names: &[&str],
         check: Check<'_>,
     ) -> Result<Edited> {
@@ -114,13 +118,14 @@ impl Router {
             }
             Ok(Edited { kept, retired: records.catalog.ledger.retired.clone() })
         };
-        let edited = self.edit_known_records(known, |records, _| edit(records, now_ms)).await;
+        let scope = Scope::Tables(names);
+        let edited = self.edit_scope(scope, consistency, |records, _| edit(records, now_ms)).await;
         // A full disk takes no new record, and deleting is how an operator frees it.
         if keeps && matches!(edited, Err(TableError::NoRoom)) {
             for name in names {
                 tracing::warn!("the deleted table {name} is not kept, because a disk is full");
             }
-            return self.edit_known_records(known, |records, _| edit(records, None)).await;
+            return self.edit_tables(names, |records, _| edit(records, None)).await;
         }
         edited
     }
@@ -133,7 +138,10 @@ impl Router {
         replace: bool,
     ) -> Result<()> {
         self.require_format(FormatVersion::V5, "undelete").await?;
-        let known = self.read_catalog().await?;
+        let known = {
+            let copy = self.catalog_copy(Consistency::Linearizable).await?;
+            copy.select(&Vec::from_iter(copy.deleted_names(name).chain([name])))
+        };
         let found = known
             .deleted()
             .into_iter()
@@ -173,7 +181,7 @@ impl Router {
             }
         };
         let undelete = |records: &mut Records, ()| records.undelete(name, id);
-        let replaced = self.transfer_name(name, replaces, check, undelete).await?;
+        let replaced = self.transfer_name(name, &table.name, replaces, check, undelete).await?;
         self.start_serving(name, replaced, "undeleted").await
     }
 
@@ -202,17 +210,19 @@ impl Router {
     }
 
     /// In one update of the catalog: calls `check`, deletes the current table if `replaces`, and has `rename`
-    /// give its name to another. Returns the new name of the replaced table.
+    /// give its name to the table `heir`. Returns the new name of the replaced table.
     pub(super) async fn transfer_name<T>(
         &self,
         name: &str,
+        heir: &str,
         replaces: bool,
         check: impl Fn(&Records) -> Result<T>,
         rename: impl Fn(&mut Records, T) -> Result<()>,
     ) -> Result<Option<String>> {
         let closed = if replaces { self.prepare_deletion(name).await? } else { None };
         let now_ms = self.now_ms().await?;
-        let edited = self.edit_records(|records, _| {
+        let names = [name, heir];
+        let edited = self.edit_tables(&names, |records, _| {
             let checked = check(records)?;
             closed.iter().try_for_each(|table| table.check(&records.catalog))?;
             let mut replaced = None;
@@ -252,14 +262,11 @@ impl Router {
 
     /// Tells a table's partitions that it is deleted or undeleted, and records that they know.
     pub(crate) async fn mark(&self, name: &str) -> Result<()> {
-        self.mark_all(None, &[name]).await
+        self.mark_all(Consistency::Linearizable, &[name]).await
     }
 
-    async fn mark_all(&self, known: Option<Records>, names: &[&str]) -> Result<()> {
-        let known = match known {
-            Some(known) => known,
-            None => self.read_catalog().await?,
-        };
+    async fn mark_all(&self, consistency: Consistency, names: &[&str]) -> Result<()> {
+        let known = self.read_records(Scope::Tables(names), consistency).await?;
         let (mut marks, mut writes) = (Vec::new(), Vec::new());
         for &name in names {
             let Some(mark) = known.deletions.get(name).map(|own| own.mark) else { continue };
@@ -271,9 +278,9 @@ impl Router {
             marks.push((name, mark));
         }
         self.write_marks(&writes).await?;
-        let mut known = Some(known);
         for some in marks.chunks(TABLES_PER_EDIT) {
-            let recorded = self.edit_known_records(&mut known, |records, _| {
+            let names = Vec::from_iter(some.iter().map(|(name, _)| *name));
+            let recorded = self.edit_known_tables(&names, |records, _| {
                 some.iter().for_each(|(name, mark)| records.on_marked(name, *mark));
                 Ok(())
             });
@@ -313,11 +320,13 @@ impl Router {
     }
 
     pub(super) async fn purge_one(&self, name: &str, id: GroupId) -> Result<()> {
-        let deletion = self.read_catalog().await?.deletions.remove(&deleted_name(name, id));
+        let deleted = deleted_name(name, id);
+        let deletion = self.read_tables(&[&deleted]).await?.deletions.remove(&deleted);
         match deletion {
             Some(deletion) if !self.purge(&[deletion.mark]).await?.is_empty() => {
-                let retire =
-                    async { self.retire(self.read_catalog().await?.catalog.ledger.retired).await };
+                let retire = async {
+                    self.retire(self.read_tables(&[]).await?.catalog.ledger.retired).await
+                };
                 if let Err(error) = retire.await {
                     tracing::warn!("the purge of {name} continues in the background: {error}");
                 }
@@ -329,12 +338,24 @@ impl Router {
 
     /// Retires the partitions of the tables that still have these marks, and returns those marks.
     pub(crate) async fn purge(&self, marks: &[DeletionMark]) -> Result<Vec<DeletionMark>> {
+        Ok(self.purge_named(marks).await?.into_iter().map(|(_, mark)| mark).collect())
+    }
+
+    /// As `purge`, with the name that each table had in the end.
+    async fn purge_named(&self, marks: &[DeletionMark]) -> Result<Vec<(String, DeletionMark)>> {
         let mut all = Vec::new();
         for some in marks.chunks(PURGES_PER_EDIT) {
-            let edited = self.edit_records(|records, _| {
+            let found = {
+                let deletions =
+                    &self.catalog_copy(Consistency::Linearizable).await?.records.deletions;
+                let found = deletions.iter().filter(|(_, deletion)| some.contains(&deletion.mark));
+                Vec::from_iter(found.map(|(name, deletion)| (name.clone(), deletion.mark)))
+            };
+            let names = Vec::from_iter(found.iter().map(|(name, _)| name.as_str()));
+            let edited = self.edit_known_tables(&names, |records, _| {
                 let mut purged = Vec::new();
-                for mark in some {
-                    purged.extend(records.purge(*mark)?.then_some(*mark));
+                for (name, mark) in &found {
+                    purged.extend(records.purge(*mark)?.then(|| (name.clone(), *mark)));
                 }
                 Ok(purged)
             });
@@ -343,24 +364,21 @@ impl Router {
         Ok(all)
     }
 
-    /// Purges deleted tables if this many new partitions need their place. Returns the catalog afterwards.
-    pub(super) async fn make_room(&self, known: Records, count: usize) -> Result<Records> {
-        let marks = known.over_limits(count);
-        if marks.is_empty() {
-            return Ok(known);
-        }
-        let purged = Box::pin(self.purge(&marks)).await.map_err(TableError::into_retryable)?;
-        for (table, _) in known.deleted().iter().filter(|(_, own)| purged.contains(&own.mark)) {
-            let name = table.original_name();
+    /// Purges deleted tables if, as far as this node knows, this many new partitions need their place.
+    pub(super) async fn make_room(&self, count: usize) -> Result<()> {
+        let marks = self.catalog_copy(Consistency::Serializable).await?.over_limits(count);
+        let purged =
+            Box::pin(self.purge_named(&marks)).await.map_err(TableError::into_retryable)?;
+        for name in purged.iter().map(|(name, _)| original_name(name)) {
             tracing::warn!("purged the deleted table {name} early, because {TOO_MANY}");
         }
-        self.read_catalog().await
+        Ok(())
     }
 
     /// Writes a transaction marker to a partition of the topic with this ID, unless that is purged. If the
     /// partition is unavailable, the catalog keeps the marker, so that the transaction can end.
     pub async fn write_to_deleted(&self, id: GroupId, index: usize, marker: Bytes) -> Result<()> {
-        let Records { catalog, deletions, .. } = self.read_catalog().await?;
+        let Records { catalog, deletions, .. } = self.read_tables_of(&[id]).await?;
         let Some(table) = catalog.tables.iter().find(|own| own.id() == id) else { return Ok(()) };
         let Some(group) = table.partitions.get(index).map(|own| own.group) else { return Ok(()) };
         // A marker must not overtake an earlier one.
@@ -371,7 +389,8 @@ impl Router {
                 return written.map(drop);
             }
         }
-        let recorded = self.edit_records(|records, _| {
+        let names = [table.name.as_str()];
+        let recorded = self.edit_tables(&names, |records, _| {
             let changed = || TableError::Unavailable("the topic was undeleted or purged".into());
             let missed = &mut records.deletions.get_mut(&table.name).ok_or_else(changed)?.missed;
             if !missed.contains(&(group, marker.clone())) {

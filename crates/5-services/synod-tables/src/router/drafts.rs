@@ -27,7 +27,7 @@ impl Router {
         }
         match call {
             DraftCall::Check { replace } => {
-                self.check_publication(&self.read_catalog().await?, name, replace).await?
+                self.check_publication(&self.read_tables(&[name]).await?, name, replace).await?
             }
             DraftCall::Describe => return Ok(Reply::Table(self.read_table(draft).await?.1)),
             DraftCall::Publish { id, replace } => self.publish(draft, name, id, replace).await?,
@@ -58,7 +58,7 @@ impl Router {
     }
 
     async fn publish(&self, draft: &str, name: &str, id: GroupId, replace: bool) -> Result<()> {
-        let known = self.read_catalog().await?;
+        let known = self.read_tables(&[name]).await?;
         if known.catalog.table(name).is_ok_and(|table| table.id() == id) {
             return self.start_serving(name, None, "restored").await;
         }
@@ -75,13 +75,14 @@ impl Router {
             }
         };
         let publish = |records: &mut Records, quota| records.publish(draft, quota);
-        let replaced = self.transfer_name(name, current.is_some(), check, publish).await?;
+        let replaced = self.transfer_name(name, draft, current.is_some(), check, publish).await?;
         self.start_serving(name, replaced, "restored").await
     }
 
     /// Makes the partitions of a draft refuse requests, and returns them.
     async fn stop_draft(&self, draft: &str, id: GroupId) -> Result<BTreeSet<GroupId>> {
-        let numbered = self.edit_records(|Records { catalog, .. }, _| {
+        let names = [draft];
+        let numbered = self.edit_tables(&names, |Records { catalog, .. }, _| {
             let groups = groups_of(draft_with_id(catalog, draft, id)?);
             Ok((groups, DeletionMark { number: catalog.next_number(), is_deleted: true }))
         });

@@ -41,7 +41,7 @@ impl Router {
 
     /// Checks everything about a new feed except its topic.
     pub async fn check_feed(&self, name: &str, settings: &FeedSettings) -> Result<(), TableError> {
-        self.read_catalog().await?.check_feed(name, settings)?;
+        self.catalog_copy(Consistency::Linearizable).await?.records.check_feed(name, settings)?;
         if settings.has_schema {
             self.require_format(FormatVersion::V5, "feeds with a schema").await?;
         }
@@ -50,7 +50,14 @@ impl Router {
 
     /// Stores a feed that has passed `check_feed`, or returns an equal one.
     pub async fn add_feed(&self, name: &str, settings: &FeedSettings) -> Result<Feed, TableError> {
-        self.edit_feeds(&|records| records.add_feed(name, settings)).await?.ok_or_else(changed)
+        let topic = format!("{TOPIC_PREFIX}{}", settings.topic);
+        let names = match &settings.source {
+            FeedSource::Table(table) => vec![topic.as_str(), table],
+            FeedSource::Prefix(_) => vec![topic.as_str()],
+        };
+        self.edit_tables(&names, |records, _| records.add_feed(name, settings))
+            .await?
+            .ok_or_else(changed)
     }
 
     /// Starts a deletion, which `finish_feed_change` completes. `None` if there is no such feed.
@@ -98,12 +105,13 @@ impl Router {
     }
 
     async fn edit_feeds(&self, work: &(dyn Fn(&mut Records) -> Edited + Sync)) -> Edited {
-        self.edit_records(|records, _| work(records)).await
+        self.edit_tables(&[], |records, _| work(records)).await
     }
 
     async fn update_partitions(&self, name: &str, feed: &Feed) -> Result<(), TableError> {
         let (revision, table) = self.read_table(name).await?;
-        let Records { ledger_revision: Revision(version), feeds, .. } = self.read_catalog().await?;
+        let Records { ledger_revision: Revision(version), feeds, .. } =
+            self.read_tables(&[]).await?;
         let feeds = feeds.values().filter(|feed| feed.uses(name));
         let feeds = feeds.map(|feed| (feed.destination(), Vec::new())).collect();
         let set =

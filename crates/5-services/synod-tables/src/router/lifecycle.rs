@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{GroupId, NodeId};
-use synod_client::Consistency;
 use synod_request::groups::{Call, CallError, ConsensusProtocol, LeaderCall, PartitionKind};
 use synod_request::rows::{
     Answer, Command, Cursor, Key, MAX_PAGE_ROWS, OutboxCommand, Query, RowChunk, Span, Step,
@@ -36,19 +35,18 @@ impl Router {
         }
         let roster = self.roster().await?;
         // Validate with a dry run first, because the survey starts group traffic between the nodes.
-        let known = self.read_catalog().await?;
-        let mut trial = known.catalog.clone();
+        let names = [name];
+        let mut trial = self.read_tables(&names).await?.catalog;
         trial.tables.retain(|table| !table.is_deleted());
         trial.create(name, settings, &roster.members)?;
-        let known = self.make_room(known, trial.table(name)?.partitions.len()).await?;
+        self.make_room(trial.table(name)?.partitions.len()).await?;
         let protocol = protocol.unwrap_or(roster.protocol);
         self.check_support(protocol, &roster).await?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
-        let surveys = self.surveys(&roster.members).await;
-        let highest = surveys.iter().map(|(_, survey)| survey.highest.0).max().unwrap_or(0);
+        let highest = self.highest_group(&roster.members).await;
         let is_redis = matches!(settings.scheme, Scheme::Slots(_));
         let kind = if is_redis { PartitionKind::REDIS } else { PartitionKind::ROWS };
-        let created = self.edit_records_from(Some(known), |records, members| {
+        let created = self.edit_known_tables(&names, |records, members| {
             records.catalog.ledger.last_number = records.catalog.ledger.last_number.max(highest);
             records.create(name, kind, settings, protocol, members)
         });
@@ -65,7 +63,21 @@ impl Router {
         protocol: ConsensusProtocol,
     ) -> Result<(), TableError> {
         self.start_partitions(table, kind, protocol).await?;
-        self.update_catalog(|catalog| catalog.mark_bootstrapped(table)).await
+        self.update_catalog(&[&table.name], |catalog| catalog.mark_bootstrapped(table)).await
+    }
+
+    pub(crate) async fn begin_split(
+        &self,
+        name: &str,
+        at: &Key,
+        is_pinned: bool,
+    ) -> Result<(), TableError> {
+        self.edit_tables(&[name], |some, _| some.catalog.split(name, at, is_pinned, &some.others))
+            .await
+    }
+
+    pub(crate) async fn begin_merge(&self, name: &str, at: &Key) -> Result<(), TableError> {
+        self.edit_tables(&[name], |some, _| some.catalog.merge(name, at)).await
     }
 
     /// Completes the table's pending creation, split or merge.
@@ -85,7 +97,7 @@ impl Router {
             && context.with_new_deadline().step(handover, handover.giver, Step::Clear).await?
                 == Answer::Retry
         {}
-        self.update_catalog(|catalog| catalog.complete_handover(handover.number)).await
+        self.update_catalog(&[name], |catalog| catalog.complete_handover(handover.number)).await
     }
 
     /// Creates the groups of a table's new partitions, and waits until each has committed an entry.
@@ -114,7 +126,7 @@ impl Router {
         let unreachable =
             join_all(calls).await.iter().filter(|result| result.is_err()).count() as u32;
         let groups = BTreeSet::from_iter(groups);
-        let updated = self.update_catalog(|Catalog { ledger, .. }| {
+        let updated = self.update_catalog(&[], |Catalog { ledger, .. }| {
             ledger
                 .removed
                 .retain(|table| unreachable > table.minority || !groups.contains(&table.group));
@@ -128,12 +140,13 @@ impl Router {
     }
 
     /// Records the end of an operation that this node has seen in the catalog, so a local read is enough.
+    /// If its table was renamed meanwhile, the reconciler repeats the operation under the new name.
     pub(super) async fn update_catalog(
         &self,
+        names: &[&str],
         change: impl Fn(&mut Catalog),
     ) -> Result<(), TableError> {
-        let known = self.read_records(Consistency::Serializable).await.ok();
-        let updated = self.edit_records_from(known, |records, _| {
+        let updated = self.edit_known_tables(names, |records, _| {
             change(&mut records.catalog);
             Ok(())
         });

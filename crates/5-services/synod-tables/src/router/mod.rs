@@ -5,6 +5,7 @@
 
 mod assignments;
 mod capture;
+mod catalog_copy;
 mod commit;
 mod configs;
 pub(crate) mod deletion;
@@ -27,6 +28,7 @@ mod retry;
 mod rows;
 mod scan;
 mod snapshots;
+mod surveys;
 mod topic_clients;
 mod topics;
 mod transaction;
@@ -51,13 +53,14 @@ pub use configs::{ConfigEdit, StoredConfigs};
 pub use repair::QuarantinedReplica;
 use retry::RetryContext;
 pub use topic_clients::TopicClients;
-pub use topics::{NewTopic, TopicCatalog, TopicConfig};
+pub use topics::{NewTopic, TopicCatalog, TopicChanges, TopicConfig};
 
 /// Routes table requests to partition leaders. Clones share one cache. It checks no permissions.
 #[derive(Clone, Debug)]
 pub struct Router {
     pub(crate) kv: Embedded,
     cache: Arc<Mutex<RouteCache>>,
+    catalog: Arc<tokio::sync::Mutex<catalog_copy::CatalogCopy>>,
     direct_reads: Option<direct_reads::DirectReads>,
     peer_reads: Option<peer_reads::PeerReads>,
     quotas: Arc<quotas::QuotaCache>,
@@ -91,6 +94,7 @@ impl Router {
         Router {
             kv: Embedded::new(node),
             cache: Arc::default(),
+            catalog: Arc::default(),
             direct_reads: None,
             peer_reads: None,
             quotas: Arc::default(),
@@ -175,11 +179,11 @@ impl Router {
                 return self.create(&table, settings, Some(consensus)).await.map(|()| Reply::Done);
             }
             Ask::Split { table, at } => {
-                self.edit(|catalog, _| catalog.split(&table, &at, true)).await?;
+                self.begin_split(&table, &at, true).await?;
                 table
             }
             Ask::Merge { table, at } => {
-                self.edit(|catalog, _| catalog.merge(&table, &at)).await?;
+                self.begin_merge(&table, &at).await?;
                 table
             }
         };

@@ -4,7 +4,7 @@
 //! quota, and then asks them again. So only writes that are in flight together can exceed a quota, and no
 //! write is rejected on an estimate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Router;
 use super::records::{QUOTA_PREFIX, Records};
-use crate::catalog::{CATALOG_PREFIX, Catalog, check_name};
+use crate::catalog::{Catalog, check_name};
 use crate::error::{TableError, ensure};
 use crate::overview::Overview;
 use crate::quota::QuotaTarget;
@@ -70,8 +70,11 @@ impl Router {
 
     /// All quotas in bytes, read linearizably.
     pub async fn quotas(&self) -> Result<BTreeMap<QuotaTarget, u64>, TableError> {
-        let all = self.read_catalog().await?.quotas.into_iter();
-        Ok(all.map(|(name, bytes)| (QuotaTarget::from_catalog_name(&name), bytes)).collect())
+        let all = self.catalog_copy(Consistency::Linearizable).await?.records.quotas.clone();
+        Ok(all
+            .into_iter()
+            .map(|(name, bytes)| (QuotaTarget::from_catalog_name(&name), bytes))
+            .collect())
     }
 
     /// The sizes of all topics and tables in bytes, including the table of Redis keys.
@@ -147,15 +150,26 @@ impl Router {
         if lock(&self.quotas.state).survey_count > count {
             return;
         }
-        let found = self.read_locally(CATALOG_PREFIX).await.zip(self.survey_members().await.ok());
+        let used = self.limited_sizes().await;
         let mut state = lock(&self.quotas.state);
         (state.surveyed_at, state.survey_count) = (Some(Instant::now()), count + 1);
-        if let Some((Records { catalog, quotas, .. }, overview)) = found {
-            let sizes = group_sizes(&overview);
-            let limited = catalog.tables.iter().filter(|table| quotas.contains_key(&table.name));
-            state.used = limited.map(|own| (own.name.clone(), table_size(own, &sizes))).collect();
+        if let Some(used) = used {
+            state.used = used;
             state.admitted.clear();
         }
+    }
+
+    /// The sizes of the tables that have a quota.
+    async fn limited_sizes(&self) -> Option<BTreeMap<String, u64>> {
+        let limited = {
+            let copy = timeout(MAX_AGE, self.catalog_copy(Consistency::Serializable)).await;
+            let Records { catalog, quotas, .. } = &copy.ok()?.ok()?.records;
+            Vec::from_iter(quotas.keys().filter_map(|name| catalog.table(name).ok()).cloned())
+        };
+        let groups = limited.iter().flat_map(|table| &table.partitions).map(|one| one.group);
+        let groups = Vec::from_iter(BTreeSet::from_iter(groups));
+        let sizes = group_sizes(&self.survey_groups(&groups).await.ok()?.0);
+        Some(limited.iter().map(|table| (table.name.clone(), table_size(table, &sizes))).collect())
     }
 
     /// Writes to partitions must not wait for an election in the coordination group.

@@ -1,5 +1,6 @@
 //! The catalog in the key-value store: one key per table, the ledger, the tables' kinds and protocols, and
-//! the topics' configs. Every change compares and writes the ledger, which serializes the changes.
+//! the topics' configs. Every change compares and writes the ledger, which serializes the changes. They are
+//! read through the node's copy (`catalog_copy.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,9 +24,10 @@ use crate::error::{TableError, ensure};
 use crate::feed::{FEED_PREFIX, Feed};
 use crate::kinds::TableKinds;
 use crate::overview::Overview;
+use crate::placement::Load;
 use crate::table::{Settings, Table, UNKNOWN_KIND, released_kind};
 
-/// All records of the catalog at one revision.
+/// The records of the catalog at one revision: all of them, or those of some tables.
 #[derive(Clone, PartialEq, Default)]
 pub(crate) struct Records {
     pub ledger_revision: Revision,
@@ -45,45 +47,77 @@ pub(crate) struct Records {
     pub reused: BTreeSet<GroupId>,
     /// The IDs of the deleted tables that `--replace` has promised to keep.
     pub replaced: BTreeSet<GroupId>,
+    /// The tables that are left out.
+    pub others: Load,
+}
+
+/// The records that an edit reads and may change.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    All,
+    /// The tables that have these names or may get them, and what belongs to no table except configs.
+    Tables(&'a [&'a str]),
 }
 
 impl Records {
     /// Takes the keys under the catalog's prefix, in order.
     pub fn decode(stored: Vec<KeyValue>) -> Result<Self, TableError> {
         let mut all = Records::default();
-        for record in stored {
-            let key = String::from_utf8_lossy(&record.key);
-            if key == LEDGER_KEY {
-                (all.ledger_revision, all.catalog.ledger) = (record.mod_revision, decode(&record)?);
-            } else if key == PROTOCOLS_KEY {
-                all.protocols = decode(&record)?;
-            } else if key == REUSED_KEY {
-                all.reused = decode(&record)?;
-            } else if key == REPLACED_KEY {
-                all.replaced = decode(&record)?;
-            } else if let Some(name) = key.strip_prefix(ASSIGNMENT_PREFIX) {
-                all.assignments.insert(name.into(), decode(&record)?);
-            } else if let Some(name) = key.strip_prefix(KIND_PREFIX) {
-                all.kinds.0.insert(name.into(), decode(&record)?);
-            } else if let Some(name) = key.strip_prefix(CONFIG_PREFIX) {
-                all.configs.insert(name.into(), decode(&record)?);
-            } else if let Some(name) = key.strip_prefix(QUOTA_PREFIX) {
-                all.quotas.insert(name.into(), decode(&record)?);
-            } else if let Some(name) = key.strip_prefix(FEED_PREFIX) {
-                all.feeds.insert(name.into(), decode(&record)?);
-            } else if let Some(name) = key.strip_prefix(DELETION_PREFIX) {
-                all.deletions.insert(name.into(), decode(&record)?);
-            } else {
-                // A stray key is an error for whoever asks for that table, not for all others.
-                all.catalog.tables.extend(decode_table(&record));
-            }
+        for KeyValue { key, mod_revision, value, .. } in stored {
+            all.apply(&key, mod_revision, Some(value))?;
         }
-        if !all.catalog.ledger.retired.is_empty() {
-            // Never retire a live group, even if the ledger was edited by hand.
-            let live = BTreeSet::from_iter(all.catalog.claims().iter().map(|claim| claim.group));
-            all.catalog.ledger.retired.retain(|group| !live.contains(group));
-        }
+        all.spare_live_groups();
         Ok(all)
+    }
+
+    /// Takes a write to a key of the catalog, or without a value its deletion.
+    pub fn apply(
+        &mut self,
+        key: &Bytes,
+        revision: Revision,
+        value: Option<Bytes>,
+    ) -> Result<(), TableError> {
+        let record = value.map(|value| KeyValue { key: key.clone(), value, ..KeyValue::default() });
+        let (key, record) = (String::from_utf8_lossy(key), record.as_ref());
+        if key == LEDGER_KEY {
+            (self.ledger_revision, self.catalog.ledger) = (revision, decode_or_default(record)?);
+        } else if key == PROTOCOLS_KEY {
+            self.protocols = decode_or_default(record)?;
+        } else if key == REUSED_KEY {
+            self.reused = decode_or_default(record)?;
+        } else if key == REPLACED_KEY {
+            self.replaced = decode_or_default(record)?;
+        } else if let Some(name) = key.strip_prefix(ASSIGNMENT_PREFIX) {
+            set_entry(&mut self.assignments, name, record)?;
+        } else if let Some(name) = key.strip_prefix(KIND_PREFIX) {
+            set_entry(&mut self.kinds.0, name, record)?;
+        } else if let Some(name) = key.strip_prefix(CONFIG_PREFIX) {
+            set_entry(&mut self.configs, name, record)?;
+        } else if let Some(name) = key.strip_prefix(QUOTA_PREFIX) {
+            set_entry(&mut self.quotas, name, record)?;
+        } else if let Some(name) = key.strip_prefix(FEED_PREFIX) {
+            set_entry(&mut self.feeds, name, record)?;
+        } else if let Some(name) = key.strip_prefix(DELETION_PREFIX) {
+            set_entry(&mut self.deletions, name, record)?;
+        } else if let Some(name) = key.strip_prefix(CATALOG_PREFIX) {
+            let tables = &mut self.catalog.tables;
+            let start = tables.partition_point(|table| table.name.as_str() < name);
+            let end = start + usize::from(tables.get(start).is_some_and(|old| old.name == name));
+            // A stray key is an error for whoever asks for that table, not for all others.
+            tables.splice(start..end, record.and_then(|record| decode_table(record).ok()));
+        }
+        Ok(())
+    }
+
+    /// Never retires a live group, even if the ledger was edited by hand.
+    pub fn spare_live_groups(&mut self) {
+        let Catalog { tables, ledger } = &mut self.catalog;
+        if !ledger.retired.is_empty() {
+            let retired = BTreeSet::from_iter(&ledger.retired);
+            let groups = tables.iter().flat_map(Table::all_partitions).map(|one| one.group);
+            let live = BTreeSet::from_iter(groups.filter(|group| retired.contains(group)));
+            ledger.retired.retain(|group| !live.contains(group));
+        }
     }
 
     /// Adds a table. Its kind must be the one that released nodes infer, if any.
@@ -99,7 +133,7 @@ impl Records {
         let is_valid = kind != UNKNOWN_KIND && [kind, UNKNOWN_KIND].contains(&released);
         ensure(is_valid, || format!("a table of kind {} cannot be named {name}", kind.0))?;
         self.check_name_released(name)?;
-        self.catalog.create(name, settings, members)?;
+        self.catalog.create_beside(name, settings, members, &self.others)?;
         let table = self.catalog.table(name)?;
         self.kinds.0.insert(name.into(), (table.partitions[0].group, kind));
         self.protocols.set(table, protocol);
@@ -107,9 +141,9 @@ impl Records {
     }
 
     /// Also removes from `new` the records of the tables that are gone.
-    fn change_to(&self, new: &mut Records) -> Change {
+    pub(super) fn change_to(&self, new: &mut Records) -> Change {
         new.reused = new.find_reused(self);
-        new.replaced = new.find_replaced();
+        new.replaced = new.find_replaced(self);
         let Records {
             catalog,
             kinds,
@@ -161,6 +195,22 @@ impl Records {
         }
         change
     }
+}
+
+fn decode_or_default<T: Wire + Default>(record: Option<&KeyValue>) -> Result<T, TableError> {
+    record.map_or_else(|| Ok(T::default()), decode)
+}
+
+fn set_entry<T: Wire>(
+    map: &mut BTreeMap<String, T>,
+    name: &str,
+    record: Option<&KeyValue>,
+) -> Result<(), TableError> {
+    match record {
+        Some(record) => map.insert(name.into(), decode(record)?),
+        None => map.remove(name),
+    };
+    Ok(())
 }
 
 fn write_difference<T: Wire + PartialEq>(
@@ -221,7 +271,7 @@ impl Router {
     pub async fn table_protocols(&self) -> Result<TableProtocols, TableError> {
         let found = self.kv.get(PROTOCOLS_KEY).await;
         let record = found.map_err(|e| TableError::from(e).into_retryable())?.1;
-        record.as_ref().map_or_else(|| Ok(TableProtocols::default()), decode)
+        decode_or_default(record.as_ref())
     }
 
     /// Brings the copy of a table up to date.
@@ -245,18 +295,35 @@ impl Router {
         copy.1.clone()
     }
 
+    /// Copies all records, linearizably. A request that concerns few tables uses `read_tables`.
     pub(super) async fn read_catalog(&self) -> Result<Records, TableError> {
-        self.read_records(Consistency::Linearizable).await
+        self.read_records(Scope::All, Consistency::Linearizable).await
+    }
+
+    /// The records of [`Scope::Tables`], read linearizably.
+    pub(super) async fn read_tables(&self, names: &[&str]) -> Result<Records, TableError> {
+        self.read_records(Scope::Tables(names), Consistency::Linearizable).await
+    }
+
+    /// The same for the tables that have these groups.
+    pub(super) async fn read_tables_of(&self, groups: &[GroupId]) -> Result<Records, TableError> {
+        let copy = self.catalog_copy(Consistency::Linearizable).await?;
+        let tables = copy.records.catalog.tables.iter();
+        let found =
+            tables.filter(|table| table.all_partitions().any(|one| groups.contains(&one.group)));
+        Ok(copy.select(&Vec::from_iter(found.map(|table| table.name.as_str()))))
     }
 
     pub(super) async fn read_records(
         &self,
+        scope: Scope<'_>,
         consistency: Consistency,
     ) -> Result<Records, TableError> {
-        let all =
-            RangeRequest { range: KeyRange::prefix(CATALOG_PREFIX), ..RangeRequest::default() };
-        let found = self.kv.range(all, consistency).await;
-        Records::decode(found.map_err(|error| TableError::from(error).into_retryable())?.1.kvs)
+        let copy = self.catalog_copy(consistency).await?;
+        Ok(match scope {
+            Scope::All => copy.records.clone(),
+            Scope::Tables(names) => copy.select(names),
+        })
     }
 
     /// Updates the catalog and returns the result. Only rebalancing can change more tables than fit in one
@@ -276,31 +343,38 @@ impl Router {
         &self,
         work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
-        self.edit_known_records(&mut None, work).await
+        self.edit_scope(Scope::All, Consistency::Linearizable, work).await
     }
 
-    /// The first attempt uses `known`. That saves a linearizable read, which under load waits for the
-    /// followers' syncs. They must be recent enough to justify an error, or a result without a change.
-    pub(super) async fn edit_records_from<T>(
+    /// Like `edit_records`, for the records of [`Scope::Tables`].
+    pub(super) async fn edit_tables<T>(
         &self,
-        mut known: Option<Records>,
+        names: &[&str],
         work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
-        self.edit_known_records(&mut known, work).await
+        self.edit_scope(Scope::Tables(names), Consistency::Linearizable, work).await
     }
 
-    /// Like `edit_records_from`, but leaves the new records in `known`, or `None` after an error. A further
-    /// edit may start from them if this one has changed at most [`TABLES_PER_EDIT`] tables.
-    pub(super) async fn edit_known_records<T>(
+    /// Like `edit_tables`, after the caller has read or changed the catalog. The first attempt saves a
+    /// linearizable read, which under load waits for the followers' syncs.
+    pub(super) async fn edit_known_tables<T>(
         &self,
-        known: &mut Option<Records>,
+        names: &[&str],
+        work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
+    ) -> Result<T, TableError> {
+        self.edit_scope(Scope::Tables(names), Consistency::Serializable, work).await
+    }
+
+    /// The first read has this consistency. It must justify an error, or a result without a change.
+    pub(super) async fn edit_scope<T>(
+        &self,
+        scope: Scope<'_>,
+        mut consistency: Consistency,
         work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
         for _ in 0..MAX_TRIES {
-            let old = match known.take() {
-                Some(known) => known,
-                None => self.read_catalog().await?,
-            };
+            let old = self.read_records(scope, consistency).await?;
+            consistency = Consistency::Linearizable;
             let mut new = old.clone();
             let result = work(&mut new, &self.roster().await?.members)?;
             new.check_removals(&old)?;
@@ -308,15 +382,9 @@ impl Router {
             if new.catalog.tables.len() > old.catalog.tables.len() && self.is_disk_full().await {
                 return Err(TableError::NoRoom);
             }
-            if new != old {
-                let (header, stored) = self.kv.txn(old.change_to(&mut new).into_txn()).await?;
-                if !stored.succeeded {
-                    continue;
-                }
-                new.ledger_revision = header.revision;
+            if new == old || self.kv.txn(old.change_to(&mut new).into_txn()).await?.1.succeeded {
+                return Ok(result);
             }
-            *known = Some(new);
-            return Ok(result);
         }
         Err(TableError::Unavailable("too many concurrent updates to the table catalog".into()))
     }
@@ -341,9 +409,7 @@ impl Router {
         &self,
         members: &[Member],
     ) -> Result<Vec<(NodeId, HostReport)>, TableError> {
-        let surveys = self.surveys(members).await;
-        let why = "this node is out of disk space or overloaded; ask another node";
-        if surveys.is_empty() { Err(TableError::Unavailable(why.into())) } else { Ok(surveys) }
+        require_own_report(self.surveys(members).await)
     }
 
     pub(super) async fn surveys(&self, members: &[Member]) -> Vec<(NodeId, HostReport)> {
@@ -357,6 +423,11 @@ impl Router {
         let asked: Vec<_> = members.iter().map(|member| survey(member.id)).collect();
         join_all(asked).await.into_iter().flatten().collect()
     }
+}
+
+pub(super) fn require_own_report<T>(surveys: Vec<T>) -> Result<Vec<T>, TableError> {
+    let why = "this node is out of disk space or overloaded; ask another node";
+    if surveys.is_empty() { Err(TableError::Unavailable(why.into())) } else { Ok(surveys) }
 }
 
 pub(crate) fn key_of(name: &str) -> String {
@@ -405,7 +476,7 @@ const REUSED_KEY: &str = "synod/tables/.reused";
 pub(crate) const REPLACED_KEY: &str = "synod/tables/.replaced";
 
 /// Followed by the name of a topic's table. Older versions skip these keys.
-const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";
+pub(super) const ASSIGNMENT_PREFIX: &str = "synod/tables/.assignment/";
 
 /// Followed by the name of a table. Older versions skip these keys.
 pub(crate) const KIND_PREFIX: &str = synod_request::groups::KIND_PREFIX;

@@ -184,7 +184,8 @@ impl RetryContext<'_> {
             }
             if nodes.is_none() {
                 // Its table may be deleted, and the name reused. Its transactions must still end correctly.
-                nodes = self.router.read_catalog().await?.catalog.tables.iter().find_map(nodes_in);
+                let found = self.router.read_tables_of(&[group]).await?;
+                nodes = found.catalog.tables.iter().find_map(nodes_in);
             }
             let Some(nodes) = nodes else { return Ok(None) };
             if let Some(node) = nodes.into_iter().find(|node| search.is_new(node)) {

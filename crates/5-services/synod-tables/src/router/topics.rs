@@ -1,24 +1,23 @@
 //! Topics in the catalog, and calls to their partitions. Names here are those of the topics' tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{ClusterId, ConsensusProtocol, GroupId, LogIndex, NodeId, Revision, Wire};
-use synod_client::{Consistency, Kv};
+use synod_client::Consistency;
 use synod_request::groups::{
-    Call, CallError, LEDGER_KEY, LeaderCall, Outcome, PartitionKind, VoterProgress,
+    Call, CallError, CatalogChanges, LeaderCall, Outcome, PartitionKind, VoterProgress,
 };
-use synod_request::kv::{KeyRange, RangeRequest};
 use synod_request::{Member, Request};
 use tokio::time::{Instant, sleep};
 
-use super::records::{Records, SURVEY_TIMEOUT, TABLES_PER_EDIT};
+use super::records::{ASSIGNMENT_PREFIX, CONFIG_PREFIX, Records, SURVEY_TIMEOUT, TABLES_PER_EDIT};
 use super::retry::call_result;
 use super::{Router, StoredConfigs};
 use crate::assignment::TopicLayout;
-use crate::catalog::Catalog;
+use crate::catalog::{CATALOG_PREFIX, Catalog};
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::table::{Scheme, Settings, Table, released_kind};
@@ -33,6 +32,19 @@ pub struct TopicCatalog {
     /// Of the catalog's last change.
     pub revision: Revision,
     pub tables: Vec<(Table, TopicConfig)>,
+}
+
+/// What a reader of the topics needs to bring its copy up to date.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TopicChanges {
+    /// The names of the tables that may have changed or are gone. `None` stands for all, and for `configs`.
+    pub names: Option<BTreeSet<String>>,
+    /// It has only the tables with those names.
+    pub catalog: TopicCatalog,
+    /// Those that belong to no table.
+    pub configs: StoredConfigs,
+    pub layout: TopicLayout,
 }
 
 /// A topic to create, the coordinator, or a table of files.
@@ -76,19 +88,51 @@ impl Router {
         &self,
         known: Option<Revision>,
     ) -> Result<Option<(TopicCatalog, StoredConfigs, TopicLayout)>, TableError> {
-        let (header, ledger) = self.kv.get(LEDGER_KEY).await?;
-        if known == Some(ledger.map_or(Revision(0), |ledger| ledger.mod_revision)) {
+        let all = self.read_topics_after(known, None).await?;
+        Ok(all.map(|all| (all.catalog, all.configs, all.layout)))
+    }
+
+    /// As `read_topics_and_configs`, but it leaves out what has not changed since `known`, if it can.
+    pub async fn read_topic_changes(
+        &self,
+        known: Option<Revision>,
+    ) -> Result<Option<TopicChanges>, TableError> {
+        self.read_topics_after(known, known).await
+    }
+
+    /// The result has all topics unless there is a revision `since`.
+    async fn read_topics_after(
+        &self,
+        known: Option<Revision>,
+        since: Option<Revision>,
+    ) -> Result<Option<TopicChanges>, TableError> {
+        let (header, revision) = self.ledger_revision(Consistency::Linearizable).await?;
+        if known == Some(revision) {
             return Ok(None);
         }
-        let records = self.read_catalog().await?;
-        let layout = TopicLayout::new(&records);
-        let Records { ledger_revision, catalog, mut configs, .. } = records;
-        let tables = catalog.tables.into_iter().filter(Table::belongs_to_topics).map(|table| {
-            let config = configs.remove(&table.name).unwrap_or_default();
-            (table, config)
-        });
+        let copy = self.catalog_copy_at(revision).await?;
+        // The copy stays as it is meanwhile, so these include all changes that it has.
+        let names = match since {
+            Some(since) => self.catalog_changes(since).await?.as_ref().and_then(changed_tables),
+            None => None,
+        };
+        let Records { ledger_revision, catalog, configs, .. } = &copy.records;
+        let tables = match &names {
+            Some(names) => Vec::from_iter(names.iter().filter_map(|name| catalog.table(name).ok())),
+            None => Vec::from_iter(&catalog.tables),
+        };
+        let tables = tables
+            .into_iter()
+            .filter(|table| table.belongs_to_topics())
+            .map(|table| (table.clone(), configs.get(&table.name).cloned().unwrap_or_default()));
         let (cluster, tables) = (header.cluster, tables.collect());
-        Ok(Some((TopicCatalog { cluster, revision: ledger_revision, tables }, configs, layout)))
+        let unowned = configs.range(String::from(".")..String::from("/"));
+        Ok(Some(TopicChanges {
+            names,
+            catalog: TopicCatalog { cluster, revision: *ledger_revision, tables },
+            configs: unowned.map(|(name, config)| (name.clone(), config.clone())).collect(),
+            layout: TopicLayout::new(&copy.records),
+        }))
     }
 
     /// Whether any node has partitions. It does not access the store.
@@ -109,10 +153,7 @@ impl Router {
 
     /// The revision of this node's copy of the catalog. It involves no other node.
     pub async fn local_catalog_revision(&self) -> Option<Revision> {
-        let range = KeyRange::one(LEDGER_KEY);
-        let request = RangeRequest { range, keys_only: true, ..RangeRequest::default() };
-        let (_, found) = self.kv.range(request, Consistency::Serializable).await.ok()?;
-        Some(found.kvs.first().map_or(Revision(0), |ledger| ledger.mod_revision))
+        Some(self.ledger_revision(Consistency::Serializable).await.ok()?.1)
     }
 
     /// The groups that a node believes it leads, ascending.
@@ -155,14 +196,18 @@ impl Router {
         topics: &[(PartitionKind, NewTopic)],
     ) -> Result<Vec<Result<(), TableError>>, TableError> {
         let view = self.roster().await?;
-        let known = self.read_catalog().await?;
-        if !known.catalog.tables.iter().any(Table::is_internal) {
+        let (is_first, count) = {
+            let catalog = &self.catalog_copy(Consistency::Linearizable).await?.records.catalog;
+            let missing = topics.iter().filter(|(_, new)| catalog.table(&new.table).is_err());
+            let count = missing.map(|(_, new)| new.partitions as usize).sum();
+            (!catalog.tables.iter().any(Table::is_internal), count)
+        };
+        if is_first {
             self.meet_hosts(&view.members).await;
         }
-        let missing = topics.iter().filter(|(_, new)| known.catalog.table(&new.table).is_err());
-        let count = missing.map(|(_, new)| new.partitions as usize).sum();
-        let known = self.make_room(known, count).await?;
-        let edited = self.edit_records_from(Some(known), |records, members| {
+        self.make_room(count).await?;
+        let names = Vec::from_iter(topics.iter().map(|(_, new)| new.table.as_str()));
+        let edited = self.edit_known_tables(&names, |records, members| {
             let create = |&(kind, ref new): &(PartitionKind, NewTopic)| {
                 Ok((records.create_topic(new, kind, view.protocol, members)?, kind))
             };
@@ -176,7 +221,7 @@ impl Router {
         // If this fails, the reconciler completes it.
         if try_join_all(starts).await.is_ok() {
             drop(
-                self.update_catalog(|all| {
+                self.update_catalog(&names, |all| {
                     tables.iter().for_each(|(t, _)| all.mark_bootstrapped(t))
                 })
                 .await,
@@ -201,10 +246,12 @@ impl Router {
 
     /// Raises the number of partitions to `count`.
     pub async fn grow_topic(&self, table: &str, count: usize) -> Result<(), TableError> {
-        let known = self.read_catalog().await?;
-        let added = count.saturating_sub(known.catalog.table(table)?.partitions.len());
-        self.make_room(known, added).await?;
-        self.edit(|catalog, members| catalog.grow(table, count, members)).await?;
+        let known = self.read_tables(&[table]).await?;
+        self.make_room(count.saturating_sub(known.catalog.table(table)?.partitions.len())).await?;
+        let grow = |Records { catalog, others, .. }: &mut Records, members: &[Member]| {
+            catalog.grow(table, count, members, others)
+        };
+        self.edit_known_tables(&[table], grow).await?;
         // If this fails, the reconciler completes it.
         drop(self.finish(table).await);
         Ok(())
@@ -238,7 +285,8 @@ impl Router {
         table: &str,
         change: impl Fn(TopicConfig) -> Result<TopicConfig, E>,
     ) -> Result<Result<(), E>, TableError> {
-        let edited = self.edit_records(|Records { catalog, configs, .. }, _| {
+        let names = [table];
+        let edited = self.edit_tables(&names, |Records { catalog, configs, .. }, _| {
             catalog.table(table)?;
             let new = change(configs.get(table).cloned().unwrap_or_default());
             Ok(new.map(|new| drop(configs.insert(table.into(), new))))
@@ -289,6 +337,20 @@ impl Router {
             }
         }
     }
+}
+
+/// The tables whose records were changed. `None` if a config has changed that belongs to no table.
+fn changed_tables(changes: &CatalogChanges) -> Option<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for write in changes {
+        let key = String::from_utf8_lossy(&write.key);
+        if key.strip_prefix(CONFIG_PREFIX).is_some_and(|name| name.starts_with('.')) {
+            return None;
+        }
+        let prefixes = [CONFIG_PREFIX, ASSIGNMENT_PREFIX, CATALOG_PREFIX];
+        names.extend(prefixes.iter().find_map(|prefix| key.strip_prefix(prefix)).map(String::from));
+    }
+    Some(names)
 }
 
 /// They share the time limit for marking their partitions.

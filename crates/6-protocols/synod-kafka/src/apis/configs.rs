@@ -76,7 +76,8 @@ impl Session<'_> {
         let Some(topics) = self.broker.topics.latest().await else {
             return ListConfigResourcesResponse { error: unavailable().code, ..response };
         };
-        let (placement, wanted) = (self.broker.placement.latest().await, request.resource_types);
+        let (placement, wanted) =
+            (self.broker.placement.latest_members().await, request.resource_types);
         let mut add = |resource_type, name: &str, is_permitted: bool| {
             // Version 0 lists only the subscriptions to client metrics.
             let is_wanted =

@@ -40,9 +40,11 @@ impl Session<'_> {
         };
         let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
         let deadline = Instant::now() + timeout.min(MAX_WAIT);
-        let (topics, placement) = self.latest_cluster().await.ok_or_else(unavailable)?;
+        let (topics, _) = self.latest_cluster().await.ok_or_else(unavailable)?;
         let asked = request.topics.clone().unwrap_or_else(|| all_partitions(&topics));
         let partitions = ByTopic::flatten(&asked);
+        let groups = topics.groups_of(partitions.iter().map(|(name, _)| *name));
+        let placement = self.broker.placement.latest(&groups).await;
         let check_one = |placement: &Placement, number: usize| {
             check(&topics, placement, partitions[number].0, *partitions[number].1)
         };
@@ -50,7 +52,7 @@ impl Session<'_> {
         let mut pending = Vec::from_iter((0..results.len()).filter(|n| results[*n].is_ok()));
         while !pending.is_empty() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
-            let placement = self.broker.placement.latest().await;
+            let placement = self.broker.placement.latest(&groups).await;
             pending.retain(|n| !check_one(&placement, *n).is_err_and(|e| e.code == NOT_NEEDED));
         }
         for number in pending {

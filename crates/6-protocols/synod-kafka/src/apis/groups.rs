@@ -182,7 +182,7 @@ impl Session<'_> {
         wanted.names.iter().try_for_each(|name| self.check_topic(name, Access::Describe))?;
         let regex = whole_name_regex(&wanted.regex)?;
         let matches = |name| regex.is_match(name) && self.may_describe(Resource::Topic, name);
-        let named = wanted.names.iter().filter_map(|name| topics.by_name.get(name));
+        let named = wanted.names.iter().filter_map(|name| topics.get(name).ok());
         let all = named.chain(topics.by_name.values().filter(|topic| matches(&topic.name)));
         Ok(all.map(|topic| (topic.id, topic.partitions.len() as i32)).collect())
     }
@@ -254,7 +254,7 @@ impl Session<'_> {
     /// Kafka's clients ask every broker and join the lists, so only the first running broker has any.
     pub(super) async fn list<T: Wire>(&self, call: Call) -> Result<Vec<T>, ErrorCode> {
         if let Some(addresses) = self.host.addresses().await {
-            let placement = self.broker.placement.latest().await;
+            let placement = self.broker.placement.latest_members().await;
             let mut earlier = placement.responding.range(..self.broker.options.node);
             if earlier.any(|node| addresses.contains_key(node)) {
                 return Ok(Vec::new());

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::messages::*;
 
-use crate::host::Access;
+use crate::host::{Access, Resource};
 use crate::session::Session;
 
 impl Session<'_> {
@@ -20,7 +20,17 @@ impl Session<'_> {
                 ..Default::default()
             };
         };
-        let placement = self.broker.placement.latest().await;
+        let listed = match &request.topics {
+            Some(asked) => {
+                let names = BTreeSet::from_iter(asked.iter().map(|topic| topic.name.as_str()));
+                let visible =
+                    names.into_iter().filter(|name| self.may_describe(Resource::Topic, name));
+                Vec::from_iter(visible.flat_map(|name| topics.get(name)))
+            }
+            None => Vec::from_iter(self.visible(&topics)),
+        };
+        let groups = listed.iter().flat_map(|topic| topic.groups()).collect();
+        let placement = self.broker.placement.latest(&groups).await;
         let lists_all = self.host.addresses().await.is_none();
         if !placement.is_known() {
             let error = ErrorCode::KAFKA_STORAGE_ERROR;
@@ -32,7 +42,7 @@ impl Session<'_> {
             false => placement.replica(group, self.broker.options.node).map(|own| own.size_bytes),
         };
         let mut sizes = Vec::new();
-        for topic in self.visible(&topics) {
+        for topic in listed {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 if asked.as_ref().is_none_or(|asked| asked.contains(&(&*topic.name, &index)))
                     && let Some(size_bytes) = size_of(partition.group)

@@ -23,7 +23,7 @@ use crate::topics::{Topic, Topics, broker_id};
 pub(super) struct Cluster {
     me: NodeId,
     addresses: Addresses,
-    placement: Arc<Placement>,
+    placement: Placement,
 }
 
 impl Session<'_> {
@@ -46,7 +46,15 @@ impl Session<'_> {
             let missing = Vec::from_iter(missing);
             unavailable = self.auto_create(missing).await;
         }
-        let (topics, cluster) = self.topics_and_cluster(latest.is_some()).await?;
+        let topics = self.broker.topics.cached();
+        let find = |(name, id): &(Option<String>, u128)| {
+            self.find_topic(&topics, name.as_deref().unwrap_or_default(), *id)
+        };
+        let groups = match &asked {
+            Some(asked) => asked.iter().flat_map(find).flat_map(Topic::groups).collect(),
+            None => topics.groups(),
+        };
+        let cluster = self.confirmed_cluster(&topics, &groups, latest.is_some()).await?;
         let wants_operations = request.include_topic_authorized_operations;
         let describe_found = |topic: &Topic| TopicMetadata {
             authorized_operations: self.operations(wants_operations, Resource::Topic, &topic.name),
@@ -89,11 +97,13 @@ impl Session<'_> {
     }
 
     /// `is_confirmed` says that the topics have just been read from the catalog.
-    pub(super) async fn topics_and_cluster(
+    pub(super) async fn confirmed_cluster(
         &self,
+        topics: &Topics,
+        groups: &BTreeSet<GroupId>,
         is_confirmed: bool,
-    ) -> Result<(Arc<Topics>, Cluster), CloseReason> {
-        let (topics, cluster) = (self.broker.topics.cached(), self.cluster().await);
+    ) -> Result<Cluster, CloseReason> {
+        let cluster = self.cluster(groups).await;
         // An empty list would tell the client that its topics were deleted.
         topics.revision.ok_or(CloseReason::Unavailable)?;
         if !cluster.placement.is_known() || (!is_confirmed && self.broker.router.is_behind().await)
@@ -101,7 +111,7 @@ impl Session<'_> {
             // Clients then ask another broker. They would believe an answer without leaders.
             return Err(CloseReason::Behind);
         }
-        Ok((topics, cluster))
+        Ok(cluster)
     }
 
     /// Returns the topics that the client should ask for again.
@@ -142,10 +152,11 @@ impl Session<'_> {
     }
 
     /// Synod's own client gets the members' names in place of addresses.
-    async fn cluster(&self) -> Cluster {
-        let (me, placement) = (self.broker.options.node, self.broker.placement.latest().await);
+    async fn cluster(&self, groups: &BTreeSet<GroupId>) -> Cluster {
+        let (me, placement) =
+            (self.broker.options.node, self.broker.placement.latest(groups).await);
         let addresses = self.host.addresses().await.unwrap_or_else(|| {
-            let members = placement.members.clone().into_iter();
+            let members = (*placement.members).clone().into_iter();
             Arc::new(members.map(|(node, host)| (node, Address { host, port: 0 })).collect())
         });
         Cluster { me, addresses, placement }
@@ -162,8 +173,8 @@ impl Session<'_> {
                 ..Default::default()
             };
         };
-        let cluster = self.cluster().await;
-        let Placement { members, responding, .. } = &*cluster.placement;
+        let cluster = self.cluster(&BTreeSet::new()).await;
+        let Placement { members, responding, .. } = &cluster.placement;
         // Nobody is asked while the cluster has no partitions.
         let is_fenced = |node: &NodeId| !responding.is_empty() && !responding.contains(node);
         let mut addresses = (*cluster.addresses).clone();
@@ -196,8 +207,9 @@ impl Session<'_> {
         &self,
         request: FindCoordinatorRequest,
     ) -> FindCoordinatorResponse {
-        let cluster = self.cluster().await;
-        let leader = self.broker.topics.cached().coordinator.and_then(|own| cluster.broker_of(own));
+        let coordinator = self.broker.topics.cached().coordinator;
+        let cluster = self.cluster(&coordinator.into_iter().collect()).await;
+        let leader = coordinator.and_then(|own| cluster.broker_of(own));
         let node = leader.unwrap_or(cluster.me);
         let find = |key: String| {
             let allowed = match request.key_type {

@@ -202,7 +202,7 @@ impl Session<'_> {
                         *batch = Err(ErrorCode::NOT_ENOUGH_REPLICAS.because(why));
                     }
                     Err(error) => {
-                        self.broker.placement.invalidate();
+                        self.broker.placement.invalidate(required.group);
                         *batch = Err(to_kafka_error(error));
                     }
                 }
@@ -261,7 +261,7 @@ impl Session<'_> {
         answer: Result<Bytes, CallError>,
     ) -> Result<ProducedPartition, KafkaError> {
         let (broker, header) = (self.broker, batch.header);
-        let answer = answer.inspect_err(|_| broker.placement.invalidate());
+        let answer = answer.inspect_err(|_| broker.placement.invalidate(batch.route.group));
         let base_offset = decode(answer.map_err(to_kafka_error)?)
             .inspect_err(|code| broker.topics.on_partition_error(*code))?;
         self.state().awaiting_first_batch.remove(&batch.key());

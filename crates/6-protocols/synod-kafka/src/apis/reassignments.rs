@@ -90,10 +90,10 @@ impl Session<'_> {
         ListPartitionReassignmentsResponse { error, error_message, topics, ..Default::default() }
     }
 
-    /// `None` if this node cannot find out.
-    pub(super) async fn latest_cluster(&self) -> Option<(Arc<Topics>, Arc<Placement>)> {
+    /// The topics and the members. `None` if this node cannot find out.
+    pub(super) async fn latest_cluster(&self) -> Option<(Arc<Topics>, Placement)> {
         let topics = self.broker.topics.latest().await?;
-        let placement = self.broker.placement.latest().await;
+        let placement = self.broker.placement.latest_members().await;
         placement.is_known().then_some((topics, placement))
     }
 }

@@ -1,6 +1,7 @@
 //! Decides for each partition of a produce or fetch request whether this broker serves it, forwards it, or
 //! sends the client to the leader.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,25 +55,36 @@ impl Session<'_> {
                 Ok(Route { topic: topic.clone(), group, leader, required_replicas })
             }))
         };
+        let groups_in = |topics: &Topics| {
+            let found = partitions.iter().flat_map(|&(name, index)| topics.partition(name, index));
+            let mut groups = BTreeSet::new();
+            groups.extend(found.map(|(_, group)| group));
+            groups
+        };
         broker.topics.refresh_if_stale().await;
         // A write finds out if this node no longer leads. A read of the local files does not.
-        let max_age = if access == Access::Write { Duration::MAX } else { MAX_AGE_FOR_READS };
-        let placement = match broker.placement.cached(max_age) {
-            Some(placement) => placement,
-            None => broker.placement.latest().await,
+        let topics = broker.topics.cached();
+        let groups = groups_in(&topics);
+        let placement = match access {
+            Access::Write => match broker.placement.cached(&groups, Duration::MAX) {
+                Some(placement) => placement,
+                None => broker.placement.latest(&groups).await,
+            },
+            _ => broker.placement.recent(&groups, MAX_AGE_FOR_READS).await,
         };
-        let routes = route_all(&broker.topics.cached(), &placement, &None);
+        let routes = route_all(&topics, &placement, &None);
         if routes.iter().all(|route| route.as_ref().is_ok_and(|route| route.leader == me)) {
             return routes;
         }
         let addresses = if may_redirect { self.host.addresses().await } else { None };
-        let routes = route_all(&broker.topics.cached(), &placement, &addresses);
+        let routes = route_all(&topics, &placement, &addresses);
         if routes.iter().all(Result::is_ok) {
             return routes;
         }
         let latest = broker.topics.latest().await;
-        let routes =
-            route_all(&broker.topics.cached(), &*broker.placement.latest().await, &addresses);
+        let topics = broker.topics.cached();
+        let placement = broker.placement.latest(&groups_in(&topics)).await;
+        let routes = route_all(&topics, &placement, &addresses);
         let confirmed = |code| match code {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if latest.is_none() => NOT_LEADER,
             code => code,

@@ -17,7 +17,7 @@ impl Session<'_> {
     ) -> Result<Vec<Bytes>, CloseReason> {
         let request: DescribeTopicPartitionsRequest = header.decode_body(body)?;
         let is_confirmed = self.broker.topics.latest().await.is_some();
-        let (topics, cluster) = self.topics_and_cluster(is_confirmed).await?;
+        let topics = self.broker.topics.cached();
         let mut names = BTreeSet::from_iter(request.topics.into_iter().map(|topic| topic.name));
         let is_valid = request.cursor.as_ref().is_none_or(|cursor| {
             cursor.index >= 0 && (names.is_empty() || names.contains(&cursor.topic))
@@ -26,6 +26,13 @@ impl Session<'_> {
             names.extend(self.visible(&topics).map(|topic| topic.name.clone()));
         }
         let cursor = request.cursor.filter(|_| is_valid).unwrap_or_default();
+        // Each topic of a page but the first has at least one partition in it.
+        let limit = request.partition_limit.clamp(1, MAX_PAGE_PARTITIONS) as usize;
+        let listed = names.range(cursor.topic.clone()..).flat_map(|name| topics.get(name));
+        let listed = listed.filter(|topic| self.may_describe(Resource::Topic, &topic.name));
+        let listed = listed.filter(|topic| !topic.partitions.is_empty()).take(limit + 1);
+        let groups = listed.flat_map(|topic| topic.groups()).collect();
+        let cluster = self.confirmed_cluster(&topics, &groups, is_confirmed).await?;
         let find = |name: &str| match self.find_topic(&topics, name, 0) {
             _ if !is_valid => Err(ErrorCode::INVALID_REQUEST),
             Ok(topic) if topic.partitions.is_empty() => Err(ErrorCode::LEADER_NOT_AVAILABLE),
@@ -34,7 +41,7 @@ impl Session<'_> {
             }
             result => result,
         };
-        let mut room = request.partition_limit.clamp(1, MAX_PAGE_PARTITIONS) as usize;
+        let mut room = limit;
         let mut page = DescribeTopicPartitionsResponse::default();
         for name in names.split_off(&cursor.topic) {
             let topic = match find(&name) {

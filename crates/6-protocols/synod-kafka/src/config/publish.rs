@@ -51,7 +51,7 @@ impl Broker {
             return Ok(());
         }
         let (published, members) = (&topics.settings.members, self.router.member_list().await?);
-        if topics.needs_new_copies
+        if topics.by_name.values().any(|topic| topic.needs_new_copies)
             || published.updated(self.options.node, &self.options.flags, &members) != *published
         {
             while self.router.edit_configs(&|edit| self.publish_some(edit)).await? {}

@@ -1,5 +1,5 @@
-//! Lets the storage engine free the space of deleted data while the disk is full and for a while
-//! after. A pass runs on another thread, because it may rewrite files.
+//! Lets the storage engine free the space of deleted and overwritten data while the disk is full and for a
+//! while after. A pass runs on another thread, because it may rewrite files.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

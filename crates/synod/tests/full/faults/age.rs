@@ -1,5 +1,7 @@
 //! With constant live data, the cost of a request, the memory and the disk level off.
 
+mod catalog;
+
 use std::fs;
 use std::process::Command;
 use std::thread;
@@ -11,7 +13,9 @@ use synod_resp::Reply;
 use super::cluster::Cluster;
 use super::node::Node;
 use super::trial::Trial;
-use crate::workloads::{Address, Failure, connect_to_redis, eventually, retry};
+use crate::workloads::{
+    Address, Failure, OVERWRITES, TABLES_AND_TOPICS, connect_to_redis, eventually, retry,
+};
 
 /// Many entries pass through a collection that keeps one. Finding that one must not get more expensive.
 #[test]
@@ -85,7 +89,9 @@ fn add_and_delete(address: &Address, read: &str, first: usize) {
 fn soak() {
     let minutes = std::env::var("SYNOD_SOAK_MINUTES").map_or(1, |text| text.parse().unwrap());
     let (mut trial, mut cluster) = (Trial::new(), Cluster::new(3, &["--keep-history=1m"]));
+    cluster.add_flags(&["--keep-deleted=2m"]);
     cluster.populate();
+    cluster.add_clients(&[&OVERWRITES[..], &[TABLES_AND_TOPICS]].concat());
     for kind in ["etcd", "rows", "redis-strings", "kafka-records", "s3"] {
         cluster.clients.push(cluster.bulk_client(kind, 30_000));
     }

@@ -1,25 +1,27 @@
 //! One feature uses up a resource. Reads, deletions and the node's own writes go on for all features, and the
 //! cluster recovers by itself.
 
+mod upkeep;
+
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synod_kafka_wire::encode_request;
 use synod_testkit::kafka_connection::fetch_request;
 use synod_testkit::mount::way_to_mount;
-use synod_testkit::test_name;
+use synod_testkit::{configuration, test_name};
 
 use super::cluster::{Cluster, remove};
 use super::trial::Trial;
 use crate::workloads::{
-    Backend, Client, Failure, Result, connect_to_kafka, connect_to_redis, eventually, in_parallel,
-    retry,
+    Client, OVERWRITES, OVERWRITTEN_KEYS, Result, connect_to_kafka, connect_to_redis,
+    create_bucket, eventually, in_parallel, prepare_basic, retry,
 };
+use upkeep::Upkeep;
 
 /// The workloads that take large values.
 const FILLERS: [&str; 8] =
@@ -32,10 +34,10 @@ fn quota() {
     let mut trial = Trial::new();
     let (filler, size) = (trial.choose(&FILLERS), trial.choose(&[1, 3]));
     let mut cluster = Cluster::new(size, &["--quota-bytes=8000000"]);
-    let instance = populate(&mut cluster);
+    let mut upkeep = populate(&mut cluster);
     trial.announce(&format!("the quota of {size} nodes, used up by {filler}"));
     let filler = fill(&cluster, filler, FILLER_BYTES);
-    check_while_full(&mut trial, &mut cluster, &instance, &["quota"]);
+    check_while_full(&mut trial, &mut cluster, &mut upkeep, &["quota"]);
     release(&mut cluster, filler);
     cluster.finish();
 }
@@ -94,15 +96,45 @@ fn on_small_disks(
     let mut cluster = Cluster::new(trial.choose(&[1, 3]), &[]);
     let volumes = cluster.nodes.iter().map(|node| Tmpfs::mount(node.volume.clone(), options));
     let volumes = Vec::from_iter(volumes);
-    let instance = populate(&mut cluster);
+    let mut upkeep = populate(&mut cluster);
     trial.announce(&format!("{} disks with {options}, used up by {filler}", volumes.len()));
     let filler = use_up(&cluster);
-    check_while_full(&mut trial, &mut cluster, &instance, findings);
+    check_while_full(&mut trial, &mut cluster, &mut upkeep, findings);
     match filler {
         Some(client) => release(&mut cluster, client),
         None => volumes.iter().for_each(|volume| remove(&volume.0.join("other"))),
     }
     cluster.finish();
+}
+
+/// The live data fits, but not all values that it has had. Nobody deletes anything.
+#[test]
+fn overwrites() {
+    if !has_own_mounts() {
+        return;
+    }
+    let mut trial = Trial::new();
+    let kind = trial.choose(&OVERWRITES).name;
+    let mut cluster = Cluster::new(trial.choose(&[1, 3]), &["--keep-history=1s"]);
+    if trial.choose(&[true, false]) {
+        // Large write buffers make compactions rare.
+        cluster
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.flags.retain(|flag| !flag.contains("memory-budget")));
+        cluster.add_flags(&["--memory-budget=4GiB"]);
+    }
+    let volumes = cluster.nodes.iter().map(|node| Tmpfs::mount(node.volume.clone(), "size=300m"));
+    let volumes = Vec::from_iter(volumes);
+    cluster.start();
+    let address = &cluster.nodes[0].address;
+    prepare_basic(&|command| address.cli(command));
+    create_bucket(address);
+    trial.announce(&format!("{} disks, used up by the old values of {kind}", volumes.len()));
+    cluster.clients.push(cluster.bulk_client(kind, 500_000));
+    cluster.write(8 * OVERWRITTEN_KEYS);
+    cluster.verify(volumes.len() - 1);
+    cluster.kill();
 }
 
 /// Idle connections to one port take all descriptors that clients may have.
@@ -197,24 +229,19 @@ fn large_read(Client { kind, target, .. }: &Client) -> Result<(TcpStream, Vec<u8
     }
 }
 
-/// Also registers an instance with a health check, whose results the nodes write.
-fn populate(cluster: &mut Cluster) -> Backend {
+fn populate(cluster: &mut Cluster) -> Upkeep {
+    if configuration::is_secure() {
+        cluster.add_flags(&["--cert-lifetime=18s"]);
+    }
     cluster.populate();
+    cluster.add_clients(&OVERWRITES);
+    let overwriters = cluster.clients.len() - OVERWRITES.len()..;
+    in_parallel(&mut cluster.clients[overwriters], |client| {
+        client.require_writes(OVERWRITTEN_KEYS + 2)
+    });
     // Outboxes and feeds cannot deliver to a full node.
     cluster.verify(0);
-    let instance = Backend::default();
-    let check = format!("127.0.0.1:{} --http / --interval 1s", instance.port);
-    cluster.nodes[0].address.cli(&format!("services register web {check}"));
-    require_health(cluster, &instance, true);
-    instance
-}
-
-fn require_health(cluster: &Cluster, instance: &Backend, is_healthy: bool) {
-    instance.status.store(if is_healthy { 200 } else { 500 }, Ordering::SeqCst);
-    eventually("the result of a health check", || {
-        let passing = cluster.nodes[0].address.get("/v1/health/service/web?passing")?;
-        if passing[0].is_object() == is_healthy { Ok(()) } else { Err(Failure::unknown(passing)) }
-    });
+    Upkeep::start(cluster)
 }
 
 /// Writes until the cluster refuses for several seconds.
@@ -229,7 +256,7 @@ fn fill(cluster: &Cluster, kind: &str, bytes: usize) -> Client {
 fn check_while_full(
     trial: &mut Trial,
     cluster: &mut Cluster,
-    instance: &Backend,
+    upkeep: &mut Upkeep,
     findings: &[&str],
 ) {
     cluster.nodes[0].require_problem(findings);
@@ -240,8 +267,7 @@ fn check_while_full(
         cluster.start();
     }
     cluster.verify(0);
-    require_health(cluster, instance, false);
-    require_health(cluster, instance, true);
+    upkeep.check();
     cluster.delete_all_but(2);
     // Each may be refused, and must then have no effect.
     in_parallel(&mut cluster.clients, |client| {

@@ -1,10 +1,10 @@
-//! Tables that are created, split, deleted and undeleted, through the command line.
+//! Tables and topics that are created and deleted, through the command line.
 
 use std::ops::Range;
 
 use super::tables::rows;
 use super::target::read_each;
-use super::{Result, Target, Workload};
+use super::{Failure, Result, Target, Workload};
 
 /// A write undeletes its table and adds a row. The write before it has created, split and deleted that table.
 #[derive(Default)]
@@ -45,4 +45,38 @@ impl Workload for Tables {
             from.address.try_cli(&purge).map(drop)
         })
     }
+}
+
+/// A write creates a table and a topic of the same name. Their deletion keeps them for an undelete.
+#[derive(Default)]
+pub struct TablesAndTopics;
+
+const NOUNS: [&str; 2] = ["tables", "topics"];
+
+impl Workload for TablesAndTopics {
+    fn write(&mut self, to: &Target, number: usize) -> Result<()> {
+        let create = |noun| to.address.try_cli(&format!("{noun} create {}", to.key(number)));
+        create("tables")?;
+        create("topics").map(drop).map_err(Failure::unknown)
+    }
+
+    fn read(&self, from: &Target, _: Range<usize>) -> Result<Vec<usize>> {
+        let [tables, topics] = NOUNS.map(|noun| listed(from, noun));
+        let (mut tables, topics) = (tables?, topics?);
+        tables.retain(|number| topics.contains(number));
+        Ok(tables)
+    }
+
+    fn delete(&mut self, from: &Target, numbers: Range<usize>) -> Result<()> {
+        for noun in NOUNS {
+            for number in listed(from, noun)?.into_iter().filter(|number| *number < numbers.end) {
+                from.address.try_cli(&format!("{noun} delete {}", from.key(number)))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn listed(from: &Target, noun: &str) -> Result<Vec<usize>> {
+    Ok(from.numbers_in(&from.address.try_objects(&format!("{noun} list --json"))?, "name"))
 }

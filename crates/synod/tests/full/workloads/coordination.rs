@@ -42,25 +42,9 @@ pub fn tasks(from: &Target, queue: &str) -> Result<Vec<Value>> {
 }
 
 /// Cancels this client's tasks with numbers below `end`.
-fn cancel_tasks(from: &Target, queue: &str, end: usize) -> Result<()> {
+pub fn cancel_tasks(from: &Target, queue: &str, end: usize) -> Result<()> {
     let cancel = |task| from.address.delete(&format!("tasks/{queue}/{}", text(&task, "id")));
     from.select(tasks(from, queue)?, "payload", &(0..end)).into_iter().try_for_each(cancel)
-}
-
-/// Like [`cancel_tasks`]. An outbox stores the tasks that it delivers together in one key, which a full node
-/// cannot rewrite. Only those may stay until the next call.
-pub fn cancel_outbox_tasks(from: &Target, queue: &str, end: usize) -> Result<()> {
-    for task in from.select(tasks(from, queue)?, "payload", &(0..end)) {
-        let id = text(&task, "id");
-        let Err(failure) = from.address.delete(&format!("tasks/{queue}/{id}")) else { continue };
-        let keys =
-            from.address.try_cli(&format!("get --prefix synod/tasks/{queue}/ --keys-only"))?;
-        let has_own_key = keys.lines().any(|key| key.ends_with(&format!("/{id}")));
-        if has_own_key || !failure.message.contains("database space exceeded") {
-            return Err(failure);
-        }
-    }
-    Ok(())
 }
 
 /// Adds 1 to a new counter.

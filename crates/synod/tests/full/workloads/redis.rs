@@ -91,10 +91,10 @@ impl Workload for Scripts {
 
 /// It connects again after a failure.
 #[derive(Default)]
-struct Connection(Option<Client>);
+pub struct Connection(Option<Client>);
 
 impl Connection {
-    fn call(&mut self, to: &Target, command: &[&str]) -> Result<Reply> {
+    pub fn call(&mut self, to: &Target, command: &[&str]) -> Result<Reply> {
         let mut client = self.0.take().map_or_else(|| connect(&to.address), Ok)?;
         let reply = client.try_call(command).map_err(Failure::unknown)?;
         self.0 = Some(client);

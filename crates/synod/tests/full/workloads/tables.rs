@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 
-use super::coordination::{cancel_outbox_tasks, tasks};
+use super::coordination::{cancel_tasks, tasks};
 use super::target::{array, text};
 use super::topics::{delete_records, records};
 use super::{Failure, Result, TABLE, Target, Workload, require_equal};
@@ -173,7 +173,7 @@ impl Workload for Sales {
         delete_records(from, "changes", |one| {
             inserted_row(one).is_none_or(|row| is_old(&row["sale"]))
         })?;
-        cancel_outbox_tasks(from, "mails", self.first_kept)
+        cancel_tasks(from, "mails", self.first_kept)
     }
 }
 

@@ -1,8 +1,8 @@
-//! Returns the space of deleted keys to the file system.
+//! Returns the space of deleted and overwritten values to the file system.
 //!
-//! A delete only adds a tombstone, and only new writes cause the compaction that drops the old value. So a
-//! *reclaim pass* follows many deletes, and runs whenever the disk is full or scans have wasted as much work
-//! on tombstones as it costs. It:
+//! A delete or an overwrite only adds an entry, and only new writes cause the compaction that drops the old
+//! value. So a *reclaim pass* follows many deletes, and runs when scans have wasted as much work on
+//! tombstones as it costs. On a full disk, it follows any delete, and also puts. It:
 //!
 //! 1. flushes the memtable;
 //! 2. if space is short, drops the tables whose keys are all deleted, which needs none;
@@ -85,7 +85,7 @@ impl ReclaimTimer {
         }
         let entries: u64 = version.tables().map(|table| table.metadata.item_count).sum();
         let follows_many_deletes = deletes > entries / 4 && self.last_delete.elapsed() >= QUIET;
-        let is_cheap = waited.as_secs() * BYTES_PER_SECOND > version.table_bytes() + MIB;
+        let is_cheap = is_cheap_after(waited, version.table_bytes());
         let has_stale_blobs = version.stale_blob_bytes
             > (version.blob_bytes / 2).max(version.table_bytes()) + BLOB_FILE_BYTES;
         follows_many_deletes || (is_cheap && tree.can_reclaim_more()) || has_stale_blobs
@@ -93,10 +93,20 @@ impl ReclaimTimer {
 }
 
 impl Tree {
-    /// Runs a pass, unless nothing has changed since the last.
+    /// Runs a pass, unless too little has changed since the last.
     pub fn reclaim(&self, cancelled: &AtomicBool) -> Result<(), EngineError> {
         self.drop_unused_versions();
-        if self.can_reclaim_more() { self.reclaim_now(cancelled) } else { Ok(()) }
+        let is_due = self.can_reclaim_more() || self.have_puts_paid_for_a_pass();
+        if is_due { self.reclaim_now(cancelled) } else { Ok(()) }
+    }
+
+    /// Only a pass shows what puts have replaced, and a small one may have replaced a large value. A full
+    /// node keeps writing small records, so few puts must wait as few deletes do on a disk with room.
+    fn have_puts_paid_for_a_pass(&self) -> bool {
+        let (put_bytes, table_bytes) = (self.put_bytes.load(Relaxed), self.version().table_bytes());
+        let waited = lock(&self.reclaimed_at).elapsed();
+        put_bytes > table_bytes / BYTES_PER_PUT_BYTE + MIB
+            || (put_bytes > 0 && is_cheap_after(waited, table_bytes))
     }
 
     pub fn have_scans_paid_for_a_pass(&self) -> bool {
@@ -113,6 +123,8 @@ impl Tree {
     fn reclaim_now(&self, cancelled: &AtomicBool) -> Result<(), EngineError> {
         let _compacting = lock(&self.compacting);
         self.deletes.store(0, Relaxed);
+        self.put_bytes.store(0, Relaxed);
+        *lock(&self.reclaimed_at) = Instant::now();
         let result = self.run_pass(cancelled);
         let gaps = self.version().gaps.clone();
         gaps.wasted_steps.store(0, Relaxed);
@@ -212,6 +224,10 @@ impl Tree {
     }
 }
 
+fn is_cheap_after(waited: Duration, table_bytes: u64) -> bool {
+    waited.as_secs() * BYTES_PER_SECOND > table_bytes + MIB
+}
+
 /// Every merge deletes them, and level 1 is empty below terabytes of keys.
 fn drop_dead_blob_files() -> Arc<PullDown> {
     Arc::new(PullDown(1, 1))
@@ -241,8 +257,11 @@ const QUIET: Duration = Duration::from_secs(2);
 /// How long a pass that is due may wait for deletes to end.
 const MAX_DELAY: Duration = Duration::from_secs(30);
 
-/// After few deletes, passes rewrite no more than this on average.
+/// After few writes, passes rewrite no more than this on average.
 const BYTES_PER_SECOND: u64 = 32 * 1024;
+
+/// On a full disk, passes rewrite no more than this for each byte that was put.
+const BYTES_PER_PUT_BYTE: u64 = 64;
 
 /// A pass rewrites at least this much in the time that a scan takes to step over a tombstone.
 const BYTES_PER_STEP: u64 = 4;

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lsm_tree::config::{CompressionPolicy, PartitioningPolicy};
 use lsm_tree::{
@@ -56,10 +56,14 @@ pub(super) struct Tree {
     pub state: Mutex<State>,
     /// With the sequence number of the next batch.
     current: Mutex<(Arc<Version>, SeqNo)>,
+    /// When the last reclaim pass began, or the tree was opened.
+    pub reclaimed_at: Mutex<Instant>,
     /// Signals changes of `state`.
     pub changed: Condvar,
     /// Since the last reclaim pass.
     pub deletes: AtomicU64,
+    /// Of the puts since the last reclaim pass. Any of them may have replaced a value.
+    pub put_bytes: AtomicU64,
     /// Free space that compactions leave to the other tree.
     pub kept_bytes: AtomicU64,
     /// The most that the running compaction writes.
@@ -103,11 +107,11 @@ impl OpenTree {
         };
         let seqno = lsm.get_highest_seqno().unwrap_or(0) + 1;
         let active = FilteredMemtable::new(lsm.active_memtable(), options.memtable_bytes);
+        let version = Version::newest(&lsm, active, None, descriptors, Arc::default());
         let tree = Arc::new(Tree {
-            current: Mutex::new((
-                Arc::new(Version::newest(&lsm, active, None, descriptors, Arc::default())),
-                seqno,
-            )),
+            put_bytes: AtomicU64::new(version.disk_bytes()),
+            reclaimed_at: Mutex::new(Instant::now()),
+            current: Mutex::new((Arc::new(version), seqno)),
             deletes: AtomicU64::new(lsm.tombstone_count()),
             kept_bytes: AtomicU64::new(0),
             claimed_bytes: AtomicU64::new(0),
@@ -181,7 +185,7 @@ impl Tree {
         self.wait_for_room(may_wait && bytes > SMALL_WRITE_BYTES)?;
         let _writing = lock(&self.writing);
         let View { version, seqno, .. } = self.view();
-        let (size_before, mut deletes) = (version.active.entries.size(), 0);
+        let (size_before, mut deletes, mut put_bytes) = (version.active.entries.size(), 0, 0);
         let puts = ops.clone().filter_map(|op| match op {
             WriteOp::Put(space, key, _) => Some(stored_key(*space, key)),
             WriteOp::Delete(..) => None,
@@ -192,12 +196,16 @@ impl Tree {
                 WriteOp::Put(_, key, value) => (key, &value[..], ValueType::Value),
                 WriteOp::Delete(_, key) => (key, &[][..], ValueType::Tombstone),
             };
-            deletes += u64::from(kind.is_tombstone());
+            match kind.is_tombstone() {
+                true => deletes += 1,
+                false => put_bytes += (key.len() + value.len()) as u64,
+            }
             let key = stored_key(op.space(), key);
             version.active.insert(InternalValue::from_components(&*key, value, seqno, kind));
         }
         lock(&self.current).1 = seqno + 1;
         self.deletes.fetch_add(deletes, Relaxed);
+        self.put_bytes.fetch_add(put_bytes, Relaxed);
         if (size_before..version.active.entries.size()).contains(&self.options.memtable_bytes) {
             self.request_flush();
         }

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::parts::Row;
 use super::shared::shared_row;
 use crate::error::{TableError, ensure};
-use crate::router::{Router, TopicConfig};
-use crate::table::Table;
+use crate::router::{Router, TopicChanges, TopicConfig};
+use crate::table::{TOPIC_PREFIX, Table};
 use crate::transaction::{Transaction, TxnFinish, TxnRecord, TxnTask};
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct TopicCache {
 #[derive(Debug)]
 struct Topics {
     revision: Revision,
-    by_name: BTreeMap<String, Topic>,
+    by_name: BTreeMap<Arc<str>, Arc<Topic>>,
 }
 
 #[derive(Debug)]
@@ -124,13 +124,20 @@ impl Router {
         let may_cache = known.is_some()
             || Box::pin(self.record_topic_cache()).await.map_err(TableError::into_retryable)?;
         let started_at = Instant::now();
-        let changed = self.read_topics_and_configs(known.as_ref().map(|own| own.revision)).await;
-        let changed = changed.map_err(TableError::into_retryable)?.map(|(catalog, configs, _)| {
+        let changed = self.read_topic_changes(known.as_ref().map(|old| old.revision)).await;
+        let changed = changed.map_err(TableError::into_retryable)?.map(|changes| {
+            let TopicChanges { names, catalog, configs, .. } = changes;
+            let mut by_name = BTreeMap::new();
+            if let Some((names, old)) = names.zip(known.as_ref()) {
+                by_name = old.by_name.clone();
+                let gone = names.iter().filter_map(|table| table.strip_prefix(TOPIC_PREFIX));
+                gone.for_each(|name| drop(by_name.remove(name)));
+            }
             let defaults = [configs.get(CLUSTER_RECORD), cache.broker_flags.get()];
-            let by_name = catalog.tables.iter().filter_map(|(table, config)| {
-                Some((table.topic_name()?.to_owned(), Topic::new(table, config, defaults)))
-            });
-            Arc::new(Topics { revision: catalog.revision, by_name: by_name.collect() })
+            by_name.extend(catalog.tables.iter().filter_map(|(table, config)| {
+                Some((table.topic_name()?.into(), Arc::new(Topic::new(table, config, defaults))))
+            }));
+            Arc::new(Topics { revision: catalog.revision, by_name })
         });
         let topics = changed.or(known).expect("only a known revision can be unchanged");
         *lock(&cache.known) = may_cache.then(|| (started_at, topics.clone()));

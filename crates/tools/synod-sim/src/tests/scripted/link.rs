@@ -81,6 +81,14 @@ impl Held {
         drop(self.reply.send(self.node.request(self.request).await));
     }
 
+    /// Like `deliver`. Returns a measure of the reply's size: the length of its text.
+    pub async fn deliver_and_measure(self) -> usize {
+        let reply = self.node.request(self.request).await;
+        let size = format!("{reply:?}").len();
+        drop(self.reply.send(reply));
+        size
+    }
+
     /// Fails a call to a partition without delivering it.
     pub fn refuse(self, error: CallError) {
         drop(self.reply.send(Ok((Header::default(), Response::Groups(Err(error))))));

@@ -3,6 +3,7 @@
 //! A script runs real services on a healthy simulated cluster. It forces the order of events by holding their
 //! requests to the node, so it does not depend on the cluster's seed. All time is virtual.
 
+mod catalog_size;
 mod consumers;
 mod full_disks;
 mod link;

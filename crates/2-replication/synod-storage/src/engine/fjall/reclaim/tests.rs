@@ -87,6 +87,42 @@ fn scattered_deletes_free_their_space_and_the_other_keys_survive_a_restart() {
 }
 
 #[test]
+fn overwritten_values_are_freed_without_a_delete_even_after_a_restart() {
+    for restarts in [false, true] {
+        let folder = TempDir::new().unwrap();
+        let mut engine = open_with_reserve(&folder, if restarts { u64::MAX } else { 0 });
+        let no_compactions = lock(&engine.partitions.compacting);
+        (0..2).for_each(|_| fill(&engine, Space::Data));
+        assert!(file_bytes(&engine, Space::Data) > 2 * ALL_BYTES);
+        drop(no_compactions);
+        if restarts {
+            drop(engine);
+            engine = open(&folder);
+        }
+        reclaim(&engine);
+        assert!(file_bytes(&engine, Space::Data) < ALL_BYTES * 11 / 10);
+        assert_keys(&engine, Space::Data, |_| true);
+    }
+}
+
+#[test]
+fn small_puts_cause_a_pass_only_after_a_pause() {
+    let folder = TempDir::new().unwrap();
+    let (engine, mut batch) = (open(&folder), WriteBatch::default());
+    fill(&engine, Space::Data);
+    reclaim(&engine);
+    (0..KEYS).for_each(|key| batch.put(Space::Data, name(key), "small"));
+    engine.write(batch).unwrap();
+    let reclaim_after = |pause| {
+        *lock(&engine.partitions.reclaimed_at) = Instant::now().checked_sub(pause).unwrap();
+        reclaim(&engine);
+        file_bytes(&engine, Space::Data)
+    };
+    assert!(reclaim_after(Duration::ZERO) > ALL_BYTES);
+    assert!(reclaim_after(2 * MAX_DELAY) < ALL_BYTES / 10);
+}
+
+#[test]
 fn a_deleted_range_is_freed_without_any_space_for_a_compaction() {
     let folder = TempDir::new().unwrap();
     let engine = open_with_reserve(&folder, u64::MAX);
