@@ -85,7 +85,7 @@ impl WayBack {
 
     /// Returns `None` if the move is finished.
     fn claim_again(&mut self) -> Result<Option<Claim>, Failure> {
-        let mut since = Instant::now();
+        let (mut since, mut has_warned) = (Instant::now(), false);
         loop {
             sleep(RETRY_INTERVAL);
             // This is how `finish` stops a copier: it freezes Synod, and closes the connections.
@@ -107,6 +107,9 @@ impl WayBack {
             };
             if since.elapsed() > RETRY_FOR {
                 return Err(failure);
+            }
+            if !mem::replace(&mut has_warned, true) {
+                warn(format!("{}; trying again for {}", message(failure), duration(RETRY_FOR)));
             }
         }
     }
