@@ -51,7 +51,7 @@ fn without_room_credentials_grow_within_an_allowance_and_are_replaced_without_li
         let value = bytes::Bytes::from(vec![7; 15_000]);
         let swap = |key, old| Command::Txn(Txn::default().when(key, old).put(key, value.clone()));
         let (insert, renew) =
-            (|key: i64| swap(key, Expect::Absent), swap(2, Expect::Value(value.clone())));
+            (|key: u64| swap(key, Expect::Absent), swap(2, Expect::Value(value.clone())));
         write(&mut world, insert(2)).unwrap();
         set_room(&mut world, &ALL, BulkRoom::NONE);
         set_secret_group(&mut world, table, GroupId(FIRST.0 + 1));

@@ -9,6 +9,7 @@ use synod_base::secret_tables::S3_KEYS;
 use synod_base::{ConsensusProtocol, NodeId};
 use synod_client::{Embedded, Kv};
 use synod_node::{Request, Start};
+use synod_request::kv::PutRequest;
 use synod_tables::{Scheme, Settings, SiteChange, Tables, Txn};
 
 use super::setup::{FIRST, TABLE, new_host};
@@ -121,7 +122,8 @@ impl Scenario {
         self.cluster.run_ms(10_000);
         let Endpoint { node, router } = self.cluster.endpoint(others[0]);
         let written = self.cluster.finish(async move {
-            Embedded::new(node).put("key", "value").await.map_err(|error| error.to_string())?;
+            let put = PutRequest { key: "key".into(), ..PutRequest::default() };
+            Embedded::new(node).put(put).await.map_err(|error| error.to_string())?;
             for (table, key) in [TABLE, S3_KEYS].into_iter().flat_map(keys_of) {
                 let written = router.transact(table, Txn::default().put(key, "value")).await;
                 written.map_err(|error| format!("{table}/{key}: {error}"))?;
