@@ -35,7 +35,6 @@ mod tests {
     use synod_base::secret_tables::S3_KEYS;
     use synod_request::Member;
 
-    use super::*;
     use crate::{Catalog, RestoredCatalog, Scheme, Settings, SiteChange};
 
     const ZONES: [&str; 4] = ["a", "b", "c", ""];

@@ -2,8 +2,8 @@
 //!
 //! The command makes one atomic write, to `directory-ids.toml`, and needs no other member. The rest follows
 //! when the node runs at that address: its hellos name the address, and it updates the member list once there
-//! is a leader. The addresses of the others are used only to say hello (`peer/link/route.rs`). So only a member
-//! itself can change where it is dialled, and a wrong or outdated address does no harm.
+//! is a leader. The addresses of the others are used only to say hello (`peer/link/route.rs`). So only a
+//! member itself can change where it is dialled, and a wrong or outdated address does no harm.
 //!
 //! The write also renews the directory's ID, which makes the peers reject every copy from before the move
 //! (`peer/directories.rs`).

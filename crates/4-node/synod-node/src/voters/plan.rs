@@ -2,8 +2,8 @@
 //! above it, and even out the zones.
 //!
 //! If the members allow a group that survives the loss of any zone, the changes end in such a group, even if
-//! that has fewer voters than the limit. A voter that an operator has added is demoted only for this, or if it
-//! is lost. The leader is never demoted.
+//! that has fewer voters than the limit. A voter that an operator has added is demoted only for this, or if
+//! it is lost. The leader is never demoted.
 
 use synod_base::NodeId;
 use synod_request::zones::ZoneCounts;

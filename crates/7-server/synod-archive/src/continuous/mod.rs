@@ -92,8 +92,8 @@ impl Chains {
         Ok(!base_names(&*self.bases)?.is_empty())
     }
 
-    /// The path of a backup of another series than this base's, if that has begun a base of another chain after
-    /// this time. With `same_cluster`, only a series with the same cluster ID counts.
+    /// The path of a backup of another series than this base's, if that has begun a base of another chain
+    /// after this time. With `same_cluster`, only a series with the same cluster ID counts.
     pub fn find_newer_series(
         &self,
         known: &BaseName,

@@ -4,8 +4,8 @@
 //! alternate between them.
 //!
 //! If both ends have moved, neither would hear from the other. So a failed attempt is followed by a hello at
-//! the address that `synod members move` has given for the peer, which then dials back. That connection carries
-//! no frames, because a copy of the peer that was never moved could be listening there.
+//! the address that `synod members move` has given for the peer, which then dials back. That connection
+//! carries no frames, because a copy of the peer that was never moved could be listening there.
 
 use std::sync::{Arc, Mutex};
 

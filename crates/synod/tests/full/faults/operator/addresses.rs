@@ -14,7 +14,8 @@ use crate::faults::node::Node;
 use crate::faults::trial::Trial;
 use crate::workloads::{Failure, eventually, in_parallel};
 
-/// How many of the three members move, and whether they swap their peer addresses instead of getting new ones.
+/// How many of the three members move, and whether they swap their peer addresses instead of getting new
+/// ones.
 const CASES: [(usize, bool); 4] = [(3, false), (1, false), (2, false), (3, true)];
 
 #[test]
