@@ -134,10 +134,10 @@ async fn a_slow_node_runs_a_locked_task_only_while_no_other_wants_it() {
             assert!(timeout(Duration::from_millis(1500), again).await.is_err());
             (before, revision().await)
         };
-        while_locked(&fast, b"task", 600, task).await.unwrap()
+        Box::pin(while_locked(&fast, b"task", 600, task)).await.unwrap()
     };
     let (ended, (before, after)) =
-        timeout(PATIENCE, async { tokio::join!(first, second) }).await.unwrap();
+        timeout(PATIENCE, Box::pin(async { tokio::join!(first, second) })).await.unwrap();
     assert!(matches!(ended, Err(OwnershipError::SessionLost)), "{ended:?}");
     assert_eq!(before, after, "the slow node has queued for the lock");
 }

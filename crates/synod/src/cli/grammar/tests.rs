@@ -22,7 +22,7 @@ const NOT_REPORTS: &[&str] = &[
     "move follow, move finish, move back, move abandon, promote",
     // They run a server or other programs.
     "up, server, etcd, minio, worker, work, lock, elect, streaming, hadoop, pipeline, sql demo",
-    "services check, leases keep-alive, mesh proxy",
+    "services check, leases keep-alive, mesh proxy, backups follow",
     // Their output has a format of its own.
     "files get, tables export, ids next, xds bootstrap, explain, generate completions, generate man",
 ];

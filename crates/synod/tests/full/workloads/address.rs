@@ -86,6 +86,14 @@ impl Address {
         self.try_objects(command).unwrap()
     }
 
+    /// Creates a user with a password, which can get access keys.
+    pub fn create_user(&self, name: &str) {
+        let command = format!("users create {name} --new-password-stdin");
+        let mut child = synod(&self.arguments(&command)).stdin(Stdio::piped()).spawn().unwrap();
+        child.stdin.take().unwrap().write_all(b"a-password\n").unwrap();
+        assert!(child.wait().unwrap().success(), "synod {command}");
+    }
+
     /// Runs a command that must fail, and returns its error.
     pub fn refusal(&self, command: &str) -> String {
         refused(&self.arguments(command), 1)

@@ -26,6 +26,7 @@ impl Upkeep {
         let (address, instance) = (cluster.nodes[0].address.clone(), Backend::default());
         let check = format!("127.0.0.1:{} --http / --interval 1s", instance.port);
         address.cli(&format!("services register web {check}"));
+        address.create_user("app");
         let mut renew = synod(&address.arguments("mesh identity api --renew --identity-ttl 5s"));
         let member = Process::start("identity", renew.arg(cluster.path("api")), &cluster.path(""));
         let mut upkeep = Upkeep { tasks: submit_tasks(&address), address, instance, member };
@@ -64,7 +65,7 @@ impl Upkeep {
         });
         let secret = json!({ "name": "example.com", "value": format!("certificate {wanted}") });
         eventually("an ACME certificate", || self.address.post("acme/secrets", &secret));
-        eventually("an access key", || self.address.try_cli("access-keys create root"));
+        eventually("an access key", || self.address.try_cli("access-keys create app"));
     }
 }
 

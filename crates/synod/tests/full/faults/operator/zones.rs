@@ -2,11 +2,9 @@
 //!
 //! With nodes in three zones, every group keeps a majority. With fewer, `doctor` names the zone.
 
-use std::fs;
-
 use synod_testkit::configuration;
 
-use super::attempt::{command, start_workloads};
+use super::attempt::start_workloads;
 use crate::faults::cluster::Cluster;
 use crate::faults::trial::Trial;
 use crate::workloads::{Address, Failure, Result, eventually};
@@ -45,10 +43,7 @@ fn loss() {
     start_workloads(&mut cluster, "--partitions 8 --replicas 3");
     let address = cluster.nodes[0].address.clone();
     // The first access key creates one of Synod's own tables, which asks for five replicas.
-    let mut user = command(&address, "users create app --new-password-stdin");
-    let password = cluster.path("password");
-    fs::write(&password, "a-password\n").unwrap();
-    assert!(user.stdin(fs::File::open(password).unwrap()).status().unwrap().success());
+    address.create_user("app");
     address.cli("access-keys create app");
     address.cli("tables create old --partitions 4");
     address.cli("tables put old key value");

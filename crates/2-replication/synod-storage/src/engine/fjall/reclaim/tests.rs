@@ -119,7 +119,7 @@ fn small_puts_cause_a_pass_only_after_a_pause() {
         file_bytes(&engine, Space::Data)
     };
     assert!(reclaim_after(Duration::ZERO) > ALL_BYTES);
-    assert!(reclaim_after(2 * MAX_DELAY) < ALL_BYTES / 10);
+    assert!(reclaim_after(Duration::from_secs(2 * ALL_BYTES / BYTES_PER_SECOND)) < ALL_BYTES / 10);
 }
 
 #[test]
