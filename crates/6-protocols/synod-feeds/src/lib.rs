@@ -17,3 +17,4 @@ mod supervisor;
 pub use admin::{FEEDS_PATH, FeedReport};
 pub use lag::Lag;
 pub use relay::Relay;
+pub use sink::task_of;

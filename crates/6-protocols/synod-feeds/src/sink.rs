@@ -105,30 +105,34 @@ fn completions(batches: &Batches) -> Vec<(String, u64, String)> {
 }
 
 fn tasks(batches: Batches, now_ms: u64) -> Vec<SequencedTask> {
-    let task = |(group, sequence, body): (GroupId, u64, Body)| {
-        let (task, TaskOptions { id, timeout_ms }) = match body {
-            Body::Task(task) => (task, TaskOptions::default()),
-            Body::TaskWith(task, options) => (task, options),
-            Body::Finish { .. } => return None,
-            Body::Record { .. } | Body::Change { .. } => unreachable!("{MISMATCH}"),
-        };
-        let TaskBody { payload, delay_ms, priority, attempts, backoff_ms, traceparent } = task;
-        let due_ms = now_ms + delay_ms.min(MAX_DELAY_MS);
-        let task = TaskRecord {
-            is_named: id.is_some(),
-            id: id.unwrap_or_else(|| TaskDelivery::generated_id(group, sequence, due_ms)),
-            payload,
-            priority: priority.min(9) as u8,
-            due_ms,
-            attempts: attempts.max(1),
-            backoff_ms,
-            timeout_ms: timeout_ms.unwrap_or(0),
-            traceparent,
-            ..TaskRecord::default()
-        };
-        Some((group, sequence, task))
-    };
+    let task =
+        |(group, sequence, body)| Some((group, sequence, task_of(group, sequence, body, now_ms)?));
     each(batches).filter_map(task).collect()
+}
+
+/// The task that a message to a queue submits, if it is delivered at this time.
+#[must_use]
+pub fn task_of(group: GroupId, sequence: u64, body: Body, now_ms: u64) -> Option<TaskRecord> {
+    let (task, TaskOptions { id, timeout_ms }) = match body {
+        Body::Task(task) => (task, TaskOptions::default()),
+        Body::TaskWith(task, options) => (task, options),
+        Body::Finish { .. } => return None,
+        Body::Record { .. } | Body::Change { .. } => unreachable!("{MISMATCH}"),
+    };
+    let TaskBody { payload, delay_ms, priority, attempts, backoff_ms, traceparent } = task;
+    let due_ms = now_ms + delay_ms.min(MAX_DELAY_MS);
+    Some(TaskRecord {
+        is_named: id.is_some(),
+        id: id.unwrap_or_else(|| TaskDelivery::generated_id(group, sequence, due_ms)),
+        payload,
+        priority: priority.min(9) as u8,
+        due_ms,
+        attempts: attempts.max(1),
+        backoff_ms,
+        timeout_ms: timeout_ms.unwrap_or(0),
+        traceparent,
+        ..TaskRecord::default()
+    })
 }
 
 fn changes(feed: &Feed, batches: Batches, now_ms: u64) -> Delivery {

@@ -9,6 +9,7 @@
 //! (`peer/directories.rs`).
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use synod_base::FormatVersion;
@@ -30,6 +31,8 @@ pub enum MoveError {
     NoMember,
     #[error("invalid address {address:?}: {source}")]
     BadAddress { address: String, source: AddressError },
+    #[error("the other members cannot dial {0}; give the machine's own address and port")]
+    NotDialable(String),
     #[error("{0} is listed twice")]
     Duplicate(String),
     #[error("it belongs to member {0}, so add {0}=HOST:PORT")]
@@ -89,6 +92,10 @@ fn check_entries(entries: &[(String, String)]) -> Result<BTreeMap<String, String
     for (name, url) in entries {
         let address = address::check(url)
             .map_err(|source| MoveError::BadAddress { address: url.clone(), source })?;
+        let socket = address.parse::<SocketAddr>();
+        if address.ends_with(":0") || socket.is_ok_and(|socket| socket.ip().is_unspecified()) {
+            return Err(MoveError::NotDialable(address.into()));
+        }
         if addresses.values().any(|other| host_and_port(other) == address) {
             return Err(MoveError::Duplicate(address.into()));
         }
@@ -127,6 +134,17 @@ pub(crate) fn find_new_urls(
     }
     options.advertise_peer.clone_from(&urls);
     Ok(Some(urls))
+}
+
+/// The addresses that the last move has given for the other members.
+pub(crate) fn addresses_of_others(data: &Path, own_name: &str) -> Vec<String> {
+    // A repair must not depend on this file, which may be the corrupt one.
+    let ids = DirectoryIds::load(data).unwrap_or_else(|error| {
+        tracing::warn!("cannot read the addresses of moved members: {error}");
+        None
+    });
+    let addresses = ids.into_iter().flat_map(|ids| ids.addresses);
+    addresses.filter(|(name, _)| name != own_name).map(|(_, url)| url).collect()
 }
 
 /// Records where the member now runs, so that a later copy of its directory looks for it there.

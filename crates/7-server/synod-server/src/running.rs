@@ -48,7 +48,7 @@ use crate::node_loop::{Clock, LoopParts, NodeLoop};
 use crate::options::ServerOptions;
 use crate::peer::{
     AddressCheck, Capacity, Dialer, DirectReads, Directories, HELLO_TIMEOUT, Listener, Local,
-    PEER_EVENTS_WAITING, Replacer, Topic, Transport, refuse_all,
+    PEER_EVENTS_WAITING, Replacer, Topic, Transport, refuse_all, report_foreign_callers,
 };
 use crate::pki::{self, AuthGate, Authority, JoinTokens};
 use crate::protocols::alerts::AlertState;
@@ -411,6 +411,13 @@ impl Startup<'_> {
             false => self.options.advertise_peer.clone(),
         };
         let PeerPort { local, dialer, listener } = peers.clone();
+        let (is_called, help) =
+            (Gauge::default(), "1 if members of another cluster dial this node");
+        metrics.with(|all| all.register("synod_peer_foreign_callers", help, is_called.clone()));
+        tokio::spawn(essential(
+            "foreign-callers",
+            report_foreign_callers(listener.clone(), is_called),
+        ));
         let check = AddressCheck {
             local,
             dialer,

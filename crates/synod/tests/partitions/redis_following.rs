@@ -40,6 +40,21 @@ fn both_sides_end_equal_after_kills_under_load_and_so_does_the_way_back() {
 }
 
 #[test]
+fn the_way_back_changes_nothing_in_a_redis_that_cannot_store_expiring_fields() {
+    let Some(both) = Sides::start(1) else { return };
+    let (mut old, mut new) = (both.redis.client(), both.nodes.client(0));
+    talk(&mut old, "SET own 1 -> OK");
+    talk(&mut new, "HSET hash field 1 -> 1\nHEXPIRE hash 1000 FIELDS 1 field -> 1");
+    if text(&old.ask("COMMAND INFO HPEXPIREAT")).contains("hpexpireat") {
+        both.in_sync("back --replace");
+        talk(&mut old, "KEYS * -> hash");
+    } else {
+        both.run("back --replace", 1);
+        talk(&mut old, "KEYS * -> own\nSET own 2 -> OK");
+    }
+}
+
+#[test]
 fn a_new_full_copy_leaves_no_key_that_the_source_has_deleted() {
     let Some(both) = Sides::start(1) else { return };
     let (mut old, mut new) = (both.redis.client(), both.nodes.client(0));

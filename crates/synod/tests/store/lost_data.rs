@@ -7,7 +7,7 @@ use std::process::Command;
 use synod_resp::Reply;
 use synod_testkit::cluster::{Cluster, Node};
 use synod_testkit::redis::Nodes;
-use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, configuration, refused, succeed, synod, wait_for};
 
 #[test]
 fn a_member_on_an_older_copy_does_not_return_the_reply_to_an_earlier_command() {
@@ -28,6 +28,28 @@ fn a_member_on_an_older_copy_does_not_return_the_reply_to_an_earlier_command() {
     cluster.restart(2);
     cluster.restart(0);
     assert_eq!(cluster.client(0).call_until_executed(&["INCR", "later"]), Reply::Int(1));
+}
+
+#[test]
+fn an_emptied_member_without_a_member_list_is_reported_while_its_cluster_dials_it() {
+    let mut cluster = Cluster::start(3);
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    fs::remove_dir_all(node.data()).unwrap();
+    if let Some(wal_dir) = configuration::wal_dir(&node.data()) {
+        fs::remove_dir_all(wal_dir).unwrap();
+    }
+    node.arguments.clear();
+    node.start();
+    node.wait_ready();
+    let client = node.client();
+    let is_reported = || {
+        let output = synod(&["doctor", "--endpoints", &client]).output().unwrap();
+        String::from_utf8_lossy(&output.stdout).contains("Another cluster is running")
+    };
+    wait_for("the doctor's finding", TIMEOUT, || is_reported().then_some(()));
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    wait_for("the end of the finding", TIMEOUT, || (!is_reported()).then_some(()));
 }
 
 #[test]

@@ -40,7 +40,7 @@ use handover::Role;
 use line::Line;
 use load_sample::LoadSample;
 use outbox::Outbox;
-pub use outbox::{OutboxView, QueueView};
+pub use outbox::{OutboxExport, OutboxView, QueueView};
 use prepared::Prepared;
 use receipts::Receipts;
 pub use view::query_view;

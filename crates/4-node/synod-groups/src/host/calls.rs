@@ -301,7 +301,9 @@ impl PartitionHost {
         call: Call,
     ) -> Result<(), StopReason> {
         self.count_call(id.node, &call);
-        let reveals_records = !matches!(call, Call::Leader { .. } | Call::Backup { .. });
+        // Clients wait for `ReportOn`, and nobody relies on the durability of what it shows.
+        let reveals_records =
+            !matches!(call, Call::Leader { .. } | Call::Backup { .. } | Call::ReportOn(_));
         let result = match call {
             Call::Leader { group, call } => self.serve_as_leader(now, id, group, call).transpose(),
             Call::Create { kind, protocol, groups } => {

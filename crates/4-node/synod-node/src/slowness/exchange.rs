@@ -100,8 +100,7 @@ impl Slowness {
         let network = nth_shortest(&round_trips, compared.len().div_ceil(2));
         let delays = self.meter.take(now, network.unwrap_or_default());
         let of_peers = peers.iter().map(|peer| {
-            let peer =
-                peer.filter(|peer| peer.round_trip.is_some() && !peer.report.is_handing_over);
+            let peer = peer.filter(|peer| peer.round_trip.is_some());
             peer?.report.delay_micros.map(Duration::from_micros)
         });
         self.verdict.on_sample(delays, &Vec::from_iter(of_peers));

@@ -99,7 +99,7 @@ struct Episode {
 
 impl Verdict {
     /// `peers` has the longest delay of each peer that the node compares itself with, or `None` if that peer
-    /// is silent or slow.
+    /// is silent.
     pub fn on_sample(&mut self, delays: Delays, peers: &[Option<Duration>]) {
         let node_count = peers.len() + 1;
         let of_peers = nth_shortest(peers, node_count / 2 + 1);

@@ -29,6 +29,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
                 } else if let Some([earlier, _]) = leader {
                     found.extend(lag(&name, scrape, earlier));
                 }
+                found.extend(foreign_callers(&name, scrape));
                 found.extend(super::security::findings(&name, scrape));
                 found.extend(space(&name, scrape));
                 found.extend(descriptors(&name, scrape));
@@ -61,6 +62,15 @@ fn several_leaders(nodes: &[NodeDiagnostics]) -> Option<Finding> {
     let advice = "If one was started on an empty data directory, it has founded a second cluster. Stop \
                   it, save what clients have written to it, and replace it as a member of the first.";
     (names.len() > 1).then(|| problem(what, advice))
+}
+
+fn foreign_callers(name: &str, scrape: &Scrape) -> Option<Finding> {
+    let what =
+        format!("Another cluster is running, and expects a member at the address of {name}.");
+    let advice = "Clients may be writing to both. If this node has lost its disk, it has founded a second \
+                  cluster: stop it, and replace it as a member of the first. After a recovery or a restore, \
+                  stop the old members. The node's log names their addresses.";
+    scrape.is_set("synod_peer_foreign_callers").then(|| problem(what, advice))
 }
 
 fn wrong_address(node: &NodeDiagnostics, scrape: &Scrape) -> Option<Finding> {

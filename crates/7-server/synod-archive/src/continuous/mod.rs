@@ -21,7 +21,7 @@ use crate::envelope::Envelope;
 use crate::error::BackupError;
 use crate::format::{BlockEncoder, Manifest, Reader, Record};
 use crate::location::{Location, delete, open_folder};
-use crate::name::{self, SUFFIX};
+use crate::name::{self, SUFFIX, Stamp};
 
 /// The continuous backups in a location. All calls block.
 pub struct Chains {
@@ -110,6 +110,27 @@ impl Chains {
         };
         let newest = bases.iter().filter(is_newer).max_by_key(|base| base.time_ms);
         Ok(newest.map(|base| self.location.path_of(&backup_of(base))))
+    }
+
+    /// The path of the newest backup that was begun after a cut, and not after `until_ms`. If the cut's chain
+    /// has ended, that backup has later data. With `base`, only the backups of its series count.
+    pub fn find_newer_backup(
+        &self,
+        cut_ms: u64,
+        until_ms: u64,
+        base: Option<&BaseName>,
+    ) -> Result<Option<String>, BackupError> {
+        let series = base.map(|base| name::series(&backup_of(base)));
+        let (cut, until) = (Some(Stamp::at(cut_ms)), Some(Stamp::at(until_ms)));
+        let is_newer = |file: &String| {
+            let (stamp, found) = (name::stamp(file), name::series(file));
+            cut < stamp
+                && stamp <= until
+                && found.is_some()
+                && series.is_none_or(|one| one == found)
+        };
+        let files = list_or_empty(&*self.location.folder, "")?.into_iter().map(|(file, _)| file);
+        Ok(files.filter(is_newer).max().map(|file| self.location.path_of(&file)))
     }
 
     /// Returns the size of the file.

@@ -23,7 +23,7 @@ impl Chains {
             let orphans = orphans.iter().map(|orphan| &orphan.base);
             for base in expired.iter().chain(orphans.filter(|base| is_expired(base))) {
                 // If this is interrupted, the base file is left, and is deleted the next time.
-                if base.owns_backup {
+                if base.owns_backup && !self.has_other_key(base) {
                     delete(&*self.location.folder, &backup_of(base))?;
                 }
                 delete(&*self.bases, &base.to_string())?;
@@ -37,7 +37,12 @@ impl Chains {
         Ok(listing.ranges().first().map(|range| range.first_ms))
     }
 
-    /// One with an earlier key cannot be read. The key's last backups stay in any case.
+    /// Such a backup may be the last one that its key opens, so it stays like a manual one.
+    fn has_other_key(&self, base: &BaseName) -> bool {
+        self.open_backup_of(base).is_err_and(|error| is_about_key(&error))
+    }
+
+    /// One with an earlier key cannot be read. The backups with that key stay in any case.
     fn check_readable(&self, base: &BaseName) -> Result<(), BackupError> {
         let read = || {
             for mut reader in [self.open_base(base)?.0, self.open_backup_of(base)?] {

@@ -99,6 +99,8 @@ struct Shared {
     /// Random. A hello from this sender is this process's own (`own_address.rs`).
     own_probe_sender: NodeId,
     has_own_probe: AtomicBool,
+    /// A member of another cluster has dialled this port.
+    has_foreign_caller: AtomicBool,
 }
 
 /// What follows a hello.
@@ -145,6 +147,7 @@ impl Listener {
                 hello_timeout,
                 own_probe_sender: NodeId(fastrand::u64(1..)),
                 has_own_probe: AtomicBool::new(false),
+                has_foreign_caller: AtomicBool::new(false),
             }),
         }
     }
@@ -177,6 +180,11 @@ impl Listener {
     /// Whether a hello from that sender has arrived since the last call.
     pub(super) fn take_own_probe(&self) -> bool {
         self.shared.has_own_probe.swap(false, Ordering::SeqCst)
+    }
+
+    /// Whether a member of another cluster has dialled this port since the last call.
+    pub(super) fn take_foreign_caller(&self) -> bool {
+        self.shared.has_foreign_caller.swap(false, Ordering::SeqCst)
     }
 
     /// The gossip state of a topic, which bypasses the node.
@@ -309,6 +317,11 @@ impl Shared {
             self.send_event(PeerEvent::Outdated(*from)).await?;
             answer(reader, &outdated.to_answer()).await?;
             return Ok(Session::Done);
+        }
+        if let Ok(peer @ Hello::Peer { .. }) = &hello
+            && let Err(HelloRefusal::OtherCluster(_)) = peer.check(&self.local)
+        {
+            self.has_foreign_caller.store(true, Ordering::SeqCst);
         }
         let hello = hello.and_then(|hello| {
             hello.check(&self.local)?;

@@ -51,7 +51,7 @@ pub(crate) use hello::{JoinAnswer, Local, Topic};
 pub(crate) use identify::{Occupant, identify};
 pub(crate) use incoming::{Connection, FramePermit, HELLO_TIMEOUT, Listener};
 pub(crate) use join::{check_founder, join_cluster, recorded_directories, wait_for_founders};
-pub(crate) use own_address::AddressCheck;
+pub(crate) use own_address::{AddressCheck, report_foreign_callers};
 pub(crate) use probe::is_healthy;
 pub(crate) use reads::DirectReads;
 pub(crate) use registry::fetch_registry;

@@ -1,4 +1,5 @@
-//! Reports a node that its peers cannot reach, because they know it at another address.
+//! Reports a node that its peers cannot reach, because they know it at another address, and one at whose
+//! address another cluster expects a member.
 //!
 //! Names, proxies and NAT make it impossible to compare addresses. So the node dials its listed address, and
 //! checks that the hello arrives at its own peer port.
@@ -75,6 +76,18 @@ impl AddressCheck {
         matches!(timeout(PROBE_TIMEOUT, probe).await, Ok(Some(_))) && self.listener.take_own_probe()
     }
 }
+
+/// Keeps the gauge at 1 while members of another cluster dial this node.
+pub(crate) async fn report_foreign_callers(listener: Listener, is_called: Gauge) {
+    loop {
+        let has_caller = listener.take_foreign_caller();
+        is_called.set(has_caller.into());
+        sleep(if has_caller { MAX_CALLER_PAUSE } else { RETRY_INTERVAL }).await;
+    }
+}
+
+/// A member dials a missing peer about once a second.
+const MAX_CALLER_PAUSE: Duration = Duration::from_secs(5);
 
 /// A name may not resolve yet right after a start.
 const MIN_FAILURES: u64 = 3;

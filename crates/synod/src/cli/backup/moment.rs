@@ -30,6 +30,8 @@ pub struct Moment {
     restorable: Restorable,
     at_ms: u64,
     allows_partial: bool,
+    /// The user has named the cluster, by one of its backups.
+    is_series_known: bool,
 }
 
 /// A backup file of one moment. It is deleted when this is dropped.
@@ -49,10 +51,12 @@ impl Moment {
         let failed = |error| failure(source, error);
         let (chains, backup) = Chains::open_source(source, key).map_err(failed)?;
         let restorable = chains.find(backup.as_deref(), at_ms).map_err(failed)?;
-        Ok(Moment { source: source.into(), chains, restorable, at_ms, allows_partial })
+        let (source, is_series_known) = (source.into(), backup.is_some());
+        Ok(Moment { source, chains, restorable, at_ms, allows_partial, is_series_known })
     }
 
-    /// Chooses the cut, and warns if it is not what the user can expect.
+    /// Chooses the cut, and warns if it is not what the user can expect. It fails if a backup is closer to
+    /// the time.
     pub fn choose(&self) -> Result<Choice<'_>, Failure> {
         let choice = self.restorable.choose(&self.chains, self.at_ms, self.allows_partial);
         let choice = choice.map_err(|error| failure(&self.source, error))?;
@@ -62,6 +66,10 @@ impl Moment {
         let skipped =
             listing.logs().rfind(|log| log.end == End::PartialCut && is_skipped(log.time_ms));
         let covers = |range: &TimeRange| (range.first_ms..=range.last_ms).contains(&self.at_ms);
+        let is_covered = listing.ranges().iter().any(covers);
+        if !is_covered {
+            self.refuse_if_a_backup_is_newer(&choice)?;
+        }
         if cut.end == End::PartialCut {
             eprintln!(
                 "synod: warning: some partitions were unavailable, and are from an earlier time"
@@ -72,7 +80,7 @@ impl Moment {
                  others as of {}",
                 time_text(partial.time_ms)
             );
-        } else if apart > USUAL_DISTANCE && !listing.ranges().iter().any(covers) {
+        } else if apart > USUAL_DISTANCE && !is_covered {
             eprintln!(
                 "synod: warning: the last cut is {} before that time; nothing has changed after it, or \
                  the changes were not stored",
@@ -80,6 +88,21 @@ impl Moment {
             );
         }
         Ok(choice)
+    }
+
+    fn refuse_if_a_backup_is_newer(&self, choice: &Choice<'_>) -> Outcome {
+        let (cut_ms, base) = (choice.plan.cut().time_ms, &choice.plan.base);
+        let base = self.is_series_known.then_some(base);
+        let newer = self.chains.find_newer_backup(cut_ms, self.at_ms, base);
+        let Some(path) = newer.map_err(|error| failure(&self.source, error))? else {
+            return Ok(());
+        };
+        Err(Failure::Failed(format!(
+            "{} is newer than the last cut before that time; restore that file without --at, or the cut \
+             with --at {}",
+            plain(&path),
+            time_text(cut_ms)
+        )))
     }
 
     /// Replays the key-value store and the partitions of these kinds in `TMPDIR`.

@@ -194,17 +194,18 @@ impl Restore {
         self.at.map(find).transpose()
     }
 
-    /// The kinds of partitions that have the part to restore, or the decisions of its transactions.
+    /// The kinds of partitions that have the part to restore, or the decisions and messages of its
+    /// transactions.
     fn needed_kinds(&self) -> &'static [PartitionKind] {
         match self {
             Restore { table: Some(_), .. } => &[PartitionKind::ROWS],
             Restore { topic: Some(_), .. } => {
-                &[PartitionKind::TOPIC, PartitionKind::TOPIC_COORDINATOR]
+                &[PartitionKind::TOPIC, PartitionKind::TOPIC_COORDINATOR, PartitionKind::ROWS]
             }
             Restore { directory: Some(_), .. } => {
                 &[PartitionKind::FILE_INDEX, PartitionKind::FILE_CHUNKS]
             }
-            Restore { queue: Some(_), .. } => &[PartitionKind::TASKS],
+            Restore { queue: Some(_), .. } => &[PartitionKind::TASKS, PartitionKind::ROWS],
             Restore { redis: Some(_), .. } => &[PartitionKind::REDIS],
             _ => &[],
         }

@@ -69,6 +69,16 @@ pub struct Promote {
     /// Do not look for later cuts in the location
     #[arg(long)]
     as_it_is: bool,
+    /// Make it a copy, which touches nothing outside itself until `synod promote`; use it for a drill
+    /// [default: only if the original is found alive]
+    #[arg(long)]
+    copy: bool,
+    /// Leave out users and roles; every client will have read and write access
+    #[arg(long)]
+    without_auth: bool,
+    /// Set retention.ms of all topics to -1, so that the records of an old standby are not deleted
+    #[arg(long)]
+    keep_records: bool,
 }
 
 impl Follow {
@@ -143,10 +153,19 @@ impl Promote {
             return Err(Failure::WrongUse(why.into()));
         }
         start_log();
-        let promoted =
-            Standby::promote(BackupRestore::new(member, Date::now().seconds()), self.as_it_is);
-        let Promotion { restored, moment_ms, unchecked } =
-            promoted.map_err(|error| restore_failure(&data, error))?;
+        let mut options = BackupRestore::new(member, Date::now().seconds());
+        options.without_auth = self.without_auth;
+        options.keep_records = self.keep_records;
+        options.as_copy = self.copy;
+        let Promotion { restored, moment_ms, unchecked, newer_backup } =
+            Standby::promote(options, self.as_it_is)
+                .map_err(|error| restore_failure(&data, error))?;
+        if let Some(path) = newer_backup {
+            eprintln!(
+                "synod: warning: {} is newer than the last cut; restore it instead if it has later data",
+                plain(&path)
+            );
+        }
         if let Some(why) = unchecked {
             eprintln!(
                 "synod: warning: the location may have later cuts, but cannot be read: {why}"
@@ -157,10 +176,8 @@ impl Promote {
         let Some(restored) = restored else { return Ok(()) };
         writeln!(out, "revisions continue after {}", restored.revision)?;
         if restored.is_copy {
-            writeln!(
-                out,
-                "its original answers, so it touches nothing outside until `synod promote`"
-            )?;
+            let why = if self.copy { "it is a copy" } else { "its original answers" };
+            writeln!(out, "{why}, so it touches nothing outside until `synod promote`")?;
         }
         Ok(())
     }

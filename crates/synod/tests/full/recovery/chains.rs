@@ -74,6 +74,57 @@ fn each_key_restores_the_moments_from_its_time() {
 }
 
 #[test]
+fn retention_keeps_the_only_backup_of_a_former_key() {
+    let directory = TempDir::new().unwrap();
+    let location = Location::new(directory.path(), true);
+    let source = Source::start_in(directory, location, 1, "1s", &[]);
+    let mut backups = Vec::new();
+    for digits in ["b2", "c3", "d4", "e5"] {
+        source.checkpoint();
+        backups.extend(source.location.files("", "backup").pop());
+        fs::write(source.path("new"), digits.repeat(32)).unwrap();
+        fs::rename(source.path("new"), source.location.key_file.as_ref().unwrap()).unwrap();
+    }
+    source.checkpoint();
+    wait_for("retention", TIMEOUT, || (source.location.chain_count() <= 2).then_some(()));
+    assert!(backups.len() == 4 && backups.iter().all(|path| path.exists()), "{backups:?}");
+}
+
+#[test]
+fn a_backup_that_is_newer_than_the_last_cut_is_not_passed_over() {
+    let mut source = Source::start(1, "1h", &[]);
+    let moment_ms = source.checkpoint();
+    let node = &mut source.cluster.nodes[0];
+    node.kill();
+    node.arguments.clear();
+    node.start();
+    node.wait_ready();
+    source.cli("put mode late");
+    source.location.run(&format!("create --endpoints {}", source.cluster.endpoints())).unwrap();
+    let refusal = source.try_restore(&source.location, system_time_ms() + 1000, &[]).unwrap_err();
+    has(&refusal, "is newer than the last cut");
+    assert_eq!(value(&source.restore(moment_ms), "get mode"), "");
+
+    let standby = source.path("standby");
+    let data = format!("--data={}", standby.display());
+    let mut follow = synod(&["backups", "follow", &data]);
+    Process::start("follow", source.location.add_to(&mut follow), source.directory.path())
+        .wait_for_output(|output| output.contains("has the cluster as of"));
+    let output = run(&mut synod(&["backups", "promote", "--copy", &data])).unwrap();
+    has(&output, "is newer than the last cut");
+    has(&output, "it is a copy");
+}
+
+#[test]
+fn a_standby_takes_no_directory_with_other_files() {
+    let directory = TempDir::new().unwrap();
+    let (location, parent) = (Location::new(directory.path(), false), directory.path().join("srv"));
+    fs::create_dir_all(parent.join("standby/2026")).unwrap();
+    has(&location.run(&format!("follow --data {}", parent.display())).unwrap_err(), "not empty");
+    assert!(parent.join("standby/2026").exists());
+}
+
+#[test]
 fn two_clusters_in_one_location_keep_their_own_moments() {
     let first = Source::start(1, "1h", &[]);
     let flags = first.location.flags("1s");

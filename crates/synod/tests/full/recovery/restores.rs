@@ -7,7 +7,7 @@ use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
 use synod_testkit::s3::S3;
-use synod_testkit::{TIMEOUT, redis, wait_for};
+use synod_testkit::{TIMEOUT, redis, synod, wait_for};
 use tempfile::TempDir;
 
 use super::location::{Location, run, time_after, time_text};
@@ -175,6 +175,16 @@ fn a_partition_without_a_majority_makes_cuts_that_are_restored_only_on_request()
     has(&output, "some partitions were unavailable");
     assert_eq!(value(&restored, "tables get users 1"), "new");
     assert!(keys.iter().all(|key| value(&restored, &format!("tables get lone {key}")) == "old"));
+
+    let data = format!("--data={}", source.path("standby").display());
+    let mut follow = synod(&["backups", "follow", &data]);
+    let follower =
+        Process::start("follow", source.location.add_to(&mut follow), source.directory.path());
+    wait_for("the standby's report", TIMEOUT, || {
+        cli(node, "put marker 1").ok()?;
+        follower.stdout().contains("some partitions were unavailable").then_some(())
+    });
+    has(&run(&mut synod(&["backups", "promote", &data])).unwrap_err(), "--partial");
 
     source.cluster.nodes[2].start();
     assert_eq!(value(&source.restore(source.checkpoint()), "tables get users 1"), "new");

@@ -1,5 +1,7 @@
 //! What `docs/guides/transactions.md` says, over HTTP and on the command line.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use serde_json::{Value, json};
 use synod::tasks::{Queue, TaskState};
 use synod::topics::{TopicClient, TopicSettings};
@@ -42,6 +44,42 @@ fn order(id: &str, count: i64) -> Value {
 #[test]
 fn orders_stock_events_and_tasks_agree_although_a_node_and_clients_die() {
     shop::sell_out(100, 110, 1);
+}
+
+/// A relay delivers every 10 ms, so most of these backups have some messages only in an outbox, and others
+/// both there and at their destination.
+#[test]
+fn a_restored_topic_and_queue_have_each_message_of_the_restored_rows_once() {
+    let (op, is_done) = (open_shop(), AtomicBool::new(false));
+    op.run("tables put stock lamp 1000000");
+    std::thread::scope(|scope| {
+        for writer in 0..2 {
+            let (op, is_done) = (&op, &is_done);
+            scope.spawn(move || {
+                for number in (0..2000).take_while(|_| !is_done.load(Relaxed)) {
+                    assert_eq!(post(op, &order(&format!("o{writer}-{number}"), 1)).0, 200);
+                }
+            });
+        }
+        wait_for("an order", TIMEOUT, || op.json("tables scan orders").pop());
+        op.run("backups create full");
+        op.run("backups create incremental --incremental");
+        is_done.store(true, Relaxed);
+    });
+    for location in ["full", "incremental"] {
+        for part in ["--table orders", "--topic events", "--queue payments"] {
+            op.run(&format!("backups restore {location} {part} --as {location}"));
+        }
+        let sorted = |line: &str, field: &str| {
+            let objects = op.json(&format!("{line} {location}"));
+            let mut all = Vec::from_iter(objects.iter().map(|one| one[field].to_string()));
+            all.sort();
+            all
+        };
+        let orders = sorted("tables scan", "key");
+        assert_eq!(sorted("topics consume", "value"), orders);
+        assert_eq!(sorted("tasks list --limit 5000", "payload"), orders);
+    }
 }
 
 #[test]

@@ -5,11 +5,13 @@
 //! a destination recognizes what it already has.
 
 mod commands;
+mod export;
 mod feeds;
 mod queues;
 #[cfg(test)]
 mod tests;
 mod view;
 
+pub use export::OutboxExport;
 pub(super) use queues::Outbox;
 pub use view::{OutboxView, QueueView};

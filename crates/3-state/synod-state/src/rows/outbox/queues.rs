@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use synod_base::{Encoder, Wire, wire};
+use bytes::Bytes;
+use synod_base::{Decoder, Encoder, Wire, wire};
 use synod_request::rows::{Backlog, Body, Destination, FeedSet, MAX_BACKLOG_BYTES, QueuePosition};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
@@ -44,7 +45,10 @@ wire!(struct Queue { id, head, tail, sealed_messages });
 
 impl Outbox {
     pub fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
-        let Some(stored) = engine.get(Space::Meta, KEY)? else { return Ok(Outbox::default()) };
+        engine.get(Space::Meta, KEY)?.map_or_else(|| Ok(Outbox::default()), Outbox::decode)
+    }
+
+    pub(super) fn decode(stored: Bytes) -> Result<Self, EngineError> {
         let ((next_sequence, by_destination), (feeds, held)) = decode(stored)?;
         let queues = Queues { next_sequence, by_destination, open: BTreeMap::new() };
         Ok(Outbox { queues, feeds, held, is_changed: false })
@@ -80,9 +84,13 @@ impl Outbox {
 }
 
 impl Queues {
-    pub fn push(&mut self, destination: &Destination, body: &Body, batch: &mut WriteBatch) {
-        let sequence = self.next_sequence;
+    pub fn take_sequence(&mut self) -> u64 {
         self.next_sequence += 1;
+        self.next_sequence - 1
+    }
+
+    pub fn push(&mut self, destination: &Destination, body: &Body, batch: &mut WriteBatch) {
+        let sequence = self.take_sequence();
         let queue = match self.by_destination.get_mut(destination) {
             Some(queue) => queue,
             None => self.by_destination.entry(destination.clone()).or_insert(Queue::new(sequence)),
@@ -168,8 +176,21 @@ pub(super) fn chunk_key(queue: u64, chunk: u64) -> Vec<u8> {
     [queue.to_be_bytes(), chunk.to_be_bytes()].concat()
 }
 
+/// Appends the messages of a chunk, with their sequence numbers.
+pub(super) fn decode_chunk(
+    chunk: Bytes,
+    messages: &mut Vec<(u64, Body)>,
+) -> Result<(), EngineError> {
+    let mut input = Decoder::new(chunk);
+    while input.remaining() > 0 {
+        let damaged = |error| EngineError::Damaged(format!("cannot decode a message: {error}"));
+        messages.push(Wire::take(&mut input).map_err(damaged)?);
+    }
+    Ok(())
+}
+
 /// In `Space::Meta`.
-const KEY: &[u8] = b"o";
+pub(super) const KEY: &[u8] = b"o";
 /// A chunk ends with the message that reaches this size.
 const CHUNK_BYTES: usize = 256 * 1024;
 const MAX_QUEUES: usize = 1024;

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_base::{Decoder, Wire};
 use synod_request::rows::{Body, Destination, QueuePosition};
 use synod_storage::engine::{Engine, EngineError, Space};
 
-use super::queues::{Queue, chunk_key};
+use super::queues::{Queue, chunk_key, decode_chunk};
 use crate::rows::Rows;
 
 /// The queues that have messages.
@@ -55,12 +54,9 @@ impl QueueView {
         let Some(chunk) = self.engine.get(Space::History, &key)? else { return Ok(false) };
         position.chunks += 1;
         position.bytes += chunk.len() as u64;
-        let mut input = Decoder::new(chunk);
-        while input.remaining() > 0 {
-            let damaged = |error| EngineError::Damaged(format!("cannot decode a message: {error}"));
-            messages.push(Wire::take(&mut input).map_err(damaged)?);
-            position.messages += 1;
-        }
+        let count_before = messages.len();
+        decode_chunk(chunk, messages)?;
+        position.messages += (messages.len() - count_before) as u64;
         Ok(true)
     }
 }

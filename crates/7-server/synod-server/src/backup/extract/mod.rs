@@ -6,6 +6,7 @@
 
 mod directory;
 mod keys;
+mod outboxes;
 mod queue;
 mod redis;
 mod scratch;

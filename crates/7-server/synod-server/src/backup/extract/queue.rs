@@ -1,17 +1,24 @@
-//! [`ExtractedQueue`]: the tasks and settings of one queue in a backup, from its keys and its partitions.
+//! [`ExtractedQueue`]: the tasks and settings of one queue in a backup, from its keys, its partitions and
+//! the outboxes of tables.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde_json::json;
 use synod_archive::{BackupError, Part, Reader};
-use synod_base::{DecodeError, Wire};
+use synod_base::{DecodeError, GroupId, Wire};
+use synod_feeds::task_of;
+use synod_request::rows::{Body, Destination};
 use synod_request::tasks::{ClaimId, QueuedTask};
+use synod_state::kv::FrozenKv;
 use synod_storage::engine::{Engine, EngineError, Space};
 use synod_tables::QUEUE_PREFIX;
-use synod_tasks::{QueueItem, TASKS_PREFIX, TaskStatus};
+use synod_tasks::{QueueItem, TASK_CURSOR_PREFIX, TASKS_PREFIX, TaskStatus};
 
 use super::keys::{PAGE_BYTES, PAGE_KEYS};
+use super::outboxes::messages_in_outboxes;
 use super::{ExtractError, ExtractedKeys, Scratch};
 
 /// It reads from the scratch directory.
@@ -20,6 +27,10 @@ pub struct ExtractedQueue {
     keys: ExtractedKeys,
     /// Those with unread tasks, each with the key at which its next page starts.
     partitions: Vec<(Arc<dyn Engine>, Vec<u8>)>,
+    /// The tasks of committed transactions that had not reached the queue.
+    undelivered: Vec<QueueItem>,
+    /// The results of the tasks that such transactions have finished, by ID and instance.
+    finished: BTreeMap<(String, u64), String>,
 }
 
 impl ExtractedQueue {
@@ -40,11 +51,40 @@ impl ExtractedQueue {
             scratch.load(&mut backup, &is_wanted, &|_, _, _| Ok(()))?;
         }
         let partitions = groups.iter().map(|group| (scratch.state(*group), Vec::new())).collect();
-        Ok(ExtractedQueue { prefix, keys, partitions })
+        let (mut undelivered, mut finished) = (Vec::new(), BTreeMap::new());
+        let is_own = |to: &Destination| matches!(to, Destination::Queue(queue) if queue == name);
+        let messages = messages_in_outboxes(open()?, &is_own)?;
+        let cursors = if messages.is_empty() { BTreeMap::new() } else { cursors(&scratch, name)? };
+        for (group, sequence, body) in messages {
+            if let Body::Finish { id, instance, result } = body {
+                finished.insert((id, instance), result);
+            } else if cursors.get(&group) < Some(&sequence) {
+                let task = task_of(group, sequence, body, backup.manifest.time_ms).map(Box::new);
+                undelivered.extend(task.map(|task| QueueItem::Task { task, is_dead: false }));
+            }
+        }
+        Ok(ExtractedQueue { prefix, keys, partitions, undelivered, finished })
     }
 
     /// The next items, which may be none. `None` at the end.
     pub fn next_page(&mut self) -> Result<Option<Vec<QueueItem>>, ExtractError> {
+        let Some(items) = self.next_in_queue()? else {
+            return Ok(Some(std::mem::take(&mut self.undelivered)).filter(|all| !all.is_empty()));
+        };
+        Ok(Some(items.into_iter().filter_map(|item| self.apply_finish(item)).collect()))
+    }
+
+    /// Only a task with an explicit ID leaves a trace when it succeeds.
+    fn apply_finish(&self, item: QueueItem) -> Option<QueueItem> {
+        let QueueItem::Task { task, .. } = &item else { return Some(item) };
+        let Some(result) = self.finished.get(&(task.id.clone(), task.instance)) else {
+            return Some(item);
+        };
+        let result = (!result.is_empty()).then(|| json!(result).to_string().into());
+        task.is_named.then(|| QueueItem::Success { id: task.id.clone(), result })
+    }
+
+    fn next_in_queue(&mut self) -> Result<Option<Vec<QueueItem>>, ExtractError> {
         let Some(keys) = self.keys.next_page()? else { return self.next_in_partitions() };
         let mut items = Vec::new();
         for key in keys {
@@ -73,6 +113,22 @@ impl ExtractedQueue {
         let page: Result<Vec<_>, _> = page.into_iter().collect();
         Ok(Some(page.map_err(|error| EngineError::Damaged(error.to_string()))?))
     }
+}
+
+/// The last sequence number that the queue has from each partition. The scratch engine must have the store.
+fn cursors(scratch: &Scratch<'_>, queue: &str) -> Result<BTreeMap<GroupId, u64>, EngineError> {
+    let (prefix, mut cursors) = (format!("{TASK_CURSOR_PREFIX}{queue}/"), BTreeMap::new());
+    let store = FrozenKv::open(&*scratch.engine);
+    store.map_err(|error| EngineError::Damaged(error.to_string()))?.events(&mut |_, event| {
+        if let Some(group) = event.kv.key.strip_prefix(prefix.as_bytes())
+            && let Ok(group) = String::from_utf8_lossy(group).parse()
+            && let Ok(last) = serde_json::from_slice(&event.kv.value)
+        {
+            cursors.insert(GroupId(group), last);
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(cursors)
 }
 
 /// `docs/formats/tasks.md` has the records of a partition.

@@ -8,14 +8,16 @@ use synod_archive::{BackupError, Part, Reader};
 use synod_backup::Bump;
 use synod_base::disk::RealDisk;
 use synod_base::{GroupId, LogStart, Wire};
+use synod_request::rows::{Body, Destination};
 use synod_storage::files::{FileSet, FileStore};
 use synod_tables::{RestoredCatalog, Table};
 use synod_topic_coordinator::committed_transactions;
-use synod_topic_log::{Command, Fetch, Log, Query};
+use synod_topic_log::{Command, Fetch, Log, Query, SourcePosition};
 use synod_topics::kafka::Compression;
 use synod_topics::kafka::batch::{AbortedFilter, Batch, BatchError, Producer};
 use synod_topics::{ErrorCode, Record, TopicSettings};
 
+use super::outboxes::messages_in_outboxes;
 use super::{ExtractError, Scratch};
 use crate::backup::archive_restore::import_snapshot;
 use crate::backup::catalog::catalog_records;
@@ -35,6 +37,8 @@ pub struct ExtractedPartition {
     batches: Bytes,
     next_offset: i64,
     aborted: AbortedFilter,
+    /// The records of committed transactions that had not reached the log.
+    undelivered: Vec<Record>,
 }
 
 impl ExtractedTopic {
@@ -81,6 +85,19 @@ impl ExtractedTopic {
             let log = Log::open(state, files, LogStart::default())?;
             partitions.push(ExtractedPartition::new(name, log, &committed)?);
         }
+        let is_own =
+            |to: &Destination| matches!(to, Destination::Topic { id, .. } if *id == table.id());
+        for (group, sequence, body) in messages_in_outboxes(open()?, &is_own)? {
+            let damaged = || ExtractError::Damaged(format!("topic {name}"));
+            let Body::Record { partition, key, value, headers } = body else {
+                return Err(damaged());
+            };
+            let partition = partitions.get_mut(partition as usize).ok_or_else(damaged)?;
+            if partition.cursor(group)? < Some((sequence, 0)) {
+                let timestamp = backup.manifest.time_ms as i64;
+                partition.undelivered.push(Record { offset: 0, timestamp, key, value, headers });
+            }
+        }
         let settings = TopicSettings {
             partitions: Some(partitions.len() as i32),
             replicas: Some(table.settings.replicas as i16),
@@ -105,7 +122,15 @@ impl ExtractedPartition {
         }
         log.write_files(true)?;
         let (next_offset, aborted) = (log.bounds().start, AbortedFilter::new(Vec::new()));
-        Ok(ExtractedPartition { name, log, batches: Bytes::new(), next_offset, aborted })
+        let (batches, undelivered) = (Bytes::new(), Vec::new());
+        Ok(ExtractedPartition { name, log, batches, next_offset, aborted, undelivered })
+    }
+
+    /// The last message that the log has from a table's partition.
+    fn cursor(&self, source: GroupId) -> Result<Option<SourcePosition>, ExtractError> {
+        let answer = self.log.query(Query::Cursor(source.0.into()));
+        let cursor = Result::<_, ErrorCode>::from_bytes(answer).ok().and_then(Result::ok);
+        cursor.ok_or_else(|| ExtractError::Damaged(self.name.clone()))
     }
 
     /// The records of the next batch, which may be none, and its codec. `None` at the end.
@@ -113,7 +138,8 @@ impl ExtractedPartition {
         if self.batches.is_empty() {
             let offset = self.next_offset;
             if offset >= self.log.bounds().end {
-                return Ok(None);
+                let records = std::mem::take(&mut self.undelivered);
+                return Ok((!records.is_empty()).then_some((records, Compression::None)));
             }
             let fetch = Fetch {
                 offset,

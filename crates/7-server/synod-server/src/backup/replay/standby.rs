@@ -15,7 +15,7 @@ use synod_archive::{BackupError, BackupKey, Chains, Location, Restorable};
 use synod_base::ConsensusProtocol;
 use synod_base::disk::create_dir_durably;
 use synod_client::system_time_ms;
-use synod_recovery::{BaseName, Listing, LogFile, LogName, Replay};
+use synod_recovery::{BaseName, End, Listing, LogFile, LogName, Replay};
 
 use super::loading::{load_base, read_logs};
 use super::member::{finish_in_place, remove_if_exists};
@@ -47,6 +47,8 @@ pub struct Promotion {
     pub moment_ms: u64,
     /// Why the location was not asked for later cuts.
     pub unchecked: Option<String>,
+    /// The path of a backup that is newer than the moment.
+    pub newer_backup: Option<String>,
 }
 
 /// The states from one base.
@@ -64,7 +66,10 @@ type Read<'a> = &'a (dyn Fn(&LogName) -> std::result::Result<LogFile, BackupErro
 impl Standby {
     /// Takes an empty directory, or one that has followed before.
     pub fn open(data: &Path, source: &str, key_file: Option<&Path>) -> Result<Self> {
-        let is_new = !data.join(DIRECTORY).exists();
+        let is_new = State::load(data)?.is_none();
+        if is_new {
+            State::remove_unsaved(data)?;
+        }
         let folder = if is_new { DataFolder::create(data) } else { DataFolder::open(data) };
         let folder = folder.map_err(RestoreFailure::from)?;
         if Standby::is_promotion_pending(data) || is_member(data)? {
@@ -100,7 +105,10 @@ impl Standby {
     /// Applies the cuts that have arrived, and records the result. After an error it can be called again.
     pub fn catch_up(&mut self) -> Result<StandbyStatus> {
         let started_at_ms = system_time_ms();
-        let result = self.follow().and_then(|()| self.check_series());
+        let result = self
+            .follow()
+            .and_then(|()| self.check_series())
+            .and_then(|()| self.check_partial_cuts());
         match &result {
             Ok(()) => (self.state.current_at_ms, self.state.error) = (Some(started_at_ms), None),
             Err(error) => self.state.error = Some(error.to_string()),
@@ -171,6 +179,27 @@ impl Standby {
             "a newer series has begun with {newer}; if that is the same cluster, follow that file in an \
              empty directory, and otherwise follow a backup file of the right one"
         )))
+    }
+
+    /// Fails if the cluster has gone on for a while without some partitions. A standby takes only complete
+    /// cuts, so that would look like an idle cluster too.
+    fn check_partial_cuts(&self) -> Result<()> {
+        let Some(cut) = self.state.replica.as_ref().map(ReplicaState::cut).transpose()? else {
+            return Ok(());
+        };
+        let later = open_source(&self.state)?.0.list_logs(&cut.chain.prefix(cut.sequence))?;
+        let is_far_ahead = |log: &LogName| {
+            log.chain == cut.chain
+                && log.end == End::PartialCut
+                && log.time_ms > cut.time_ms + MAX_SKIPPED_MS
+        };
+        if !later.iter().any(|(log, _)| is_far_ahead(log)) {
+            return Ok(());
+        }
+        Err(refusal(
+            "some partitions were unavailable at the later cuts; `synod backups restore --at now \
+             --partial` has the changes of the others",
+        ))
     }
 
     /// Loads the newest base into a new directory, and brings it to the newest cut.
@@ -281,13 +310,27 @@ impl Standby {
         if is_member(&data)? {
             let moment_ms = state.status()?.moment_ms.ok_or_else(no_cut)?;
             remove_if_exists(&data.join(DIRECTORY))?;
-            return Ok(Promotion { restored: None, moment_ms, unchecked: None });
+            return Ok(Promotion {
+                restored: None,
+                moment_ms,
+                unchecked: None,
+                newer_backup: None,
+            });
         }
         let mut standby = Standby { folder, state, replica: None, listed_at: None };
-        let (store, mut unchecked) = (data.join(DIRECTORY).join(PROMOTION), None);
+        let (store, mut unchecked, mut newer_backup) =
+            (data.join(DIRECTORY).join(PROMOTION), None, None);
         if !store.exists() {
             unchecked = if as_it_is { None } else { standby.catch_up_if_reachable()? };
             let known = standby.state.replica.clone().ok_or_else(no_cut)?;
+            if !as_it_is && unchecked.is_none() {
+                let (chains, _) = open_source(&standby.state)?;
+                newer_backup = chains.find_newer_backup(
+                    known.cut()?.time_ms,
+                    u64::MAX,
+                    Some(&known.base()?),
+                )?;
+            }
             let Replica { replay, protocol, .. } = standby.take_replica(&known)?;
             let unfinished = store.with_extension("part");
             Replayed { replay, cut: known.cut()?, protocol }.write_backup(&unfinished, false)?;
@@ -304,7 +347,7 @@ impl Standby {
         sync_dir(&data).and_then(|()| sync_dir(&replica))?;
         let restored = Some(finish_in_place(&standby.folder, &store, options)?);
         remove_if_exists(&data.join(DIRECTORY))?;
-        Ok(Promotion { restored, moment_ms: known.cut()?.time_ms, unchecked })
+        Ok(Promotion { restored, moment_ms: known.cut()?.time_ms, unchecked, newer_backup })
     }
 
     /// Returns why the location does not answer, if it does not.
@@ -399,6 +442,8 @@ fn refusal(why: &str) -> BackupRestoreError {
 
 /// It bounds the space of the copies, unless a cut is further away.
 const BATCH_BYTES: u64 = 64 << 20;
+/// A cluster may lose so much of its last writes anyway, and an election is shorter.
+const MAX_SKIPPED_MS: u64 = 10_000;
 const FULL_LISTING_INTERVAL: Duration = Duration::from_mins(10);
 const LOCATION_TIMEOUT: Duration = Duration::from_secs(3);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -63,6 +63,21 @@ impl State {
         }
     }
 
+    /// Removes what a first [`State::save`] has left if it was interrupted, and nothing else.
+    pub fn remove_unsaved(data: &Path) -> io::Result<()> {
+        let directory = data.join(DIRECTORY);
+        let removals =
+            [fs::remove_file(directory.join(format!("{STATE}.new"))), fs::remove_dir(directory)];
+        let is_expected = |kind| {
+            matches!(
+                kind,
+                ErrorKind::NotFound | ErrorKind::DirectoryNotEmpty | ErrorKind::NotADirectory
+            )
+        };
+        let mut errors = removals.into_iter().filter_map(Result::err);
+        errors.find(|error| !is_expected(error.kind())).map_or(Ok(()), Err)
+    }
+
     pub fn save(&self, data: &Path) -> io::Result<()> {
         write_durably(
             &data.join(DIRECTORY),

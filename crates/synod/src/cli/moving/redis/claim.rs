@@ -7,6 +7,7 @@
 use std::thread::sleep;
 use std::time::Instant;
 
+use synod_rdb::{Record, Value};
 use synod_resp::Reply;
 
 use super::changes::Epoch;
@@ -15,7 +16,7 @@ use super::fence::{Fence, Mode, SETTING, Server};
 use super::finish::MIN_QUIET_TIME;
 use super::heartbeat::keep_alive;
 use super::key_names::{Age, KeyNames, Stale};
-use super::needs::Needs;
+use super::needs::{Needs, is_disabled};
 use super::replica::Replica;
 use super::synod_port::{Synod, is_synod};
 use super::topology::{Master, write_count};
@@ -76,7 +77,9 @@ impl Claim {
             // After the announcement, so that either this or a concurrent `finish` fails.
             let status = synod.status()?;
             if status.is_copy() {
-                return failed("Synod is still following, so the source has all the data");
+                return failed(
+                    "Synod is still following; end that with `synod move finish` or `abandon`",
+                );
             } else if status.is_frozen {
                 return failed(MOVED_BACK);
             }
@@ -112,12 +115,29 @@ impl Claim {
         let (snapshot, stale, refusal) = keep_alive(self.fence.connections(), || {
             let is_continued = is_copy && witnesses.exist();
             let (mut snapshot, mut names) = (Replica::of_synod(synod.address())?, KeyNames::new()?);
-            names.add_snapshot(&mut snapshot)?;
+            let mut with_field_expiry = None;
+            snapshot.preview_snapshot(&mut |record| {
+                let Record::Piece(piece) = record else { return Ok(()) };
+                if let Value::Hash(fields) = &piece.value
+                    && fields.iter().any(|field| field.expires_at.is_some())
+                {
+                    with_field_expiry = Some(piece.key.name.clone());
+                }
+                names.add_piece(&piece)
+            })?;
             // The snapshot must be from the leader that the witnesses have confirmed.
             epoch.read(synod, |_| Ok(()))?;
             masters.iter().try_for_each(|master| scan(master, &mut names))?;
             let stale = names.stale()?;
-            let refusal = if stale.new_count == 0 && stale.old_count > 0 {
+            let refusal = if let Some(key) = with_field_expiry
+                && lacks_field_expiry(masters)?
+            {
+                Some(format!(
+                    "fields of the hash {} expire, which needs Redis 7.4 or Valkey 9; upgrade the server, \
+                     or remove all such TTLs with HPERSIST",
+                    key.escape_ascii()
+                ))
+            } else if stale.new_count == 0 && stale.old_count > 0 {
                 Some("Synod has no keys, but Redis has; check --to, or empty Redis yourself".into())
             } else if !is_copy {
                 (!consent.other_data && stale.old_count > 0).then(|| format!("Redis {HAS_DATA}"))
@@ -173,6 +193,15 @@ fn check_servers(synod: &mut Synod, masters: &[Master]) -> Outcome {
         }
     }
     Ok(())
+}
+
+fn lacks_field_expiry(masters: &[Master]) -> Result<bool, Failure> {
+    for master in masters {
+        if is_disabled(&mut Connection::open(&master.address)?, "HPEXPIREAT")? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn scan(master: &Master, names: &mut KeyNames) -> Outcome {

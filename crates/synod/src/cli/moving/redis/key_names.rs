@@ -5,11 +5,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use synod_rdb::{Piece, Record};
+use synod_rdb::Piece;
 
 use super::digest::hash;
 use super::record_file::RecordFile;
-use super::replica::Replica;
 use crate::cli::{Failure, Outcome};
 
 /// A record is an age, a database and a name.
@@ -40,14 +39,9 @@ impl KeyNames {
         self.0[(hash(name) % FILES) as usize].push(&record)
     }
 
-    /// Receives the whole snapshot of the new keys, which can be read again.
-    pub fn add_snapshot(&mut self, snapshot: &mut Replica) -> Outcome {
-        snapshot.preview_snapshot(&mut |record| match record {
-            Record::Piece(Piece { key, is_last: true, .. }) => {
-                self.add(Age::New, &key.database.to_string(), &key.name)
-            }
-            _ => Ok(()),
-        })
+    /// Takes a piece of the new copy.
+    pub fn add_piece(&mut self, Piece { key, is_last, .. }: &Piece) -> Outcome {
+        if *is_last { self.add(Age::New, &key.database.to_string(), &key.name) } else { Ok(()) }
     }
 
     pub fn stale(self) -> Result<Stale, Failure> {

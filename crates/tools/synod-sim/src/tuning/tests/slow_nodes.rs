@@ -143,6 +143,24 @@ fn no_leader_moves_if_a_majority_is_equally_slow() {
 }
 
 #[test]
+fn a_slow_node_hands_over_while_another_is_on_probation() {
+    let (mut cluster, first) = start(Raft, Tuning::ALL);
+    cluster.set_clients(&NODES, 100);
+    Slowdown::Disk.begin(&mut cluster, &[first]);
+    cluster.run_ms(13_000);
+    end_faults(&mut cluster);
+    cluster.run_ms(3_000);
+    let second = cluster.leader(Group::Partition).0;
+    Slowdown::Disk.begin(&mut cluster, &[second]);
+    cluster.run_ms(13_000);
+    let moves = NODES.map(|node| cluster.node(node).tuning_status().is_handing_over);
+    assert_eq!(moves, NODES.map(|node| node == first || node == second));
+    for group in GROUPS {
+        assert!(![first, second].contains(&cluster.leader(group).0), "{group:?}");
+    }
+}
+
+#[test]
 fn without_the_rule_a_slow_node_is_named_but_keeps_its_groups() {
     let (mut cluster, slow) = start(Raft, Tuning::NONE);
     cluster.set_clients(&[slow], 100);
