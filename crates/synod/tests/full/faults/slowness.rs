@@ -141,11 +141,14 @@ fn under_load(cluster: &mut Cluster, sick: usize, fault: impl FnOnce(&mut Cluste
     let endpoint = &cluster.nodes[sick].address.client;
     let clients =
         cluster.clients.extract_if(.., |client| client.target.address.client == *endpoint);
-    let clients = Vec::from_iter(clients);
+    let mut clients = Vec::from_iter(clients);
     for (client, step) in clients.iter().zip([1, 2].into_iter().cycle()) {
         let address = cluster.nodes[(sick + step) % 3].address.clone();
         cluster.clients.push(Client::new(client.kind, 1, address));
     }
+    // A cluster takes only 64 rules, which a long trial would exceed.
+    let all = cluster.clients.iter_mut().chain(&mut clients);
+    all.filter(|client| client.kind.name == "alerts").for_each(|client| client.window = Some(8));
     let of_sick_node = Writers::start(clients, 20, 1);
     cluster.under_load(fault);
     of_sick_node.require_progress("after the fault");
