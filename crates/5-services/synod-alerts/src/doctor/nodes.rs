@@ -68,8 +68,8 @@ fn foreign_callers(name: &str, scrape: &Scrape) -> Option<Finding> {
     let what =
         format!("Another cluster is running, and expects a member at the address of {name}.");
     let advice = "Clients may be writing to both. If this node has lost its disk, it has founded a second \
-                  cluster: stop it, and replace it as a member of the first. After a recovery or a restore, \
-                  stop the old members. The node's log names their addresses.";
+                  cluster: stop it, and replace it as a member of the first. After a recovery or a \
+                  restore, stop the old members. The node's log names their addresses.";
     scrape.is_set("synod_peer_foreign_callers").then(|| problem(what, advice))
 }
 
