@@ -9,7 +9,7 @@ use synod_testkit::process::Process;
 use synod_testkit::{TIMEOUT, synod, wait_for};
 use tempfile::TempDir;
 
-use super::location::{Location, run};
+use super::location::{Location, run, time_after};
 use super::{Source, cli, has, let_pass, value};
 
 #[test]
@@ -150,7 +150,11 @@ fn two_clusters_in_one_location_keep_their_own_moments() {
     let paths = refusal.split_whitespace().map(|word| word.trim_end_matches([',', ';']));
     let name_in = |path: &str| {
         let backup = Location { path: path.into(), key_file: None, wrapper: Vec::new() };
-        value(&first.try_restore(&backup, system_time_ms(), &[]).unwrap().0, "get name")
+        // The second cluster may have taken a backup after its last cut.
+        let restored = first.try_restore(&backup, system_time_ms(), &[]).or_else(|refusal| {
+            first.try_restore(&backup, time_after("the cut with --at ", &refusal), &[])
+        });
+        value(&restored.unwrap().0, "get name")
     };
     let mut names = Vec::from_iter(paths.filter(|word| word.ends_with(".backup")).map(name_in));
     names.sort();

@@ -257,6 +257,8 @@ fn the_only_survivor_gives_what_it_has_even_after_a_restart() {
     wait_for("n1 to apply all rows", TIMEOUT, || {
         (balances(&op.feed("table export everywhere --stale", "").out) == [1; 3]).then_some(())
     });
+    // A killed node may not have recorded yet that its last entries are committed.
+    assert!(op.cluster.nodes[0].process().interrupt().success());
     op.cluster.nodes.iter_mut().for_each(Node::kill);
     op.cluster.nodes[0].start();
     wait_for("n1 to listen", TIMEOUT, || http::get(&op.endpoints, "/version"));

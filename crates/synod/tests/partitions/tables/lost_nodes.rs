@@ -33,7 +33,7 @@ fn backups_go_on_without_a_lost_node_and_its_partitions_can_be_given_up() {
     let restore = op.feed(&format!("backup restore {partial} --data new"), "");
     assert!(restore.code == 0 && restore.err.contains(&gap), "{restore:?}");
     let replace =
-        |backup: &str| op.insist(&format!("backup restore {backup} --table single --replace"));
+        |backup: &str| op.feed(&format!("backup restore {backup} --table single --replace"), "");
     replace(partial).is_refusal(1, &gap);
     replace(complete).is_refusal(1, &format!("its partition {lost} is unavailable"));
     let is_reported = || doctor(&op).contains("The newest backup is partial");
