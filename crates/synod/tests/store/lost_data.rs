@@ -7,7 +7,7 @@ use std::process::Command;
 use synod_resp::Reply;
 use synod_testkit::cluster::{Cluster, Node};
 use synod_testkit::redis::Nodes;
-use synod_testkit::{TIMEOUT, configuration, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 #[test]
 fn a_member_on_an_older_copy_does_not_return_the_reply_to_an_earlier_command() {
@@ -36,9 +36,6 @@ fn an_emptied_member_without_a_member_list_is_reported_while_its_cluster_dials_i
     let node = &mut cluster.nodes[0];
     node.kill();
     fs::remove_dir_all(node.data()).unwrap();
-    if let Some(wal_dir) = configuration::wal_dir(&node.data()) {
-        fs::remove_dir_all(wal_dir).unwrap();
-    }
     node.arguments.clear();
     node.start();
     node.wait_ready();
