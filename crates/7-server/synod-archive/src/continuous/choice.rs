@@ -183,6 +183,13 @@ impl Chains {
         }
         for base in &listing.bases {
             let at_ms = base.time_ms;
+            // That file was stored before the base. A later one reports its loss below.
+            if listing.last_of(base.chain).is_none_or(|last| last.sequence < base.first_sequence) {
+                let pattern = format!("{LOGS}/{}-*.log", base.chain.prefix(base.first_sequence));
+                let what = format!("{} is missing", self.location.path_of(&pattern));
+                let last_ms = listing.last_reachable(at_ms).map(|cut| cut.time_ms);
+                errors.push(BackupError::Unreachable { what, last_ms });
+            }
             let read = self.open_base(base).and_then(|(reader, _)| read_all(reader));
             errors
                 .extend(read.err().map(|error| self.lost_base(listing, base, false, at_ms, error)));

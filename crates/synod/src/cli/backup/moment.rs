@@ -74,7 +74,7 @@ impl Moment {
             eprintln!(
                 "synod: warning: some partitions were unavailable, and are from an earlier time"
             );
-        } else if let Some(partial) = skipped {
+        } else if let Some(partial) = skipped.filter(|_| listing.plan(self.at_ms, true).is_ok()) {
             eprintln!(
                 "synod: warning: partitions were unavailable after that moment; --partial restores the \
                  others as of {}",
@@ -231,7 +231,9 @@ pub fn verify_chains(location: &str, key: Option<BackupKey>) -> Result<Vec<TimeR
             (Bar::new("verifying the log"), listing.logs().map(|log| listing.size_of(log)).sum());
         let errors = chains.verify(&restorable, &mut |done| bar.show(done, all_bytes));
         drop(bar);
-        errors.iter().for_each(|error| eprintln!("synod: {}", plain(&error.to_string())));
+        for error in errors.iter().take(MAX_SHOWN_ERRORS) {
+            eprintln!("synod: {}", plain(&error.to_string()));
+        }
         error_count += errors.len();
         ranges.extend(listing.ranges());
     }
@@ -247,6 +249,8 @@ pub fn verify_chains(location: &str, key: Option<BackupKey>) -> Result<Vec<TimeR
 const FORMS: &str = "expected a time with a zone, such as 2027-01-04T14:06:55Z or \
                      '2027-01-04 15:06 +01:00', or '10m ago', or now";
 
+/// A wrong key gives an error for each file.
+const MAX_SHOWN_ERRORS: usize = 20;
 /// Twice the interval of cuts.
 const USUAL_DISTANCE: Duration = Duration::from_secs(10);
 

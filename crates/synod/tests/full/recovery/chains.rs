@@ -116,6 +116,56 @@ fn a_backup_that_is_newer_than_the_last_cut_is_not_passed_over() {
 }
 
 #[test]
+fn a_standby_stops_at_the_last_cut_before_a_bad_file_and_verify_misses_no_lost_log() {
+    let mut source = Source::start(1, "1h", &[]);
+    source.checkpoint();
+    let standbys =
+        ["damaged", "missing"].map(|name| format!("--data={}", source.path(name).display()));
+    let follow_until = |source: &Source, data: &str, words: &str| {
+        let mut follow = synod(&["backups", "follow", data]);
+        Process::start("follow", source.location.add_to(&mut follow), source.directory.path())
+            .wait_for_output(|output| output.contains(words));
+    };
+    standbys.iter().for_each(|data| follow_until(&source, data, "has the cluster as of"));
+    let moment_ms = source.checkpoint();
+    source.checkpoint();
+    let bad = source.location.files("log", "log").pop().unwrap();
+    source.checkpoint();
+    source.cluster.nodes[0].kill();
+
+    fs::write(&bad, "damaged").unwrap();
+    follow_until(&source, &standbys[0], bad.file_name().unwrap().to_str().unwrap());
+    fs::remove_file(&bad).unwrap();
+    follow_until(&source, &standbys[1], "is missing");
+    for data in &standbys {
+        let output = run(&mut synod(&["backups", "promote", "--as-it-is", data])).unwrap();
+        assert!(time_after("with the cluster as of ", &output) >= moment_ms, "{output}");
+    }
+    fs::remove_dir_all(source.location.directory().join("log")).unwrap();
+    has(&source.location.run("verify").unwrap_err(), ".log is missing");
+}
+
+#[test]
+fn a_standby_reports_a_new_chain_that_gets_no_base() {
+    let mut source = Source::start(3, "1h", &[]);
+    source.cli("tables create lone --replicas 1 --partitions 3");
+    source.checkpoint();
+    let data = format!("--data={}", source.path("standby").display());
+    let mut follow = synod(&["backups", "follow", &data]);
+    let mut follower =
+        Process::start("follow", source.location.add_to(&mut follow), source.directory.path());
+    follower.wait_for_output(|output| output.contains("has the cluster as of"));
+    source.cluster.nodes[2].kill();
+    let node = &source.cluster.nodes[0];
+    wait_for("a write", TIMEOUT, || cli(node, "del synod/backup/chain").ok());
+    wait_for("the standby's report", 2 * TIMEOUT, || {
+        cli(node, "put marker 1").ok()?;
+        follower.stdout().contains("in a new chain").then_some(())
+    });
+    has(&run(&mut synod(&["backups", "promote", &data])).unwrap_err(), "--as-it-is");
+}
+
+#[test]
 fn a_standby_takes_no_directory_with_other_files() {
     let directory = TempDir::new().unwrap();
     let (location, parent) = (Location::new(directory.path(), false), directory.path().join("srv"));

@@ -105,10 +105,8 @@ impl Standby {
     /// Applies the cuts that have arrived, and records the result. After an error it can be called again.
     pub fn catch_up(&mut self) -> Result<StandbyStatus> {
         let started_at_ms = system_time_ms();
-        let result = self
-            .follow()
-            .and_then(|()| self.check_series())
-            .and_then(|()| self.check_partial_cuts());
+        let result =
+            self.follow().and_then(|()| self.check_series()).and_then(|()| self.check_later_logs());
         match &result {
             Ok(()) => (self.state.current_at_ms, self.state.error) = (Some(started_at_ms), None),
             Err(error) => self.state.error = Some(error.to_string()),
@@ -126,30 +124,8 @@ impl Standby {
         };
         let cut = known.cut()?;
         let listing = Listing::new(chains.list_logs(&cut.chain.prefix(cut.sequence))?, Vec::new());
-        let mut replica = self.take_replica(&known)?;
-        let is_next = |log: &&LogName| {
-            log.chain == cut.chain && log.sequence > cut.sequence && log.end.is_complete()
-        };
-        let newest = listing.logs().rfind(is_next).unwrap_or(&cut);
-        let path = listing
-            .path(cut.sequence, newest)
-            .ok()
-            .filter(|_| listing.last_of(cut.chain).is_some());
-        let advanced = match path {
-            Some(mut path) => {
-                path.retain(|log| *log != cut);
-                let advanced =
-                    self.advance(&mut replica, &path, &|log| listing.size_of(log), &|log| {
-                        chains.read_log(log)
-                    });
-                self.replica = advanced.is_ok().then_some(replica);
-                advanced
-            }
-            None => {
-                self.replica = Some(replica);
-                Err(refusal(&format!("a log file after {cut} is missing")))
-            }
-        };
+        let advanced = self.advance_in_chain(&chains, &known, &listing);
+        let cut = self.state.replica.as_ref().unwrap_or(&known).cut()?;
         // A new chain sorts last, unless the cluster's clock was set back.
         let is_new_chain =
             |log: &LogName| log.chain.cluster == cut.chain.cluster && log.chain != cut.chain;
@@ -168,6 +144,43 @@ impl Standby {
         advanced
     }
 
+    /// Applies the listed cuts of the standby's chain. It fails at the first file that is missing or damaged.
+    fn advance_in_chain(
+        &mut self,
+        chains: &Chains,
+        known: &ReplicaState,
+        listing: &Listing,
+    ) -> Result<()> {
+        let cut = known.cut()?;
+        let later =
+            || listing.logs().filter(|log| log.chain == cut.chain && log.sequence > cut.sequence);
+        let last_path_before = |end: u64| {
+            let last = later().rfind(|log| log.end.is_complete() && log.sequence < end);
+            listing.path(cut.sequence, last.unwrap_or(&cut))
+        };
+        let whole =
+            last_path_before(u64::MAX).ok().filter(|_| listing.last_of(cut.chain).is_some());
+        let is_whole = whole.is_some();
+        let mut path = whole.unwrap_or_else(|| {
+            let after_gap = later().find(|log| listing.path(log.sequence - 1, log).is_err());
+            after_gap.and_then(|log| last_path_before(log.sequence).ok()).unwrap_or_default()
+        });
+        path.retain(|log| *log != cut);
+        let read = |log: &LogName| {
+            let name_file = |error| io::Error::other(format!("the log file {log}: {error}"));
+            Ok(chains.read_log(log).map_err(name_file)?)
+        };
+        let mut replica = self.take_replica(known)?;
+        self.advance(&mut replica, &path, &|log| listing.size_of(log), &read)?;
+        self.replica = Some(replica);
+        let reached = path.last().unwrap_or(&cut);
+        if is_whole {
+            Ok(())
+        } else {
+            Err(refusal(&format!("a log file after {reached} is missing")))
+        }
+    }
+
     /// Fails if the cluster may go on in another series. The end of its own looks like an idle cluster.
     fn check_series(&self) -> Result<()> {
         let Some(known) = &self.state.replica else { return Ok(()) };
@@ -181,25 +194,26 @@ impl Standby {
         )))
     }
 
-    /// Fails if the cluster has gone on for a while without some partitions. A standby takes only complete
-    /// cuts, so that would look like an idle cluster too.
-    fn check_partial_cuts(&self) -> Result<()> {
+    /// Fails if the cluster has gone on for a while without a cut that a standby can take. That would look
+    /// like an idle cluster too.
+    fn check_later_logs(&self) -> Result<()> {
         let Some(cut) = self.state.replica.as_ref().map(ReplicaState::cut).transpose()? else {
             return Ok(());
         };
         let later = open_source(&self.state)?.0.list_logs(&cut.chain.prefix(cut.sequence))?;
-        let is_far_ahead = |log: &LogName| {
-            log.chain == cut.chain
-                && log.end == End::PartialCut
-                && log.time_ms > cut.time_ms + MAX_SKIPPED_MS
-        };
-        if !later.iter().any(|(log, _)| is_far_ahead(log)) {
-            return Ok(());
+        let mut far_ahead = later.iter().map(|(log, _)| log).filter(|log| {
+            log.chain.cluster == cut.chain.cluster && log.time_ms > cut.time_ms + MAX_SKIPPED_MS
+        });
+        match far_ahead.rfind(|log| log.chain != cut.chain || log.end == End::PartialCut) {
+            None => Ok(()),
+            Some(log) if log.chain != cut.chain => Err(refusal(
+                "the cluster has gone on in a new chain, which has no base and complete cut yet",
+            )),
+            Some(_) => Err(refusal(
+                "some partitions were unavailable at the later cuts; `synod backups restore --at now \
+                 --partial` has the changes of the others",
+            )),
         }
-        Err(refusal(
-            "some partitions were unavailable at the later cuts; `synod backups restore --at now \
-             --partial` has the changes of the others",
-        ))
     }
 
     /// Loads the newest base into a new directory, and brings it to the newest cut.
@@ -229,19 +243,31 @@ impl Standby {
         size_of: &dyn Fn(&LogName) -> u64,
         read: Read<'_>,
     ) -> Result<()> {
+        let base_revision = replica.base.revision;
+        let is_usable = |log: &LogName| log.end.is_complete() && log.revision >= base_revision;
         while !logs.is_empty() {
             let mut size_bytes = 0;
             let ends_batch = |log: &LogName| {
                 size_bytes += size_of(log);
-                size_bytes >= BATCH_BYTES
-                    && log.end.is_complete()
-                    && log.revision >= replica.base.revision
+                size_bytes >= BATCH_BYTES && is_usable(log)
             };
             let last = logs.iter().position(ends_batch).unwrap_or(logs.len() - 1);
+            let mut copied_count = 0;
+            let copied = read_logs(&logs[..=last], read, &mut |log, file| {
+                replica.copies.write_log(log, &file)?;
+                copied_count += 1;
+                Ok(())
+            });
+            // The cuts before a bad file are still worth having.
+            let old_cut = self.state.replica.as_ref().map(ReplicaState::cut).transpose()?;
+            let is_progress = |log: &LogName| {
+                is_usable(log) && old_cut.is_none_or(|old| old.time_ms < log.time_ms)
+            };
+            let intact = logs[..copied_count].iter().rposition(is_progress);
+            let Some(last) = (if copied.is_ok() { Some(last) } else { intact }) else {
+                return copied;
+            };
             let (batch, cut) = (&logs[..=last], logs[last]);
-            read_logs(batch, read, &mut |log, file| {
-                Ok(replica.copies.write_log(log, &file).map(drop)?)
-            })?;
             let mut state = self.state.clone();
             state.replica = Some(ReplicaState {
                 number: replica.number,
@@ -260,6 +286,7 @@ impl Standby {
                 true => self.remove_other_replicas()?,
                 false => replica.apply_copies(batch, &cut)?,
             }
+            copied?;
             logs = &logs[last + 1..];
         }
         Ok(())
