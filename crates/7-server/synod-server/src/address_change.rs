@@ -136,17 +136,6 @@ pub(crate) fn find_new_urls(
     Ok(Some(urls))
 }
 
-/// The addresses that the last move has given for the other members.
-pub(crate) fn addresses_of_others(data: &Path, own_name: &str) -> Vec<String> {
-    // A repair must not depend on this file, which may be the corrupt one.
-    let ids = DirectoryIds::load(data).unwrap_or_else(|error| {
-        tracing::warn!("cannot read the addresses of moved members: {error}");
-        None
-    });
-    let addresses = ids.into_iter().flat_map(|ids| ids.addresses);
-    addresses.filter(|(name, _)| name != own_name).map(|(_, url)| url).collect()
-}
-
 /// Records where the member now runs, so that a later copy of its directory looks for it there.
 pub(crate) fn record_new_urls(folder: &DataFolder, identity: &Identity, urls: &[String]) {
     if identity.peer_urls != urls

@@ -11,7 +11,6 @@ use std::path::Path;
 use synod_node::{BootError, StopReason};
 use synod_storage::engine::{Engine, EngineError};
 
-use crate::address_change;
 use crate::data_folder::{DataFolder, FormerMember, Rebuild, Stage, load_peer_urls};
 use crate::error::{DAMAGE_ADVICE, FolderError, ServerError};
 use crate::options::{InitialState, ServerOptions};
@@ -111,13 +110,7 @@ pub(crate) async fn prepare(
     if own.is_empty() {
         own = former.peer_urls;
     }
-    let mut others = load_peer_urls(data)?;
-    // Members that have moved together with this one are no longer at the addresses that it has stored.
-    for url in address_change::addresses_of_others(data, &options.name) {
-        if !others.contains(&url) {
-            others.insert(0, url);
-        }
-    }
+    let others = load_peer_urls(data)?;
     if let Some(identity) =
         DataFolder::stored_identity(data)?.filter(|id| id.stage == Stage::Started)
     {

@@ -94,35 +94,6 @@ fn change() {
     cluster.finish();
 }
 
-/// The copy of one directory has lost its engine, so that member knows only what the command has told it.
-#[test]
-fn repair_after_a_move() {
-    let mut trial = Trial::new();
-    let mut cluster = Cluster::new(3, &[]);
-    start_workloads(&mut cluster, "--partitions 4 --replicas 3");
-    cluster.write(2);
-    cluster.kill();
-    let (directory, image) = (cluster.path("moved"), cluster.path("image"));
-    for node in &mut cluster.nodes {
-        node.save(&image);
-        *node = node.elsewhere(&directory);
-        node.load(&image);
-    }
-    let list =
-        Vec::from_iter(cluster.nodes.iter().map(|node| format!("{}={}", node.name, node.peer)));
-    for node in &cluster.nodes {
-        run(&mut move_command(node, &list.join(","))).unwrap();
-    }
-    let damaged = trial.choose(&[0, 1, 2]);
-    trial.announce(&format!("all members move, and n{damaged} loses its engine"));
-    std::fs::remove_dir_all(cluster.nodes[damaged].data().join("engine")).unwrap();
-    cluster.start();
-    wait_for_member_list(&cluster);
-    let address = cluster.nodes[damaged].address.clone();
-    in_parallel(&mut cluster.clients, |client| client.require_data(&address));
-    cluster.kill();
-}
-
 fn move_command(node: &Node, list: &str) -> std::process::Command {
     synod(&["members", "move", "--data", node.data().to_str().unwrap(), list])
 }
