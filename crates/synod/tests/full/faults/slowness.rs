@@ -70,6 +70,22 @@ fn link() {
     });
 }
 
+/// The nodes have no rules yet, so they must open their connections for alerts over the slow link.
+#[test]
+fn link_before_any_alert() {
+    let mut trial = Trial::new();
+    let sick = trial.choose(&[0, 1, 2]);
+    let mut cluster = Cluster::new(3, &[]);
+    let links = Links::insert(&mut cluster);
+    cluster.start();
+    let address = &cluster.nodes[0].address;
+    eventually("a table", || address.try_cli("tables create orders"));
+    trial.announce(&format!("a round trip to n{sick} takes 1.2 s"));
+    links.delay(&mut cluster, sick, [Duration::from_millis(600); 2]);
+    require_alert(&cluster, sick, "network");
+    cluster.kill();
+}
+
 #[test]
 fn one_way_link() {
     let mut trial = Trial::new();
@@ -159,7 +175,7 @@ fn under_load(cluster: &mut Cluster, sick: usize, fault: impl FnOnce(&mut Cluste
 
 /// The node leads nothing while it is slow, and `doctor` and an alert name it with this part.
 fn require_handover(cluster: &Cluster, writers: &Writers, sick: usize, part: &str) {
-    let (name, healthy) = (&cluster.nodes[sick].name, &cluster.nodes[(sick + 1) % 3]);
+    let name = &cluster.nodes[sick].name;
     // Until the node knows that it is slow, an election may take its groups and the reconciler return them.
     let is_slow = || is_set(&cluster.nodes[sick], "synod_node_handing_over");
     eventually("the slow node to hand over", || match (leads(cluster, sick)?, is_slow()?) {
@@ -167,6 +183,11 @@ fn require_handover(cluster: &Cluster, writers: &Writers, sick: usize, part: &st
         (leads, _) => Err(Failure::unknown(format_args!("{name} leads groups: {leads}"))),
     });
     require_no_leadership(cluster, writers, sick);
+    require_alert(cluster, sick, part);
+}
+
+fn require_alert(cluster: &Cluster, sick: usize, part: &str) {
+    let (name, healthy) = (&cluster.nodes[sick].name, &cluster.nodes[(sick + 1) % 3]);
     healthy.require_problem(&[&format!("The {part} of {name} is much slower")]);
     eventually("the alert", || {
         let alerts = healthy.address.try_cli("alerts list")?;
