@@ -30,6 +30,19 @@ var (
 	ErrTaskCanceled = errors.New("it was canceled")
 )
 
+// Permanent marks a [Handler]'s error as one that another attempt would repeat. The task is then dead
+// at once. It returns nil for nil.
+func Permanent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return permanentError{err}
+}
+
+type permanentError struct{ error }
+
+func (e permanentError) Unwrap() error { return e.error }
+
 var errorsByCode = map[string]error{
 	"invalid":         ErrInvalid,
 	"too_large":       ErrInvalid,

@@ -13,8 +13,11 @@ type Schedule struct {
 // TimeZone is a schedule's IANA time zone, such as "Europe/Berlin". The default is UTC.
 func TimeZone(name string) TaskOption { return func(f fields) { f["time_zone"] = name } }
 
+// SkipOverlapping makes a schedule skip a run while the task of the previous one has not ended.
+func SkipOverlapping() TaskOption { return func(f fields) { f["skip_overlapping"] = true } }
+
 // SetSchedule creates or replaces a schedule. With the same pattern and zone, it keeps its next run.
-// The options are [TimeZone], [Priority], [Attempts], [Backoff] and [TimeLimit].
+// The options are [TimeZone], [SkipOverlapping], [Priority], [Attempts], [Backoff] and [TimeLimit].
 func (q Queue) SetSchedule(ctx context.Context, id, cron string, payload any, options ...TaskOption) error {
 	body := withOptions(fields{"cron": cron, "payload": encode(payload)}, options)
 	return q.client.call(ctx, request{idempotent, "PUT", pathOf("schedules", q.name, id), body}, nil)

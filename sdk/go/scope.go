@@ -63,6 +63,9 @@ func (s *Scope) PutWithTTL(table, key string, value any, ttl time.Duration) {
 	s.effects.PutWithTTL(table, key, value, ttl)
 }
 
+// PutKeepTTL is [Txn.PutKeepTTL].
+func (s *Scope) PutKeepTTL(table, key string, value any) { s.effects.PutKeepTTL(table, key, value) }
+
 // Delete is [Txn.Delete].
 func (s *Scope) Delete(table, key string) { s.effects.Delete(table, key) }
 

@@ -3,7 +3,9 @@ package synod
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"math"
 	"math/rand/v2"
@@ -79,6 +81,23 @@ func (t Table) Get(ctx context.Context, key string, into any) error {
 	return row.Value.Decode(into)
 }
 
+// Deadline returns when a row expires, or the zero time for never, or [ErrNotFound].
+func (t Table) Deadline(ctx context.Context, key string) (time.Time, error) {
+	var row map[string]json.RawMessage
+	r := request{noEffect, "GET", pathOf("tables", t.name, "rows", key) + "?deadline=true", nil}
+	if err := t.client.call(ctx, r, &row); err != nil {
+		return time.Time{}, err
+	}
+	var unixMilli *int64
+	if err := json.Unmarshal(row["deadline_ms"], &unixMilli); err != nil {
+		return time.Time{}, fmt.Errorf("%w: the node cannot report deadlines: it is older than 0.5.0", ErrInvalid)
+	}
+	if unixMilli == nil {
+		return time.Time{}, nil
+	}
+	return time.UnixMilli(*unixMilli), nil
+}
+
 // Put writes a row.
 func (t Table) Put(ctx context.Context, key string, value any) error {
 	_, err := t.client.Commit(ctx, new(Txn).Put(t.name, key, value))
@@ -88,6 +107,12 @@ func (t Table) Put(ctx context.Context, key string, value any) error {
 // PutWithTTL writes a row that expires. A later Put removes the deadline.
 func (t Table) PutWithTTL(ctx context.Context, key string, value any, ttl time.Duration) error {
 	_, err := t.client.Commit(ctx, new(Txn).PutWithTTL(t.name, key, value, ttl))
+	return err
+}
+
+// PutKeepTTL writes a row, and keeps the deadline that it has.
+func (t Table) PutKeepTTL(ctx context.Context, key string, value any) error {
+	_, err := t.client.Commit(ctx, new(Txn).PutKeepTTL(t.name, key, value))
 	return err
 }
 
@@ -148,21 +173,19 @@ func (o ScanOptions) query() (query url.Values, cursorName string) {
 }
 
 // Update reads a row, lets change modify it, and stores it. An absent row is the zero value.
-// After a conflict with another writer, change runs again.
+// After a conflict with another writer, change runs again. The row keeps its deadline.
 func Update[T any](ctx context.Context, t Table, key string, change func(*T) error) error {
 	pause := time.Millisecond
 	for range maxUpdateAttempts {
 		var (
 			old   Value
 			value T
-			txn   Txn
 		)
 		err := t.Get(ctx, key, &old)
-		if err == nil {
-			txn.WhenEqual(t.name, key, old)
+		exists := err == nil
+		if exists {
 			err = old.Decode(&value)
 		} else if errors.Is(err, ErrNotFound) {
-			txn.WhenAbsent(t.name, key)
 			err = nil
 		}
 		if err != nil {
@@ -171,7 +194,15 @@ func Update[T any](ctx context.Context, t Table, key string, change func(*T) err
 		if err := change(&value); err != nil {
 			return err
 		}
-		if _, err := t.client.Commit(ctx, txn.Put(t.name, key, value)); !errors.Is(err, ErrConditionFailed) {
+		if !exists {
+			_, err = t.client.Commit(ctx, new(Txn).WhenAbsent(t.name, key).Put(t.name, key, value))
+		} else {
+			unchanged := func() *Txn { return new(Txn).WhenEqual(t.name, key, old) }
+			if _, err = t.client.Commit(ctx, unchanged().PutKeepTTL(t.name, key, value)); cannotKeepTTL(err) {
+				_, err = t.client.Commit(ctx, unchanged().Put(t.name, key, value))
+			}
+		}
+		if !errors.Is(err, ErrConditionFailed) {
 			return err
 		}
 		pause = min(2*pause, maxPause)

@@ -133,3 +133,17 @@ func TestReleasedFeaturesNeedNothingThatAnOlderNodeRefuses(t *testing.T) {
 		return nil
 	})
 }
+
+func TestAPermanentFailureIsNotRetried(t *testing.T) {
+	t.Parallel()
+	queue := synodtest.NewClient(t).Queue("q")
+	id := must(queue.Submit(ctx, 0, synod.Backoff(0)))
+	isDead := func() bool { return must(queue.Get(ctx, id)).State == "dead" }
+	workUntil(t, queue, isDead, func(context.Context, synod.Task) error {
+		return fmt.Errorf("step 1: %w", synod.Permanent(errors.New("no such customer")))
+	})
+	task := must(queue.Get(ctx, id))
+	equal(t, task.Attempt, 1)
+	equal(t, task.Error, "step 1: no such customer")
+	is(t, queue.SetSchedule(ctx, "often", "* * * * *", 1, synod.SkipOverlapping()), nil)
+}

@@ -67,6 +67,7 @@ func (t Topic) Drop(ctx context.Context) error {
 }
 
 // Read returns the next records, in order within each partition. It does not move a group's offsets.
+// If retention has passed them, it logs a warning and goes on with the oldest record.
 func (t Topic) Read(ctx context.Context, options ReadOptions) (RecordPage, error) {
 	body := fields{"offsets": options.Offsets}
 	setNonZero(body, "group", options.Group)
@@ -75,11 +76,18 @@ func (t Topic) Read(ctx context.Context, options ReadOptions) (RecordPage, error
 		body["from"] = "latest"
 	}
 	for deadline := time.Now().Add(options.Wait); ; {
-		var page RecordPage
+		var page struct {
+			RecordPage
+			Skipped Offsets
+		}
 		body["wait"] = max(0, min(pollTime, time.Until(deadline))).Seconds()
 		err := t.client.call(ctx, request{noEffect, "POST", t.path + "/consume", body}, &page)
+		if len(page.Skipped) > 0 {
+			t.client.config.Logger.Warn("retention has deleted offsets that the group had not read",
+				"group", options.Group, "skipped", page.Skipped)
+		}
 		if err != nil || len(page.Records) > 0 || !time.Now().Before(deadline) {
-			return page, err
+			return page.RecordPage, err
 		}
 		body["offsets"] = page.Offsets
 	}

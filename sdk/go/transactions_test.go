@@ -115,3 +115,17 @@ func TestAGroupContinuesAtItsOffsets(t *testing.T) {
 	equal(t, len(must(topic.Read(ctx, synod.ReadOptions{FromLatest: true})).Records), 0)
 	is(t, topic.Drop(ctx), nil)
 }
+
+func TestAnUpdateKeepsTheDeadline(t *testing.T) {
+	t.Parallel()
+	_, table := withTable(t)
+	is(t, table.PutWithTTL(ctx, "s", 1, time.Hour), nil)
+	deadline := must(table.Deadline(ctx, "s"))
+	equal(t, time.Until(deadline).Round(10*time.Minute), time.Hour)
+	is(t, synod.Update(ctx, table, "s", func(pages *int) error { *pages++; return nil }), nil)
+	is(t, table.PutKeepTTL(ctx, "s", 7), nil)
+	equal(t, must(table.Deadline(ctx, "s")), deadline)
+	is(t, table.Put(ctx, "s", 1), nil)
+	equal(t, must(table.Deadline(ctx, "s")).IsZero(), true)
+	is(t, errOf(table.Deadline(ctx, "absent")), synod.ErrNotFound)
+}

@@ -73,6 +73,11 @@ func (t *Txn) PutWithTTL(table, key string, value any, ttl time.Duration) *Txn {
 	return t.Put(table, key, value).expireLastWrite(ttl)
 }
 
+// PutKeepTTL writes a row, and keeps the deadline that it has.
+func (t *Txn) PutKeepTTL(table, key string, value any) *Txn {
+	return t.step("write", fields{"table": table, "put": rowKey(key), "value": encode(value), "keep_ttl": true})
+}
+
 // Delete deletes a row if it exists.
 func (t *Txn) Delete(table, key string) *Txn {
 	return t.step("write", fields{"table": table, "delete": rowKey(key)})

@@ -247,6 +247,9 @@ func (w *worker) finish(outcome taskOutcome) {
 			tasks[i] = o.task.attempt()
 			if o.err != nil {
 				tasks[i]["error"] = fmt.Sprintf("%.*s", maxErrorRunes, o.err)
+				if errors.As(o.err, new(permanentError)) {
+					tasks[i]["retry"] = false
+				}
 			} else if o.result != nil {
 				tasks[i]["result"] = o.result
 			}

@@ -2,8 +2,8 @@
 
 pub use synod_tasks::{
     CronEntry, LeasedTask, Limits, NewTask, Queue, Schedule, ScheduleOptions, Submission, Task,
-    TaskCounts, TaskDetails, TaskError, TaskOptions, TaskState, TaskStatus, WorkerOptions,
-    commit_step,
+    TaskCounts, TaskDetails, TaskError, TaskFailure, TaskOptions, TaskState, TaskStatus,
+    WorkerOptions, commit_step,
 };
 
 #[doc(hidden)]

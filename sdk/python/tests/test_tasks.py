@@ -115,3 +115,31 @@ def test_released_features_need_nothing_that_an_older_node_refuses(
         older.queue("older").submit(0, id="a", attempts=1)
         with working(older.queue("older"), lambda _: time.sleep(2.2)):
             eventually(lambda: client.queue("older").get("a").state == "succeeded")
+
+
+def test_a_permanent_failure_is_not_retried(client: Client) -> None:
+    queue = client.queue("permanent")
+
+    def handle(task: Task) -> None:
+        raise synod.PermanentFailure("no such customer")
+
+    queue.submit(0, id="a", backoff_seconds=0)
+    with working(queue, handle):
+        eventually(lambda: queue.tasks("dead"))
+    assert queue.get("a").attempt == 1
+    assert "no such customer" in str(queue.get("a").error)
+
+
+def test_a_schedule_skips_runs_while_the_previous_one_lasts(client: Client) -> None:
+    queue = client.queue("overlapping")
+    queue.set_schedule("often", "* * * * * *", 0, skip_overlapping=True)
+    counts = []
+
+    def handle(task: Task) -> None:
+        eventually(lambda: queue.schedules()[0].skipped_runs >= 2)
+        counts.append(queue.counts())
+
+    with working(queue, handle):
+        eventually(lambda: len(counts) >= 2)
+    queue.remove_schedule("often")
+    assert {each["ready"] + each["running"] for each in counts} == {1}

@@ -91,3 +91,36 @@ def test_a_group_continues_at_its_offsets(client: Client) -> None:
     assert [each.raw for each in page.records] == [None]
     assert topic.read(page.offsets).records == topic.read(from_latest=True).records == []
     topic.drop()
+
+
+def test_an_update_keeps_the_deadline(client: Client) -> None:
+    table = client.table("sessions")
+    table.create()
+    table.put("s", 1, ttl=600)
+    deadline = table.deadline_ms("s")
+    table.update("s", lambda pages: pages + 1)
+    client.transact(lambda scope: scope.put("sessions", "s", scope.get("sessions", "s") + 1, keep_ttl=True))
+    assert deadline and (table.get("s"), table.deadline_ms("s")) == (3, deadline)
+    table.put("s", 1)
+    assert table.deadline_ms("s") is None
+    with pytest.raises(synod.NotFound):
+        table.deadline_ms("absent")
+
+
+def test_bytes_stay_bytes_and_a_group_goes_on_after_retention(client: Client, caplog) -> None:
+    table, topic = client.table("forwarded"), client.topic("forwarded")
+    table.create()
+    topic.create(partitions=1, configs={"retention.bytes": "2000", "segment.bytes": "1024"})
+    topic.commit_offsets("slow", {0: 0})
+
+    def publish_until_deleted() -> bool:
+        event = Transaction().put("forwarded", 1, 1)
+        client.commit(event.publish("forwarded", "x" * 1000, key=b"\xff7", headers={"h": b"\xfe"}))
+        return topic.read(limit=1, wait=PATIENCE).records[0].offset > 0
+
+    eventually(publish_until_deleted)
+    record = topic.read(group="slow").records[0]
+    assert record.offset > 0 and (record.key, record.headers) == (b"\xff7", {"h": b"\xfe"})
+    assert "group slow had not read" in caplog.text
+    with pytest.raises(TypeError):
+        table.get(b"1")

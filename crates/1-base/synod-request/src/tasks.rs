@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use synod_base::{LeaseId, wire};
+use synod_base::{FormatVersion, LeaseId, wire};
 
 use crate::auth::{Access, AuthQuestion, Permission};
 use crate::kv::KeyRange;
@@ -25,9 +25,8 @@ pub fn is_suspect(error: &str, ended: u32, attempts: u32) -> bool {
     error == WORKER_LOST && (ended >= 2 || ended == 1 && attempts == 2)
 }
 
-/// Whether the next attempt is a suspect's last, which shares its worker with no other task. A busy worker
-/// claims nothing behind such a task, because it might otherwise never become idle. Both end ten minutes
-/// after it is due, so that tasks that never end, or that wait for other tasks, cannot stop the queue.
+/// Whether the next attempt is a suspect's last, which shares its worker with no other task. It waits for
+/// an idle worker, but only for ten minutes after it is due, because workers may never be idle.
 #[must_use]
 pub fn runs_alone(error: &str, ended: u32, attempts: u32, age_ms: u64) -> bool {
     is_suspect(error, ended, attempts)
@@ -55,6 +54,8 @@ pub enum QueueCall {
     },
     /// Since 0.4.0. It is refused unless the cluster has format 5, and needs no partitions.
     RequireFormat5,
+    /// Since 0.5.0. The same for any format.
+    RequireFormat(u32),
 }
 
 /// A change of a partition. Any may come late, and all but submissions and claims may be repeated.
@@ -94,8 +95,16 @@ pub enum Command {
         tasks: Vec<QueuedTask>,
         now_ms: u64,
     },
-    /// Since format 5. Like `Claim`, with at most one task that [`is_suspect`].
+    /// Since format 5. Like `Claim`, with at most one task that [`is_suspect`], and with none behind a task
+    /// that [`runs_alone`].
     ClaimIsolated {
+        id: ClaimId,
+        limit: u32,
+        now_ms: u64,
+        suspects: Suspects,
+    },
+    /// Since format 6. Like `ClaimIsolated`, but it skips a task that [`runs_alone`] if it cannot take it.
+    ClaimSkipping {
         id: ClaimId,
         limit: u32,
         now_ms: u64,
@@ -232,7 +241,8 @@ impl QueueCall {
             | QueueCall::Remove
             | QueueCall::Write { command: Command::Close, .. } => return AuthQuestion::IsRoot,
             QueueCall::Write { command: Command::Submit { .. }, .. }
-            | QueueCall::RequireFormat5 => Access::Write,
+            | QueueCall::RequireFormat5
+            | QueueCall::RequireFormat(_) => Access::Write,
             QueueCall::Write { .. } => Access::ReadWrite,
             QueueCall::Read { .. } => Access::Read,
         };
@@ -242,16 +252,23 @@ impl QueueCall {
 }
 
 impl Command {
-    /// The form in which it is logged, with or without format 5.
+    /// The form in which it is logged in a cluster of this format.
     #[must_use]
-    pub fn for_format(self, has_format_5: bool) -> Self {
-        match (self, has_format_5) {
-            (Command::Submit { tasks, now_ms }, true) => Command::SubmitIndexed { tasks, now_ms },
-            (Command::SubmitIndexed { tasks, now_ms }, false) => Command::Submit { tasks, now_ms },
-            (Command::ClaimIsolated { id, limit, now_ms, .. }, false) => {
-                Command::Claim { id, limit, now_ms }
+    pub fn for_format(self, format: FormatVersion) -> Self {
+        match self {
+            Command::Submit { tasks, now_ms } | Command::SubmitIndexed { tasks, now_ms } => {
+                match format >= FormatVersion::V5 {
+                    true => Command::SubmitIndexed { tasks, now_ms },
+                    false => Command::Submit { tasks, now_ms },
+                }
             }
-            (other, _) => other,
+            Command::ClaimIsolated { id, limit, now_ms, suspects }
+            | Command::ClaimSkipping { id, limit, now_ms, suspects } => match format.0 {
+                6.. => Command::ClaimSkipping { id, limit, now_ms, suspects },
+                5 => Command::ClaimIsolated { id, limit, now_ms, suspects },
+                _ => Command::Claim { id, limit, now_ms },
+            },
+            other => other,
         }
     }
 
@@ -302,13 +319,14 @@ impl Status {
 
 wire!(enum QueueCall {
     0 => Create(count), 1 => Remove, 2 => Write { partition, command },
-    3 => Read { partition, query }, 4 => RequireFormat5,
+    3 => Read { partition, query }, 4 => RequireFormat5, 5 => RequireFormat(number),
 });
 wire!(enum Command {
     0 => Noop, 1 => Submit { tasks, now_ms }, 2 => Claim { id, limit, now_ms }, 3 => Unclaim(id),
     4 => End(endings), 5 => Forget(worker), 6 => Retry { id, now_ms }, 7 => Cancel { key, id },
     8 => Close, 9 => SubmitIndexed { tasks, now_ms },
     10 => ClaimIsolated { id, limit, now_ms, suspects },
+    11 => ClaimSkipping { id, limit, now_ms, suspects },
 });
 wire!(enum Suspects { 0 => Report, 1 => Skip, 2 => TakeOne, 3 => TakeOneBesideOthers });
 wire!(enum Query {

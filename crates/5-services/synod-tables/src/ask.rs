@@ -24,6 +24,7 @@ pub enum Ask {
     Commit(Transaction),
     Scan { table: String, span: Span, limit: u32 },
     ScanReverse { table: String, span: Span, limit: u32 },
+    ScanWithDeadlines { table: String, span: Span, limit: u32 },
     Snapshot { table: String, call: SnapshotCall },
     Create { table: String, settings: Settings },
     Remove { table: String },
@@ -88,10 +89,16 @@ impl Ask {
             Ask::Commit(txn) => txn.only_reads(),
             Ask::Scan { .. } | Ask::Describe { .. } | Ask::Overview | Ask::Consensus => true,
             Ask::Queue { call, .. } => {
-                matches!(call, QueueCall::Read { .. } | QueueCall::RequireFormat5)
+                matches!(
+                    call,
+                    QueueCall::Read { .. }
+                        | QueueCall::RequireFormat5
+                        | QueueCall::RequireFormat(_)
+                )
             }
             Ask::Snapshot { call, .. } => !matches!(call, SnapshotCall::Take { .. }),
             Ask::ScanReverse { .. } | Ask::Quarantined | Ask::Deleted | Ask::Format => true,
+            Ask::ScanWithDeadlines { .. } => true,
             Ask::Draft { call, .. } => !matches!(call, DraftCall::Publish { .. }),
             Ask::GiveUp { dry_run, .. } => *dry_run,
             _ => false,
@@ -104,7 +111,7 @@ wire!(enum Ask {
     3 => Remove { table }, 4 => Describe { table }, 5 => Split { table, at },
     6 => Merge { table, at }, 7 => ChangeSite { node, change }, 8 => Overview,
     70 => Queue { queue, call }, 58 => Snapshot { table, call },
-    60 => ScanReverse { table, span, limit },
+    60 => ScanReverse { table, span, limit }, 61 => ScanWithDeadlines { table, span, limit },
     9 => CreateWith { table, settings, consensus }, 10 => Alter { table, change },
     11 => Consensus, 12 => SetConsensus(protocol), 20 => Commit(txn),
     45 => Quarantined, 46 => GiveUp { table, partition, dry_run },

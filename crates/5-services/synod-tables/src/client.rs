@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use synod_base::{ConsensusProtocol, GroupId};
+use synod_base::{ConsensusProtocol, GroupId, Wire};
 use synod_request::repair::Loss;
-use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
+use synod_request::rows::{ExpiringValue, Key, Page, Span, Txn, TxnResult};
 
 use crate::ask::{Ask, Reply};
 use crate::catalog::SiteChange;
@@ -54,6 +54,23 @@ pub trait Tables: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Option<Bytes>>> + Send {
         let result = self.transact(table, Txn::default().get(key));
         async { Ok(result.await?.values.pop().flatten()) }
+    }
+
+    /// The value of a row, and when it expires.
+    fn get_row_with_deadline(
+        &self,
+        table: &str,
+        key: impl Into<Key>,
+    ) -> impl Future<Output = Result<Option<ExpiringValue>>> + Send {
+        let key: Key = key.into();
+        let result = self.transact(table, Txn::default().get(key.clone()).get(key.deadline_key()));
+        async {
+            let values = <[_; 2]>::try_from(result.await?.values);
+            let [value, deadline] = values.map_err(|_| TableError::unexpected())?;
+            let deadline_ms = deadline.map(u64::from_bytes).transpose();
+            let deadline_ms = deadline_ms.map_err(|_| TableError::unexpected())?;
+            Ok(value.map(|value| ExpiringValue::new(value, deadline_ms)))
+        }
     }
 
     /// Writes a row.

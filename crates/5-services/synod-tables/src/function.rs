@@ -59,6 +59,14 @@ impl TxnScope {
         self.write(table, key.into(), Some(value.into()));
     }
 
+    /// See [`Transaction::put_keep_ttl`].
+    pub fn put_keep_ttl(&self, table: &str, key: impl Into<Key>, value: impl Into<Bytes>) {
+        let (key, value): (Key, Bytes) = (key.into(), value.into());
+        let mut buffer = lock(&self.buffer);
+        buffer.written.insert((table.into(), key.clone()), Some(value.clone()));
+        buffer.add(|txn| txn.put_keep_ttl(table, key, value));
+    }
+
     /// See [`Transaction::delete`].
     pub fn delete(&self, table: &str, key: impl Into<Key>) {
         self.write(table, key.into(), None);

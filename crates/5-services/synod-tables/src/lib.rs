@@ -65,8 +65,8 @@ pub use synod_base::{ConsensusProtocol, GroupId};
 pub use synod_request::groups::{HostReport, ReplicaReport};
 pub use synod_request::repair::Loss;
 pub use synod_request::rows::{
-    Expect, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page,
-    Span, Summary, Txn, TxnResult,
+    Expect, ExpiringValue, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS,
+    MAX_VALUE_BYTES, Page, Span, Summary, Txn, TxnResult,
 };
 pub use table::{
     COORDINATOR_TABLE, FILE_CHUNKS_TABLE, FILE_INDEX_TABLE, Handover, MAX_QUEUE_PARTITIONS,

@@ -43,6 +43,11 @@ pub enum SnapshotCall {
     },
     Renew(TableSnapshot),
     Release(TableSnapshot),
+    /// Like `Scan`, and each value is an `ExpiringValue`.
+    ScanWithDeadlines {
+        snapshot: TableSnapshot,
+        span: Span,
+    },
 }
 
 impl TableSnapshot {
@@ -94,4 +99,5 @@ wire!(struct TableSnapshot { nonce, nodes, sources });
 wire!(struct Source { group, node, span, committed });
 wire!(enum SnapshotCall {
     0 => Take { seed }, 1 => Scan { snapshot, span }, 2 => Renew(snapshot), 3 => Release(snapshot),
+    4 => ScanWithDeadlines { snapshot, span },
 });

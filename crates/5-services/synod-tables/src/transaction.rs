@@ -78,8 +78,16 @@ pub(crate) enum Action {
     Expect(Expect),
     Get,
     Write(Option<Bytes>),
-    Add { delta: i64, at_least: i64, at_most: i64 },
-    Expire { ttl_ms: u64 },
+    Add {
+        delta: i64,
+        at_least: i64,
+        at_most: i64,
+    },
+    Expire {
+        ttl_ms: u64,
+    },
+    /// It comes right after the put that it belongs to.
+    KeepDeadline,
 }
 
 impl Transaction {
@@ -113,6 +121,13 @@ impl Transaction {
     #[must_use]
     pub fn put(self, table: &str, key: impl Into<Key>, value: impl Into<Bytes>) -> Self {
         self.step(table, key.into(), Action::Write(Some(value.into())))
+    }
+
+    /// Like [`put`](Self::put), but a row that has a deadline keeps it, as with Redis's `KEEPTTL`.
+    #[must_use]
+    pub fn put_keep_ttl(self, table: &str, key: impl Into<Key>, value: impl Into<Bytes>) -> Self {
+        let key: Key = key.into();
+        self.put(table, key.clone(), value).step(table, key, Action::KeepDeadline)
     }
 
     /// Lets a row expire after this time. It must follow a put of the row, or an addition to it. A later put
@@ -177,10 +192,9 @@ impl Transaction {
     /// The tables whose rows its result depends on, perhaps more than once.
     #[doc(hidden)]
     pub fn read_tables(&self) -> impl Iterator<Item = &str> {
-        let reading = self
-            .steps
-            .iter()
-            .filter(|step| !matches!(step.action, Action::Write(_) | Action::Expire { .. }));
+        let reading = self.steps.iter().filter(|step| {
+            !matches!(step.action, Action::Write(_) | Action::Expire { .. } | Action::KeepDeadline)
+        });
         reading.map(|step| step.table.as_str())
     }
 
@@ -239,7 +253,10 @@ impl Transaction {
         let (table, mut txn) = (&self.steps.first()?.table, Txn::default());
         for step in &self.steps {
             if step.table != *table
-                || matches!(step.action, Action::Add { .. } | Action::Expire { .. })
+                || matches!(
+                    step.action,
+                    Action::Add { .. } | Action::Expire { .. } | Action::KeepDeadline
+                )
             {
                 return None;
             }
@@ -290,8 +307,20 @@ impl Transaction {
         self.steps.iter().any(|step| matches!(step.action, Action::Expire { .. }))
     }
 
+    pub(crate) fn keeps_deadlines(&self) -> bool {
+        self.steps.iter().any(|step| step.action == Action::KeepDeadline)
+    }
+
     fn check_expiry(&self) -> Result<(), TableError> {
         for (index, step) in self.steps.iter().enumerate() {
+            let is_its_put = |own: &RowStep| {
+                (&own.table, &own.key) == (&step.table, &step.key)
+                    && matches!(own.action, Action::Write(Some(_)))
+            };
+            let follows_put = self.steps[..index].last().is_some_and(is_its_put);
+            ensure(step.action != Action::KeepDeadline || follows_put, || {
+                "only a put can keep a row's deadline".into()
+            })?;
             let Action::Expire { ttl_ms } = step.action else { continue };
             ensure((1..=MAX_DELAY_MS).contains(&ttl_ms), || {
                 "a row's time to live must be more than 0 and at most 100 years".into()
@@ -322,6 +351,7 @@ impl RowStep {
             Action::Get => txn.reads.push(key),
             // Its write needs the time, so the router adds it.
             Action::Expire { .. } => {}
+            Action::KeepDeadline => txn.writes.push((key.deadline_key(), Some(Bytes::new()))),
             Action::Write(value) => txn.writes.push((key, value.clone())),
             Action::Add { .. } => txn.writes.push((key, Some(Bytes::new()))),
         }
@@ -487,7 +517,7 @@ fn inclusive(bound: Bound<&i64>, inward: i64, unbounded: i64) -> Option<i64> {
 wire!(struct RowStep { table, key, action });
 wire!(enum Action {
     0 => Expect(expect), 1 => Get, 2 => Write(value), 3 => Add { delta, at_least, at_most },
-    60 => Expire { ttl_ms },
+    60 => Expire { ttl_ms }, 61 => KeepDeadline,
 });
 wire!(struct TxnRecord { key, value, headers });
 

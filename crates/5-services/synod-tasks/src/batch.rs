@@ -21,6 +21,7 @@ use crate::maintenance;
 use crate::polling::LongPoll;
 use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
+use crate::task::TaskFailure;
 use crate::txn::{MAX_BATCH_BYTES, read_ranges};
 use crate::worker::{MAINTENANCE_INTERVAL, MAX_SKIPPED};
 
@@ -80,7 +81,7 @@ impl<K: Kv> Queue<K> {
     pub async fn finish_batch(
         &self,
         lease: LeaseId,
-        mut outcomes: BTreeMap<Attempt, Result<String, String>>,
+        mut outcomes: BTreeMap<Attempt, Result<String, TaskFailure>>,
     ) -> Result<Vec<Attempt>, TaskError> {
         self.kv.cluster_clock().wait().await?;
         let ids = Vec::from_iter(outcomes.keys().map(|attempt| attempt.id.as_str()));
@@ -187,7 +188,7 @@ impl<K: Kv> Queue<K> {
         claimed: &mut Vec<Claim>,
     ) -> Result<(), TaskError> {
         if self.begin_maintenance() {
-            maintenance::run(&self.kv, &self.keys, self.now()).await?;
+            maintenance::run(self, self.now()).await?;
         }
         // `None` stands for the queue's keys.
         let mut sources = vec![None];

@@ -132,7 +132,8 @@ async fn first_ready<K: Kv>(
     count: usize,
 ) -> Result<Vec<KeyValue>, TaskError> {
     let (mut range, mut page_keys) = (queue.keys.range(KeyKind::Ready), count);
-    let (mut first, mut has_met_suspect) = (Vec::new(), false);
+    // Which suspects it may still take is read only if there is one.
+    let (mut first, mut suspects) = (Vec::new(), None);
     loop {
         let page = read(&queue.kv, range.clone(), page_keys as i64).await?;
         let last = page.get(page_keys - 1).map(|last| last.key.clone());
@@ -141,18 +142,15 @@ async fn first_ready<K: Kv>(
                 first.push(found);
                 continue;
             };
-            let suspects = match std::mem::replace(&mut has_met_suspect, true) {
-                true => Suspects::Skip,
-                false => suspects_for(Box::pin(queue.held_by(worker)).await?.iter()),
-            };
+            if suspects.is_none() {
+                suspects = Some(suspects_for(Box::pin(queue.held_by(worker)).await?.iter()));
+            }
             let age_ms = queue.now().saturating_sub(task.due_ms);
             if runs_alone(&task.error, task.begun, task.attempts, age_ms) {
-                if suspects == Suspects::TakeOne && first.is_empty() {
-                    first.push(found);
+                if suspects == Some(Suspects::TakeOne) && first.is_empty() {
+                    return Ok(vec![found]);
                 }
-                return Ok(first);
-            }
-            if suspects != Suspects::Skip {
+            } else if suspects.replace(Suspects::Skip) != Some(Suspects::Skip) {
                 first.push(found);
             }
         }

@@ -15,6 +15,7 @@ use crate::keys::{KeyKind, Keys};
 use crate::names;
 use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
+use crate::task::TaskFailure;
 use crate::txn::{Change, CommitOutcome};
 
 /// The size limit of a task's result.
@@ -26,19 +27,19 @@ impl<K: Kv> Queue<K> {
         &self,
         held: &Claim,
         worker: LeaseId,
-        outcome: &Result<String, String>,
+        outcome: &Result<String, TaskFailure>,
     ) -> Result<(), TaskError> {
         match (held.partition, outcome) {
             (Some(partition), _) => {
                 Ok(self.partitions.end(partition, held.ending(worker, outcome, self.now())).await?)
             }
             (None, Ok(result)) if held.task.is_named && result.len() > MAX_RESULT_BYTES => {
-                fail(&self.kv, &self.keys, held, RESULT_TOO_LARGE, self.now()).await
+                fail(&self.kv, &self.keys, held, &RESULT_TOO_LARGE.into(), self.now()).await
             }
             (None, Ok(result)) => {
                 succeed(&self.kv, &self.keys, ended(held), &held.task, result).await.map(drop)
             }
-            (None, Err(reason)) => fail(&self.kv, &self.keys, held, reason, self.now()).await,
+            (None, Err(failure)) => fail(&self.kv, &self.keys, held, failure, self.now()).await,
         }
     }
 }
@@ -78,11 +79,12 @@ pub(crate) async fn fail<K: Kv>(
     kv: &K,
     keys: &Keys,
     held: &Claim,
-    reason: &str,
+    failure: &TaskFailure,
     now: u64,
 ) -> Result<(), TaskError> {
-    let task = TaskRecord { error: shortened(reason), started_ms: 0, ..held.task.clone() };
-    let change = match task.next_attempt_ms(now) {
+    let task =
+        TaskRecord { error: shortened(&failure.message), started_ms: 0, ..held.task.clone() };
+    let change = match task.retry_ms(failure, now) {
         Some(due_ms) => requeue(ended(held), keys, &TaskRecord { due_ms, ..task }, now),
         None => ended(held)
             .put(keys.one(KeyKind::Dead, &task.id), &task)

@@ -1,24 +1,23 @@
 //! Cron entries. Each enqueues one task per scheduled time, once in the whole cluster.
 //!
 //! An entry with a time zone or a time limit is under `cron2/`. Workers before 0.4.0 do not look there; they
-//! would drop those fields.
+//! would drop those fields. For the same reason, one that skips overlapping runs is under `cron3/`.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
-use chrono_tz::Tz;
-use croner::Cron;
-use croner::errors::CronError;
 use serde::{Deserialize, Serialize};
-use synod_base::Revision;
+use synod_base::{FormatVersion, Revision};
 use synod_client::Kv;
 use synod_request::kv::KeyValue;
 
+use crate::cron_times::CronTimes;
 use crate::damaged::{has_valid_id, quarantine, record_in};
+use crate::inspection::TaskStatus;
 use crate::keys::{KeyKind, Keys};
+use crate::lookup::Wanted;
 use crate::queue::{Queue, TaskError};
-use crate::record::TaskRecord;
+use crate::record::{TaskRecord, is_zero};
 use crate::task::{NewTask, Task, TaskOptions};
 use crate::txn::{Change, read_each, read_ranges};
 
@@ -45,6 +44,18 @@ pub struct Schedule {
     /// The time limit of each attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// See [`ScheduleOptions::skip_overlapping`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_overlapping: bool,
+    /// How many runs it has skipped for that reason.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub skipped_runs: u64,
+    /// Of its last task, if it skips overlapping runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    previous_id: Option<String>,
+    /// What the clocks of its time zone show at the next run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    next_local_ms: Option<i64>,
 }
 
 /// Further settings of a cron entry. Workers before 0.4.0 ignore an entry that has any.
@@ -53,6 +64,7 @@ pub struct Schedule {
 pub struct ScheduleOptions {
     time_zone: Option<String>,
     timeout: Duration,
+    skips_overlapping: bool,
 }
 
 impl ScheduleOptions {
@@ -66,6 +78,13 @@ impl ScheduleOptions {
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
         ScheduleOptions { timeout, ..self }
+    }
+
+    /// Skips a run while the task of the previous one waits, runs or is being retried. Workers before 0.5.0
+    /// ignore such an entry.
+    #[must_use]
+    pub fn skip_overlapping(self, skips_overlapping: bool) -> Self {
+        ScheduleOptions { skips_overlapping, ..self }
     }
 }
 
@@ -81,7 +100,7 @@ impl<K: Kv> Queue<K> {
         Ok(self.set_schedule(name, pattern, task, ScheduleOptions::default()).await?.entry)
     }
 
-    /// Like [`Queue::set_cron`], with a time zone or a time limit.
+    /// Like [`Queue::set_cron`], with further settings.
     pub async fn set_schedule(
         &self,
         name: &str,
@@ -90,29 +109,44 @@ impl<K: Kv> Queue<K> {
         options: ScheduleOptions,
     ) -> Result<Schedule, TaskError> {
         self.kv.cluster_clock().wait().await?;
-        let [mut key, mut other_key] = keys_of(&self.keys, name);
-        if options != ScheduleOptions::default() {
-            std::mem::swap(&mut key, &mut other_key);
-        }
+        let keys = keys_of(&self.keys, name);
+        let own_key = match &options {
+            ScheduleOptions { skips_overlapping: true, .. } => &keys[2],
+            other if *other != ScheduleOptions::default() => &keys[1],
+            _ => &keys[0],
+        };
         let task = NewTask { id: Some(name.to_owned()), after: Vec::new(), ..task };
         let task = self.build_task(task, TaskOptions::default().timeout(options.timeout))?;
         self.check_format(std::slice::from_ref(&task)).await?;
         if options.time_zone.is_some() {
-            self.partitions.require_format_5("time zones").await?;
+            self.partitions.require_format(FormatVersion::V5, "time zones").await?;
+        }
+        if options.skips_overlapping {
+            self.partitions.require_format(FormatVersion::V6, "schedules that skip runs").await?;
         }
         let timeout_ms = (task.timeout_ms > 0).then_some(task.timeout_ms);
         let entry = CronEntry { pattern: pattern.to_owned(), task: task.into(), next_ms: 0 };
-        let declared = Schedule { entry, time_zone: options.time_zone, timeout_ms };
+        let declared = Schedule {
+            entry,
+            time_zone: options.time_zone,
+            timeout_ms,
+            skips_overlapping: options.skips_overlapping,
+            skipped_runs: 0,
+            previous_id: None,
+            next_local_ms: None,
+        };
         loop {
-            let found = read_each(&self.kv, &[key.clone(), other_key.clone()]).await?;
+            let found = read_each(&self.kv, &keys).await?;
             let stored: Option<Schedule> = found.first().and_then(record_in);
             let schedule = declared.clone().replacing(stored.as_ref(), self.now())?;
             if found.len() == 1 && stored.as_ref() == Some(&schedule) {
                 return Ok(schedule);
             }
-            let mut change =
-                Change::default().put(key.clone(), &schedule).delete(other_key.clone());
-            for key in [&key, &other_key] {
+            let mut change = Change::default().put(own_key.clone(), &schedule);
+            for key in &keys {
+                if key != own_key {
+                    change = change.delete(key.clone());
+                }
                 let seen = found.iter().find(|own| own.key == *key);
                 change = change.if_unchanged(key, seen.map_or(Revision(0), |own| own.mod_revision));
             }
@@ -148,57 +182,60 @@ impl<K: Kv> Queue<K> {
 }
 
 impl Schedule {
-    /// Sets the time of the next run.
+    /// Takes over the state of the stored entry, and sets the time of the next run.
     fn replacing(mut self, stored: Option<&Schedule>, now: u64) -> Result<Self, TaskError> {
-        let next_ms = next(&self.entry.pattern, self.time_zone.as_deref(), now)?;
-        if let Some(Schedule { entry, time_zone, .. }) = stored
+        let has_next = self.advance(now)?;
+        if let Some(stored) = stored.filter(|_| self.skips_overlapping) {
+            self.previous_id = stored.previous_id.clone();
+            self.skipped_runs = stored.skipped_runs;
+        }
+        if let Some(Schedule { entry, time_zone, next_local_ms, .. }) = stored
             && (&entry.pattern, time_zone) == (&self.entry.pattern, &self.time_zone)
         {
             (self.entry.next_ms, self.entry.task.due_ms) = (entry.next_ms, entry.task.due_ms);
-            return Ok(self);
+            self.next_local_ms = *next_local_ms;
+        } else if !has_next {
+            return Err(self.invalid("it matches no time in the future".to_owned()));
         }
-        self.entry.next_ms = next_ms.ok_or_else(|| TaskError::BadPattern {
-            pattern: self.entry.pattern.clone(),
-            reason: "it matches no time in the future".to_owned(),
-        })?;
         Ok(self)
+    }
+
+    /// Moves the next run past `now`. Returns false if the pattern's last time has passed.
+    fn advance(&mut self, now: u64) -> Result<bool, TaskError> {
+        let times = CronTimes::new(&self.entry.pattern, self.time_zone.as_deref());
+        let next = times.and_then(|times| times.next(now, self.next_local_ms));
+        let Some(next) = next.map_err(|reason| self.invalid(reason))? else { return Ok(false) };
+        self.entry.next_ms = next.unix_ms;
+        self.next_local_ms = self.time_zone.as_ref().map(|_| next.local_ms);
+        Ok(true)
+    }
+
+    fn invalid(&self, reason: String) -> TaskError {
+        TaskError::BadPattern { pattern: self.entry.pattern.clone(), reason }
     }
 }
 
-/// For an entry without options, and for one with them.
-fn keys_of(keys: &Keys, name: &str) -> [Bytes; 2] {
-    [keys.one(KeyKind::Cron, name), keys.one(KeyKind::CronWithOptions, name)]
+/// The keys that an entry can have. Each further one is for options that an older release does not know.
+pub(crate) fn keys_of(keys: &Keys, name: &str) -> [Bytes; 3] {
+    KINDS.map(|kind| keys.one(kind, name))
 }
 
 async fn read_all<K: Kv>(kv: &K, keys: &Keys) -> Result<Vec<KeyValue>, TaskError> {
-    let ranges = [keys.range(KeyKind::Cron), keys.range(KeyKind::CronWithOptions)];
-    Ok(read_ranges(kv, &ranges, Revision(0)).await?)
-}
-
-/// The first time after `now` that a pattern matches; `None` if its last time has passed.
-fn next(pattern: &str, time_zone: Option<&str>, now: u64) -> Result<Option<u64>, TaskError> {
-    let wrong = |reason: String| TaskError::BadPattern { pattern: pattern.to_owned(), reason };
-    let cron: Cron = pattern.parse().map_err(|error| wrong(format!("{error}")))?;
-    let name = time_zone.unwrap_or("UTC");
-    let zone = name
-        .parse::<Tz>()
-        .map_err(|_| wrong(format!("unknown time zone `{name}`; use a name like Europe/Berlin")))?;
-    let from = DateTime::<Utc>::from_timestamp_millis(now as i64);
-    let from = from.ok_or_else(|| wrong("the system clock is out of range".to_owned()))?;
-    match cron.find_next_occurrence(&from.with_timezone(&zone), false) {
-        Ok(next) => Ok(Some(next.timestamp_millis() as u64)),
-        Err(CronError::TimeSearchLimitExceeded) => Ok(None),
-        Err(error) => Err(wrong(format!("{error}"))),
-    }
+    Ok(read_ranges(kv, &KINDS.map(|kind| keys.range(kind)), Revision(0)).await?)
 }
 
 /// Enqueues a task for each due entry. Runs that were missed without a worker are coalesced into one. An
 /// entry is removed in the transaction that enqueues its last task.
-pub(crate) async fn enqueue_due<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), TaskError> {
+pub(crate) async fn enqueue_due<K: Kv>(queue: &Queue<K>, now: u64) -> Result<(), TaskError> {
+    let Queue { kv, keys, .. } = queue;
     for found in read_all(kv, keys).await? {
         let change = match record_in::<Schedule>(&found) {
             Some(own) if own.entry.next_ms > now => continue,
-            entry => entry.and_then(|entry| fire(keys, &found, entry, now)),
+            Some(own) => {
+                let is_skipped = Box::pin(is_unfinished(queue, own.previous_id.as_deref())).await?;
+                fire(keys, &found, own, is_skipped, now)
+            }
+            None => None,
         };
         match change {
             Some(change) => {
@@ -210,8 +247,20 @@ pub(crate) async fn enqueue_due<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<
     Ok(())
 }
 
+async fn is_unfinished<K: Kv>(queue: &Queue<K>, id: Option<&str>) -> Result<bool, TaskError> {
+    let Some(id) = id else { return Ok(false) };
+    let found = queue.locate(id, Wanted::InKeys).await?;
+    Ok(found.is_some_and(|own| own.status != TaskStatus::Dead))
+}
+
 /// The change that makes the task of an entry that is due; `None` if the entry is not valid.
-fn fire(keys: &Keys, found: &KeyValue, mut schedule: Schedule, now: u64) -> Option<Change> {
+fn fire(
+    keys: &Keys,
+    found: &KeyValue,
+    mut schedule: Schedule,
+    is_skipped: bool,
+    now: u64,
+) -> Option<Change> {
     let entry = &schedule.entry;
     let name = String::from_utf8_lossy(&found.key);
     let name = name.rsplit('/').next().unwrap_or_default();
@@ -222,62 +271,17 @@ fn fire(keys: &Keys, found: &KeyValue, mut schedule: Schedule, now: u64) -> Opti
     if !has_valid_id(&task) {
         return None;
     }
-    let change = Change::default().if_unchanged(&found.key, found.mod_revision);
-    let change = change.put(keys.waiting(&task, now), &task);
-    Some(match next(&entry.pattern, schedule.time_zone.as_deref(), now).ok()? {
-        Some(next_ms) => {
-            schedule.entry.next_ms = next_ms;
-            change.put(found.key.clone(), &schedule)
-        }
-        None => change.delete(found.key.clone()),
+    let mut change = Change::default().if_unchanged(&found.key, found.mod_revision);
+    if is_skipped {
+        schedule.skipped_runs = schedule.skipped_runs.saturating_add(1);
+    } else {
+        change = change.put(keys.waiting(&task, now), &task);
+        schedule.previous_id = schedule.skips_overlapping.then_some(task.id);
+    }
+    Some(match schedule.advance(now).ok()? {
+        true => change.put(found.key.clone(), &schedule),
+        false => change.delete(found.key.clone()),
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_daily_time_occurs_once_on_the_days_when_the_clocks_change() {
-        // Each starts at midnight UTC on the day before: March 27 and October 30, 2027.
-        for (start, expected) in
-            [(1_806_105_600_000, [90, 1_500, 2_910]), (1_824_854_400_000, [30, 1_470, 2_970])]
-        {
-            let mut now: u64 = start;
-            for minutes in expected {
-                now = next("30 2 * * *", Some("Europe/Berlin"), now).unwrap().unwrap();
-                assert_eq!((now - start) / 60_000, minutes);
-            }
-        }
-        assert!(next("@daily", Some("Berlin"), 0).is_err());
-    }
-
-    #[test]
-    fn a_repeated_hour_neither_pauses_an_interval_nor_repeats_a_daily_time() {
-        // Midnight UTC on October 31, 2027, when the first of the two hours begins.
-        let start: u64 = 1_824_940_800_000;
-        let after = |pattern: &str, minutes: u64| {
-            let now = start + minutes * 60_000 + 500;
-            (next(pattern, Some("Europe/Berlin"), now).unwrap().unwrap() - start) / 60_000
-        };
-        for minutes in [30, 60, 90, 120] {
-            assert_eq!(after("*/30 * * * *", minutes), minutes + 30);
-            assert_eq!(after("30 2 * * *", minutes), 1_530);
-        }
-    }
-
-    #[test]
-    fn patterns_say_when() {
-        // 2026-12-24 19:52:00 UTC, a Thursday.
-        let now = 1_798_141_920_000;
-        let minutes = |pattern| (next(pattern, None, now).unwrap().unwrap() - now) / 60_000;
-        assert_eq!((minutes("*/5 * * * *"), minutes("@hourly")), (3, 8));
-        assert_eq!(minutes("0 8 * * MON"), (3 * 24 + 12) * 60 + 8);
-        for wrong in ["", "61 * * * *", "* * *"] {
-            assert!(next(wrong, None, now).is_err(), "{wrong}");
-        }
-        for over in ["30 2 30 2 *", "0 52 19 24 12 * 2026", "* * * * * * 2025"] {
-            assert_eq!(next(over, None, now), Ok(None), "{over}");
-        }
-    }
-}
+const KINDS: [KeyKind; 3] = [KeyKind::Cron, KeyKind::CronWithOptions, KeyKind::CronWithoutOverlap];

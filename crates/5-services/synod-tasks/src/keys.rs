@@ -12,7 +12,7 @@
 //! | `due/ID` | the TIME of a named or retried task (`lookup.rs`) |
 //! | `canceled/ID@TIME` | tells the worker of a canceled attempt to stop; expires |
 //! | `worker/LEASE` | exists while the worker is alive; empty unless it runs a task alone (`batch.rs`) |
-//! | `cron/NAME`, `cron2/NAME`, `limits`, `gate` | see `cron.rs` and `limits.rs` |
+//! | `cron/NAME`, `cron2/NAME`, `cron3/NAME`, `limits`, `gate` | see `cron.rs` and `limits.rs` |
 //! | `partitions` | their number, if the queue has any (`partitions/`) |
 //!
 //! The suffix `+N` on a `ready` or `later` key marks a bundle of N tasks (`bundle.rs`).
@@ -41,6 +41,7 @@ pub(crate) enum KeyKind {
     Worker,
     Cron,
     CronWithOptions,
+    CronWithoutOverlap,
     Result,
     Due,
     Canceled,
@@ -58,6 +59,7 @@ impl KeyKind {
             KeyKind::Worker => "worker",
             KeyKind::Cron => "cron",
             KeyKind::CronWithOptions => "cron2",
+            KeyKind::CronWithoutOverlap => "cron3",
             KeyKind::Result => "result",
             KeyKind::Due => "due",
             KeyKind::Canceled => "canceled",

@@ -15,7 +15,7 @@ use crate::maintenance;
 use crate::polling::LongPoll;
 use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
-use crate::task::Task;
+use crate::task::{Task, TaskFailure};
 use crate::txn::read_keys;
 
 /// A claimed task and the lease that holds it.
@@ -53,7 +53,7 @@ impl<K: Kv> Queue<K> {
         self.kv.cluster_clock().wait().await?;
         let Queue { kv, keys, .. } = self;
         // There may be no worker to run maintenance.
-        maintenance::run(kv, keys, self.now()).await?;
+        maintenance::run(self, self.now()).await?;
         maintenance::move_due(kv, keys, self.now()).await?;
         // `None` stands for the queue's keys.
         let ready = read_keys(kv, keys.range(KeyKind::Ready), Revision(0), 1).await?;
@@ -138,6 +138,16 @@ impl<K: Kv> Queue<K> {
         id: &str,
         lease: LeaseId,
         outcome: Result<String, String>,
+    ) -> Result<bool, TaskError> {
+        self.end_with_failure(id, lease, outcome.map_err(TaskFailure::from)).await
+    }
+
+    /// Like [`Queue::end_with_result`], with a failure that may be [permanent](TaskFailure::permanent).
+    pub async fn end_with_failure(
+        &self,
+        id: &str,
+        lease: LeaseId,
+        outcome: Result<String, TaskFailure>,
     ) -> Result<bool, TaskError> {
         self.kv.cluster_clock().wait().await?;
         let Some(held) = self.held_among(lease, &[id]).await?.pop() else {

@@ -16,6 +16,7 @@ mod bundle;
 mod claim;
 mod completion;
 mod cron;
+mod cron_times;
 mod damaged;
 mod delivery;
 mod deprecated;
@@ -53,7 +54,7 @@ pub use queue::{Queue, TaskCounts, TaskError, TaskState};
 pub use record::TaskRecord;
 pub use restore::{QueueItem, QueueRestore, Restored};
 pub use step::{TablesWithTasks, commit_step, deliver_completions};
-pub use task::{NewTask, Submission, Task, TaskOptions};
+pub use task::{NewTask, Submission, Task, TaskFailure, TaskOptions};
 pub use worker::WorkerOptions;
 
 #[allow(deprecated, reason = "re-exports released names")]

@@ -10,7 +10,8 @@ use synod_client::Kv;
 
 use crate::damaged::{quarantine, record_in};
 use crate::keys::{KeyKind, Keys};
-use crate::queue::TaskError;
+use crate::partitions::{COUNT_KEY, limits_conflict};
+use crate::queue::{Queue, TaskError};
 use crate::txn::{Change, count};
 
 /// Limits that apply across all workers of a queue.
@@ -22,6 +23,42 @@ pub struct Limits {
     /// The maximum number of tasks started per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_second: Option<u32>,
+}
+
+impl<K: Kv> Queue<K> {
+    /// Replaces both limits, for all workers of this queue. A queue with partitions cannot have any.
+    pub async fn set_limits(&self, limits: Limits) -> Result<(), TaskError> {
+        let is_written = self.limits_change(limits).commit_known(&self.kv).await?;
+        is_written.then_some(()).ok_or_else(limits_conflict)
+    }
+
+    /// Changes the stored limits atomically, and returns what they were before.
+    #[doc(hidden)]
+    pub async fn update_limits(
+        &self,
+        update: impl Fn(Limits) -> Limits,
+    ) -> Result<Limits, TaskError> {
+        let key = self.keys.single("limits");
+        loop {
+            let found = self.kv.get(key.clone()).await?.1;
+            let old = found.as_ref().and_then(record_in).unwrap_or_default();
+            let seen = found.map_or(Revision(0), |own| own.mod_revision);
+            let change = self.limits_change(update(old)).if_unchanged(&key, seen);
+            if change.commit_known(&self.kv).await? {
+                return Ok(old);
+            } else if self.kv.get(self.keys.single(COUNT_KEY)).await?.1.is_some() {
+                return Err(limits_conflict());
+            }
+        }
+    }
+
+    fn limits_change(&self, limits: Limits) -> Change {
+        let change = Change::default().put(self.keys.single("limits"), &limits);
+        match limits == Limits::default() {
+            true => change,
+            false => change.if_unchanged(&self.keys.single(COUNT_KEY), Revision(0)),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]

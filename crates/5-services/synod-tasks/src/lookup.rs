@@ -36,6 +36,8 @@ pub(crate) enum Location {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Any,
+    /// Like `Any`, for a task that cannot be in a partition.
+    InKeys,
     Running {
         attempt: u32,
         due_ms: u64,
@@ -103,14 +105,14 @@ impl<K: Kv> Lookup<'_, K> {
         let [name, due, count] =
             [name, due, count].map(|key| records.iter().find(|own| own.key == key));
         let due_ms: Option<u64> = due.and_then(record_in);
-        let count =
-            count.filter(|_| name.is_none() && due.is_none()).and_then(count_in).unwrap_or(0);
+        let is_in_keys = name.is_some() || due.is_some() || self.wanted == Wanted::InKeys;
+        let count = count.filter(|_| !is_in_keys).and_then(count_in).unwrap_or(0);
         let in_partitions = self.queue.locate_in_partitions(count, self.id).await;
         if let Ok(Some(found)) = in_partitions {
             return Ok(Some(found).filter(|own| self.is_wanted(own.status, &own.task)));
         }
         let may_be_queued = match self.wanted {
-            Wanted::Any => due.is_some() || name.and_then(record_in) != Some(true),
+            Wanted::Any | Wanted::InKeys => due.is_some() || name.and_then(record_in) != Some(true),
             Wanted::Running { .. } => false,
             Wanted::Instance(_) => due.is_some(),
         };
@@ -186,7 +188,7 @@ impl<K: Kv> Lookup<'_, K> {
     fn is_wanted(&self, status: TaskStatus, task: &TaskRecord) -> bool {
         task.id == self.id
             && match self.wanted {
-                Wanted::Any => true,
+                Wanted::Any | Wanted::InKeys => true,
                 Wanted::Running { attempt, due_ms } => {
                     (status, task.begun, task.due_ms) == (TaskStatus::Running, attempt, due_ms)
                 }

@@ -14,7 +14,7 @@ use crate::completion::{self, TIMED_OUT, WORKER_LOST};
 use crate::cron;
 use crate::damaged::{quarantine, record_in, task_in};
 use crate::keys::{KeyKind, Keys, task_count};
-use crate::queue::TaskError;
+use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
 use crate::txn::{Change, fitting_prefix, read, read_each, read_keys};
 
@@ -31,9 +31,10 @@ pub(crate) async fn is_due<K: Kv>(
 }
 
 /// Runs one maintenance pass.
-pub(crate) async fn run<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), TaskError> {
+pub(crate) async fn run<K: Kv>(queue: &Queue<K>, now: u64) -> Result<(), TaskError> {
+    let Queue { kv, keys, .. } = queue;
     fail_abandoned(kv, keys, now).await?;
-    cron::enqueue_due(kv, keys, now).await?;
+    cron::enqueue_due(queue, now).await?;
     release_waiting(kv, keys, now).await?;
     pack_queue(kv, keys).await
 }
@@ -45,9 +46,9 @@ pub(crate) async fn fail_abandoned<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Resu
     let workers = read_keys(kv, keys.range(KeyKind::Worker), Revision(0), 0).await?;
     for (held, worker) in &running {
         if workers.binary_search(&keys.one(KeyKind::Worker, worker)).is_err() {
-            completion::fail(kv, keys, held, WORKER_LOST, now).await?;
+            completion::fail(kv, keys, held, &WORKER_LOST.into(), now).await?;
         } else if held.task.is_overdue(now) {
-            completion::fail(kv, keys, held, TIMED_OUT, now).await?;
+            completion::fail(kv, keys, held, &TIMED_OUT.into(), now).await?;
         }
     }
     Ok(())

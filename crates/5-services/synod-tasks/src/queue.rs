@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_base::Revision;
+use synod_base::FormatVersion;
 use synod_client::ids::Uuids;
 use synod_client::{ClientError, Happened, Kv};
 use thiserror::Error;
@@ -15,9 +15,8 @@ use crate::completion::requeue;
 use crate::damaged::decode_task;
 use crate::ids;
 use crate::keys::{KeyKind, Keys, is_name};
-use crate::limits::Limits;
 use crate::maintenance::fail_abandoned;
-use crate::partitions::{COUNT_KEY, Partitions, limits_conflict};
+use crate::partitions::Partitions;
 use crate::record::TaskRecord;
 use crate::task::{NewTask, Submission, TaskOptions};
 use crate::txn::{Change, MAX_BATCH_BYTES, decode};
@@ -174,7 +173,7 @@ impl<K: Kv> Queue<K> {
 
     pub(crate) async fn check_format(&self, tasks: &[TaskRecord]) -> Result<(), ClientError> {
         if tasks.iter().any(|task| task.timeout_ms > 0) {
-            self.partitions.require_format_5("time limits").await?;
+            self.partitions.require_format(FormatVersion::V5, "time limits").await?;
         }
         Ok(())
     }
@@ -308,7 +307,7 @@ impl<K: Kv> Queue<K> {
             priority: new.priority.min(9),
             due_ms: now + delay,
             attempts: new.attempts.max(1),
-            backoff_ms: new.backoff.as_millis() as u64,
+            backoff_ms: new.backoff.min(MAX_DELAY).as_millis() as u64,
             after: new.after,
             traceparent: options.traceparent,
             timeout_ms: options.timeout.min(MAX_DELAY).as_nanos().div_ceil(1_000_000) as u64,
@@ -347,15 +346,6 @@ impl<K: Kv> Queue<K> {
         let change = requeue(Change::default().take(&found), &self.keys, &task, now);
         Ok(change.commit_known(&self.kv).await?)
     }
-
-    /// Sets the limits for all workers of this queue. A queue with partitions cannot have any.
-    pub async fn set_limits(&self, limits: Limits) -> Result<(), TaskError> {
-        let mut change = Change::default().put(self.keys.single("limits"), &limits);
-        if limits != Limits::default() {
-            change = change.if_unchanged(&self.keys.single(COUNT_KEY), Revision(0));
-        }
-        change.commit_known(&self.kv).await?.then_some(()).ok_or_else(limits_conflict)
-    }
 }
 
 fn check_name(name: &str) -> Result<(), TaskError> {
@@ -368,4 +358,4 @@ pub(crate) fn size_of(task: &TaskRecord) -> usize {
 }
 
 /// A hundred years.
-const MAX_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
+pub(crate) const MAX_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::task::Task;
+use crate::queue::MAX_DELAY;
+use crate::task::{Task, TaskFailure};
 
 /// The fields of a [`Task`], and those that older clients ignore.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -51,9 +52,15 @@ impl TaskRecord {
 
     /// When to retry after a failure at `now`; `None` if no attempt is left.
     pub(crate) fn next_attempt_ms(&self, now: u64) -> Option<u64> {
-        let [initial, max] = [self.backoff_ms, MAX_BACKOFF_MS].map(Duration::from_millis);
+        let [initial, max] =
+            [self.backoff_ms, self.backoff_ms.max(MAX_BACKOFF_MS)].map(Duration::from_millis);
         let delay = synod_base::Backoff::new(initial, max).delay(self.begun.saturating_sub(1));
-        (self.begun < self.attempts).then(|| now + delay.as_millis() as u64)
+        (self.begun < self.attempts).then(|| now + delay.min(MAX_DELAY).as_millis() as u64)
+    }
+
+    /// Like `next_attempt_ms`, and also `None` if the failure is permanent.
+    pub(crate) fn retry_ms(&self, failure: &TaskFailure, now: u64) -> Option<u64> {
+        self.next_attempt_ms(now).filter(|_| !failure.is_permanent)
     }
 }
 
@@ -106,12 +113,13 @@ impl From<Task> for TaskRecord {
     }
 }
 
-fn is_zero(number: &u64) -> bool {
+pub(crate) fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
 /// The time that a worker has to stop an attempt and report it. It also covers clock skew.
 const REPORT_GRACE_MS: u64 = 2_000;
+/// Doubling ends here. A backoff that starts out longer stays as it is.
 const MAX_BACKOFF_MS: u64 = 3_600_000;
 
 #[cfg(test)]
@@ -126,5 +134,8 @@ mod tests {
         let next = |begun| TaskRecord { begun, ..task.clone() }.next_attempt_ms(5);
         assert_eq!((next(1), next(2), next(3)), (Some(1_005), Some(2_005), Some(4_005)));
         assert_eq!((next(39), next(40)), (Some(MAX_BACKOFF_MS + 5), None));
+        let slow = |backoff_ms| TaskRecord { begun: 3, backoff_ms, ..task.clone() };
+        assert_eq!(slow(6 * MAX_BACKOFF_MS).next_attempt_ms(0), Some(6 * MAX_BACKOFF_MS));
+        assert_eq!(slow(u64::MAX).next_attempt_ms(0), Some(MAX_DELAY.as_millis() as u64));
     }
 }

@@ -75,7 +75,7 @@ impl QueueItem {
                 let success = QueueItem::Success { id: id.into(), result: None };
                 Vec::from_iter(has_succeeded.then_some(success))
             }),
-            "cron" | "cron2" | "limits" => {
+            "cron" | "cron2" | "cron3" | "limits" => {
                 Some(vec![QueueItem::Setting { key: name.clone(), value: found.value.clone() }])
             }
             _ => Some(Vec::new()),
@@ -171,11 +171,8 @@ impl<K: Kv> QueueRestore<K> {
     async fn write_setting(&self, name: &str, value: Bytes) -> Result<Restored, TaskError> {
         let Queue { kv, keys, .. } = &self.queue;
         let (key, mut change) = (keys.single(name), Change::default());
-        // A cron entry has one of two keys.
         let others = match name.split_once('/') {
-            Some((_, id)) => {
-                [KeyKind::Cron, KeyKind::CronWithOptions].map(|k| keys.one(k, id)).into()
-            }
+            Some((_, id)) => crate::cron::keys_of(keys, id).into(),
             None => vec![key.clone()],
         };
         for other in others {

@@ -18,7 +18,7 @@ pub struct NewTask {
     pub priority: u8,
     /// The maximum number of attempts.
     pub attempts: u32,
-    /// The delay after the first failure. It doubles with each further one, up to an hour.
+    /// The delay after the first failure. It doubles with each further one, until it reaches an hour.
     pub backoff: Duration,
     /// The explicit IDs of tasks that must succeed first.
     pub after: Vec<String>,
@@ -77,6 +77,33 @@ pub struct Submission {
     pub id: String,
     /// An earlier task has this ID, so nothing was changed.
     pub is_duplicate: bool,
+}
+
+/// Why an attempt has failed. One that is made from a string is retried.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TaskFailure {
+    pub(crate) message: String,
+    pub(crate) is_permanent: bool,
+}
+
+impl TaskFailure {
+    /// A failure that another attempt would repeat, such as an invalid payload. The task is dead at once.
+    #[must_use]
+    pub fn permanent(message: impl Into<String>) -> Self {
+        TaskFailure { message: message.into(), is_permanent: true }
+    }
+}
+
+impl From<String> for TaskFailure {
+    fn from(message: String) -> Self {
+        TaskFailure { message, is_permanent: false }
+    }
+}
+
+impl From<&str> for TaskFailure {
+    fn from(message: &str) -> Self {
+        message.to_owned().into()
+    }
 }
 
 /// A stored task.

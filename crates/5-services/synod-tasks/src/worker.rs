@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use synod_base::LeaseId;
 use synod_client::{Advice, ClientError, Kv, Session, WatchSpec, Watcher};
 use synod_request::kv::PutRequest;
@@ -19,7 +20,7 @@ use crate::maintenance;
 use crate::partitions::Rotation;
 use crate::queue::{Queue, TaskError};
 use crate::record::TaskRecord;
-use crate::task::Task;
+use crate::task::{Task, TaskFailure};
 
 /// The settings of a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,6 +65,22 @@ impl<K: Kv> Queue<K> {
     where
         F: Fn(Task) -> R,
         R: Future<Output = Result<String, String>> + Send + 'static,
+    {
+        let with_retries = move |task: Task| handle(task).map_err(TaskFailure::from);
+        Box::pin(self.work_with_failures(options, with_retries, stop)).await
+    }
+
+    /// Like [`Queue::work_with_results`], with a handler whose failure may be
+    /// [permanent](TaskFailure::permanent).
+    pub async fn work_with_failures<F, R>(
+        &self,
+        options: WorkerOptions,
+        handle: F,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), TaskError>
+    where
+        F: Fn(Task) -> R,
+        R: Future<Output = Result<String, TaskFailure>> + Send + 'static,
     {
         let mut stop = pin!(stop);
         let mut is_stopped = false;
@@ -147,7 +164,7 @@ impl<K: Kv> Worker<'_, K> {
     ) -> Result<(), TaskError>
     where
         F: Fn(Task) -> R,
-        R: Future<Output = Result<String, String>> + Send + 'static,
+        R: Future<Output = Result<String, TaskFailure>> + Send + 'static,
     {
         let mut ready: Option<Watcher> = None;
         let mut next_poll = Instant::now();
@@ -235,8 +252,9 @@ impl<K: Kv> Worker<'_, K> {
                 let soon = pause.filter(|pause| *pause < MAINTENANCE_INTERVAL);
                 self.retries.extend(soon.map(|pause| Instant::now() + pause));
             }
-            Err(_) => self
-                .begin(&|_| std::future::ready(Err("the task handler panicked".to_owned())), held),
+            Err(_) => {
+                self.begin(&|_| std::future::ready(Err("the task handler panicked".into())), held)
+            }
         }
     }
 
@@ -265,7 +283,7 @@ impl<K: Kv> Worker<'_, K> {
         self.rotation.add_partitions(partition_count);
         if is_due && maintenance::is_due(kv, keys, self.lease, now).await? {
             self.maintain_partitions(partition_count);
-            maintenance::run(kv, keys, now).await?;
+            maintenance::run(self.queue, now).await?;
         } else if releases {
             let began = Instant::now();
             maintenance::release_waiting(kv, keys, now).await?;
@@ -340,7 +358,7 @@ impl<K: Kv> Worker<'_, K> {
     fn begin<F, R>(&mut self, handle: &F, held: Claim)
     where
         F: Fn(Task) -> R,
-        R: Future<Output = Result<String, String>> + Send + 'static,
+        R: Future<Output = Result<String, TaskFailure>> + Send + 'static,
     {
         let execution = handle(held.task.clone().into());
         let (queue, task, lease) = (self.queue.clone(), held.clone(), self.lease);
@@ -348,7 +366,7 @@ impl<K: Kv> Worker<'_, K> {
             let outcome = tokio::select! {
                 biased;
                 outcome = execution => outcome,
-                reason = interruption(&queue, &task.task) => Err(reason.to_owned()),
+                reason = interruption(&queue, &task.task) => Err(reason.into()),
             };
             loop {
                 match queue.record(&task, lease, &outcome).await {

@@ -12,7 +12,7 @@ use synod_protocol::objects::IdKind;
 use synod_protocol::objects::locks::{self, Wish};
 use synod_resp::Reply;
 use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
-use synod_tasks::{NewTask, Queue, TaskOptions};
+use synod_tasks::{NewTask, Queue, TaskFailure, TaskOptions};
 
 use super::RedisServer;
 use super::args::{Answer, Args, failed, not_applied, outcome_unknown, syntax};
@@ -171,8 +171,14 @@ async fn take(queue: &Queue<Embedded>, seconds: i64) -> Answer {
 async fn end(queue: &Queue<Embedded>, mut args: Args<'_>) -> Answer {
     let id = args.text()?;
     let lease = LeaseId(i64::from_str_radix(args.text()?, 16).map_err(|_| syntax())?);
-    let outcome = if args.0.is_empty() { Ok(()) } else { Err(args.text()?.to_owned()) };
-    Ok(queue.end(id, lease, outcome).await.map_err(outcome_unknown)?.into())
+    let reason = if args.0.is_empty() { None } else { Some(args.text()?) };
+    let outcome = match (reason, args.option().as_deref(), args.0.is_empty()) {
+        (None, ..) => Ok(String::new()),
+        (Some(reason), None, _) => Err(reason.into()),
+        (Some(reason), Some("noretry"), true) => Err(TaskFailure::permanent(reason)),
+        _ => return Err(syntax()),
+    };
+    Ok(queue.end_with_failure(id, lease, outcome).await.map_err(outcome_unknown)?.into())
 }
 
 /// By the names that they have over HTTP.

@@ -22,6 +22,9 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// A transaction's condition was false, and the script has asked to be told.
+    pub const FALSE_CONDITION: Failure = Failure::Code(3);
+
     /// Prints the line; the exit code.
     pub fn report(self) -> ExitCode {
         match self {

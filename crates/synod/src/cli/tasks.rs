@@ -132,6 +132,9 @@ enum Action {
         /// IANA time zone of the cron expression
         #[arg(long, value_name = "NAME", default_value = "UTC")]
         time_zone: String,
+        /// Skip a run while the task of the previous one has not ended
+        #[arg(long, requires = "times")]
+        skip_overlapping: bool,
         /// Remove the schedule
         #[arg(long, conflicts_with = "times", requires = "name")]
         remove: bool,
@@ -141,17 +144,17 @@ enum Action {
         #[command(flatten)]
         how: TaskFlags,
     },
-    /// Set the concurrency and rate limits of a queue; without options, remove the limits
+    /// Change the concurrency or rate limit of a queue; without options, remove both
     #[command(after_help = "Example:\n  synod tasks limit crawl --running 10 --per-second 2")]
     Limit {
         /// Queue name
         queue: String,
-        /// Maximum number of tasks running at once, across all workers
-        #[arg(long, value_name = "N")]
-        running: Option<u32>,
-        /// Maximum number of tasks started per second
-        #[arg(long, value_name = "N")]
-        per_second: Option<u32>,
+        /// Maximum number of tasks running at once, across all workers, or `none`
+        #[arg(long, value_name = "N", value_parser = limit)]
+        running: Option<Limit>,
+        /// Maximum number of tasks started per second, or `none`
+        #[arg(long, value_name = "N", value_parser = limit)]
+        per_second: Option<Limit>,
     },
     /// Spread a busy queue over the nodes, or show its number of partitions
     #[command(after_help = "Examples:
@@ -177,7 +180,7 @@ struct TaskFlags {
     /// Maximum number of attempts
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     attempts: u32,
-    /// Delay before the first retry; doubles with each further retry, up to an hour
+    /// Delay before the first retry; doubles with each further retry, until it reaches an hour
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::duration)]
     backoff: Duration,
     /// Fail an attempt that runs for this long; 0s sets no limit
@@ -284,12 +287,15 @@ impl Tasks {
                     times: Some(times),
                     payload,
                     time_zone,
+                    skip_overlapping,
                     how,
                     ..
                 } => {
                     let task = how.task(payload.unwrap_or_default());
-                    let options =
-                        ScheduleOptions::default().time_zone(&time_zone).timeout(how.time_limit);
+                    let options = ScheduleOptions::default()
+                        .time_zone(&time_zone)
+                        .timeout(how.time_limit)
+                        .skip_overlapping(skip_overlapping);
                     let queue = Queue::new(&kv, &queue)?;
                     let entry = queue.set_schedule(&name, &times, task, options).await?.entry;
                     writeln!(out, "{name} next at {}", date(entry.next_ms))?;
@@ -297,22 +303,27 @@ impl Tasks {
                 Action::Cron { queue, json: true, .. } => {
                     let all = Queue::new(&kv, &queue)?.schedules().await?;
                     print_objects(all.iter().map(
-                        |Schedule { entry, time_zone, timeout_ms, .. }| {
+                        |own @ Schedule { entry, time_zone, timeout_ms, .. }| {
                             json!({
                                 "name": entry.task.id, "pattern": entry.pattern,
                                 "payload": entry.task.payload, "next_ms": entry.next_ms,
                                 "time_zone": time_zone.as_deref().unwrap_or("UTC"),
-                                "timeout_ms": timeout_ms,
+                                "timeout_ms": timeout_ms, "skipped_runs": own.skipped_runs,
+                                "skip_overlapping": own.skips_overlapping,
                             })
                         },
                     ))?;
                 }
                 Action::Cron { queue, .. } => {
                     let all = Queue::new(&kv, &queue)?.schedules().await?;
-                    for Schedule { entry, time_zone, .. } in all {
+                    for Schedule { entry, time_zone, skipped_runs, .. } in all {
                         let zone = time_zone.map(|name| format!(" in {name}")).unwrap_or_default();
                         let (name, pattern) = (&entry.task.id, &entry.pattern);
-                        writeln!(out, "{name}  {pattern}{zone}  next at {}", date(entry.next_ms))?;
+                        write!(out, "{name}  {pattern}{zone}  next at {}", date(entry.next_ms))?;
+                        match skipped_runs {
+                            0 => writeln!(out)?,
+                            count => writeln!(out, "  {count} skipped")?,
+                        }
                     }
                 }
                 Action::Partitions { queue, count: Some(count), .. } => {
@@ -327,14 +338,36 @@ impl Tasks {
                     }
                 }
                 Action::Limit { queue, running, per_second } => {
-                    let limits = Limits { running, per_second };
-                    Queue::new(&kv, &queue)?.set_limits(limits).await?;
-                    confirm(&format!("limits of queue {queue} set"));
+                    let update = |old: Limits| match (running, per_second) {
+                        (None, None) => Limits::default(),
+                        _ => Limits {
+                            running: running.map_or(old.running, |own| own.0),
+                            per_second: per_second.map_or(old.per_second, |own| own.0),
+                        },
+                    };
+                    let old = Queue::new(&kv, &queue)?.update_limits(update).await?;
+                    let [new, old] = [update(old), old].map(as_flags);
+                    confirm(&format!("limits of queue {queue} set to {new}; they were {old}"));
                 }
             }
             Ok(())
         })
     }
+}
+
+/// The value of a flag of `limit`. `None` removes that limit.
+#[derive(Clone, Copy, Debug)]
+struct Limit(Option<u32>);
+
+fn limit(text: &str) -> Result<Limit, String> {
+    let number = (text != "none").then(|| text.parse()).transpose();
+    number.map(Limit).map_err(|_| "expected a number of tasks, or `none`".into())
+}
+
+fn as_flags(Limits { running, per_second }: Limits) -> String {
+    let [running, per_second] =
+        [running, per_second].map(|own| own.map_or("none".into(), |count| count.to_string()));
+    format!("--running {running} --per-second {per_second}")
 }
 
 async fn describe(queue: &Queue<Remote>, id: &str, json: bool) -> Outcome {

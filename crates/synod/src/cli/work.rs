@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use clap::Args;
-use synod::tasks::{Queue, Task, WorkerOptions};
+use synod::tasks::{Queue, Task, TaskFailure, WorkerOptions};
 use synod_tasks::MAX_RESULT_BYTES;
 use tokio::sync::watch;
 
@@ -49,21 +49,26 @@ pub struct Work {
     /// Report the command's standard output, up to 64 KiB, as the task's result
     #[arg(long)]
     result: bool,
+    /// With these exit codes, the task is dead at once instead of being retried
+    #[arg(long, value_name = "CODE,..", value_delimiter = ',')]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..))]
+    no_retry_on: Vec<u8>,
     #[command(flatten)]
     cluster: Cluster,
 }
 
 impl Work {
     pub fn run(self) -> Outcome {
-        let Work { queue: name, command, slots, ttl, result, cluster } = self;
+        let Work { queue: name, command, slots, ttl, result, no_retry_on, cluster } = self;
         block_on(async move {
             let mut stop = StopSignals::listen()?;
             let queue = Queue::new(&cluster.connect()?, &name)?;
             // Later on a store that is away for a while is waited for; a wrong address is told at once.
             queue.partition_count().await?;
             let options = WorkerOptions { slots: slots.into(), lease_seconds: ttl };
-            let handle = |task| run(command.clone(), name.clone(), task, result);
-            Ok(Box::pin(queue.work_with_results(options, handle, stop.next())).await?)
+            let handle =
+                |task| run(command.clone(), name.clone(), task, result, no_retry_on.clone());
+            Ok(Box::pin(queue.work_with_failures(options, handle, stop.next())).await?)
         })
     }
 }
@@ -73,7 +78,8 @@ async fn run(
     queue: String,
     task: Task,
     has_result: bool,
-) -> Result<String, String> {
+    no_retry_on: Vec<u8>,
+) -> Result<String, TaskFailure> {
     let mut ended = signals::children().map_err(|error| error.to_string())?;
     let (program, arguments) = words.split_first().expect("clap demands a command");
     let mut command = Command::new(program);
@@ -99,14 +105,18 @@ async fn run(
     loop {
         if let Some(status) = child.0.try_wait().map_err(|error| error.to_string())? {
             let max_wait = if status.success() { FLUSH_TIMEOUT } else { OUTPUT_TIMEOUT };
-            return match (code_of(status), errors.tail(max_wait).await.trim()) {
+            let message = match (code_of(status), errors.tail(max_wait).await.trim()) {
                 (0, _) => match result {
-                    Some(output) => Ok(output.tail(OUTPUT_TIMEOUT).await),
-                    None => Ok(String::new()),
+                    Some(output) => return Ok(output.tail(OUTPUT_TIMEOUT).await),
+                    None => return Ok(String::new()),
                 },
-                (code, "") => Err(format!("exit code {code}")),
-                (code, tail) => Err(format!("exit code {code}: {tail}")),
+                (code, "") => format!("exit code {code}"),
+                (code, tail) => format!("exit code {code}: {tail}"),
             };
+            return Err(match no_retry_on.contains(&code_of(status)) {
+                true => TaskFailure::permanent(message),
+                false => message.into(),
+            });
         }
         ended.recv().await;
     }

@@ -48,6 +48,7 @@ mod sql_writes;
 mod storage;
 mod table_api;
 mod tables;
+mod task_commands;
 mod task_queues;
 mod threads;
 mod topic_jobs;

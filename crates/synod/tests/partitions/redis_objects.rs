@@ -102,8 +102,10 @@ async fn both_count_on_one_counter_and_borrow_from_the_same_machine_numbers() {
 async fn each_does_the_tasks_of_the_other() {
     let (_nodes, mut redis, kv) = start();
     let queue = Queue::new(&kv, "mails").unwrap();
-    for (command, reason) in [("DONE", ""), ("FAIL", " bounced")] {
-        let id = queue.submit(NewTask { attempts: 1, ..NewTask::new("ann") }).await.unwrap();
+    for (command, reason, attempts) in
+        [("DONE", "", 1), ("FAIL", " bounced", 1), ("FAIL", " bounced NORETRY", 5)]
+    {
+        let id = queue.submit(NewTask { attempts, ..NewTask::new("ann") }).await.unwrap();
         let Reply::Array(task) = redis.ask("SYNOD.TAKE mails 600") else { panic!("none is due") };
         assert_eq!([0, 1, 3].map(|at| text(&task[at])), [&id, "ann", "1"]);
         assert_eq!(redis.ask(&format!("SYNOD.{command} mails {id} 1{reason}")), Int(0));
@@ -117,8 +119,8 @@ async fn each_does_the_tasks_of_the_other() {
     assert_eq!((task.id, task.payload.as_str()), (id, "bob"));
     assert_eq!(redis.ask("SYNOD.TAKE mails 600"), Reply::NilArray);
     let Reply::Array(counts) = redis.ask("SYNOD.QUEUE mails") else { panic!("no counts") };
-    for state in ["dead", "later", "running"] {
-        assert!(counts.chunks(2).any(|pair| pair == [state.into(), Int(1)]), "{counts:?}");
+    for (state, count) in [("dead", 2), ("later", 1), ("running", 1)] {
+        assert!(counts.chunks(2).any(|pair| pair == [state.into(), Int(count)]), "{counts:?}");
     }
 }
 

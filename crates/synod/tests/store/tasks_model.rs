@@ -12,7 +12,7 @@ use fastrand::Rng;
 use synod::client::{Embedded, Kv};
 use synod::tasks::TaskStatus::{Dead, Later, Ready, Running, Waiting};
 use synod::tasks::{
-    Limits, NewTask, Queue, ScheduleOptions, Task, TaskError, TaskOptions, TaskStatus,
+    Limits, NewTask, Queue, ScheduleOptions, Task, TaskError, TaskFailure, TaskOptions, TaskStatus,
 };
 use synod_base::{GroupId, LeaseId};
 use synod_features::{by_tier, seeds};
@@ -83,6 +83,9 @@ struct Model {
     results: BTreeMap<String, String>,
     max_running: Option<u32>,
     next_scheduled_ms: Option<u64>,
+    skips_overlapping: bool,
+    /// The schedule's last task since it skips overlapping runs.
+    previous_run: Option<String>,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -97,6 +100,7 @@ struct Expected {
     started_ms: u64,
     claim: Option<Claim>,
     is_suspect: bool,
+    has_failed_permanently: bool,
 }
 
 type Claim = (LeaseId, Attempt);
@@ -106,7 +110,7 @@ impl Model {
         let task = self.tasks.get(id)?;
         Some(match task.claim {
             Some(_) => Running,
-            None if task.begun == task.attempts => Dead,
+            None if task.begun == task.attempts || task.has_failed_permanently => Dead,
             None if task.after.iter().any(|name| !self.results.contains_key(name)) => Waiting,
             None if task.due_ms > self.now_ms => Later,
             None => Ready,
@@ -146,13 +150,14 @@ impl Model {
     }
 
     /// Returns whether the claim was valid.
-    fn end(&mut self, claim: &Claim, outcome: Result<String, String>) -> bool {
+    fn end(&mut self, claim: &Claim, outcome: Result<String, TaskFailure>) -> bool {
         let id = &claim.1.id;
         let Some(task) = self.tasks.get_mut(id).filter(|own| own.claim.as_ref() == Some(claim))
         else {
             return false;
         };
         (task.claim, task.is_suspect) = (None, false);
+        task.has_failed_permanently = outcome == Err(TaskFailure::permanent("no"));
         if let Ok(result) = outcome
             && self.tasks.remove(id).unwrap().is_named
         {
@@ -233,7 +238,7 @@ impl Run {
             18..21 => {
                 assert_eq!(queue.retry(&id).await, Ok(status == Some(Dead)), "{id}");
                 if let Some(task) = self.model.tasks.get_mut(&id).filter(|_| status == Some(Dead)) {
-                    (task.begun, task.is_suspect) = (0, false);
+                    (task.begun, task.is_suspect, task.has_failed_permanently) = (0, false, false);
                 }
             }
             21 => {
@@ -259,8 +264,12 @@ impl Run {
         self.ids[self.rng.usize(..NAME_COUNT)].clone()
     }
 
-    fn some_outcome(&mut self) -> Result<String, String> {
-        if self.rng.bool() { Ok("r".repeat(self.rng.usize(..3))) } else { Err("no".into()) }
+    fn some_outcome(&mut self) -> Result<String, TaskFailure> {
+        match self.rng.u8(..8) {
+            0 => Err(TaskFailure::permanent("no")),
+            1..4 => Err("no".into()),
+            _ => Ok("r".repeat(self.rng.usize(..3))),
+        }
     }
 
     fn some_task(&mut self) -> (NewTask, Expected) {
@@ -338,11 +347,17 @@ impl Run {
 
     async fn declare(&mut self) {
         let (queue, before) = (self.queue(), self.model.next_scheduled_ms.take());
-        if self.rng.u8(..4) == 0 {
+        let is_removed = self.rng.u8(..4) == 0;
+        let skips_overlapping = !is_removed && self.rng.bool();
+        self.model.skips_overlapping = skips_overlapping;
+        self.model.previous_run.take_if(|_| !skips_overlapping);
+        if is_removed {
             assert_eq!(queue.remove_cron("c").await, Ok(before.is_some()));
         } else {
             let task = NewTask { backoff: Duration::ZERO, ..NewTask::new("") };
-            let options = ScheduleOptions::default().time_zone("Asia/Tokyo");
+            let options = ScheduleOptions::default()
+                .time_zone("Asia/Tokyo")
+                .skip_overlapping(skips_overlapping);
             let schedule = queue.set_schedule("c", "*/5 * * * * *", task, options).await.unwrap();
             self.model.next_scheduled_ms = before.or(Some(schedule.entry.next_ms));
         }
@@ -354,7 +369,12 @@ impl Run {
 
     async fn on_maintenance(&mut self) {
         if let Some(due_ms) = self.model.next_scheduled_ms.filter(|own| *own <= self.model.now_ms) {
-            self.add(format!("c@{due_ms}"), Expected { attempts: 5, ..Expected::default() });
+            let previous = self.model.previous_run.as_ref().and_then(|id| self.model.status(id));
+            if previous.is_none_or(|status| status == Dead) {
+                let id = format!("c@{due_ms}");
+                self.model.previous_run = self.model.skips_overlapping.then(|| id.clone());
+                self.add(id, Expected { attempts: 5, ..Expected::default() });
+            }
             let next_ms = self.queue().cron().await.unwrap()[0].next_ms;
             assert!((1..=5_000).contains(&(next_ms - self.model.now_ms)));
             self.model.next_scheduled_ms = Some(next_ms);
@@ -377,12 +397,7 @@ impl Run {
                 return;
             }
         }
-        // A busy worker claims nothing behind a task that needs an idle one.
-        let model = &self.model;
-        let needs_idle = model.ids(Ready).iter().any(|id| model.tasks[id].runs_alone());
-        if !needs_idle || model.held_by(lease).is_empty() {
-            assert_eq!(model.claimable(lease), Vec::<String>::new());
-        }
+        assert_eq!(self.model.claimable(lease), Vec::<String>::new());
     }
 
     async fn finish(&mut self) {
@@ -406,7 +421,7 @@ impl Run {
             let outcome = self.some_outcome();
             let is_held = self.model.end(&claim, outcome.clone());
             assert_eq!(queue.heartbeat(&claim.1.id, claim.0).await.unwrap().is_some(), is_held);
-            assert_eq!(queue.end_with_result(&claim.1.id, claim.0, outcome).await, Ok(is_held));
+            assert_eq!(queue.end_with_failure(&claim.1.id, claim.0, outcome).await, Ok(is_held));
         }
     }
 

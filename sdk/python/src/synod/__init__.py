@@ -12,6 +12,7 @@ from ._errors import (
     LeaseLost,
     NotFound,
     OutcomeUnknown,
+    PermanentFailure,
     Unavailable,
 )
 from ._trace import current_traceparent, trace
@@ -39,6 +40,7 @@ __all__ = [
     "Lock",
     "NotFound",
     "OutcomeUnknown",
+    "PermanentFailure",
     "Queue",
     "Record",
     "RecordPage",

@@ -31,11 +31,15 @@ class Table:
     create = blocking(aio.Table.create)
     drop = blocking(aio.Table.drop)
     get = blocking(aio.Table.get)
+    deadline_ms = blocking(aio.Table.deadline_ms)
     put = blocking(aio.Table.put)
     delete = blocking(aio.Table.delete)
 
     def update(self, key: Key, change: Callable[[Any], Any]) -> Any:
-        """Stores and returns `change(value)`. It runs again after a conflict; an absent row is `None`."""
+        """Stores and returns `change(value)`. It runs again after a conflict; an absent row is `None`.
+
+        The row keeps its deadline.
+        """
         attempt = 1
         while True:
             old = self.get(key, raw=True)

@@ -21,6 +21,10 @@ def encode(value: object) -> str | Fields:
         return {"base64": base64.b64encode(value).decode()}
 
 
+def encode_key(key: Key | bytes) -> str | Fields:
+    return encode(key) if isinstance(key, bytes | bytearray) else str(key)
+
+
 def to_bytes(value: str | Fields) -> bytes:
     return value.encode() if isinstance(value, str) else base64.b64decode(value["base64"])
 
@@ -35,6 +39,8 @@ def decode(stored: bytes, raw: bool = False) -> Any:
 def path(*names: Key) -> str:
     if "" in names:
         raise ValueError("a name or key cannot be empty")
+    if any(isinstance(name, bytes | bytearray) for name in names):
+        raise TypeError("a name or the key of a row must be text; decode the bytes first")
     return "".join(f"/{quote(str(name), safe='')}" for name in names)
 
 

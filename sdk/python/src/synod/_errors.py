@@ -54,6 +54,10 @@ class OutcomeUnknown(Error):
     """The request may have taken effect, or may still do so."""
 
 
+class PermanentFailure(Exception):
+    """A handler raises it if another attempt would fail too. Its task is then dead at once."""
+
+
 _BY_CODE: dict[str, type[Error]] = {"lease_lost": LeaseLost, "closed": ChannelClosed}
 _BY_STATUS: dict[int, type[Error]] = {
     400: Invalid,

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, Unpack
 
-from ._encoding import Fields, Key, decode, encode, given
+from ._encoding import Fields, Key, decode, encode, encode_key, given
 
 if TYPE_CHECKING:
     from .aio._worker import Task
@@ -60,18 +60,27 @@ class _Effects:
     def __init__(self) -> None:
         self._steps: defaultdict[str, list[Fields]] = defaultdict(list)
 
-    def put(self, table: str, key: Key, value: object, *, ttl: float | None = None) -> Self:
-        """The row expires after `ttl` seconds. A put without one removes the deadline."""
-        return self._step("write", table=table, put=key, value=encode(value), **given(ttl_seconds=ttl))
+    def put(
+        self, table: str, key: Key, value: object, *, ttl: float | None = None, keep_ttl: bool = False
+    ) -> Self:
+        """The row expires after `ttl` seconds. Without one, it loses its deadline unless `keep_ttl`."""
+        optional = given(ttl_seconds=ttl, keep_ttl=keep_ttl or None)
+        return self._step("write", table=table, put=key, value=encode(value), **optional)
 
     def delete(self, table: str, key: Key) -> Self:
         return self._step("write", table=table, delete=key)
 
     def publish(
-        self, topic: str, value: object, *, key: Key | None = None, headers: Mapping[str, str] | None = None
+        self,
+        topic: str,
+        value: object,
+        *,
+        key: Key | bytes | None = None,
+        headers: Mapping[str, str | bytes] | None = None,
     ) -> Self:
-        """Publishes a record. The value `None` is a tombstone."""
-        optional = given(key=None if key is None else str(key), headers=dict(headers or {}))
+        """Publishes a record. The value `None` is a tombstone. A key is stored as text, unless it is bytes."""
+        encoded = {name: encode(own) if isinstance(own, bytes) else own for name, own in (headers or {}).items()}
+        optional = given(key=None if key is None else encode_key(key), headers=encoded)
         return self._step("publish", topic=topic, value=None if value is None else encode(value), **optional)
 
     def enqueue(

@@ -2,9 +2,12 @@
 //!
 //! A deadline follows its row among the writes of a transaction or the rows of a handover, under a key that
 //! no row can have. Its value is the cluster time in milliseconds since 1970.
+//!
+//! Since format 6, a transaction can read that key after its row. An empty value for it, in a `Part` and
+//! right after the row's write, keeps the deadline that the row had.
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, Wire};
+use synod_base::{DecodeError, Decoder, Encoder, Wire, wire};
 
 use super::{Command, Key, Query, Txn};
 
@@ -14,6 +17,26 @@ pub struct Timed<T> {
     /// 0 if there is none.
     pub time_ms: u64,
     pub request: T,
+}
+
+/// A row's value with its deadline. Each value in the page of a `ScanWithDeadlines` is one, encoded.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ExpiringValue {
+    /// In milliseconds since 1970. `None` if the row does not expire.
+    pub deadline_ms: Option<u64>,
+    pub value: Bytes,
+}
+
+wire!(struct ExpiringValue { deadline_ms, value });
+
+impl ExpiringValue {
+    /// The struct cannot be built outside this crate otherwise.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn new(value: Bytes, deadline_ms: Option<u64>) -> Self {
+        ExpiringValue { deadline_ms, value }
+    }
 }
 
 impl<T: Wire> Timed<T> {
@@ -79,7 +102,13 @@ impl Query {
     /// Whether a client sees the rows of its answer.
     #[must_use]
     pub fn needs_time(&self) -> bool {
-        matches!(self, Query::Txn(_) | Query::Scan { .. } | Query::ScanReverse { .. })
+        matches!(
+            self,
+            Query::Txn(_)
+                | Query::Scan { .. }
+                | Query::ScanReverse { .. }
+                | Query::ScanWithDeadlines { .. }
+        )
     }
 }
 

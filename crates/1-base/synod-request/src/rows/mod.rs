@@ -8,7 +8,7 @@ mod txn;
 mod view;
 
 pub use commit::*;
-pub use expiry::Timed;
+pub use expiry::{ExpiringValue, Timed};
 pub use key::{Key, Span};
 pub use outbox::*;
 pub use txn::*;
@@ -161,6 +161,8 @@ pub enum Query {
     /// The last rows of a span that ends in this partition, in descending order. The page's `next` is the
     /// exclusive end of the rest. Since format 5.
     ScanReverse { span: Span, limit: u32 },
+    /// Like `Scan`, and each value is an [`ExpiringValue`]. Since format 6.
+    ScanWithDeadlines { span: Span, limit: u32 },
     /// The next chunk of a handover.
     NextChunk {
         /// The handover's number.
@@ -272,7 +274,7 @@ wire!(enum Cursor { 0 => Rows(key), 1 => Journal(count), 30 => Receipts(key) });
 wire!(struct RowChunk { from, next, is_caught_up, rows });
 wire!(struct TxnId { primary, number });
 wire!(enum Query {
-    60 => ScanReverse { span, limit }, 61 => Expired,
+    60 => ScanReverse { span, limit }, 61 => Expired, 62 => ScanWithDeadlines { span, limit },
     0 => Txn(txn), 1 => Scan { span, limit }, 2 => NextChunk { number, from }, 3 => LoadSplitKey,
     30 => Receipt { request, time_ms }, 31 => OpenInBlock(id), 40 => Backlogs,
 });

@@ -85,8 +85,8 @@ impl Txn {
     /// Every key that it names, some perhaps more than once.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         let conditions = self.conditions.iter().map(|(key, _)| key);
-        let writes = self.writes.iter().map(|(key, _)| key).filter(|key| !key.is_deadline());
-        conditions.chain(&self.reads).chain(writes)
+        let others = self.reads.iter().chain(self.writes.iter().map(|(key, _)| key));
+        conditions.chain(others.filter(|key| !key.is_deadline()))
     }
 
     /// The values in its conditions and writes.

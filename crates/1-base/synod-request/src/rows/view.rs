@@ -11,6 +11,8 @@ pub enum ViewQuery {
     Status,
     /// The answer is a `Page` that includes the prepared writes of the `committed` transactions.
     Scan { span: Span, committed: Vec<TxnId>, target_bytes: u32 },
+    /// Like `Scan`, and each value is an `ExpiringValue`. Since 0.5.0.
+    ScanWithDeadlines { span: Span, committed: Vec<TxnId>, target_bytes: u32 },
 }
 
 /// What decides which of a view's stored rows and prepared writes belong to the table.
@@ -28,5 +30,8 @@ pub struct ViewStatus {
 /// The highest byte in the ID of a snapshot's views. Nodes limit those apart from the views of backups.
 pub const SNAPSHOT_VIEW_TAG: u8 = 0xe5;
 
-wire!(enum ViewQuery { 0 => Status, 1 => Scan { span, committed, target_bytes } });
+wire!(enum ViewQuery {
+    0 => Status, 1 => Scan { span, committed, target_bytes },
+    2 => ScanWithDeadlines { span, committed, target_bytes },
+});
 wire!(struct ViewStatus { served, sealed, prepared, committed });

@@ -142,5 +142,5 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     // The objects of Synod's SDK
     (SESSION | BLOCKS, NONE, "synod.lock:-3"),
     (SESSION, NONE, "synod.renew:3 synod.unlock:3 synod.id:-1 synod.counter:2 synod.add:-3 synod.replace:4"),
-    (SESSION, NONE, "synod.submit:-3 synod.take:3 synod.done:4 synod.fail:5 synod.queue:2"),
+    (SESSION, NONE, "synod.submit:-3 synod.take:3 synod.done:4 synod.fail:-5 synod.queue:2"),
 ];

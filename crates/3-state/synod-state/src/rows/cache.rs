@@ -27,7 +27,7 @@ impl Rows {
         if txn.keys().count() > MAX_KEYS || self.deadlines.may_have_passed() {
             return None;
         }
-        if !txn.keys().all(|key| self.cache.rows.contains_key(key)) {
+        if !txn.keys().chain(&txn.reads).all(|key| self.cache.rows.contains_key(key)) {
             self.cache.wanted.clear();
             self.cache.wanted.extend(txn.reads.iter().map(|key| Key::from_stored(key.stored())));
             return None;
@@ -55,7 +55,7 @@ impl RowCache {
 
     pub fn on_answered(&mut self, query: &Query, answer: &Answer) {
         let (Query::Txn(txn), Answer::Txn(result)) = (query, answer) else { return };
-        if txn.reads != self.wanted {
+        if txn.reads != self.wanted || txn.reads.iter().any(Key::is_deadline) {
             return;
         }
         for (key, value) in self.wanted.drain(..).zip(&result.values) {

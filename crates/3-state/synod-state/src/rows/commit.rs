@@ -14,6 +14,7 @@ use synod_request::rows::{
 };
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
+use super::expiry::keeps_deadline;
 use super::prepared::Record;
 use super::{Rows, decode};
 
@@ -201,7 +202,8 @@ impl Rows {
             result.sums.extend(sum.map(|sum| (addition.position, sum)));
             *value = Some(sum.unwrap_or(old).to_string().into());
         }
-        if !part.additions.is_empty() {
+        if !part.additions.is_empty() || part.txn.writes.iter().any(keeps_deadline) {
+            txn.to_mut().writes.retain(|write| !keeps_deadline(write));
             txn.to_mut().writes.extend(self.kept_deadlines(part)?);
         }
         Ok(Ok(Evaluated { result, txn }))

@@ -9,7 +9,9 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_request::rows::{Answer, Key, MAX_PAGE_ROWS, MAX_TXN_BYTES, Part, Query, Txn};
+use synod_request::rows::{
+    Answer, ExpiringValue, Key, MAX_PAGE_ROWS, MAX_TXN_BYTES, Part, Query, Txn,
+};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use super::{Rows, decode};
@@ -28,6 +30,10 @@ impl Deadlines {
     pub fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
         let earliest_ms = scan_index(engine, 0, &mut |_, _| ControlFlow::Break(()))?;
         Ok(Deadlines { earliest_ms, ..Deadlines::default() })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.earliest_ms.is_none()
     }
 
     pub fn may_have_passed(&self) -> bool {
@@ -82,7 +88,8 @@ impl Rows {
         Ok(())
     }
 
-    /// Every write clears its row's deadline. These further writes restore it after the part's additions.
+    /// Every write clears its row's deadline. These further writes restore it after the part's additions,
+    /// and after the puts that keep it.
     pub(super) fn kept_deadlines(
         &self,
         part: &Part,
@@ -92,18 +99,32 @@ impl Rows {
         {
             return Ok(Vec::new());
         }
-        let additions = BTreeSet::from_iter(part.additions.iter().map(|own| own.write as usize));
-        for (row, _) in additions.iter().filter_map(|index| writes.get(*index)) {
+        let mut keeping = BTreeSet::from_iter(part.additions.iter().map(|own| own.write as usize));
+        keeping
+            .extend((1..writes.len()).filter(|at| keeps_deadline(&writes[*at])).map(|at| at - 1));
+        for (row, _) in keeping.iter().filter_map(|index| writes.get(*index)) {
             kept.insert(row.clone(), self.deadline(row)?.map(|at_ms| at_ms.to_bytes()));
         }
-        for (index, (key, value)) in writes.iter().enumerate() {
+        for (index, (key, value)) in
+            writes.iter().enumerate().filter(|(_, own)| !keeps_deadline(own))
+        {
             let row = key.row_of_deadline().unwrap_or_else(|| key.clone());
-            if let Some(deadline) = kept.get_mut(&row).filter(|_| !additions.contains(&index)) {
+            if let Some(deadline) = kept.get_mut(&row).filter(|_| !keeping.contains(&index)) {
                 *deadline = value.clone().filter(|_| key.is_deadline());
             }
         }
         kept.retain(|_, deadline| deadline.is_some());
         Ok(kept.into_iter().map(|(row, deadline)| (row.deadline_key(), deadline)).collect())
+    }
+
+    /// Adds its deadline to each value of a page.
+    pub(super) fn with_deadlines(&self, mut answer: Answer) -> Result<Answer, EngineError> {
+        if let Answer::Page(page) = &mut answer {
+            for (row, value) in &mut page.rows {
+                *value = ExpiringValue::new(value.clone(), self.deadline(row)?).to_bytes();
+            }
+        }
+        Ok(answer)
     }
 
     /// Returns false if some are left, because the feeds get a copy of each deleted value.
@@ -172,6 +193,11 @@ impl Rows {
     fn may_expire(&self, row: &Key) -> bool {
         self.serves(row) && self.prepared.holder_of(row).is_none()
     }
+}
+
+/// Whether this write only asks that the one before it keep its row's deadline.
+pub(super) fn keeps_deadline((key, value): &(Key, Option<Bytes>)) -> bool {
+    key.is_deadline() && value.as_ref().is_some_and(Bytes::is_empty)
 }
 
 /// Visits the stored deadlines from this time on, and returns the first.

@@ -236,6 +236,9 @@ impl Rows {
             Query::OpenInBlock(id) => Ok(self.open_in_block(*id)),
             Query::Receipt { request, time_ms } => self.find_receipt(request, *time_ms),
             Query::Scan { span, limit } => self.scan(span, *limit as usize),
+            Query::ScanWithDeadlines { span, limit } => {
+                self.with_deadlines(self.scan(span, *limit as usize)?)
+            }
             Query::ScanReverse { span, limit } => self.scan_reverse(span, *limit as usize),
             Query::NextChunk { number, from } => {
                 Ok(self.with_outbox(*number, self.next_chunk(*number, from)?))
@@ -270,7 +273,10 @@ impl Rows {
         let conditions = txn.conditions.iter().map(|(key, expect)| (key, Some(expect)));
         let mut bytes = 0;
         for (key, expect) in conditions.chain(txn.reads.iter().map(|key| (key, None))) {
-            let value = self.get(key)?;
+            let value = match key.row_of_deadline() {
+                Some(row) => self.deadline(&row)?.map(|at_ms| at_ms.to_bytes()),
+                None => self.get(key)?,
+            };
             bytes += value.as_ref().map_or(0, Bytes::len);
             match expect {
                 _ if bytes > MAX_TXN_BYTES => return Ok(Answer::TooLarge),

@@ -6,9 +6,10 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use synod_base::Wire;
-use synod_request::rows::{Key, Page, Span, TxnId, ViewQuery, ViewStatus};
+use synod_request::rows::{ExpiringValue, Key, Page, Span, Txn, TxnId, ViewQuery, ViewStatus};
 use synod_storage::engine::{Engine, EngineError, Space};
 
+use super::expiry::Deadlines;
 use super::handover::Role;
 use super::prepared::{Prepared, Record, stored_key};
 use super::{HEADER, Header, decode};
@@ -19,6 +20,10 @@ pub fn query_view(view: &dyn Engine, query: ViewQuery) -> Result<Bytes, EngineEr
         ViewQuery::Status => status(view)?.to_bytes(),
         ViewQuery::Scan { span, committed, target_bytes } => {
             scan(view, span, committed, target_bytes as usize)?.to_bytes()
+        }
+        ViewQuery::ScanWithDeadlines { span, committed, target_bytes } => {
+            let page = scan(view, span, committed.clone(), target_bytes as usize)?;
+            with_deadlines(view, page, &committed)?.to_bytes()
         }
     })
 }
@@ -61,9 +66,7 @@ fn scan(
     span.to = page.next.clone().or(span.to);
     let mut rows = BTreeMap::from_iter(std::mem::take(&mut page.rows));
     for id in BTreeSet::from_iter(committed) {
-        let record: Option<Record> =
-            view.get(Space::Meta, &stored_key(id))?.map(decode).transpose()?;
-        let writes = record.and_then(|record| record.part).unwrap_or_default().writes;
+        let writes = prepared_part(view, id)?.writes;
         for (key, value) in
             writes.into_iter().filter(|(key, _)| span.contains(key) && !key.is_deadline())
         {
@@ -83,6 +86,36 @@ fn scan(
         page.rows.push((key, value));
     }
     Ok(page)
+}
+
+fn with_deadlines(
+    view: &dyn Engine,
+    mut page: Page,
+    committed: &[TxnId],
+) -> Result<Page, EngineError> {
+    let (has_stored, mut prepared) = (!Deadlines::load(view)?.is_empty(), BTreeMap::new());
+    for id in BTreeSet::from_iter(committed) {
+        for (key, value) in prepared_part(view, *id)?.writes {
+            match key.row_of_deadline() {
+                Some(row) => prepared.insert(row, value),
+                None => prepared.insert(key, None),
+            };
+        }
+    }
+    for (row, value) in &mut page.rows {
+        let deadline = match prepared.remove(row) {
+            Some(deadline) => deadline,
+            None if has_stored => view.get(Space::Meta, row.deadline_key().stored())?,
+            None => None,
+        };
+        *value = ExpiringValue::new(value.clone(), deadline.map(decode).transpose()?).to_bytes();
+    }
+    Ok(page)
+}
+
+fn prepared_part(view: &dyn Engine, id: TxnId) -> Result<Txn, EngineError> {
+    let record: Option<Record> = view.get(Space::Meta, &stored_key(id))?.map(decode).transpose()?;
+    Ok(record.and_then(|record| record.part).unwrap_or_default())
 }
 
 fn row_bytes(key: &[u8], value: &[u8]) -> usize {

@@ -81,10 +81,14 @@ impl Machine for QueuePartition {
                 self.extend_index()?;
                 return Ok(self.submit(tasks, *now_ms));
             }
-            Command::Claim { id, limit, now_ms } => return self.claim(*id, *limit, *now_ms, None),
-            Command::ClaimIsolated { id, limit, now_ms, suspects } => {
+            Command::Claim { id, limit, now_ms } => {
+                return self.claim(*id, *limit, *now_ms, None, false);
+            }
+            Command::ClaimIsolated { id, limit, now_ms, suspects }
+            | Command::ClaimSkipping { id, limit, now_ms, suspects } => {
                 self.extend_index()?;
-                return self.claim(*id, *limit, *now_ms, Some(*suspects));
+                let skips = matches!(command, Command::ClaimSkipping { .. });
+                return self.claim(*id, *limit, *now_ms, Some(*suspects), skips);
             }
             Command::Unclaim(id) => self.unclaim(*id)?,
             Command::End(endings) => {
@@ -211,6 +215,7 @@ impl QueuePartition {
         limit: u32,
         now_ms: u64,
         mut suspects: Option<Suspects>,
+        skips_last_attempts: bool,
     ) -> Result<Answer> {
         if self.header.undone.get(&claim.worker).is_some_and(|last| claim.number <= *last) {
             return Ok(Answer::Nothing);
@@ -232,6 +237,9 @@ impl QueuePartition {
                         Some(own) if runs_alone(&task.error, task.begun, task.attempts, age_ms) => {
                             if own == Suspects::TakeOne && chosen.is_empty() {
                                 chosen.push((key.clone(), value.len(), task));
+                            } else if skips_last_attempts {
+                                has_skipped = true;
+                                continue;
                             }
                             break 'lists;
                         }

@@ -181,7 +181,7 @@ fn a_claim_takes_one_suspect_at_most_and_the_tasks_behind_the_others() {
     for (command, expected) in [
         (claim(Suspects::TakeOne), "a3d3"),
         (claim(Suspects::Skip), "e3"),
-        (claim(Suspects::Skip).for_format(false), "b3c3"),
+        (claim(Suspects::Skip).for_format(synod_base::FormatVersion::V4), "b3c3"),
     ] {
         assert!(matches!(queue.run(&command), Answer::Tasks(own) if names(&own) == expected));
     }
@@ -224,5 +224,21 @@ fn the_last_attempt_of_a_suspect_waits_ten_minutes_for_an_idle_worker() {
         let answer = queue.run(&Command::ClaimIsolated { id, limit: 9, now_ms, suspects });
         let Answer::Tasks(tasks) = answer else { panic!("{answer:?}") };
         assert_eq!(names(&tasks), expected);
+    }
+}
+
+#[test]
+fn since_format_6_the_last_attempt_of_a_suspect_holds_back_no_other_task() {
+    let mut queue = Replicas::new();
+    let error = WORKER_LOST.into();
+    let suspect = QueuedTask { id: "a".into(), error, begun: 1, attempts: 2, ..Default::default() };
+    queue.run(&Command::Submit { tasks: vec![suspect], now_ms: 0 });
+    queue.submit("b", 0, 0);
+    queue.submit("c", 0, 0);
+    for (suspects, expected) in [(Suspects::TakeOneBesideOthers, "b1"), (Suspects::TakeOne, "a2")] {
+        let id = ClaimId { worker: WORKER, number: 1 };
+        let claim = Command::ClaimIsolated { id, limit: 1, now_ms: 0, suspects };
+        let answer = queue.run(&claim.for_format(synod_base::FormatVersion::V6));
+        assert!(matches!(answer, Answer::Tasks(own) if names(&own) == expected));
     }
 }

@@ -46,12 +46,12 @@ use crate::catalog::check_name;
 use crate::client::Tables;
 use crate::deletion::DEFAULT_KEEP_DELETED;
 use crate::error::TableError;
-use crate::scan::Order;
 use crate::table::{Table, is_internal};
 pub use capture::{Capture, CapturedPartition, CatalogGroups, Section};
 pub use configs::{ConfigEdit, StoredConfigs};
 pub use repair::QuarantinedReplica;
 use retry::RetryContext;
+use scan::ScanKind;
 pub use topic_clients::TopicClients;
 pub use topics::{NewTopic, TopicCatalog, TopicChanges, TopicConfig};
 
@@ -124,7 +124,11 @@ impl Router {
 
     async fn manage(&self, ask: Ask) -> Result<Reply, TableError> {
         let begun = match ask {
-            Ask::Txn { .. } | Ask::Commit(_) | Ask::Scan { .. } | Ask::ScanReverse { .. } => {
+            Ask::Txn { .. }
+            | Ask::Commit(_)
+            | Ask::Scan { .. }
+            | Ask::ScanReverse { .. }
+            | Ask::ScanWithDeadlines { .. } => {
                 return Err(TableError::unexpected());
             }
             Ask::Snapshot { table, call } => {
@@ -200,6 +204,7 @@ impl Tables for Router {
         if let Ask::Txn { table, .. }
         | Ask::Scan { table, .. }
         | Ask::ScanReverse { table, .. }
+        | Ask::ScanWithDeadlines { table, .. }
         | Ask::Snapshot { table, .. }
         | Ask::Create { table, .. }
         | Ask::CreateWith { table, .. }
@@ -215,12 +220,17 @@ impl Tables for Router {
             }
             Ask::Commit(txn) => Box::pin(self.run_transaction(&txn)).await.map(Reply::Commit),
             Ask::Scan { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit, Order::Ascending))
+                Box::pin(self.retry_context(&table).scan(span, limit, ScanKind::Forward))
                     .await
                     .map(Reply::Page)
             }
             Ask::ScanReverse { table, span, limit } => {
-                Box::pin(self.retry_context(&table).scan(span, limit, Order::Descending))
+                Box::pin(self.retry_context(&table).scan(span, limit, ScanKind::Reverse))
+                    .await
+                    .map(Reply::Page)
+            }
+            Ask::ScanWithDeadlines { table, span, limit } => {
+                Box::pin(self.retry_context(&table).scan(span, limit, ScanKind::WithDeadlines))
                     .await
                     .map(Reply::Page)
             }

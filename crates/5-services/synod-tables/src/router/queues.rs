@@ -22,8 +22,17 @@ impl Router {
             QueueCall::RequireFormat5 => {
                 self.require_format(FormatVersion::V5, "task options").await.map(|()| Answer::Done)
             }
+            QueueCall::RequireFormat(number) => {
+                let format = FormatVersion(number);
+                self.require_format(format, "task options").await.map(|()| Answer::Done)
+            }
             QueueCall::Write { partition, command } => {
-                let command = command.for_format(has_format_5);
+                let format = match (self.has_format(FormatVersion::V6).await, has_format_5) {
+                    (true, _) => FormatVersion::V6,
+                    (false, true) => FormatVersion::V5,
+                    (false, false) => FormatVersion::V4,
+                };
+                let command = command.for_format(format);
                 let adds_tasks =
                     matches!(command, Command::Submit { .. } | Command::SubmitIndexed { .. });
                 let call = LeaderCall::Write(command.to_bytes());

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_base::GroupId;
+use bytes::Bytes;
+use synod_base::{FormatVersion, GroupId, Wire};
 use synod_request::rows::{
-    Answer, Command, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Query, Txn, TxnId, TxnResult,
+    Answer, Command, Key, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Query, Txn, TxnId,
+    TxnResult,
 };
 use tokio::time::Instant;
 
@@ -24,6 +26,10 @@ pub(super) struct Part {
 impl RetryContext<'_> {
     pub(super) async fn transact(self, txn: Txn) -> Result<TxnResult, TableError> {
         check(&txn)?;
+        if txn.reads.iter().chain(txn.writes.iter().map(|(key, _)| key)).any(Key::is_deadline) {
+            check_deadlines(&txn)?;
+            Box::pin(self.router.require_format(FormatVersion::V6, DEADLINES)).await?;
+        }
         let puts = txn.writes.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
         let added_bytes: usize = puts.map(|(key, value)| key.stored().len() + value.len()).sum();
         if added_bytes > 0 {
@@ -118,11 +124,28 @@ fn check(txn: &Txn) -> Result<(), TableError> {
     })
 }
 
+/// A partition locks only rows, and takes a deadline that it cannot decode for corruption.
+fn check_deadlines(txn: &Txn) -> Result<(), TableError> {
+    let is_valid_read = |(index, key): (usize, &Key)| {
+        key.row_of_deadline().is_none_or(|row| txn.reads[..index].last() == Some(&row))
+    };
+    let is_valid_write = |(index, (key, value)): (usize, &(Key, Option<Bytes>))| {
+        key.row_of_deadline().is_none_or(|row| {
+            matches!(txn.writes[..index].last(), Some((before, Some(_))) if *before == row)
+                && value.clone().is_some_and(|value| u64::from_bytes(value).is_ok())
+        })
+    };
+    let is_valid = txn.reads.iter().enumerate().all(is_valid_read)
+        && txn.writes.iter().enumerate().all(is_valid_write);
+    ensure(is_valid, || "a deadline must follow its row".into())
+}
+
 fn split_by_partition(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part>, TableError> {
-    let group_of = |key| table.locate(key).map(|index| table.partitions[index].group);
+    let row_group = |key: &Key| table.locate(key).map(|index| table.partitions[index].group);
+    let group_of = |key: &Key| row_group(key.row_of_deadline().as_ref().unwrap_or(key));
     let mut parts: BTreeMap<GroupId, Part> = BTreeMap::new();
     for condition in &txn.conditions {
-        parts.entry(group_of(&condition.0)?).or_default().txn.conditions.push(condition.clone());
+        parts.entry(row_group(&condition.0)?).or_default().txn.conditions.push(condition.clone());
     }
     for (number, key) in txn.reads.iter().enumerate() {
         let part = parts.entry(group_of(key)?).or_default();
@@ -141,6 +164,7 @@ fn split_by_partition(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part
     Ok(parts)
 }
 
+pub(super) const DEADLINES: &str = "reads, exports and imports of deadlines";
 /// Parts are prepared sequentially, and all must finish within `LOCK_TIMEOUT`.
 pub(super) const MAX_PARTS: usize = 64;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);

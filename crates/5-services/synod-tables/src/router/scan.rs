@@ -7,23 +7,44 @@ use synod_base::{FormatVersion, GroupId};
 use synod_request::rows::{Answer, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, Page, Query, Span};
 
 use super::RetryContext;
+use super::rows::DEADLINES;
 use crate::error::{TableError, ensure};
 use crate::scan::{Order, end_of_prefix};
 use crate::table::{Scheme, Table};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ScanKind {
+    Forward,
+    Reverse,
+    WithDeadlines,
+}
+
+impl ScanKind {
+    fn order(self) -> Order {
+        if self == ScanKind::Reverse { Order::Descending } else { Order::Ascending }
+    }
+}
 
 impl RetryContext<'_> {
     pub(super) async fn scan(
         self,
         mut span: Span,
         limit: u32,
-        order: Order,
+        kind: ScanKind,
     ) -> Result<Page, TableError> {
+        let order = kind.order();
         let max_rows = limit as usize;
         let is_valid = (1..=MAX_PAGE_ROWS).contains(&max_rows);
         ensure(is_valid, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
         check_span(&span)?;
-        if order == Order::Descending {
-            self.router.require_format(FormatVersion::V5, "reverse scans").await?;
+        match kind {
+            ScanKind::Forward => {}
+            ScanKind::Reverse => {
+                self.router.require_format(FormatVersion::V5, "reverse scans").await?
+            }
+            ScanKind::WithDeadlines => {
+                self.router.require_format(FormatVersion::V6, DEADLINES).await?
+            }
         }
         let mut page = Page::default();
         loop {
@@ -32,7 +53,7 @@ impl RetryContext<'_> {
                 return Ok(Page { next: None, ..page });
             }
             let groups = first_groups(&table, &span, order)?;
-            match self.scan_all(&groups, span.clone(), max_rows - page.rows.len(), order).await? {
+            match self.scan_all(&groups, span.clone(), max_rows - page.rows.len(), kind).await? {
                 Answer::Page(more) => {
                     page.rows.extend(more.rows);
                     page.next = more.next;
@@ -54,14 +75,16 @@ impl RetryContext<'_> {
         groups: &[GroupId],
         mut span: Span,
         max_rows: usize,
-        order: Order,
+        kind: ScanKind,
     ) -> Result<Answer, TableError> {
+        let order = kind.order();
         let limit = max_rows.min(2 * max_rows / groups.len() + 8) as u32;
         let mut page = Page::default();
         for some in groups.chunks(MAX_CONCURRENT_SCANS) {
-            let query = &match order {
-                Order::Ascending => Query::Scan { span: span.clone(), limit },
-                Order::Descending => Query::ScanReverse { span: span.clone(), limit },
+            let query = &match kind {
+                ScanKind::Forward => Query::Scan { span: span.clone(), limit },
+                ScanKind::Reverse => Query::ScanReverse { span: span.clone(), limit },
+                ScanKind::WithDeadlines => Query::ScanWithDeadlines { span: span.clone(), limit },
             };
             let ask = |group| self.read_in_line(group, query);
             let asked: Vec<_> = some.iter().copied().map(ask).collect();

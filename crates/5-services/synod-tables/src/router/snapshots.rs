@@ -36,7 +36,10 @@ impl Router {
                 self.take_snapshot(table, seed).await.map(Reply::Snapshot)
             }
             SnapshotCall::Scan { snapshot, span } => {
-                self.scan_snapshot(table, &snapshot, span).await.map(Reply::Page)
+                self.scan_snapshot(table, &snapshot, span, false).await.map(Reply::Page)
+            }
+            SnapshotCall::ScanWithDeadlines { snapshot, span } => {
+                self.scan_snapshot(table, &snapshot, span, true).await.map(Reply::Page)
             }
             SnapshotCall::Renew(snapshot) => notify(snapshot, BackupCall::Renew).await,
             SnapshotCall::Release(snapshot) => notify(snapshot, BackupCall::Release).await,
@@ -118,6 +121,7 @@ impl Router {
         table: &str,
         snapshot: &TableSnapshot,
         mut span: Span,
+        with_deadlines: bool,
     ) -> Result<Page, TableError> {
         check_span(&span)?;
         let sources = snapshot.sources.iter().filter(|source| source.span.contains(&span.from));
@@ -133,7 +137,10 @@ impl Router {
             let scans =
                 Vec::from_iter(some.iter().map(|Source { group, node, committed, .. }| {
                     let (span, committed) = (span.clone(), committed.clone());
-                    let query = ViewQuery::Scan { span, committed, target_bytes };
+                    let query = match with_deadlines {
+                        true => ViewQuery::ScanWithDeadlines { span, committed, target_bytes },
+                        false => ViewQuery::Scan { span, committed, target_bytes },
+                    };
                     self.query_view::<Page>(id, *group, *node, query)
                 }));
             for more in try_join_all(scans).await? {

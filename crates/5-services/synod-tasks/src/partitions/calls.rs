@@ -1,12 +1,12 @@
 //! [`Partitions`]: sends calls to the partitions of one queue, with the rights of its `Kv`.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
-use synod_base::Revision;
 use synod_base::checksum::crc32c;
+use synod_base::{FormatVersion, Revision};
 use synod_client::kv::Backend;
 use synod_client::{ClientError, Happened, NodeHandle, Remote, RequestError};
 use synod_request::auth::Identity;
@@ -29,7 +29,8 @@ pub(crate) struct Partitions {
     /// For submissions, with the time when it was read.
     pub(super) recent_count: Mutex<Option<(Instant, u32)>>,
     pub(super) endings: PendingEndings,
-    has_seen_format_5: AtomicBool,
+    /// The highest that the cluster has confirmed.
+    format: AtomicU32,
 }
 
 enum Transport {
@@ -51,35 +52,34 @@ impl Partitions {
                 Transport::Node { user: user.clone(), router }
             }
         });
-        let (recent_count, endings, has_seen_format_5) = Default::default();
-        Arc::new(Partitions {
-            queue: queue.into(),
-            transport,
-            recent_count,
-            endings,
-            has_seen_format_5,
-        })
+        let (recent_count, endings, format) = Default::default();
+        Arc::new(Partitions { queue: queue.into(), transport, recent_count, endings, format })
     }
 
     pub fn queue(&self) -> &str {
         &self.queue
     }
 
-    /// For settings that a node before 0.4.0 would drop or ignore when it hands out tasks.
-    pub async fn require_format_5(&self, feature: &str) -> Result<()> {
-        if self.transport.is_none() || self.has_seen_format_5.load(Ordering::Relaxed) {
+    /// For settings that an older node would drop or ignore when it hands out tasks.
+    pub async fn require_format(&self, format: FormatVersion, feature: &str) -> Result<()> {
+        let FormatVersion(number) = format;
+        if self.transport.is_none() || self.format.load(Ordering::Relaxed) >= number {
             return Ok(());
         }
-        match self.call(QueueCall::RequireFormat5).await {
+        let call = match format {
+            FormatVersion::V5 => QueueCall::RequireFormat5,
+            _ => QueueCall::RequireFormat(number),
+        };
+        match self.call(call).await {
             Err(error) if is_refusal(&error) => Err(ClientError::Status {
                 code: "InvalidArgument".into(),
                 message: format!(
-                    "cannot use {feature} before the cluster has format 5: upgrade all members, \
-                     and run `synod upgrade finish`"
+                    "cannot use {feature} before the cluster has format {number}: upgrade all \
+                     members, and run `synod upgrade finish`"
                 ),
                 happened: Happened::No,
             }),
-            result => result.map(|_| self.has_seen_format_5.store(true, Ordering::Relaxed)),
+            result => result.map(|_| _ = self.format.fetch_max(number, Ordering::Relaxed)),
         }
     }
 
@@ -113,7 +113,7 @@ impl Partitions {
         let command = Command::ClaimIsolated { id, limit, now_ms, suspects };
         let answer = match self.write(partition, command.clone()).await {
             Err(error) if is_refusal(&error) => {
-                self.write(partition, command.for_format(false)).await?
+                self.write(partition, command.for_format(FormatVersion::V4)).await?
             }
             answer => answer?,
         };

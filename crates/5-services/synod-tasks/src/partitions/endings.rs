@@ -14,6 +14,7 @@ use crate::claim::Claim;
 use crate::completion::{WORKER_LOST, shortened};
 use crate::keys::KeyKind;
 use crate::queue::Queue;
+use crate::task::TaskFailure;
 use crate::txn::read_keys;
 
 /// By partition, which has an entry while a task is sending to it. The workers' slots limit their number.
@@ -46,7 +47,7 @@ impl Partitions {
     }
 
     async fn fail_tasks_of(&self, partition: u32, worker: LeaseId, now_ms: u64) -> Result<()> {
-        let lost = Err(WORKER_LOST.to_owned());
+        let lost = Err(WORKER_LOST.into());
         loop {
             let query = Query::HeldBy { worker, after: Bytes::new() };
             let held = claims_in(partition, self.read(partition, query).await?);
@@ -92,12 +93,12 @@ impl Claim {
     pub(crate) fn ending(
         &self,
         worker: LeaseId,
-        outcome: &std::result::Result<String, String>,
+        outcome: &std::result::Result<String, TaskFailure>,
         now_ms: u64,
     ) -> Ending {
-        let failure = outcome.as_ref().err().map(|reason| Failure {
-            error: shortened(reason),
-            retry_at_ms: self.task.next_attempt_ms(now_ms),
+        let failure = outcome.as_ref().err().map(|failure| Failure {
+            error: shortened(&failure.message),
+            retry_at_ms: self.task.retry_ms(failure, now_ms),
         });
         Ending { key: self.key.clone(), id: self.task.id.clone(), worker, failure }
     }

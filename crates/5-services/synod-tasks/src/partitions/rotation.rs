@@ -2,7 +2,8 @@
 //!
 //! A partition that is empty or does not respond is polled in the background, so it delays no other.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ pub(crate) struct Rotation {
     partitions: Arc<Partitions>,
     clock: Clock,
     last_claim: ClaimId,
-    /// Each is in `turns` or in `polls`.
-    known: BTreeSet<u32>,
+    /// Each is in `turns` or in `polls`, and has the number of claims in a row that got nothing from it.
+    known: BTreeMap<u32, u32>,
     /// `None` stands for the keys.
     turns: VecDeque<Option<u32>>,
     polls: JoinSet<Polled>,
@@ -40,7 +41,8 @@ impl Rotation {
 
     pub fn add_partitions(&mut self, count: u32) {
         for partition in 0..count {
-            if self.known.insert(partition) {
+            if let Entry::Vacant(entry) = self.known.entry(partition) {
+                entry.insert(0);
                 self.poll(partition, None, MIN_POLL_INTERVAL);
             }
         }
@@ -74,13 +76,14 @@ impl Rotation {
             .claim(partition, self.last_claim, wanted, suspects, (self.clock)())
             .await;
         let result = result.map(Option::unwrap_or_default);
+        let is_empty = result.as_ref().is_ok_and(Vec::is_empty);
+        let empty_claims = self.known.entry(partition).or_default();
+        *empty_claims = if is_empty { empty_claims.saturating_add(1) } else { 0 };
+        // Its due tasks may all be suspects, which this worker cannot take yet.
+        let delay = Backoff::new(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL).delay(*empty_claims);
         match &result {
             Ok(claimed) if claimed.len() == wanted => self.turns.push_back(Some(partition)),
-            // Its due tasks may all be suspects, which this worker cannot take yet.
-            Ok(claimed) if claimed.is_empty() && suspects == Suspects::Skip => {
-                self.poll(partition, None, MAX_POLL_INTERVAL);
-            }
-            Ok(_) => self.poll(partition, None, MIN_POLL_INTERVAL),
+            Ok(_) => self.poll(partition, None, delay),
             Err(error) if !is_retryable(error) => return Err(error.clone()),
             Err(error) => {
                 let is_unknown = error.happened() == Happened::Unknown;

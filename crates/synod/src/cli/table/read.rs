@@ -1,18 +1,23 @@
 //! `synod tables get` and `scan`. Rows are printed as `synod get` prints keys, a page at a time.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::Map;
 use synod::tables::{self, Key, MAX_PAGE_ROWS, Tables};
 
 use super::{Named, Row, with_retries};
+use crate::cli::dates::Date;
 use crate::cli::{Outcome, output};
 
 /// Read a row and print its key and value on separate lines; prints nothing if it does not exist
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod tables get users 42 --values-only")]
 pub struct Get {
+    /// Also print when the row expires, or `never`
+    #[arg(long)]
+    deadline: bool,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
@@ -69,8 +74,17 @@ pub struct Form {
 impl Get {
     pub async fn run(self) -> Outcome {
         let Row { table, key, cluster } = self.row;
-        if let Some(value) = cluster.connect()?.get_row(&table, key.as_str()).await? {
-            self.form.print(&mut io::stdout().lock(), &key.into(), &value)?;
+        let (remote, key, out) = (cluster.connect()?, Key::from(key), &mut io::stdout());
+        if !self.deadline {
+            if let Some(value) = remote.get_row(&table, key.clone()).await? {
+                self.form.print(out, &key, &value)?;
+            }
+        } else if let Some(found) = remote.get_row_with_deadline(&table, key.clone()).await? {
+            self.form.print_expiring(out, &key, &found.value, found.deadline_ms)?;
+            if !self.form.json {
+                let date = |ms| Date::of(Duration::from_millis(ms)).for_programs();
+                writeln!(out, "{}", found.deadline_ms.map_or("never".into(), date))?;
+            }
         }
         Ok(())
     }
@@ -118,12 +132,24 @@ impl Form {
     }
 
     pub fn print(&self, out: &mut impl Write, key: &Key, value: &[u8]) -> io::Result<()> {
+        self.print_expiring(out, key, value, None)
+    }
+
+    /// Only JSON shows the deadline.
+    pub fn print_expiring(
+        &self,
+        out: &mut impl Write,
+        key: &Key,
+        value: &[u8],
+        deadline_ms: Option<u64>,
+    ) -> io::Result<()> {
         if self.json {
             // An id is a string, too: many readers of JSON round large numbers.
             let mut object = Map::from_iter([("key".to_owned(), key.to_string().into())]);
             if !self.keys_only {
                 output::insert_bytes(&mut object, "value", value);
             }
+            object.extend(deadline_ms.map(|ms| ("deadline_ms".to_owned(), ms.into())));
             return output::print_json(out, &object);
         }
         if !self.values_only {

@@ -25,7 +25,7 @@ followed by the rows that were read. --json also shows the sums of `add`, or the
   table NAME         the table of the following lines
   if KEY = VALUE     also: if KEY absent, if KEY present
   get KEY            reads the row as it was before the writes
-  put KEY VALUE
+  put KEY VALUE [keep-ttl]     keep-ttl keeps the row's deadline
   del KEY
   add KEY AMOUNT [at-least N] [at-most N]
   expire KEY TIME    after a put or add of that row, such as: expire 17 10m
@@ -49,6 +49,9 @@ pub struct Transact {
     /// Makes a retry safe: for an hour, it changes nothing and prints the first result
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
+    /// Exit with 3 if a condition or bound does not hold; a transaction with `finish` always does
+    #[arg(long)]
+    exit_code: bool,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
@@ -61,6 +64,8 @@ impl Transact {
         let (txn, lines) = transaction(&text, self.table).map_err(Failure::WrongUse)?;
         let txn = self.request_id.iter().fold(txn, Transaction::request_id);
         let reads = Vec::from_iter(txn.read_keys().cloned());
+        // A worker takes the exit code 0 for the success of its task.
+        let reports_failure = self.exit_code || txn.finished_task().is_some();
         let result = self.cluster.connect()?.commit_transaction(txn).await?;
         let mut summary = json!({ "succeeded": result.succeeded });
         if !result.sums.is_empty() {
@@ -76,17 +81,19 @@ impl Transact {
             }
         }
         let mut out = std::io::stdout().lock();
-        match (self.form.json, result.succeeded) {
-            (true, _) => writeln!(out, "{summary}")?,
-            (false, true) => writeln!(out, "SUCCESS")?,
-            (false, false) => writeln!(out, "FAILURE")?,
+        let printed = match (self.form.json, result.succeeded) {
+            (true, _) => writeln!(out, "{summary}"),
+            (false, true) => writeln!(out, "SUCCESS"),
+            (false, false) => writeln!(out, "FAILURE"),
+        };
+        let mut rows =
+            reads.iter().zip(&result.values).filter_map(|(key, own)| Some((key, own.as_ref()?)));
+        let printed = printed
+            .and_then(|()| rows.try_for_each(|(key, value)| self.form.print(&mut out, key, value)));
+        match reports_failure && !result.succeeded {
+            true => Err(Failure::FALSE_CONDITION),
+            false => Ok(printed?),
         }
-        for (key, value) in reads.iter().zip(&result.values) {
-            if let Some(value) = value {
-                self.form.print(&mut out, key, value)?;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -136,6 +143,7 @@ fn step(
         ["if", key, "=", value] => txn.when(table?, key, Expect::Value(value.to_owned().into())),
         ["get", key] => txn.get(table?, key),
         ["put", key, value] => txn.put(table?, key, value.to_owned()),
+        ["put", key, value, "keep-ttl"] => txn.put_keep_ttl(table?, key, value.to_owned()),
         ["expire", key, ttl] => txn.expire(table?, key, parse::duration(ttl)?),
         ["del", key] => txn.delete(table?, key),
         ["add", key, delta, ref rest @ ..] => txn.add(table?, key, number(delta)?, bounds(rest)?),

@@ -35,6 +35,9 @@ Example:
   END"#
 )]
 pub struct Txn {
+    /// Exit with 3 if a comparison is false
+    #[arg(long)]
+    exit_code: bool,
     #[command(flatten)]
     cluster: Cluster,
 }
@@ -46,9 +49,11 @@ impl Txn {
         block_on(async move {
             let (_, result) = self.cluster.connect()?.txn(request).await?;
             let mut out = std::io::BufWriter::new(std::io::stdout().lock());
-            print_result(&mut out, &result)?;
-            out.flush()?;
-            Ok(())
+            let printed = print_result(&mut out, &result).and_then(|()| out.flush());
+            match self.exit_code && !result.succeeded {
+                true => Err(Failure::FALSE_CONDITION),
+                false => Ok(printed?),
+            }
         })
     }
 }

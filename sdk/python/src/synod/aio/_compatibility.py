@@ -1,4 +1,4 @@
-"""Requests for nodes of 0.3.0. They are chosen for each attempt, because an upgrade may be under way."""
+"""Requests for older nodes. They are chosen for each attempt, because an upgrade may be under way."""
 
 from .._encoding import Fields, given
 from .._errors import Invalid
@@ -11,7 +11,9 @@ def for_older_node(body: Fields, refusal: Invalid) -> Fields | None:
         older["request_id"] = older.pop("retry_id")
     elif "unknown field `due_ms`" in str(refusal):
         for name in body.keys() & {"known", "tasks"}:
-            older[name] = [given(**attempt | {"due_ms": None}) for attempt in body[name]]
+            older[name] = [given(**attempt | {"due_ms": None, "retry": None}) for attempt in body[name]]
+    elif "unknown field `retry`" in str(refusal):
+        older["tasks"] = [given(**outcome | {"retry": None}) for outcome in body["tasks"]]
     else:
         return None
     return older

@@ -23,6 +23,8 @@ class Schedule:
     time_zone: str
     next_ms: int
     raw: bytes
+    skip_overlapping: bool = False
+    skipped_runs: int = 0
 
     @property
     def payload(self) -> Any:
@@ -97,16 +99,25 @@ class Queue:
         payload: object,
         *,
         time_zone: str = "UTC",
+        skip_overlapping: bool = False,
         **options: Unpack[AttemptOptions],
     ) -> None:
-        """Creates or replaces a schedule. With the same pattern and zone, it keeps its next run."""
+        """Creates or replaces a schedule. With the same pattern and zone, it keeps its next run.
+
+        With `skip_overlapping`, it skips a run while the task of the previous one has not ended.
+        """
         body = given(cron=cron, payload=encode(payload), time_zone=time_zone, **options)
+        body |= given(skip_overlapping=skip_overlapping or None)
         await self._transport.call(Effect.IDEMPOTENT, "PUT", path("schedules", self._name, id), body)
 
     async def schedules(self) -> list[Schedule]:
         listed = await self._transport.call(Effect.NONE, "GET", path("schedules", self._name))
         return [
-            Schedule(each["id"], each["cron"], each["time_zone"], each["next_ms"], to_bytes(each["payload"]))
+            Schedule(
+                *(each["id"], each["cron"], each["time_zone"], each["next_ms"], to_bytes(each["payload"])),
+                skip_overlapping=each.get("skip_overlapping", False),
+                skipped_runs=each.get("skipped_runs", 0),
+            )
             for each in listed["schedules"]
         ]
 

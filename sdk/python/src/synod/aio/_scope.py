@@ -5,7 +5,7 @@ import random
 import time
 from typing import Any
 
-from .._encoding import Key, decode, to_bytes
+from .._encoding import Key, decode, path, to_bytes
 from .._errors import ConditionFailed
 from .._transaction import Transaction, _Effects
 from ._tables import Table, commit
@@ -24,6 +24,7 @@ class Scope(_Effects):
 
     async def get(self, table: str, key: Key, default: object = None, *, raw: bool = False) -> Any:
         """Sees this run's own writes, and otherwise the same value each time."""
+        path(key)  # This refuses bytes, of which `str` would make another key.
         stored = await self._stored(table, str(key))
         return default if stored is None else decode(stored, raw)
 

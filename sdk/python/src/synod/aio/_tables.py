@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any, Literal, Unpack
 
 from .._encoding import Fields, Key, decode, given, path, to_bytes
-from .._errors import ConditionFailed, Conflict, LeaseLost, NotFound
+from .._errors import ConditionFailed, Conflict, Invalid, LeaseLost, NotFound
 from .._transaction import Committed, Transaction
 from ._scan import Scan, ScanOptions
 from ._transport import MAX_PAUSE_SECONDS, Effect, Transport
@@ -71,15 +71,26 @@ class Table:
             return default
         return decode(to_bytes(row["value"]), raw)
 
-    async def put(self, key: Key, value: object, *, ttl: float | None = None) -> None:
-        """The row expires after `ttl` seconds. A put without one removes the deadline."""
-        await commit(self._transport, Transaction().put(self.name, key, value, ttl=ttl))
+    async def deadline_ms(self, key: Key) -> int | None:
+        """The Unix time at which the row expires, or `None` for never. An absent row raises `NotFound`."""
+        url = f"{self._path}{path('rows', key)}?deadline=true"
+        row = await self._transport.call(Effect.NONE, "GET", url)
+        if "deadline_ms" not in row:
+            raise Invalid("the node cannot report deadlines: it is older than 0.5.0", "invalid")
+        return None if row["deadline_ms"] is None else int(row["deadline_ms"])
+
+    async def put(self, key: Key, value: object, *, ttl: float | None = None, keep_ttl: bool = False) -> None:
+        """The row expires after `ttl` seconds. Without one, it loses its deadline unless `keep_ttl`."""
+        await commit(self._transport, Transaction().put(self.name, key, value, ttl=ttl, keep_ttl=keep_ttl))
 
     async def delete(self, key: Key) -> None:
         await commit(self._transport, Transaction().delete(self.name, key))
 
     async def update(self, key: Key, change: Callable[[Any], Any]) -> Any:
-        """Stores and returns `change(value)`. It runs again after a conflict; an absent row is `None`."""
+        """Stores and returns `change(value)`. It runs again after a conflict; an absent row is `None`.
+
+        The row keeps its deadline.
+        """
         attempt = 1
         while True:
             old = await self.get(key, raw=True)
@@ -103,10 +114,18 @@ class Table:
                 yield row
 
     async def _replace(self, key: Key, old: bytes | None, new: object, attempt: int) -> bool:
-        write = Transaction().put(self.name, key, new)
-        write = write.when_absent(self.name, key) if old is None else write.when_equal(self.name, key, old)
+        def write(keep_ttl: bool) -> Transaction:
+            put = Transaction().put(self.name, key, new, keep_ttl=keep_ttl)
+            return put.when_absent(self.name, key) if old is None else put.when_equal(self.name, key, old)
+
         try:
-            await commit(self._transport, write)
+            try:
+                await commit(self._transport, write(keep_ttl=old is not None))
+            except Invalid as refusal:
+                # A cluster whose upgrade to 0.5.0 is not finished cannot keep a deadline.
+                if "keep_ttl" not in str(refusal) or refusal.may_have_happened:
+                    raise
+                await commit(self._transport, write(keep_ttl=False))
         except ConditionFailed:
             if attempt == MAX_UPDATE_ATTEMPTS:
                 raise

@@ -6,7 +6,7 @@ from typing import Any
 
 from .._encoding import Fields, decode, given, path, to_bytes
 from .._errors import Conflict
-from ._transport import Effect, Transport, polls
+from ._transport import Effect, Transport, log, polls
 
 
 @dataclass(frozen=True)
@@ -70,7 +70,8 @@ class Topic:
         """The next records, in order within each partition. It waits up to `wait` seconds for the first.
 
         A partition is read from its entry in `offsets`, or else from the group's offset, or else from its
-        start or end. Reading does not move the group's offsets.
+        start or end. Reading does not move the group's offsets. If retention has passed them, it logs a
+        warning and goes on with the oldest record.
         """
         body = given(offsets=dict(offsets or {}), group=group, limit=limit)
         body["from"] = "latest" if from_latest else "earliest"
@@ -78,6 +79,8 @@ class Topic:
             page = await self._transport.call(
                 Effect.NONE, "POST", f"{self._path}/consume", body | {"wait": seconds}
             )
+            if skipped := page.get("skipped"):
+                log.warning("retention has deleted offsets that group %s had not read: %s", group, skipped)
             if page["records"]:
                 break
             body["offsets"] = page["offsets"]

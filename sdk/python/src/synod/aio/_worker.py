@@ -13,7 +13,7 @@ from http import HTTPStatus
 from typing import Any
 
 from .._encoding import Fields, decode, encode, given, path, to_bytes
-from .._errors import Error, LeaseLost, is_transient
+from .._errors import Error, LeaseLost, PermanentFailure, is_transient
 from .._trace import trace
 from ._lease import Lease
 from ._transport import MAX_PAUSE_SECONDS, POLL_SECONDS, Effect, Transport, log
@@ -133,6 +133,7 @@ class Worker:
             self._group.create_task(self._handle(task))
 
     async def _handle(self, task: Task) -> None:
+        outcome: Fields
         try:
             with trace(task.traceparent):
                 result = await self._run_handler(task)
@@ -145,6 +146,8 @@ class Worker:
             _drop_worker_frames(error)
             log.error("task %s failed in attempt %d", task.id, task.attempt, exc_info=error)
             outcome = {"error": _describe(error)}
+            if isinstance(error, PermanentFailure):
+                outcome["retry"] = False
         self._outcomes.append((task, {"error": task._stop_reason} if task._stop_reason else outcome))
         self._has_room.set()
         if len(self._outcomes) == len(self._held):

@@ -142,3 +142,36 @@ fn a_waiting_write_is_not_applied_long_after_its_router_has_died() {
     assert!(matches!(after_waiting(&write, 700), Answer::Txn(_)));
     assert_eq!(after_waiting(&write, 60_000), Answer::Retry);
 }
+
+#[test]
+fn a_put_can_keep_the_deadline_and_a_view_shows_those_of_committed_parts() {
+    let (mut rows, mut txn) = (three_rows(), Txn::default());
+    let keep = |id: u64| (Key::from(id).deadline_key(), Some(bytes::Bytes::new()));
+    txn = txn.put(1, "kept");
+    txn.writes.push(keep(1));
+    txn = txn.put(2, "removed").put(2, "still removed");
+    txn.writes.push(keep(2));
+    txn = txn.put(4, "set");
+    txn.writes.push(Key::from(4).deadline_write(400));
+    txn = txn.put(4, "still set");
+    txn.writes.push(keep(4));
+    let part = Box::new(Part { txn, ..Part::default() });
+    run(&mut rows, 50, Command::PreparePart { id: ID, part });
+    let deadlines = |page: Page| {
+        let values = page.rows.into_iter().map(|(_, own)| ExpiringValue::from_bytes(own).unwrap());
+        Vec::from_iter(values.map(|own| own.deadline_ms))
+    };
+    let in_view = |committed| {
+        let query =
+            ViewQuery::ScanWithDeadlines { span: Span::default(), committed, target_bytes: 999 };
+        deadlines(Page::from_bytes(crate::rows::query_view(&*rows.engine, query).unwrap()).unwrap())
+    };
+    let expected = [Some(100), None, Some(300), Some(400)];
+    assert_eq!(in_view(Vec::new()), [Some(100), Some(200), Some(300)]);
+    assert_eq!(in_view(vec![ID]), expected);
+    run(&mut rows, 50, Command::Decide { id: ID, commit: true });
+    let scan = Query::ScanWithDeadlines { span: Span::default(), limit: 9 };
+    let Answer::Page(page) = ask(&mut rows, 50, &scan) else { panic!("there is no page") };
+    assert_eq!(deadlines(page), expected);
+    assert_eq!(ask(&mut rows, 100, &scan), expired(&[1]));
+}

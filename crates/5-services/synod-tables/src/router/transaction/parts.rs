@@ -84,7 +84,7 @@ impl<'a> Plan<'a> {
                 Action::Expire { ttl_ms } => {
                     part.txn.writes.push(step.key.deadline_write(self.now_ms + ttl_ms));
                 }
-                Action::Expect(_) | Action::Write(_) => {}
+                Action::Expect(_) | Action::Write(_) | Action::KeepDeadline => {}
             }
             step.add_to(&mut part.txn);
         }

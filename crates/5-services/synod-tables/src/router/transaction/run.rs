@@ -55,6 +55,10 @@ impl Router {
         if txn.finish.is_some() || txn.has_task_options() {
             self.require_format(FormatVersion::V5, TASK_FEATURE).await?;
         }
+        if txn.keeps_deadlines() {
+            // The SDKs look for this word.
+            self.require_format(FormatVersion::V6, "keep_ttl").await?;
+        }
         if txn.has_expiry() {
             self.require_format(FormatVersion::V5, "rows that expire").await?;
         }

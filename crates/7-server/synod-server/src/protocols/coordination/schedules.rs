@@ -18,6 +18,7 @@ pub(super) struct New {
     attempts: Option<u32>,
     backoff_seconds: Option<Seconds>,
     timeout_seconds: Option<Seconds>,
+    skip_overlapping: Option<bool>,
 }
 
 pub(super) async fn set(
@@ -33,7 +34,8 @@ pub(super) async fn set(
     };
     let options = ScheduleOptions::default()
         .time_zone(new.time_zone.as_deref().unwrap_or("UTC"))
-        .timeout(new.timeout_seconds.unwrap_or_default().0);
+        .timeout(new.timeout_seconds.unwrap_or_default().0)
+        .skip_overlapping(new.skip_overlapping == Some(true));
     let schedule = api.queue(&call)?.set_schedule(call.id(), &new.cron, task, options).await?;
     Ok(call.respond(&describe(&schedule)))
 }
@@ -54,7 +56,8 @@ pub(super) async fn remove(
     has_existed.then(done).ok_or_else(|| ApiError::not_found("schedule not found"))
 }
 
-fn describe(Schedule { entry, time_zone, timeout_ms, .. }: &Schedule) -> Value {
+fn describe(schedule: &Schedule) -> Value {
+    let Schedule { entry, time_zone, timeout_ms, .. } = schedule;
     json!({
         "id": entry.task.id,
         "cron": entry.pattern,
@@ -65,5 +68,7 @@ fn describe(Schedule { entry, time_zone, timeout_ms, .. }: &Schedule) -> Value {
         "attempts": entry.task.attempts,
         "backoff_seconds": entry.task.backoff_ms as f64 / 1000.0,
         "timeout_seconds": timeout_ms.unwrap_or(0) as f64 / 1000.0,
+        "skip_overlapping": schedule.skips_overlapping,
+        "skipped_runs": schedule.skipped_runs,
     })
 }

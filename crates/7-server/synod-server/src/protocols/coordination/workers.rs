@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::extract::State;
 use serde::Deserialize;
 use serde_json::json;
-use synod_tasks::{Attempt, MAX_BATCH_TASKS, TaskError};
+use synod_tasks::{Attempt, MAX_BATCH_TASKS, TaskError, TaskFailure};
 
 use super::CoordinationApi;
 use super::leases::{default_ttl_seconds, parse_or_none};
@@ -35,6 +35,7 @@ pub(super) struct End {
     lease: String,
     /// Why it has failed; left out if it has not.
     error: Option<String>,
+    retry: Option<bool>,
     #[serde(default)]
     result: Option<Payload>,
 }
@@ -62,6 +63,7 @@ struct Outcome {
     id: String,
     attempt: u32,
     error: Option<String>,
+    retry: Option<bool>,
     #[serde(default)]
     result: Option<Payload>,
     #[serde(default)]
@@ -104,8 +106,9 @@ pub(super) async fn end(
     State(api): State<CoordinationApi>,
     ApiRequest(call, body): ApiRequest<End>,
 ) -> Answer {
-    let (lease, outcome) = (parse_or_none(&body.lease), outcome_of(body.error, body.result));
-    let was_held = api.queue(&call)?.end_with_result(call.id(), lease, outcome).await?;
+    let (lease, outcome) =
+        (parse_or_none(&body.lease), outcome_of(body.error, body.retry, body.result));
+    let was_held = api.queue(&call)?.end_with_failure(call.id(), lease, outcome).await?;
     was_held.then(done).ok_or_else(not_held)
 }
 
@@ -130,8 +133,8 @@ pub(super) async fn finish(
     ApiRequest(call, body): ApiRequest<Finish>,
 ) -> Answer {
     check_count("tasks", body.tasks.len(), MAX_BATCH_TASKS)?;
-    let entry = |Outcome { id, attempt, error, result, due_ms }| {
-        (Attempt { id, attempt, due_ms }, outcome_of(error, result))
+    let entry = |Outcome { id, attempt, error, retry, result, due_ms }| {
+        (Attempt { id, attempt, due_ms }, outcome_of(error, retry, result))
     };
     let outcomes = body.tasks.into_iter().map(entry).collect();
     let others = api.queue(&call)?.finish_batch(body.lease.0, outcomes).await?;
@@ -150,9 +153,14 @@ pub(super) async fn check(
     Ok(call.respond(&json!({ "canceled": Vec::from_iter(canceled) })))
 }
 
-fn outcome_of(error: Option<String>, result: Option<Payload>) -> Result<String, String> {
+fn outcome_of(
+    error: Option<String>,
+    retry: Option<bool>,
+    result: Option<Payload>,
+) -> Result<String, TaskFailure> {
     match error {
-        Some(error) => Err(error),
+        Some(error) if retry == Some(false) => Err(TaskFailure::permanent(error)),
+        Some(error) => Err(error.into()),
         None => Ok(result.map(|own| own.0).unwrap_or_default()),
     }
 }

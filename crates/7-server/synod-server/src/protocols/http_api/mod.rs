@@ -18,7 +18,9 @@ use synod_protocol::{Context, Protocol, Service, Sockets};
 pub(super) use error::ApiError;
 pub(super) use fields::{JsonValue, Lease, Payload, Seconds, Traceparent, encode_value};
 pub(super) use format::{Format, to_response};
-pub(super) use request::{Answer, ApiRequest, Call, Callers, check_count, done, read_body};
+pub(super) use request::{
+    Answer, ApiRequest, Call, Callers, check_count, done, parameter, read_body,
+};
 
 pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 

@@ -104,7 +104,7 @@ impl Call {
     }
 }
 
-pub(super) fn parameter<'a>(uri: &'a Uri, name: &str) -> Option<Cow<'a, str>> {
+pub(crate) fn parameter<'a>(uri: &'a Uri, name: &str) -> Option<Cow<'a, str>> {
     form_urlencoded::parse(uri.query()?.as_bytes())
         .find(|(own, _)| own == name)
         .map(|(_, value)| value)

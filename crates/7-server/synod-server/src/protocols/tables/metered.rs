@@ -50,9 +50,10 @@ impl MeteredRouter {
     async fn ask_within_budget(&self, ask: Ask) -> Result<Reply, TableError> {
         let (memory, only_reads) = (self.router.memory(), ask.only_reads());
         let _reserved = match ask {
-            Ask::Scan { .. } | Ask::ScanReverse { .. } | Ask::Snapshot { .. } => {
-                Some(memory.reserve(PAGE_BYTES).await)
-            }
+            Ask::Scan { .. }
+            | Ask::ScanReverse { .. }
+            | Ask::ScanWithDeadlines { .. }
+            | Ask::Snapshot { .. } => Some(memory.reserve(PAGE_BYTES).await),
             _ => None,
         };
         let reply = self.with_tasks.ask(ask).await?;
@@ -73,7 +74,10 @@ impl Tables for MeteredRouter {
         let (seconds, failed) = match ask {
             Ask::Txn { .. } | Ask::Commit(_) if ask.only_reads() => read,
             Ask::Txn { .. } | Ask::Commit(_) => write,
-            Ask::Scan { .. } | Ask::ScanReverse { .. } | Ask::Snapshot { .. } => scan,
+            Ask::Scan { .. }
+            | Ask::ScanReverse { .. }
+            | Ask::ScanWithDeadlines { .. }
+            | Ask::Snapshot { .. } => scan,
             Ask::Queue { .. } if ask.only_reads() => read,
             Ask::Queue { .. } => write,
             _ => catalog,

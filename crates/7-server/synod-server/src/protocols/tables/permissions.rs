@@ -45,9 +45,9 @@ pub(crate) async fn check(
         Ask::Txn { table, .. } | Ask::Scan { table, .. } | Ask::Describe { table } => {
             on_rows(table, Access::Read)
         }
-        Ask::Snapshot { table, .. } | Ask::ScanReverse { table, .. } => {
-            on_rows(table, Access::Read)
-        }
+        Ask::Snapshot { table, .. }
+        | Ask::ScanReverse { table, .. }
+        | Ask::ScanWithDeadlines { table, .. } => on_rows(table, Access::Read),
         Ask::Overview | Ask::Quarantined | Ask::Consensus => {
             let range = KeyRange::prefix(CATALOG_PREFIX);
             AuthQuestion::IsPermitted(Permission { access: Access::Read, range })

@@ -47,6 +47,14 @@ pub(super) struct Commit {
     offsets: Offsets,
 }
 
+/// What can be read of a partition without waiting.
+struct Unread {
+    partition: i32,
+    range: Range<i64>,
+    /// The offsets after the group's that retention has deleted.
+    skipped: i64,
+}
+
 /// A response that is being filled.
 struct Page {
     records: Vec<Value>,
@@ -74,15 +82,21 @@ pub(super) async fn consume(
     fastrand::shuffle(&mut partitions);
     let ranges = stream::iter(partitions).map(|partition| body.unread(client, topic, partition));
     let ranges: Vec<_> = ranges.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
-    let offsets = ranges.iter().map(|(partition, range)| (*partition, range.start)).collect();
+    let offsets = ranges.iter().map(|own| (own.partition, own.range.start)).collect();
+    let skipped = ranges.iter().filter(|own| own.skipped > 0);
+    let skipped = Offsets::from_iter(skipped.map(|own| (own.partition, own.skipped)));
     let mut page = Page { records: Vec::new(), offsets, limit, size_bytes: 0 };
-    for (partition, range) in ranges {
+    for Unread { partition, range, .. } in ranges {
         page.read(client, topic, partition, range).await?;
     }
     if page.records.is_empty() && Instant::now() < deadline {
         timeout_at(deadline, page.wait(client, topic)).await.unwrap_or(Ok(()))?;
     }
-    Ok(call.respond(&json!({ "records": page.records, "offsets": page.offsets })))
+    let mut answer = json!({ "records": page.records, "offsets": page.offsets });
+    if !skipped.is_empty() {
+        answer["skipped"] = json!(skipped);
+    }
+    Ok(call.respond(&answer))
 }
 
 pub(super) async fn committed(
@@ -109,25 +123,28 @@ pub(super) async fn commit(
 }
 
 impl Consume {
-    /// The offsets that can be read without waiting.
     async fn unread(
         &self,
         client: &TopicClient,
         topic: &str,
         partition: i32,
-    ) -> Result<(i32, Range<i64>), TopicError> {
-        let mut start = self.offsets.as_ref().and_then(|offsets| offsets.get(&partition).copied());
-        if let (None, Some(group)) = (start, &self.group) {
-            start = client.committed_offset(group, topic, partition).await?.map(|own| own.offset);
+    ) -> Result<Unread, TopicError> {
+        let given = self.offsets.as_ref().and_then(|offsets| offsets.get(&partition).copied());
+        let mut committed = None;
+        if let (None, Some(group)) = (given, &self.group) {
+            committed =
+                client.committed_offset(group, topic, partition).await?.map(|own| own.offset);
         }
         let stored = client.offset_range(topic, partition).await?;
-        let start =
-            start.unwrap_or(if self.from == Start::Latest { stored.end } else { stored.start });
+        let skipped = committed.map_or(0, |offset| stored.start.saturating_sub(offset).max(0));
+        let start = given
+            .or(committed.map(|offset| offset.max(stored.start)))
+            .unwrap_or(if self.from == Start::Latest { stored.end } else { stored.start });
         if start > stored.end {
             // Only a fetch tells an offset after the log's end from one after an open transaction.
             client.reader(topic, partition, start..i64::MAX).poll(|_| {}).await?;
         }
-        Ok((partition, start..stored.end))
+        Ok(Unread { partition, range: start..stored.end, skipped })
     }
 }
 

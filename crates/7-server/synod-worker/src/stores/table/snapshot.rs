@@ -43,9 +43,11 @@ impl Snapshot {
 
     pub async fn scan(&self, span: &Span) -> Result<Page, TableError> {
         let call = || SnapshotCall::Scan { snapshot: self.views.clone(), span: span.clone() };
-        ask_with_retries(&self.data, &self.table, SCAN_TIMEOUT, &call)
-            .await
-            .and_then(super::page_of)
+        self.read_page(&call).await
+    }
+
+    async fn read_page(&self, call: &dyn Fn() -> SnapshotCall) -> Result<Page, TableError> {
+        ask_with_retries(&self.data, &self.table, SCAN_TIMEOUT, call).await.and_then(super::page_of)
     }
 
     /// Records that current rows are read in its place.
@@ -94,6 +96,14 @@ impl HeldSnapshot {
     /// The first rows of the span.
     pub async fn scan(&self, span: &Span) -> Result<Page, TableError> {
         self.0.snapshot.scan(span).await
+    }
+
+    /// Like [`HeldSnapshot::scan`], and each value is an encoded `ExpiringValue`.
+    pub async fn scan_with_deadlines(&self, span: &Span) -> Result<Page, TableError> {
+        let own = &self.0.snapshot;
+        let call =
+            || SnapshotCall::ScanWithDeadlines { snapshot: own.views.clone(), span: span.clone() };
+        own.read_page(&call).await
     }
 
     /// Frees the snapshot before it would expire.

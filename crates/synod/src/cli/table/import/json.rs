@@ -71,14 +71,15 @@ pub fn object(text: &str, is_last: bool) -> Parsed<String> {
     Ok(is_last.then(|| (text.trim_end().to_owned(), text.len())))
 }
 
-/// The row for an object in the format of `synod tables export`.
-pub fn exported_row(object: &str) -> Result<Row, String> {
+/// The row for an object in the format of `synod tables export`, and its deadline.
+pub fn exported_row(object: &str) -> Result<(Row, Option<u64>), String> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Exported {
         key: Value,
         value: Option<String>,
         value_base64: Option<String>,
+        deadline_ms: Option<u64>,
     }
     let row: Exported = serde_json::from_str(object).map_err(|error| match error.is_data() {
         true => format!("{}; to import whole objects, name their key with --key", cause(&error)),
@@ -92,7 +93,7 @@ pub fn exported_row(object: &str) -> Result<Row, String> {
             .map_err(|_| "`value_base64` is not valid padded base64")?,
         _ => return Err("a row must have exactly one of `value` and `value_base64`".into()),
     };
-    Ok((key, value.into()))
+    Ok(((key, value.into()), row.deadline_ms))
 }
 
 /// The row whose value is the object itself. Only whitespace is removed, so numbers keep all their digits.

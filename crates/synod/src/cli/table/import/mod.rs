@@ -23,6 +23,7 @@ use futures_util::future::Either;
 use futures_util::{StreamExt, stream};
 use synod::client::Remote;
 use synod::tables::{Key, MAX_TXN_STEPS, Table, TableError, Tables, Txn};
+use synod_base::Wire;
 use synod_base::readable::counted;
 use tokio::sync::{RwLock, mpsc};
 
@@ -41,7 +42,7 @@ array). NAME is the column or field that holds the key, and the whole record is 
 object. Together with --cert, --key FILE is still the certificate's private key.
 
 Without it, each line is a JSON object such as {"key": 42, "value": "text"}; use "value_base64"
-for binary values.
+for binary values, and "deadline_ms" for the Unix time at which a row expires.
 
 The table must exist. Rows with the same key are overwritten, so an interrupted import can be run
 again. If the input repeats a key, its last row is kept, and a warning says so.
@@ -78,7 +79,7 @@ impl Import {
         loop {
             let Parsed { batch, has_more, line, warnings, .. } =
                 writes.next().await.expect("the parser sends its last batch")?;
-            written += batch.rows.len();
+            written += batch.row_count;
             let done = format!("{} imported", counted(written, "row"));
             let bad = |why| format!("line {line}: {why}; {done} before this line");
             if !has_more.map_err(|why| Failure::Failed(bad(why)))? {
@@ -160,7 +161,9 @@ fn parse(
 /// As many rows as one transaction takes.
 #[derive(Default)]
 struct Batch {
+    /// A row's deadline follows it.
     rows: Vec<Row>,
+    row_count: usize,
     first_line: Option<u64>,
 }
 
@@ -168,12 +171,14 @@ impl Batch {
     /// Returns whether there may be more rows.
     fn fill(&mut self, input: &mut Rows, table: &Table) -> Result<bool, String> {
         let mut bytes = 0;
-        while self.rows.len() < MAX_TXN_STEPS && bytes < BATCH_BYTES {
+        while self.row_count < MAX_TXN_STEPS && bytes < BATCH_BYTES {
             let Some((key, value)) = input.read()? else { return Ok(false) };
             table.locate(&key).map_err(|error| error.to_string())?;
             self.first_line.get_or_insert(input.line());
             bytes += key.stored().len() + value.len();
-            self.rows.push((key, value));
+            let deadline = input.deadline_ms().map(|at_ms| (key.deadline_key(), at_ms.to_bytes()));
+            self.rows.extend([(key, value)].into_iter().chain(deadline));
+            self.row_count += 1;
         }
         Ok(true)
     }
@@ -194,7 +199,8 @@ pub async fn write_rows_once(
     let table = remote.describe_table(name).await?;
     let mut parts: BTreeMap<usize, Txn> = BTreeMap::new();
     for (key, value) in batch {
-        let part = parts.entry(table.locate(key)?).or_default();
+        let part =
+            parts.entry(table.locate(key.row_of_deadline().as_ref().unwrap_or(key))?).or_default();
         part.writes.push((key.clone(), Some(value.clone())));
     }
     let writes = stream::iter(parts.into_values()).map(|txn| remote.transact(name, txn));

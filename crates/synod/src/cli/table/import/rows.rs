@@ -6,6 +6,7 @@ use bytes::Bytes;
 use clap::Args;
 use synod::tables::{Key, MAX_VALUE_BYTES};
 use synod_base::readable::counted;
+use synod_client::system_time_ms;
 
 use super::csv;
 use super::encoding::Encoding;
@@ -48,6 +49,9 @@ pub struct Rows {
     /// The first line whose key is a number that a spreadsheet has reformatted, such as `12.0`, and that key.
     decimal_key: Option<(u64, Key)>,
     repeats: Repeats,
+    /// Of the last row.
+    deadline_ms: Option<u64>,
+    expired_count: usize,
 }
 
 enum Syntax {
@@ -95,12 +99,19 @@ impl Rows {
             other_key: None,
             decimal_key: None,
             repeats: Repeats::default(),
+            deadline_ms: None,
+            expired_count: 0,
         })
     }
 
     /// The line where the last row, or the error, starts.
     pub fn line(&self) -> u64 {
         self.line
+    }
+
+    /// When the last row expires, in milliseconds since 1970.
+    pub fn deadline_ms(&self) -> Option<u64> {
+        self.deadline_ms
     }
 
     /// The next row; `None` at the end.
@@ -110,6 +121,8 @@ impl Rows {
             return Err(format!("the value exceeds the limit of {MAX_VALUE_BYTES} bytes"));
         }
         self.repeats.record(&key, self.line);
+        self.expired_count +=
+            usize::from(self.deadline_ms.is_some_and(|ms| ms <= system_time_ms()));
         let is_id = key.id().is_some();
         if *self.starts_with_id.get_or_insert(is_id) != is_id {
             self.other_key.get_or_insert_with(|| (self.line, key.clone()));
@@ -143,6 +156,10 @@ impl Rows {
                 ));
             }
         }
+        if self.expired_count > 0 {
+            let rows = counted(self.expired_count, "row");
+            warnings.push(format!("{rows} expired at once, because `deadline_ms` has passed"));
+        }
         warnings.extend(self.repeats.warnings());
         warnings
     }
@@ -158,7 +175,11 @@ impl Rows {
                 let object = self.text.parse(json::object)?;
                 match &self.key_field {
                     Some(field) => json::keyed_row(&object, field).map(Some),
-                    None => json::exported_row(&object).map(Some),
+                    None => {
+                        let (row, deadline_ms) = json::exported_row(&object)?;
+                        self.deadline_ms = deadline_ms;
+                        Ok(Some(row))
+                    }
                 }
             }
             Syntax::Csv(header) => loop {

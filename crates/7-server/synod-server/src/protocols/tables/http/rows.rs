@@ -6,29 +6,49 @@ use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
-use synod_tables::{Ask, Key, Reply, Scan, Span, Tables, Txn, TxnResult};
+use synod_tables::{Ask, Key, Reply, Scan, Span, Tables, Transaction, Txn, TxnResult};
 
 use super::encoding;
+use super::txn::keeps_ttl;
 use super::{Answer, ApiError, Call, ParsedRequest, to_response};
-use crate::protocols::http_api::{JsonValue, Seconds};
+use crate::protocols::http_api::{JsonValue, Seconds, parameter};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Put {
     value: JsonValue,
     ttl_seconds: Option<Seconds>,
+    keep_ttl: Option<bool>,
 }
 
-pub(super) async fn get(ParsedRequest(call, _): ParsedRequest) -> Answer {
-    match run(&call, Txn::default().get(call.key.clone())).await?.values.pop().flatten() {
-        Some(value) => Ok(call.format.respond(&encoding::row(&call.key, &value))),
-        None => Err(ApiError::new(StatusCode::NOT_FOUND, "no_such_row", "row not found")),
-    }
+pub(super) async fn get(uri: Uri, ParsedRequest(call, _): ParsedRequest) -> Answer {
+    let txn = Txn::default().get(call.key.clone());
+    let row = match parameter(&uri, "deadline").as_deref() {
+        None | Some("false") => {
+            let value = run(&call, txn).await?.values.pop().flatten();
+            value.map(|value| encoding::row(&call.key, &value))
+        }
+        Some("true") => {
+            let tables = call.allowed(&Ask::Txn { table: call.table.clone(), txn }).await?;
+            tables.get_row_with_deadline(&call.table, call.key.clone()).await?.map(|found| {
+                let mut row = encoding::row(&call.key, &found.value);
+                row["deadline_ms"] = found.deadline_ms.into();
+                row
+            })
+        }
+        Some(_) => return Err(ApiError::invalid("`deadline` must be `true` or `false`")),
+    };
+    let missing = || ApiError::new(StatusCode::NOT_FOUND, "no_such_row", "row not found");
+    Ok(call.format.respond(&row.ok_or_else(missing)?))
 }
 
 pub(super) async fn put(ParsedRequest(call, put): ParsedRequest<Put>) -> Answer {
     let txn = Txn::default().put(call.key.clone(), put.value.0.clone());
-    if let Some(Seconds(ttl)) = put.ttl_seconds {
+    if keeps_ttl(put.keep_ttl, put.ttl_seconds.is_none())? {
+        let tables = call.allowed(&Ask::Txn { table: call.table.clone(), txn }).await?;
+        let txn = Transaction::default().put_keep_ttl(&call.table, call.key.clone(), put.value.0);
+        tables.commit_transaction(txn).await?;
+    } else if let Some(Seconds(ttl)) = put.ttl_seconds {
         let tables = call.allowed(&Ask::Txn { table: call.table.clone(), txn }).await?;
         tables.put_row_with_ttl(&call.table, call.key.clone(), put.value.0, ttl).await?;
     } else {

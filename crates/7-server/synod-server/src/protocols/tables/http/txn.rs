@@ -56,6 +56,7 @@ struct Write {
     at_least: Option<i64>,
     at_most: Option<i64>,
     ttl_seconds: Option<Seconds>,
+    keep_ttl: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -164,14 +165,28 @@ impl Body {
             };
             txn = txn.get(&table_of(table)?, key.0);
         }
-        for Write { table, put, value, delete, add, amount, at_least, at_most, ttl_seconds } in
-            self.write
+        for Write {
+            table,
+            put,
+            value,
+            delete,
+            add,
+            amount,
+            at_least,
+            at_most,
+            ttl_seconds,
+            keep_ttl,
+        } in self.write
         {
+            let keeps_ttl = keeps_ttl(keep_ttl, put.is_some() && ttl_seconds.is_none())?;
             let row = put.as_ref().or(add.as_ref()).or(delete.as_ref()).map(|key| key.0.clone());
             let table = table_of(table)?;
             let bounds = at_least.unwrap_or(i64::MIN)..=at_most.unwrap_or(i64::MAX);
             txn = match ((put, value), delete, (add, amount, at_least.or(at_most))) {
-                ((Some(key), Some(new)), None, (None, None, None)) => txn.put(&table, key.0, new.0),
+                ((Some(key), Some(new)), None, (None, None, None)) => match keeps_ttl {
+                    true => txn.put_keep_ttl(&table, key.0, new.0),
+                    false => txn.put(&table, key.0, new.0),
+                },
                 ((None, None), Some(key), (None, None, None)) => txn.delete(&table, key.0),
                 ((None, None), None, (Some(key), Some(delta), _)) => {
                     txn.add(&table, key.0, delta, bounds)
@@ -220,6 +235,15 @@ impl Body {
             txn = txn.enqueue(&queue, task.delay(delay));
         }
         Ok(txn)
+    }
+}
+
+pub(super) fn keeps_ttl(field: Option<bool>, is_allowed: bool) -> Result<bool, ApiError> {
+    match field.unwrap_or(false) {
+        true if !is_allowed => {
+            Err(ApiError::invalid("`keep_ttl` needs a put without `ttl_seconds`"))
+        }
+        keeps_ttl => Ok(keeps_ttl),
     }
 }
 

@@ -224,7 +224,8 @@ async fn run_batch(queue: &Queue, session: &Session<Embedded>, checker: &Shared,
             attempt: task.begun,
             due_ms: Some(task.due_ms),
         };
-        outcomes.insert(name, Attempt::begin(checker, task.into()).end(rng.u8(..5) > 0));
+        let outcome = Attempt::begin(checker, task.into()).end(rng.u8(..5) > 0);
+        outcomes.insert(name, outcome.map_err(Into::into));
     }
     while queue.finish_batch(lease, outcomes.clone()).await.is_err() {
         pause(rng, 400).await;
