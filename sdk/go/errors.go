@@ -16,6 +16,8 @@ var (
 	// ErrConflict means that a lock is held, a counter was not changed, or a task is running.
 	ErrConflict        = errors.New("synod: conflict")
 	ErrConditionFailed = errors.New("synod: a condition or a bound of the transaction does not hold")
+	// ErrAlreadyCommitted means that a function with this request ID has committed within the last hour.
+	ErrAlreadyCommitted = errors.New("synod: a function with this request ID has already committed")
 	// ErrLeaseLost means that the lock or task may have another holder by now.
 	ErrLeaseLost      = errors.New("synod: the lease was lost")
 	ErrChannelClosed  = errors.New("synod: the channel is closed")
@@ -44,16 +46,17 @@ type permanentError struct{ error }
 func (e permanentError) Unwrap() error { return e.error }
 
 var errorsByCode = map[string]error{
-	"invalid":         ErrInvalid,
-	"too_large":       ErrInvalid,
-	"unauthenticated": ErrAccessDenied,
-	"forbidden":       ErrAccessDenied,
-	"not_found":       ErrNotFound,
-	"no_such_row":     ErrNotFound,
-	"no_such_table":   ErrNoTable,
-	"conflict":        ErrConflict,
-	"lease_lost":      ErrLeaseLost,
-	"closed":          ErrChannelClosed,
+	"invalid":           ErrInvalid,
+	"too_large":         ErrInvalid,
+	"unauthenticated":   ErrAccessDenied,
+	"forbidden":         ErrAccessDenied,
+	"not_found":         ErrNotFound,
+	"no_such_row":       ErrNotFound,
+	"no_such_table":     ErrNoTable,
+	"conflict":          ErrConflict,
+	"already_committed": ErrAlreadyCommitted,
+	"lease_lost":        ErrLeaseLost,
+	"closed":            ErrChannelClosed,
 }
 
 // Error is an error response of the HTTP API.

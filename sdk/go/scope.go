@@ -10,12 +10,16 @@ import (
 	"time"
 )
 
-const maxConflictPause = 100 * time.Millisecond
+const (
+	maxConflictPause = 100 * time.Millisecond
+	maxTxnSteps      = 1000
+)
 
 // Scope is one run of the function given to [Client.Transact]. It is not safe for concurrent use.
 type Scope struct {
 	client  *Client
 	read    map[rowName]Value
+	scans   []fields // A condition for each scan.
 	effects Txn
 }
 
@@ -23,8 +27,18 @@ type rowName struct{ table, key string }
 
 // Transact runs a function as one transaction. Its writes are committed if it returns nil and the rows
 // that it has read are unchanged. After a conflict it runs again, so it should have no other effects.
-// If conflicts last for the client's timeout, the error is [ErrConditionFailed].
+// If conflicts last for the client's timeout, or an Add is out of bounds, the error is [ErrConditionFailed].
 func (c *Client) Transact(ctx context.Context, function func(*Scope) error) error {
+	return c.transact(ctx, nil, function)
+}
+
+// TransactOnce is like [Client.Transact], but for an hour only one function with this request ID can
+// write. The others get [ErrAlreadyCommitted], whatever they return.
+func (c *Client) TransactOnce(ctx context.Context, requestID string, function func(*Scope) error) error {
+	return c.transact(ctx, &requestID, function)
+}
+
+func (c *Client) transact(ctx context.Context, requestID *string, function func(*Scope) error) error {
 	start := time.Now()
 	for pause := 2 * time.Millisecond; ; pause = min(2*pause, maxConflictPause) {
 		scope := &Scope{client: c, read: map[rowName]Value{}}
@@ -33,11 +47,13 @@ func (c *Client) Transact(ctx context.Context, function func(*Scope) error) erro
 			// Its reads are still checked, because it may have failed on values that never existed together.
 			scope.effects = Txn{}
 		}
-		err := scope.commit(ctx)
+		scope.effects.once = requestID
+		result, err := scope.commit(ctx)
 		if err == nil {
 			return failure
 		}
-		if !errors.Is(err, ErrConditionFailed) || time.Since(start) >= c.config.Timeout {
+		isOutOfBounds := result.Failed != nil && result.Failed.Kind == "write"
+		if !errors.Is(err, ErrConditionFailed) || isOutOfBounds || time.Since(start) >= c.config.Timeout {
 			return err
 		}
 		if !sleep(ctx, rand.N(pause)) {
@@ -53,6 +69,40 @@ func (s *Scope) Get(ctx context.Context, table, key string, into any) error {
 		return err
 	}
 	return Value(bytes.Clone(value)).Decode(into)
+}
+
+// Scan is like [Table.ScanWith], and the function commits only if it would still find the same rows.
+// It must come before the function's writes to this table.
+func (s *Scope) Scan(ctx context.Context, table string, options ScanOptions) ([]Row, error) {
+	if slices.ContainsFunc(s.effects.steps["write"], func(write fields) bool { return write["table"] == table }) {
+		return nil, fmt.Errorf("%w: a function must scan table %s before it writes to it", ErrInvalid, table)
+	}
+	var rows []Row
+	for row, err := range s.client.Table(table).ScanWith(ctx, options) {
+		if err != nil {
+			return nil, err
+		}
+		if rows = append(rows, row); len(rows) >= maxTxnSteps {
+			return nil, fmt.Errorf("%w: a scan in a transaction must find fewer than %d rows", ErrInvalid, maxTxnSteps)
+		}
+	}
+	keys := []any{}
+	for i, row := range rows {
+		keys = append(keys, rowKey(row.Key))
+		// If the row was absent at first, the commit fails anyway.
+		if first, isKnown := s.read[rowName{table, row.Key}]; !isKnown {
+			s.read[rowName{table, row.Key}] = bytes.Clone(row.Value)
+		} else if first != nil {
+			rows[i].Value = bytes.Clone(first)
+		}
+	}
+	s.scans = append(s.scans, fields{"table": table, "scan": options.selection(), "keys": keys})
+	return rows, nil
+}
+
+// Add is [Txn.Add]. It does not read the row, so other additions cause no conflict.
+func (s *Scope) Add(table, key string, amount int64, bounds ...Bound) {
+	s.effects.Add(table, key, amount, bounds...)
 }
 
 // Put is [Txn.Put].
@@ -86,6 +136,8 @@ func (s *Scope) value(ctx context.Context, table, key string) (Value, error) {
 		case write["table"] != table:
 		case write["delete"] == rowKey(key):
 			return nil, nil
+		case write["add"] == rowKey(key):
+			return nil, fmt.Errorf("%w: a function cannot read a row after it has added to it", ErrInvalid)
 		case write["put"] == rowKey(key):
 			return storedBytes(write["value"])
 		}
@@ -100,9 +152,12 @@ func (s *Scope) value(ctx context.Context, table, key string) (Value, error) {
 	return value, nil
 }
 
-func (s *Scope) commit(ctx context.Context) error {
-	if len(s.read) <= 1 && len(s.effects.steps) == 0 {
-		return nil
+func (s *Scope) commit(ctx context.Context) (Result, error) {
+	for _, condition := range s.scans {
+		s.effects.step("when", condition)
+	}
+	if len(s.read) <= 1 && len(s.effects.steps) == 0 && s.effects.once == nil {
+		return Result{}, nil
 	}
 	for row, value := range s.read {
 		if value == nil {
@@ -111,6 +166,5 @@ func (s *Scope) commit(ctx context.Context) error {
 			s.effects.WhenEqual(row.table, row.key, value)
 		}
 	}
-	_, err := s.client.Commit(ctx, &s.effects)
-	return err
+	return s.client.Commit(ctx, &s.effects)
 }

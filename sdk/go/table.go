@@ -172,6 +172,13 @@ func (o ScanOptions) query() (query url.Values, cursorName string) {
 	return query, "cursor"
 }
 
+// selection returns the same scan for a transaction's condition.
+func (o ScanOptions) selection() fields {
+	selection := fields{"prefix": o.Prefix, "from": o.Start, "to": o.End, "bounds": o.Bounds, "reverse": o.Reverse}
+	setNonZero(selection, "limit", o.Limit)
+	return selection
+}
+
 // Update reads a row, lets change modify it, and stores it. An absent row is the zero value.
 // After a conflict with another writer, change runs again. The row keeps its deadline.
 func Update[T any](ctx context.Context, t Table, key string, change func(*T) error) error {

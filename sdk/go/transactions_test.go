@@ -95,6 +95,27 @@ func TestFunctionsRunAgainAfterAConflict(t *testing.T) {
 	equal(t, read.Values, []synod.Value{synod.Value("-13"), synod.Value("13")})
 }
 
+func TestFunctionsScanWithoutPhantomsAddAndTakeARequestID(t *testing.T) {
+	t.Parallel()
+	client, table := withTable(t)
+	is(t, table.Put(ctx, "guest/ann", []byte{}), nil)
+	var counts []int
+	is(t, client.Transact(ctx, func(scope *synod.Scope) error {
+		rows, err := scope.Scan(ctx, "t", synod.ScanOptions{Prefix: "guest/"})
+		counts = append(counts, len(rows))
+		scope.Put("t", "free", 4-len(rows))
+		return errors.Join(err, table.Put(ctx, "guest/bob", 1))
+	}), nil)
+	equal(t, counts, []int{1, 2})
+	takeTwo := func(scope *synod.Scope) error {
+		scope.Add("t", "free", -2, synod.AtLeast(0))
+		return nil
+	}
+	is(t, client.TransactOnce(ctx, "a", takeTwo), nil)
+	is(t, client.TransactOnce(ctx, "a", takeTwo), synod.ErrAlreadyCommitted)
+	is(t, client.TransactOnce(ctx, "b", takeTwo), synod.ErrConditionFailed)
+}
+
 func TestAGroupContinuesAtItsOffsets(t *testing.T) {
 	t.Parallel()
 	client, _ := withTable(t)

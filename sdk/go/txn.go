@@ -18,6 +18,7 @@ type Txn struct {
 	// With a Fence, the commit returns [ErrLeaseLost] once a later holder has fenced that row.
 	Fence *Fence
 	steps map[string][]fields
+	once  *string // The request ID of a function.
 }
 
 // Event is a record for a topic. A nil Value is a tombstone.
@@ -152,6 +153,9 @@ func (c *Client) Commit(ctx context.Context, txn *Txn) (Result, error) {
 	r := request{noEffect, "POST", "/txn", fields{}}
 	for kind, steps := range whole.steps {
 		r.body[kind] = steps
+	}
+	if txn.once != nil {
+		r.body["once"] = *txn.once
 	}
 	if finish := txn.steps["finish"]; len(finish) > 1 {
 		return Result{}, fmt.Errorf("%w: a transaction can finish only one task", ErrInvalid)

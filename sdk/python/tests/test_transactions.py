@@ -76,6 +76,38 @@ def test_functions_run_again_after_a_conflict(client: Client, endpoints: list[st
     assert dict(accounts.scan()) == {"1": -13, "2": 13}
 
 
+def test_functions_scan_without_phantoms_add_and_take_a_request_id(client: Client) -> None:
+    seats = client.table("seats")
+    seats.create()
+    seats.put("free", 2)
+
+    def book(guest: int) -> bool:
+        def take_seat(scope: synod.Scope) -> bool:
+            has_room = len(scope.scan("seats", prefix="guest/")) < 3
+            if has_room:
+                scope.put("seats", f"guest/{guest}", guest)
+            return has_room
+
+        return client.transact(take_seat)
+
+    with ThreadPoolExecutor(8) as threads:
+        assert sum(threads.map(book, range(16))) == 3
+    last = client.transact(lambda scope: scope.scan("seats", "guest/", limit=1, reverse=True))
+    assert last == list(seats.scan(prefix="guest/"))[2:]
+
+    def take_two(scope: synod.Scope) -> None:
+        scope.add("seats", "free", -2, at_least=0)
+
+    client.transact(take_two, request_id="a")
+    with pytest.raises(synod.AlreadyCommitted):
+        client.transact(take_two, request_id="a")
+    with pytest.raises(synod.ConditionFailed, match="row 'free'"):
+        client.transact(take_two, request_id="b")
+    with pytest.raises(synod.Invalid, match="after it has added"):
+        client.transact(lambda scope: scope.add("seats", "free", 1).get("seats", "free"))
+    assert seats.get("free") == 0
+
+
 def test_a_group_continues_at_its_offsets(client: Client) -> None:
     topic = client.topic("events")
     topic.create(partitions=1)
@@ -107,7 +139,9 @@ def test_an_update_keeps_the_deadline(client: Client) -> None:
         table.deadline_ms("absent")
 
 
-def test_bytes_stay_bytes_and_a_group_goes_on_after_retention(client: Client, caplog) -> None:
+def test_bytes_stay_bytes_and_a_group_goes_on_after_retention(
+    client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
     table, topic = client.table("forwarded"), client.topic("forwarded")
     table.create()
     topic.create(partitions=1, configs={"retention.bytes": "2000", "segment.bytes": "1024"})
@@ -123,4 +157,4 @@ def test_bytes_stay_bytes_and_a_group_goes_on_after_retention(client: Client, ca
     assert record.offset > 0 and (record.key, record.headers) == (b"\xff7", {"h": b"\xfe"})
     assert "group slow had not read" in caplog.text
     with pytest.raises(TypeError):
-        table.get(b"1")
+        table.get(b"1")  # type: ignore[arg-type]

@@ -163,7 +163,22 @@ pub trait Tables: Clone + Send + Sync + 'static {
         E: From<TableError> + Send,
         F: Future<Output = std::result::Result<T, E>> + Send,
     {
-        crate::function::run(Arc::new(self.clone()), function)
+        crate::function::run(Arc::new(self.clone()), None, function)
+    }
+
+    /// Like [`transact_with`](Self::transact_with), but for an hour only one function with this request ID
+    /// can write. The others fail with [`TableError::AlreadyCommitted`], whatever they return.
+    fn transact_once<T, E, F>(
+        &self,
+        request_id: &str,
+        function: impl FnMut(TxnScope) -> F + Send,
+    ) -> impl Future<Output = std::result::Result<T, E>> + Send
+    where
+        T: Send,
+        E: From<TableError> + Send,
+        F: Future<Output = std::result::Result<T, E>> + Send,
+    {
+        crate::function::run(Arc::new(self.clone()), Some(request_id), function)
     }
 
     /// Returns the first rows of a span in key order: at most `limit`, and possibly fewer even if

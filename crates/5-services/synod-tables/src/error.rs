@@ -45,6 +45,12 @@ pub enum TableError {
     /// Stop working on the task.
     #[error("the transaction was not applied, because this attempt no longer holds its task")]
     TaskLost,
+    /// Treat the request as done.
+    #[error("a function with this request ID has already committed")]
+    AlreadyCommitted,
+    /// Choose another amount, or give up.
+    #[error("the function was not committed, because the sum of an addition is out of bounds")]
+    OutOfBounds,
 }
 
 impl TableError {
@@ -92,7 +98,7 @@ pub(crate) fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<()
 wire!(enum TableError {
     0 => Invalid(why), 1 => NoSuchTable(name), 2 => Exists(name), 3 => CrossPartition(name),
     4 => Forbidden(why), 5 => NoRoom, 6 => Unavailable(why), 7 => Unknown(why),
-    60 => QuotaExceeded(why), 61 => TaskLost,
+    60 => QuotaExceeded(why), 61 => TaskLost, 62 => AlreadyCommitted, 63 => OutOfBounds,
 });
 
 #[cfg(test)]

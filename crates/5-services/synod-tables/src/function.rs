@@ -1,9 +1,11 @@
 //! Runs a function as one transaction, with optimistic concurrency control in the client.
 //!
 //! Its reads take no locks, and its writes are buffered. The commit has a condition for each value that was
-//! read, so it succeeds only if the function would do the same at that moment. Otherwise it runs again.
+//! read and for each scan, so it succeeds only if the function would do the same at that moment. Otherwise
+//! it runs again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,8 +18,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::ask::{Ask, Reply};
 use crate::client::DynTables;
-use crate::error::TableError;
-use crate::{Transaction, TxnFinish, TxnRecord, TxnTask};
+use crate::error::{TableError, ensure};
+use crate::{FailedStep, Scan, Transaction, TxnFinish, TxnRecord, TxnTask};
 
 /// One run of the function given to [`Tables::transact_with`](crate::Tables::transact_with). What it gets
 /// after that run has returned is not committed.
@@ -31,6 +33,10 @@ pub struct TxnScope {
 struct Buffer {
     read: Values,
     written: Values,
+    /// The rows whose last write is an addition.
+    added: BTreeSet<(String, Key)>,
+    /// A condition for each scan.
+    scans: Transaction,
     effects: Transaction,
 }
 
@@ -43,6 +49,9 @@ impl TxnScope {
         let row: (String, Key) = (table.into(), key.into());
         {
             let buffer = lock(&self.buffer);
+            ensure(!buffer.added.contains(&row), || {
+                "a function cannot read a row after it has added to it".into()
+            })?;
             if let Some(known) = buffer.written.get(&row).or(buffer.read.get(&row)) {
                 return Ok(known.clone());
             }
@@ -54,6 +63,34 @@ impl TxnScope {
         Ok(lock(&self.buffer).read.entry(row).or_insert(found.values.pop().flatten()).clone())
     }
 
+    /// Reads the rows that a scan selects, up to its limit. The function commits only if the scan would
+    /// still find the same. It must come before the function's writes to this table.
+    pub async fn scan(&self, table: &str, scan: &Scan) -> Result<Vec<(Key, Bytes)>, TableError> {
+        let has_written = lock(&self.buffer).effects.written_tables().any(|own| own == table);
+        ensure(!has_written, || {
+            format!("a function must scan table {table} before it writes to it")
+        })?;
+        let mut rows = scan.read_all(&*self.tables, table).await?;
+        let mut buffer = lock(&self.buffer);
+        for (key, value) in &mut rows {
+            let first =
+                buffer.read.entry((table.into(), key.clone())).or_insert(Some(value.clone()));
+            // If the row was absent at first, the commit fails anyway.
+            first.iter().for_each(|first| value.clone_from(first));
+        }
+        let keys = rows.iter().map(|(key, _)| key.clone());
+        buffer.scans = std::mem::take(&mut buffer.scans).when_scan_finds(table, scan, keys);
+        Ok(rows)
+    }
+
+    /// See [`Transaction::add`]. It does not read the row, so other additions cause no conflict. If the sum
+    /// is out of bounds, the function fails with [`TableError::OutOfBounds`].
+    pub fn add(&self, table: &str, key: impl Into<Key>, delta: i64, bounds: impl RangeBounds<i64>) {
+        let (key, mut buffer): (Key, _) = (key.into(), lock(&self.buffer));
+        buffer.added.insert((table.into(), key.clone()));
+        buffer.add(|txn| txn.add(table, key, delta, bounds));
+    }
+
     /// See [`Transaction::put`].
     pub fn put(&self, table: &str, key: impl Into<Key>, value: impl Into<Bytes>) {
         self.write(table, key.into(), Some(value.into()));
@@ -63,7 +100,7 @@ impl TxnScope {
     pub fn put_keep_ttl(&self, table: &str, key: impl Into<Key>, value: impl Into<Bytes>) {
         let (key, value): (Key, Bytes) = (key.into(), value.into());
         let mut buffer = lock(&self.buffer);
-        buffer.written.insert((table.into(), key.clone()), Some(value.clone()));
+        buffer.remember((table.into(), key.clone()), Some(value.clone()));
         buffer.add(|txn| txn.put_keep_ttl(table, key, value));
     }
 
@@ -94,7 +131,7 @@ impl TxnScope {
 
     fn write(&self, table: &str, key: Key, value: Option<Bytes>) {
         let mut buffer = lock(&self.buffer);
-        buffer.written.insert((table.into(), key.clone()), value.clone());
+        buffer.remember((table.into(), key.clone()), value.clone());
         buffer.add(|txn| match value {
             Some(value) => txn.put(table, key, value),
             None => txn.delete(table, key),
@@ -103,19 +140,26 @@ impl TxnScope {
 
     /// Returns false after a conflict. The reads of a failed run are checked too, because it may have failed
     /// on values that never existed together.
-    async fn end(&self, commits: bool, id: &str) -> Result<bool, TableError> {
-        let Buffer { read, effects, .. } = std::mem::take(&mut *lock(&self.buffer));
+    async fn end(&self, commits: bool, id: &str, once: Option<&str>) -> Result<bool, TableError> {
+        let Buffer { read, scans: mut conditions, effects, .. } =
+            std::mem::take(&mut *lock(&self.buffer));
         let mut txn = if commits { effects } else { Transaction::default() };
-        if read.len() <= 1 && txn == Transaction::default() {
+        txn.once = once.map(String::from);
+        if read.len() <= 1 && conditions.steps.is_empty() && txn == Transaction::default() {
             return Ok(true);
         }
         for ((table, key), value) in read {
-            txn = txn.when(&table, key, value.map_or(Expect::Absent, Expect::Value));
+            conditions = conditions.when(&table, key, value.map_or(Expect::Absent, Expect::Value));
         }
+        // The result names the first step that fails, and a stale read may have caused a wrong addition.
+        txn.steps.splice(0..0, conditions.steps);
         let (txn, started_at) = (txn.retry_id(id), Instant::now());
         let (mut backoff, mut unknown) = (BACKOFF, None);
         loop {
             let error = match self.tables.commit_boxed(txn.clone()).await {
+                Ok(result) if matches!(result.failed, Some(FailedStep::Addition(_))) => {
+                    return Err(TableError::OutOfBounds);
+                }
                 Ok(result) => return Ok(result.succeeded),
                 Err(error) => error,
             };
@@ -132,6 +176,11 @@ impl TxnScope {
 }
 
 impl Buffer {
+    fn remember(&mut self, row: (String, Key), value: Option<Bytes>) {
+        self.added.remove(&row);
+        self.written.insert(row, value);
+    }
+
     fn add(&mut self, step: impl FnOnce(Transaction) -> Transaction) {
         self.effects = step(std::mem::take(&mut self.effects));
     }
@@ -139,6 +188,7 @@ impl Buffer {
 
 pub(crate) async fn run<T, E: From<TableError>, F: Future<Output = Result<T, E>>>(
     tables: Arc<dyn DynTables>,
+    request_id: Option<&str>,
     mut function: impl FnMut(TxnScope) -> F,
 ) -> Result<T, E> {
     let no_id =
@@ -150,7 +200,7 @@ pub(crate) async fn run<T, E: From<TableError>, F: Future<Output = Result<T, E>>
         let scope = TxnScope { tables: tables.clone(), buffer: Arc::default() };
         let result = function(scope.clone()).await;
         let (commits, id) = (result.is_ok(), format!("{id}/{runs}"));
-        if scope.end(commits, &id).await? {
+        if scope.end(commits, &id, request_id).await? {
             return result;
         }
         sleep(backoff.next_delay()).await;

@@ -6,7 +6,8 @@
 use std::cmp::Ordering;
 use std::ops::{Bound, Range, RangeBounds};
 
-use synod_request::rows::{Key, MAX_PAGE_ROWS, PAGE_BYTES, Page, Span};
+use bytes::Bytes;
+use synod_request::rows::{Key, MAX_PAGE_ROWS, MAX_TXN_STEPS, PAGE_BYTES, Page, Span};
 
 use crate::ask::{Ask, Reply};
 use crate::client::DynTables;
@@ -155,6 +156,40 @@ impl Scan {
         Ok(page)
     }
 
+    /// Reads pages up to the limit, for a transaction that gets a condition for each row.
+    pub(crate) async fn read_all(
+        &self,
+        tables: &dyn DynTables,
+        table: &str,
+    ) -> Result<Vec<(Key, Bytes)>, TableError> {
+        let wanted = self.limit.map_or(usize::MAX, |rows| rows as usize).min(MAX_TXN_STEPS);
+        let (mut rows, mut next) = (Vec::new(), Some(self.clone()));
+        while let Some(scan) = next.take().filter(|_| rows.len() < wanted) {
+            let scan = scan.limit((wanted - rows.len()).min(MAX_PAGE_ROWS) as u32);
+            let page = scan.run(tables, table).await?;
+            rows.extend(page.rows);
+            next = page.next.map(|key| scan.cursor(key));
+        }
+        ensure(rows.len() < MAX_TXN_STEPS, || {
+            format!("a scan in a transaction must find fewer than {MAX_TXN_STEPS} rows")
+        })?;
+        Ok(rows)
+    }
+
+    /// The spans that it has passed when it has found these keys, which are in ascending order.
+    pub(crate) fn passed_spans(&self, keys: &[Key]) -> Vec<Span> {
+        let passed = match (self.order, keys.first().zip(keys.last())) {
+            _ if self.limit.is_none_or(|rows| keys.len() < rows as usize) => Span::default(),
+            (_, None) => return Vec::new(),
+            (Order::Descending, Some((first, _))) => Span { from: first.clone(), to: None },
+            (Order::Ascending, Some((_, last))) => {
+                Span::new(Key::default(), Key::from_stored(&[&last.stored()[..], &[0]].concat()))
+            }
+        };
+        let spans = self.spans().into_iter().map(|span| span.intersect(&passed));
+        spans.filter(|span| !span.is_empty()).collect()
+    }
+
     /// In ascending order. The last may be empty, so that every scan checks its table and limit.
     fn spans(&self) -> Vec<Span> {
         let wanted = match &self.cursor {
@@ -282,6 +317,7 @@ fn id_span(ids: Range<u128>) -> Span {
 
 const ID_COUNT: u128 = 1 << 64;
 const MAX_ID_DIGITS: u32 = 20;
+pub(crate) const MAX_SPANS: usize = MAX_ID_DIGITS as usize + 1;
 
 #[cfg(test)]
 mod tests {

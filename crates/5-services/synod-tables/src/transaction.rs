@@ -4,18 +4,21 @@ mod encoding;
 mod finish;
 mod result;
 
+use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::wire;
 use synod_request::rows::{
-    Expect, Key, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, TaskBody, TaskOptions, Txn,
+    Expect, Key, MAX_KEY_BYTES, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Span, TaskBody,
+    TaskOptions, Txn,
 };
 use synod_request::tasks::MAX_TRACEPARENT_BYTES;
 
 use crate::catalog::check_name;
 use crate::error::{TableError, ensure};
+use crate::scan::{MAX_SPANS, Scan};
 pub(crate) use encoding::Identity;
 pub use finish::TxnFinish;
 pub use result::{FailedStep, TransactionResult};
@@ -46,6 +49,8 @@ pub struct Transaction {
     /// Released clients cannot decode a result that has one.
     pub(crate) wants_failed_step: bool,
     pub(crate) finish: Option<Box<TxnFinish>>,
+    /// The request ID of a function, whose runs may have different steps.
+    pub(crate) once: Option<String>,
 }
 
 /// A record that a [`Transaction`] publishes.
@@ -88,6 +93,11 @@ pub(crate) enum Action {
     },
     /// It comes right after the put that it belongs to.
     KeepDeadline,
+    /// These spans have exactly these rows. The step's own key only names a partition that can decide.
+    Finds {
+        spans: Vec<Span>,
+        keys: Vec<Key>,
+    },
 }
 
 impl Transaction {
@@ -103,6 +113,27 @@ impl Transaction {
     #[must_use]
     pub fn retry_id(self, id: impl Into<String>) -> Self {
         Transaction { request_id: Some(id.into()), is_retry_id: true, ..self }
+    }
+
+    /// Fails with [`TableError::AlreadyCommitted`] if a transaction with this ID has written within the last
+    /// hour, whatever its steps were.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn once(self, id: impl Into<String>) -> Self {
+        Transaction { once: Some(id.into()), ..self }
+    }
+
+    /// Adds the condition that a scan finds exactly the rows with these keys. If they reach its limit, the
+    /// rows behind them do not matter. It needs a finished upgrade to 0.5.0.
+    #[must_use]
+    pub fn when_scan_finds(
+        self,
+        table: &str,
+        scan: &Scan,
+        keys: impl IntoIterator<Item = Key>,
+    ) -> Self {
+        let keys = Vec::from_iter(BTreeSet::from_iter(keys));
+        self.step(table, 0.into(), Action::Finds { spans: scan.passed_spans(&keys), keys })
     }
 
     /// Adds a condition on a row as it was before the writes.
@@ -245,6 +276,7 @@ impl Transaction {
         let needs_receipt = self.request_id.is_some() && !self.only_reads();
         if needs_receipt
             || self.finish.is_some()
+            || self.needs_format_6().is_some()
             || !self.records.is_empty()
             || !self.tasks.is_empty()
         {
@@ -253,10 +285,7 @@ impl Transaction {
         let (table, mut txn) = (&self.steps.first()?.table, Txn::default());
         for step in &self.steps {
             if step.table != *table
-                || matches!(
-                    step.action,
-                    Action::Add { .. } | Action::Expire { .. } | Action::KeepDeadline
-                )
+                || matches!(step.action, Action::Add { .. } | Action::Expire { .. })
             {
                 return None;
             }
@@ -279,8 +308,8 @@ impl Transaction {
         ensure(message_count == 0 || !self.only_reads(), || {
             "a transaction with records or tasks must also write a row or finish a task".into()
         })?;
-        let id_bytes = self.request_id.as_ref().map_or(1, String::len);
-        ensure((1..=MAX_REQUEST_ID_BYTES).contains(&id_bytes), || {
+        let mut ids = self.request_id.iter().chain(&self.once);
+        ensure(ids.all(|id| (1..=MAX_REQUEST_ID_BYTES).contains(&id.len())), || {
             format!("a request ID must have 1 to {MAX_REQUEST_ID_BYTES} bytes")
         })?;
         self.steps.iter().try_for_each(RowStep::check)?;
@@ -307,8 +336,15 @@ impl Transaction {
         self.steps.iter().any(|step| matches!(step.action, Action::Expire { .. }))
     }
 
-    pub(crate) fn keeps_deadlines(&self) -> bool {
-        self.steps.iter().any(|step| step.action == Action::KeepDeadline)
+    /// The name of a feature that it uses.
+    pub(crate) fn needs_format_6(&self) -> Option<&'static str> {
+        let of_step = self.steps.iter().find_map(|step| match step.action {
+            // The SDKs look for this word.
+            Action::KeepDeadline => Some("keep_ttl"),
+            Action::Finds { .. } => Some("scans in transactions"),
+            _ => None,
+        });
+        of_step.or(self.once.as_ref().map(|_| "request IDs of functions"))
     }
 
     fn check_expiry(&self) -> Result<(), TableError> {
@@ -349,8 +385,8 @@ impl RowStep {
         match &self.action {
             Action::Expect(expect) => txn.conditions.push((key, expect.clone())),
             Action::Get => txn.reads.push(key),
-            // Its write needs the time, so the router adds it.
-            Action::Expire { .. } => {}
+            // The router adds these, because they need the time or the table's partitions.
+            Action::Expire { .. } | Action::Finds { .. } => {}
             Action::KeepDeadline => txn.writes.push((key.deadline_key(), Some(Bytes::new()))),
             Action::Write(value) => txn.writes.push((key, value.clone())),
             Action::Add { .. } => txn.writes.push((key, Some(Bytes::new()))),
@@ -364,6 +400,7 @@ impl RowStep {
     fn value_bytes(&self) -> usize {
         match &self.action {
             Action::Expect(Expect::Value(value)) | Action::Write(Some(value)) => value.len(),
+            Action::Finds { keys, .. } => keys.iter().map(|key| key.stored().len()).sum(),
             _ => 0,
         }
     }
@@ -372,6 +409,9 @@ impl RowStep {
         check_name("table", crate::final_name(&self.table))?;
         if let Action::Add { at_least, at_most, .. } = self.action {
             ensure(at_least <= at_most, || "no number is within the bounds of an addition".into())?;
+        }
+        if let Action::Finds { spans, keys } = &self.action {
+            check_scan(spans, keys)?;
         }
         ensure(self.value_bytes() <= MAX_VALUE_BYTES, || {
             format!("the value exceeds the limit of {MAX_VALUE_BYTES} bytes")
@@ -497,6 +537,21 @@ impl TxnTask {
     }
 }
 
+fn check_scan(spans: &[Span], keys: &[Key]) -> Result<(), TableError> {
+    let mut bounds = spans.iter().flat_map(|span| span.to.iter().chain([&span.from]));
+    // A span may end right behind the longest key.
+    ensure(
+        spans.len() <= MAX_SPANS && bounds.all(|key| key.stored().len() <= 2 + MAX_KEY_BYTES),
+        || format!("a bound of the scan exceeds the limit of {MAX_KEY_BYTES} bytes"),
+    )?;
+    ensure(keys.len() < MAX_TXN_STEPS, || {
+        format!("a scan in a transaction must find fewer than {MAX_TXN_STEPS} rows")
+    })?;
+    ensure(keys.iter().all(|key| spans.iter().any(|span| span.contains(key))), || {
+        "a condition on a scan has a key that the scan does not select".into()
+    })
+}
+
 fn check_task_name(what: &str, name: &str) -> Result<(), TableError> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(&byte);
     ensure((1..=200).contains(&name.len()) && name.bytes().all(fits), || {
@@ -517,7 +572,7 @@ fn inclusive(bound: Bound<&i64>, inward: i64, unbounded: i64) -> Option<i64> {
 wire!(struct RowStep { table, key, action });
 wire!(enum Action {
     0 => Expect(expect), 1 => Get, 2 => Write(value), 3 => Add { delta, at_least, at_most },
-    60 => Expire { ttl_ms }, 61 => KeepDeadline,
+    60 => Expire { ttl_ms }, 61 => KeepDeadline, 62 => Finds { spans, keys },
 });
 wire!(struct TxnRecord { key, value, headers });
 

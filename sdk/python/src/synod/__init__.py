@@ -4,6 +4,7 @@ from . import aio
 from ._blocking import Channel, Client, Counter, Lock, Queue, Scope, Table, Topic
 from ._errors import (
     AccessDenied,
+    AlreadyCommitted,
     ChannelClosed,
     ConditionFailed,
     Conflict,
@@ -24,6 +25,7 @@ from .aio._worker import Task
 
 __all__ = [
     "AccessDenied",
+    "AlreadyCommitted",
     "Channel",
     "ChannelClosed",
     "Client",

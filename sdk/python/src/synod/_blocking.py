@@ -69,6 +69,7 @@ class Scope(_Effects):
         self._aio, self._steps = scope, scope._steps
 
     get = blocking(aio.Scope.get)
+    scan = blocking(aio.Scope.scan)
 
 
 class Topic:
@@ -230,13 +231,14 @@ class Client:
     def channel(self, name: str) -> Channel:
         return Channel(self._aio.channel(name))
 
-    def transact(self, function: Callable[[Scope], T]) -> T:
+    def transact(self, function: Callable[[Scope], T], *, request_id: str | None = None) -> T:
         """Runs a function as one transaction, and returns its result. An exception discards its writes.
 
         It runs again if a row that it has read changes, so it should have no other effects. Conflicts
-        that last for the client's timeout raise `ConditionFailed`.
+        that last for the client's timeout raise `ConditionFailed`, and so does an `add` out of bounds.
+        For an hour, only one function with this `request_id` can write; others raise `AlreadyCommitted`.
         """
-        runs = Runs(self._aio._transport)
+        runs = Runs(self._aio._transport, request_id)
         while True:
             scope = aio.Scope(self._aio._transport)
             try:

@@ -38,6 +38,10 @@ class ConditionFailed(Conflict):
     failed: FailedStep | None = None  # It may be unknown until the upgrade to 0.4.0 is finished.
 
 
+class AlreadyCommitted(Conflict):
+    """A function with this request ID has committed within the last hour."""
+
+
 class LeaseLost(Error):
     """The lock or task may have another holder by now."""
 
@@ -58,7 +62,11 @@ class PermanentFailure(Exception):
     """A handler raises it if another attempt would fail too. Its task is then dead at once."""
 
 
-_BY_CODE: dict[str, type[Error]] = {"lease_lost": LeaseLost, "closed": ChannelClosed}
+_BY_CODE: dict[str, type[Error]] = {
+    "already_committed": AlreadyCommitted,
+    "closed": ChannelClosed,
+    "lease_lost": LeaseLost,
+}
 _BY_STATUS: dict[int, type[Error]] = {
     400: Invalid,
     401: AccessDenied,

@@ -70,6 +70,20 @@ class _Effects:
     def delete(self, table: str, key: Key) -> Self:
         return self._step("write", table=table, delete=key)
 
+    def add(
+        self,
+        table: str,
+        key: Key,
+        amount: int,
+        *,
+        at_least: int | None = None,
+        at_most: int | None = None,
+        ttl: float | None = None,
+    ) -> Self:
+        """Adds to an integer row. An absent row counts as 0. Without a `ttl`, it keeps its deadline."""
+        optional = given(at_least=at_least, at_most=at_most, ttl_seconds=ttl)
+        return self._step("write", table=table, add=key, amount=amount, **optional)
+
     def publish(
         self,
         topic: str,
@@ -79,7 +93,9 @@ class _Effects:
         headers: Mapping[str, str | bytes] | None = None,
     ) -> Self:
         """Publishes a record. The value `None` is a tombstone. A key is stored as text, unless it is bytes."""
-        encoded = {name: encode(own) if isinstance(own, bytes) else own for name, own in (headers or {}).items()}
+        encoded = {
+            name: encode(own) if isinstance(own, bytes) else own for name, own in (headers or {}).items()
+        }
         optional = given(key=None if key is None else encode_key(key), headers=encoded)
         return self._step("publish", topic=topic, value=None if value is None else encode(value), **optional)
 
@@ -110,6 +126,7 @@ class Transaction(_Effects):
     def __init__(self, request_id: str | None = None, *, fence: Fence | None = None) -> None:
         super().__init__()
         self._request_id, self._fence = request_id, fence
+        self._once: str | None = None
         if fence:
             self.when_equal(fence.table, fence.key, fence.token).get(fence.table, fence.key)
 
@@ -127,24 +144,10 @@ class Transaction(_Effects):
         """Reads the row as it was before the writes."""
         return self._step("get", table=table, key=key)
 
-    def add(
-        self,
-        table: str,
-        key: Key,
-        amount: int,
-        *,
-        at_least: int | None = None,
-        at_most: int | None = None,
-        ttl: float | None = None,
-    ) -> Self:
-        """Adds to an integer row. An absent row counts as 0. Without a `ttl`, it keeps its deadline."""
-        optional = given(at_least=at_least, at_most=at_most, ttl_seconds=ttl)
-        return self._step("write", table=table, add=key, amount=amount, **optional)
-
     def _failed_step(self, failed: Fields) -> FailedStep | None:
         if "when" in failed:
             step = self._steps["when"][failed["when"]]
-            return FailedStep("when", failed["when"] - bool(self._fence), step["table"], step["key"])
+            return FailedStep("when", failed["when"] - bool(self._fence), step["table"], step.get("key", ""))
         if "write" in failed:
             step = self._steps["write"][failed["write"]]
             return FailedStep("write", failed["write"], step["table"], step["add"])

@@ -112,6 +112,13 @@ impl Span {
         Span { from: (&self.from).max(&other.from).clone(), to }
     }
 
+    /// Whether some key is in both spans.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn overlaps(&self, other: &Span) -> bool {
+        !self.intersect(other).is_empty()
+    }
+
     /// Whether the span contains no key.
     #[must_use]
     pub fn is_empty(&self) -> bool {

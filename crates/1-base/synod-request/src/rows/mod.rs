@@ -4,6 +4,7 @@ mod commit;
 mod expiry;
 mod key;
 mod outbox;
+mod spans;
 mod txn;
 mod view;
 
@@ -11,6 +12,7 @@ pub use commit::*;
 pub use expiry::{ExpiringValue, Timed};
 pub use key::{Key, Span};
 pub use outbox::*;
+pub use spans::SpanRows;
 pub use txn::*;
 pub use view::{SNAPSHOT_VIEW_TAG, ViewQuery, ViewStatus};
 

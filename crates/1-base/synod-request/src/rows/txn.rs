@@ -4,6 +4,7 @@ use bytes::Bytes;
 use synod_base::wire;
 
 use super::Key;
+use super::spans::is_span_condition;
 
 /// Longest text of a key, in bytes.
 pub const MAX_KEY_BYTES: usize = 256;
@@ -84,7 +85,8 @@ impl Txn {
 
     /// Every key that it names, some perhaps more than once.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
-        let conditions = self.conditions.iter().map(|(key, _)| key);
+        let conditions =
+            self.conditions.iter().map(|(key, _)| key).filter(|key| !is_span_condition(key));
         let others = self.reads.iter().chain(self.writes.iter().map(|(key, _)| key));
         conditions.chain(others.filter(|key| !key.is_deadline()))
     }

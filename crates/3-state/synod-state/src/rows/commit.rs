@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_request::rows::{
-    Answer, FIRST_RESERVED_NUMBER, Key, LastPart, Part, PartResult, Txn, TxnId,
+    Answer, Expect, FIRST_RESERVED_NUMBER, Key, LastPart, Part, PartResult, SpanRows, Txn, TxnId,
 };
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
@@ -185,7 +185,7 @@ impl Rows {
         let mut result =
             PartResult { has_failed: !found.succeeded, values, ..PartResult::default() };
         for ((key, expect), position) in part.txn.conditions.iter().zip(&part.condition_positions) {
-            if result.has_failed && !expect.holds(self.get(key)?.as_ref()) {
+            if result.has_failed && !self.holds(key, expect)? {
                 result.false_conditions.push(*position);
             }
         }
@@ -207,6 +207,13 @@ impl Rows {
             txn.to_mut().writes.extend(self.kept_deadlines(part)?);
         }
         Ok(Ok(Evaluated { result, txn }))
+    }
+
+    fn holds(&self, key: &Key, expect: &Expect) -> Result<bool, EngineError> {
+        match SpanRows::of_condition(key, expect) {
+            Some(expected) => self.has_exactly(&expected),
+            None => Ok(expect.holds(self.get(key)?.as_ref())),
+        }
     }
 
     /// The number in a row after these writes. An absent row counts as 0.

@@ -178,7 +178,10 @@ impl Rows {
         Ok(Answer::Expired(rows))
     }
 
-    fn expired_among(&self, rows: &mut dyn Iterator<Item = &Key>) -> Result<Vec<Key>, EngineError> {
+    pub(super) fn expired_among(
+        &self,
+        rows: &mut dyn Iterator<Item = &Key>,
+    ) -> Result<Vec<Key>, EngineError> {
         let mut expired = Vec::new();
         if self.deadlines.may_have_passed() {
             for row in rows.filter(|row| self.may_expire(row)) {

@@ -50,8 +50,11 @@ impl Role {
         }
     }
 
-    pub fn is_closing(&self, key: &Key) -> bool {
-        matches!(self, Role::Migrating { span, is_closing: true, .. } if span.contains(key))
+    pub fn closing_span(&self) -> Option<&Span> {
+        match self {
+            Role::Migrating { span, is_closing: true, .. } => Some(span),
+            _ => None,
+        }
     }
 }
 
@@ -163,7 +166,10 @@ impl Rows {
         let kept = kept.filter(|kept| !kept.is_empty());
         // A partition that is merged away must not hold any transaction's decision.
         let holder = match kept {
-            Some(_) => self.prepared.first_lock_in(&span).map(|(_, holder)| holder),
+            Some(_) => {
+                let of_row = self.prepared.first_lock_in(&span).map(|(_, holder)| holder);
+                of_row.or_else(|| self.prepared.holder_of_span(|own| own.overlaps(&span)))
+            }
             None => self.prepared.ids().next(),
         };
         if let Some(holder) = holder {

@@ -16,6 +16,7 @@ mod outbox;
 mod prepared;
 mod receipts;
 mod scan;
+mod spans;
 mod view;
 
 use std::collections::BTreeMap;
@@ -27,7 +28,7 @@ use synod_base::{Wire, wire};
 use synod_request::groups::DeletionMark;
 use synod_request::rows::{
     Answer, Command, Cursor, Key, MAX_PAGE_ROWS, MAX_TXN_BYTES, OutboxCommand, PAGE_BYTES, Page,
-    Query, Span, Step, Summary, Txn, TxnId, TxnResult,
+    Query, Span, SpanRows, Step, Summary, Txn, TxnId, TxnResult,
 };
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
@@ -160,7 +161,8 @@ impl Machine for Rows {
 impl Rows {
     fn apply(&mut self, command: &Command, batch: &mut WriteBatch) -> Result<Answer, EngineError> {
         if let Some(txn) = command.txn()
-            && !self.delete_expired(&mut txn.keys(), batch)?
+            && !(self.delete_expired(&mut txn.keys(), batch)?
+                && self.delete_expired_in_spans(txn, batch)?)
         {
             return Ok(Answer::Retry);
         }
@@ -266,6 +268,9 @@ impl Rows {
         if let Some(holder) = txn.keys().find_map(|key| self.prepared.holder_of(key)) {
             return Ok(Answer::Locked(holder));
         }
+        if let Some(refusal) = txn.span_conditions().find_map(|own| self.refuse_span(&own)) {
+            return Ok(refusal);
+        }
         if let Some(key) = txn.keys().next() {
             self.load_sample.record(key);
         }
@@ -273,6 +278,10 @@ impl Rows {
         let conditions = txn.conditions.iter().map(|(key, expect)| (key, Some(expect)));
         let mut bytes = 0;
         for (key, expect) in conditions.chain(txn.reads.iter().map(|key| (key, None))) {
+            if let Some(expected) = expect.and_then(|own| SpanRows::of_condition(key, own)) {
+                result.succeeded &= self.has_exactly(&expected)?;
+                continue;
+            }
             let value = match key.row_of_deadline() {
                 Some(row) => self.deadline(&row)?.map(|at_ms| at_ms.to_bytes()),
                 None => self.get(key)?,

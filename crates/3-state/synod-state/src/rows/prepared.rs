@@ -1,8 +1,9 @@
 //! A partition's parts of transactions over several: two-phase commit with presumed abort.
 //!
-//! A prepared part locks every key that it names. The primary remembers a commit until all other parts have
-//! ended, and an abort not at all. Other parts are prepared only after the primary's, so a transaction that
-//! the primary does not know can be aborted wherever it is found. `commit.rs` has the opposite order.
+//! A prepared part locks every key and span that it names. The primary remembers a commit until all other
+//! parts have ended, and an abort not at all. Other parts are prepared only after the primary's, so a
+//! transaction that the primary does not know can be aborted wherever it is found. `commit.rs` has the
+//! opposite order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -19,6 +20,8 @@ use super::{Rows, decode};
 pub(super) struct Prepared {
     records: BTreeMap<TxnId, Record>,
     locks: BTreeMap<Key, TxnId>,
+    /// These may overlap, because a span is only read.
+    span_locks: BTreeMap<TxnId, Vec<Span>>,
     /// The records in the order in which this replica got them.
     arrivals: VecDeque<TxnId>,
 }
@@ -76,7 +79,11 @@ impl Prepared {
     }
 
     pub fn holder_of(&self, key: &Key) -> Option<TxnId> {
-        self.locks.get(key).copied()
+        self.locks.get(key).copied().or_else(|| self.holder_of_span(|span| span.contains(key)))
+    }
+
+    pub fn holder_of_span(&self, is_wanted: impl Fn(&Span) -> bool) -> Option<TxnId> {
+        self.span_locks.iter().find(|(_, spans)| spans.iter().any(&is_wanted)).map(|(id, _)| *id)
     }
 
     pub fn first_lock_in(&self, span: &Span) -> Option<(Key, TxnId)> {
@@ -93,6 +100,9 @@ impl Prepared {
         let keys = record.part.iter().flat_map(Txn::keys);
         self.locks.extend(keys.map(|key| (key.clone(), record.id)));
         let id = record.id;
+        for own in record.part.iter().flat_map(Txn::span_conditions) {
+            self.span_locks.entry(id).or_default().push(own.span);
+        }
         if self.records.insert(id, record).is_none() {
             self.arrivals.push_back(id);
         }
@@ -111,6 +121,7 @@ impl Prepared {
         for key in record.part.iter().flat_map(Txn::keys) {
             self.locks.remove(key);
         }
+        self.span_locks.remove(&id);
         batch.delete(Space::Meta, stored_key(id));
         Some(record)
     }
@@ -146,7 +157,10 @@ impl Rows {
     }
 
     pub(super) fn refuse_new_record(&self, part: &Txn) -> Option<Answer> {
-        if part.keys().any(|key| self.header.role.is_closing(key)) {
+        if let Some(closing) = self.header.role.closing_span()
+            && (part.keys().any(|key| closing.contains(key))
+                || part.span_conditions().any(|own| closing.overlaps(&own.span)))
+        {
             return Some(Answer::Moved);
         }
         (self.prepared.records.len() >= MAX_OPEN).then_some(Answer::Retry)

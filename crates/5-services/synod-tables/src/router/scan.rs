@@ -121,6 +121,19 @@ fn first_groups(table: &Table, span: &Span, order: Order) -> Result<Vec<GroupId>
     Ok(only.map_or(all, |index| &all[index..=index]).iter().map(|own| own.group).collect())
 }
 
+/// The index of each partition that can have rows of a span, with its share of the span.
+pub(super) fn partitions_of(table: &Table, span: &Span) -> Result<Vec<(usize, Span)>, TableError> {
+    let all = 0..table.partitions.len();
+    let mut shares = match table.settings.scheme {
+        Scheme::Range(_) => all.map(|index| (index, span.intersect(&table.span(index)))).collect(),
+        Scheme::Hash(_) if has_one_tag(span) => vec![(table.locate(&span.from)?, span.clone())],
+        Scheme::Hash(_) | Scheme::Modulo(_) => all.map(|index| (index, span.clone())).collect(),
+        Scheme::Slots(_) => return Err(TableError::no_rows()),
+    };
+    shares.retain(|(_, share)| !share.is_empty());
+    Ok(shares)
+}
+
 /// Whether all its keys start with the same text up to the end of a hash tag.
 fn has_one_tag(span: &Span) -> bool {
     let from = span.from.text().unwrap_or_default();

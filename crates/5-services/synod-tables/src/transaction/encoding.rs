@@ -61,7 +61,7 @@ impl Transaction {
     /// The writes of one row keep their order, and so do the records of one key.
     fn sort_steps(&mut self, positions: &mut [u32]) {
         let rank = |action: &Action| match action {
-            Action::Expect(_) | Action::Get => (0, action.to_bytes()),
+            Action::Expect(_) | Action::Get | Action::Finds { .. } => (0, action.to_bytes()),
             _ => (1, Bytes::new()),
         };
         let mut steps = Vec::from_iter(std::mem::take(&mut self.steps).into_iter().enumerate());
@@ -98,8 +98,11 @@ impl Wire for Transaction {
             finish: self.finish.clone(),
             options: if self.has_task_options() { options.collect() } else { Vec::new() },
         };
-        if extension != Extension::default() {
+        if extension != Extension::default() || self.once.is_some() {
             extension.put(out);
+        }
+        if let Some(id) = &self.once {
+            id.put(out);
         }
     }
 
@@ -113,6 +116,7 @@ impl Wire for Transaction {
             task.options = options;
         }
         Ok(Transaction {
+            once: if input.remaining() > 0 { Some(Wire::take(input)?) } else { None },
             steps,
             records,
             tasks,
@@ -165,7 +169,7 @@ mod tests {
         let new = with(TxnTask::new("p").id("next")).retry_id("r").finish(finish);
         assert!(old.to_bytes().ends_with(b"r") && new.to_bytes().starts_with(&old.to_bytes()));
         assert_eq!(old.identity(false).fingerprint, xxh3_64(&old.to_bytes()));
-        for txn in [old, new] {
+        for txn in [old.clone().once("function"), old, new] {
             assert_eq!(Transaction::from_bytes(txn.to_bytes()).unwrap(), txn);
         }
     }

@@ -42,7 +42,9 @@ impl Transaction {
         // A longer transaction is refused anyway.
         self.steps.iter().take(MAX_TXN_STEPS).enumerate().filter_map(
             move |(index, step)| match step.action {
-                Action::Expect(_) => Some((index, FailedStep::Condition(conditions.next()?))),
+                Action::Expect(_) | Action::Finds { .. } => {
+                    Some((index, FailedStep::Condition(conditions.next()?)))
+                }
                 Action::Add { .. } => Some((index, FailedStep::Addition(additions.next()?))),
                 _ => None,
             },

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use synod::client::Remote;
-use synod::tables::{Ask, Reply, Scheme, TableError, Tables, Txn};
+use synod::tables::{Ask, Reply, Scan, Scheme, TableError, Tables, Txn};
 
 use super::retrying::{Retrying, start};
 
@@ -54,4 +54,63 @@ async fn a_function_runs_again_after_a_conflict_and_commits_once() {
     });
     assert_eq!(failed.await, Err(TableError::NoRoom));
     assert_eq!(tables.get_row("t", 1).await, Ok(Some("2+".into())));
+}
+
+#[tokio::test]
+async fn a_function_runs_again_if_a_row_appears_where_it_has_scanned() {
+    let (_cluster, tables) = start(1);
+    let ranges = Scheme::Range(synod::tables::Splitting::default());
+    for (table, scheme) in [("hashed", Scheme::Hash(3)), ("ranges", ranges)] {
+        tables.create_table(table, scheme).await.unwrap();
+        tables.transact(table, Txn::default().put("ann/2", "").put("ann/4", "")).await.unwrap();
+        let all = Scan::default().prefix("ann/");
+        // Each case has the row that appears during the first run, and the number of runs.
+        for (scan, phantom, expected) in [
+            (all.clone(), "ann/3", 2),
+            (all.clone(), "bob/1", 1),
+            (all.clone().limit(1), "ann/1", 2),
+            (all.clone().limit(1), "ann/3", 1),
+            (all.clone().limit(1).reverse(), "ann/5", 2),
+            (all.clone().limit(1).reverse(), "ann/3", 1),
+            (Scan::default().prefix("4"), "42", 2),
+        ] {
+            let mut runs = 0;
+            let counted = tables.transact_with(|txn| {
+                runs += 1;
+                let (tables, scan) = (tables.clone(), scan.clone());
+                async move {
+                    let rows = txn.scan(table, &scan).await?;
+                    tables.put_row(table, phantom, "").await?;
+                    txn.put(table, "count", rows.len().to_string());
+                    assert!(matches!(txn.scan(table, &scan).await, Err(TableError::Invalid(_))));
+                    Ok::<_, TableError>(())
+                }
+            });
+            Box::pin(counted).await.unwrap();
+            assert_eq!(runs, expected, "{table}: {phantom} during {scan:?}");
+            tables.delete_row(table, phantom).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_function_adds_within_bounds_and_once_for_each_request_id() {
+    let (_cluster, tables) = start(1);
+    tables.create_table("stock", Scheme::Hash(2)).await.unwrap();
+    tables.put_row("stock", "lamp", "3").await.unwrap();
+    let lossy = Lossy(tables.clone(), Arc::new(true.into()));
+    let order = |id, lamps: i64| {
+        Box::pin(lossy.transact_once(id, move |txn| async move {
+            txn.add("stock", "lamp", -lamps, 0..);
+            if lamps == 0 { Err(TableError::NoRoom) } else { Ok(()) }
+        }))
+    };
+    assert_eq!(order("a", 2).await, Ok(()));
+    for lamps in [1, 2, 0] {
+        assert_eq!(order("a", lamps).await, Err(TableError::AlreadyCommitted));
+    }
+    assert_eq!(order("b", 2).await, Err(TableError::OutOfBounds));
+    assert_eq!(order("b", 0).await, Err(TableError::NoRoom));
+    assert_eq!(order("b", 1).await, Ok(()));
+    assert_eq!(tables.get_row("stock", "lamp").await, Ok(Some("0".into())));
 }

@@ -51,13 +51,16 @@ class Client:
         """Applies all steps once, or raises `ConditionFailed` and applies none."""
         return await commit(self._transport, transaction)
 
-    async def transact(self, function: Callable[[Scope], Awaitable[T]]) -> T:
+    async def transact(
+        self, function: Callable[[Scope], Awaitable[T]], *, request_id: str | None = None
+    ) -> T:
         """Runs a function as one transaction, and returns its result. An exception discards its writes.
 
         It runs again if a row that it has read changes, so it should have no other effects. Conflicts
-        that last for the client's timeout raise `ConditionFailed`.
+        that last for the client's timeout raise `ConditionFailed`, and so does an `add` out of bounds.
+        For an hour, only one function with this `request_id` can write; others raise `AlreadyCommitted`.
         """
-        runs = Runs(self._transport)
+        runs = Runs(self._transport, request_id)
         while True:
             scope = Scope(self._transport)
             try:

@@ -32,6 +32,12 @@ class Scan:
         # A node of 0.3.0 has no cursor.
         self._cursor_name = "cursor" if newer else "from"
         self._query = given(**{"from": start}, to=end, **newer)
+        bounds = {name: str(key) for name, key in given(**{"from": start}, to=end).items()}
+        self._selection = bounds | given(**options)
+
+    def selection(self) -> Fields:
+        """The same scan in a transaction's condition."""
+        return self._selection | given(bounds=self._query.get("bounds"))
 
     async def next_page(self, raw: bool) -> list[tuple[str, Any]]:
         try:

@@ -3,15 +3,17 @@
 import asyncio
 import random
 import time
-from typing import Any
+from typing import Any, Unpack
 
-from .._encoding import Key, decode, path, to_bytes
-from .._errors import ConditionFailed
+from .._encoding import Fields, Key, decode, path, to_bytes
+from .._errors import ConditionFailed, Invalid
 from .._transaction import Transaction, _Effects
+from ._scan import Scan, ScanOptions
 from ._tables import Table, commit
 from ._transport import Transport
 
 MAX_CONFLICT_PAUSE_SECONDS = 0.1
+MAX_TRANSACTION_STEPS = 1000
 
 
 class Scope(_Effects):
@@ -21,6 +23,7 @@ class Scope(_Effects):
         super().__init__()
         self._transport = transport
         self._read: dict[tuple[str, str], bytes | None] = {}
+        self._scans: list[Fields] = []
 
     async def get(self, table: str, key: Key, default: object = None, *, raw: bool = False) -> Any:
         """Sees this run's own writes, and otherwise the same value each time."""
@@ -28,8 +31,43 @@ class Scope(_Effects):
         stored = await self._stored(table, str(key))
         return default if stored is None else decode(stored, raw)
 
+    async def scan(
+        self,
+        table: str,
+        start: Key | None = None,
+        end: Key | None = None,
+        *,
+        raw: bool = False,
+        **options: Unpack[ScanOptions],
+    ) -> list[tuple[str, Any]]:
+        """Like `Table.scan`, and the function commits only if it would still find the same rows.
+
+        It must come before the function's writes to this table.
+        """
+        if any(write["table"] == table for write in self._steps.get("write", [])):
+            raise Invalid(f"a function must scan table {table} before it writes to it", "invalid")
+        scan = Scan(self._transport, path("tables", table), start, end, options)
+        found: list[tuple[str, bytes]] = []
+        while scan.rows_left:
+            found += await scan.next_page(raw=True)
+            if len(found) >= MAX_TRANSACTION_STEPS:
+                raise Invalid(
+                    f"a scan in a transaction must find fewer than {MAX_TRANSACTION_STEPS} rows", "invalid"
+                )
+        self._scans.append({"table": table, "scan": scan.selection(), "keys": [key for key, _ in found]})
+        rows = []
+        for key, stored in found:
+            # If the row was absent at first, the commit fails anyway.
+            first = self._read.setdefault((table, key), stored)
+            rows.append((key, decode(stored if first is None else first, raw)))
+        return rows
+
     async def _stored(self, table: str, key: str) -> bytes | None:
         for write in reversed(self._steps.get("write", [])):
+            if write["table"] == table and "add" in write:
+                if str(write["add"]) == key:
+                    raise Invalid("a function cannot read a row after it has added to it", "invalid")
+                continue
             if write["table"] == table and str(write.get("put", write.get("delete"))) == key:
                 return to_bytes(write["value"]) if "put" in write else None
         if (table, key) not in self._read:
@@ -40,7 +78,8 @@ class Scope(_Effects):
 class Runs:
     """Ends the runs of one function. After a conflict, its methods pause and return false."""
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: Transport, request_id: str | None) -> None:
+        self._request_id = request_id
         self._deadline, self._pause = time.monotonic() + transport.timeout, 0.002
 
     async def confirm_failure(self, scope: Scope) -> bool:
@@ -49,10 +88,13 @@ class Runs:
         return await self.commit(scope)
 
     async def commit(self, scope: Scope) -> bool:
-        if len(scope._read) <= 1 and not scope._steps:
+        if len(scope._read) <= 1 and not scope._steps and not scope._scans and self._request_id is None:
             return True
         transaction = Transaction()
+        transaction._once = self._request_id
         transaction._steps.update(scope._steps)
+        for condition in scope._scans:
+            transaction._step("when", **condition)
         for (table, key), stored in scope._read.items():
             if stored is None:
                 transaction.when_absent(table, key)
@@ -60,8 +102,9 @@ class Runs:
                 transaction.when_equal(table, key, stored)
         try:
             await commit(scope._transport, transaction)
-        except ConditionFailed:
-            if time.monotonic() >= self._deadline:
+        except ConditionFailed as error:
+            is_out_of_bounds = error.failed is not None and error.failed.kind == "write"
+            if is_out_of_bounds or time.monotonic() >= self._deadline:
                 raise
             await asyncio.sleep(random.uniform(0, self._pause))
             self._pause = min(2 * self._pause, MAX_CONFLICT_PAUSE_SECONDS)

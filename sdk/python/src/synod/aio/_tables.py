@@ -16,7 +16,7 @@ MAX_UPDATE_ATTEMPTS = 100
 
 
 async def commit(transport: Transport, transaction: Transaction) -> Committed:
-    body: Fields = dict(transaction._steps)
+    body: Fields = dict(transaction._steps) | given(once=transaction._once)
     effect = Effect.NONE
     if "finish" in body:
         body["finish"] = body["finish"][0]

@@ -175,3 +175,42 @@ fn a_put_can_keep_the_deadline_and_a_view_shows_those_of_committed_parts() {
     assert_eq!(deadlines(page), expected);
     assert_eq!(ask(&mut rows, 100, &scan), expired(&[1]));
 }
+
+fn has_rows(span: Span, ids: &[u64]) -> Txn {
+    let condition = SpanRows { span, keys: ids.iter().copied().map(Key::from).collect() };
+    Txn { conditions: vec![condition.to_condition()], ..Txn::default() }
+}
+
+#[test]
+fn a_condition_on_a_span_does_not_count_expired_rows() {
+    let mut rows = three_rows();
+    let mut holds = |time_ms, ids: &[u64]| match run(
+        &mut rows,
+        time_ms,
+        Command::Txn(has_rows(Span::new(1, 9), ids)),
+    ) {
+        Answer::Txn(result) => Some(result.succeeded),
+        _ => None,
+    };
+    assert_eq!(
+        [holds(50, &[1, 2, 3]), holds(50, &[1, 2]), holds(50, &[])],
+        [true, false, false].map(Some)
+    );
+    assert_eq!([holds(100, &[2, 3]), holds(100, &[2, 3])], [None, Some(true)]);
+}
+
+#[test]
+fn a_prepared_span_keeps_out_new_rows_and_delays_a_split() {
+    let mut rows = three_rows();
+    let part = Box::new(Part { txn: has_rows(Span::new(5, 9), &[]), ..Part::default() });
+    run(&mut rows, 50, Command::PreparePart { id: ID, part });
+    let put = |id: u64| Command::Txn(Txn::default().put(id, "new"));
+    assert_eq!(run(&mut rows, 50, put(8)), Answer::Locked(ID));
+    assert!(matches!(run(&mut rows, 50, put(9)), Answer::Txn(_)));
+    let step = |step| Command::Handover { number: 1, step };
+    run(&mut rows, 50, step(Step::Offer(Span { from: 7.into(), to: None })));
+    assert_eq!(run(&mut rows, 50, step(Step::Seal)), Answer::Locked(ID));
+    run(&mut rows, 50, Command::Decide { id: ID, commit: true });
+    assert_eq!(run(&mut rows, 50, step(Step::Seal)), Answer::Done);
+    assert_eq!(run(&mut rows, 50, Command::Txn(has_rows(Span::new(5, 9), &[]))), Answer::Moved);
+}

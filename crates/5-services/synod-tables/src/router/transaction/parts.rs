@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::GroupId;
-use synod_request::rows::{Addition, Expect, Key, Message, Part};
+use synod_request::rows::{Addition, Expect, Key, Message, Part, Span, SpanRows};
 
+use super::shared::{MARKER_TTL, function_marker};
 use crate::error::{TableError, ensure};
 use crate::router::RetryContext;
 use crate::router::rows::MAX_PARTS;
+use crate::router::scan::partitions_of;
 use crate::table::{TRANSACTIONS_TABLE, Table};
 use crate::transaction::{Action, RowStep, Transaction};
 
@@ -63,7 +65,9 @@ impl<'a> Plan<'a> {
     }
 
     pub fn has_shared_part(&self) -> bool {
-        self.marker.is_some() || self.messages.iter().any(|(row, _)| row.is_shared())
+        self.marker.is_some()
+            || self.txn.once.is_some()
+            || self.messages.iter().any(|(row, _)| row.is_shared())
     }
 
     fn split(
@@ -73,6 +77,14 @@ impl<'a> Plan<'a> {
     ) -> Result<(Parts<'a>, GroupId), TableError> {
         let mut parts = Parts::new();
         for (&position, step) in self.positions.iter().zip(&self.txn.steps) {
+            if let Action::Finds { spans, keys } = &step.action {
+                for (group, condition) in divide_scan(&tables[&*step.table], spans, keys)? {
+                    let (_, part) = parts.entry(group).or_insert((&step.table, Part::default()));
+                    part.txn.conditions.push(condition.to_condition());
+                    part.condition_positions.push(position);
+                }
+                continue;
+            }
             let part = Row::of(step).part_in(&mut parts, tables)?;
             match step.action {
                 Action::Get => part.read_positions.push(position),
@@ -84,7 +96,7 @@ impl<'a> Plan<'a> {
                 Action::Expire { ttl_ms } => {
                     part.txn.writes.push(step.key.deadline_write(self.now_ms + ttl_ms));
                 }
-                Action::Expect(_) | Action::Write(_) | Action::KeepDeadline => {}
+                _ => {}
             }
             step.add_to(&mut part.txn);
         }
@@ -102,6 +114,16 @@ impl<'a> Plan<'a> {
             part.txn.conditions.push((marker.key.clone(), Expect::Absent));
             part.condition_positions.push(MARKER_POSITION);
             part.txn.writes.push((marker.key.clone(), Some(Bytes::new())));
+        }
+        if let Some(marker) = self.txn.once.as_deref().map(function_marker) {
+            let part = marker.part_in(&mut parts, tables)?;
+            part.txn.conditions.push((marker.key.clone(), Expect::Absent));
+            part.condition_positions.push(ONCE_POSITION);
+            if !self.txn.only_reads() {
+                let deadline =
+                    marker.key.deadline_write(self.now_ms + MARKER_TTL.as_millis() as u64);
+                part.txn.writes.extend([(marker.key, Some(Bytes::new())), deadline]);
+            }
         }
         for (row, message) in &self.messages {
             let part = row.part_in(&mut parts, tables)?;
@@ -138,5 +160,26 @@ impl<'a> Row<'a> {
     }
 }
 
+/// One condition for each span in each partition that can have rows of it.
+fn divide_scan(
+    table: &Table,
+    spans: &[Span],
+    keys: &[Key],
+) -> Result<Vec<(GroupId, SpanRows)>, TableError> {
+    let located = keys.iter().map(|key| Ok((table.locate(key)?, key)));
+    let located = located.collect::<Result<Vec<_>, TableError>>()?;
+    let mut conditions = Vec::new();
+    for whole in spans {
+        for (index, span) in partitions_of(table, whole)? {
+            let own = located.iter().filter(|(at, key)| *at == index && span.contains(key));
+            let keys = own.map(|(_, key)| (*key).clone()).collect();
+            conditions.push((table.partitions[index].group, SpanRows { span, keys }));
+        }
+    }
+    Ok(conditions)
+}
+
 /// Of the condition that no transaction has finished the task yet.
 pub(super) const MARKER_POSITION: u32 = u32::MAX;
+/// Of the condition that no function with this request ID has committed yet.
+pub(super) const ONCE_POSITION: u32 = u32::MAX - 1;

@@ -9,8 +9,8 @@ use synod_request::rows::{Answer, Key, PartResult, RequestId};
 
 use super::attempt::{Attempt, EarlierAttempts, MAX_RECEIPT_READ_BYTES};
 use super::messages::home_of_messages;
-use super::parts::{MARKER_POSITION, Plan, Row};
-use super::shared::task_marker;
+use super::parts::{MARKER_POSITION, ONCE_POSITION, Plan, Row};
+use super::shared::{function_marker, task_marker};
 use crate::error::{TableError, ensure};
 use crate::router::{RetryContext, Router};
 use crate::transaction::{Action, Identity, Transaction, TransactionResult};
@@ -48,16 +48,15 @@ impl Router {
         txn: &Transaction,
         instance: Option<u64>,
     ) -> Result<TransactionResult, TableError> {
-        let Some(own_row) = txn.deciding_row().map(Row::of).or_else(|| home_of_messages(txn))
-        else {
+        let own_row = txn.deciding_row().map(Row::of).or_else(|| home_of_messages(txn));
+        let Some(own_row) = own_row.or_else(|| txn.once.as_deref().map(function_marker)) else {
             return Ok(TransactionResult { succeeded: true, ..TransactionResult::default() });
         };
         if txn.finish.is_some() || txn.has_task_options() {
             self.require_format(FormatVersion::V5, TASK_FEATURE).await?;
         }
-        if txn.keeps_deadlines() {
-            // The SDKs look for this word.
-            self.require_format(FormatVersion::V6, "keep_ttl").await?;
+        if let Some(feature) = txn.needs_format_6() {
+            self.require_format(FormatVersion::V6, feature).await?;
         }
         if txn.has_expiry() {
             self.require_format(FormatVersion::V5, "rows that expire").await?;
@@ -198,6 +197,9 @@ impl Run<'_> {
         all: PartResult,
         repeated: bool,
     ) -> Result<TransactionResult, TableError> {
+        if all.false_conditions.contains(&ONCE_POSITION) {
+            return Err(TableError::AlreadyCommitted);
+        }
         if all.false_conditions.contains(&MARKER_POSITION) {
             return Err(TableError::TaskLost);
         }

@@ -3,7 +3,8 @@
 //! - A request ID's first attempt registers its deciding row. That row's partition then decides every
 //!   transaction with this ID, so they all meet the same receipt.
 //! - A topic and key stand for a row here. A transaction locks it, and uses its partition's outbox.
-//! - A transaction that finishes a task inserts a marker row, which only one can do.
+//! - A transaction that finishes a task inserts a marker row, which only one can do. So does a function
+//!   with a request ID.
 //!
 //! It is a table of ranges, so it is split under load like any other.
 
@@ -122,11 +123,19 @@ pub(super) fn shared_row(scope: &str, name: &[u8]) -> Row<'static> {
     Row { table: TRANSACTIONS_TABLE, key }
 }
 
-/// The names may be longer than a key.
 pub(super) fn task_marker(queue: &str, id: &str, instance: u64) -> Row<'static> {
-    let digest = Sha256::digest(format!("{queue}/{id}/{instance}"));
+    marker("task", &format!("{queue}/{id}/{instance}"))
+}
+
+pub(super) fn function_marker(request_id: &str) -> Row<'static> {
+    marker("function", request_id)
+}
+
+/// The name may be longer than a key.
+fn marker(kind: &str, name: &str) -> Row<'static> {
+    let digest = Sha256::digest(name);
     let hash = digest.iter().take(16).fold(0u128, |all, byte| (all << 8) | u128::from(*byte));
-    Row { table: TRANSACTIONS_TABLE, key: format!("task/{hash:032x}").into() }
+    Row { table: TRANSACTIONS_TABLE, key: format!("{kind}/{hash:032x}").into() }
 }
 
 /// Its name is not UTF-8, and so is not that of a transaction's receipt.
@@ -140,8 +149,9 @@ fn registered_row(mut result: PartResult) -> Result<(String, Key), TableError> {
     row.ok_or_else(TableError::unexpected)
 }
 
-/// Much longer than a router tries to commit after it has found that an attempt holds its task.
-const MARKER_TTL: Duration = Duration::from_secs(3600);
+/// Much longer than a router tries to commit after it has found that an attempt holds its task. A function's
+/// request ID also lasts for this time.
+pub(super) const MARKER_TTL: Duration = Duration::from_secs(3600);
 /// Calls per second. A transaction makes up to three, and they are cheaper than those on rows.
 const SPLIT_RATE: u64 = 20_000;
 const CREATION_TIMEOUT: Duration = Duration::from_secs(3);

@@ -83,6 +83,7 @@ impl From<TableError> for ApiError {
             TableError::NoSuchTable(_) => (StatusCode::NOT_FOUND, "no_such_table"),
             TableError::Exists(_) => (StatusCode::CONFLICT, "table_exists"),
             TableError::CrossPartition(_) => (StatusCode::CONFLICT, "cross_partition"),
+            TableError::AlreadyCommitted => (StatusCode::CONFLICT, "already_committed"),
             TableError::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden"),
             TableError::QuotaExceeded(_) => (StatusCode::INSUFFICIENT_STORAGE, "quota_exceeded"),
             TableError::NoRoom => (StatusCode::INSUFFICIENT_STORAGE, "no_room"),

@@ -15,6 +15,7 @@ mod expiry;
 mod feeds;
 mod files;
 mod peer_reads;
+mod phantoms;
 mod queue;
 mod recovery;
 mod redis;
@@ -172,6 +173,7 @@ impl Run {
                     tasks.spawn(work::bank(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(expiry::write(router.clone(), checker.clone(), rng.fork()));
+                    tasks.spawn(phantoms::book(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::operate(router.clone(), checker.clone(), rng.fork(), nodes));
                     if !has_feeds {
                         let (router, checker) = (router.clone(), checker.clone());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_tables::{
-    Ask, Expect, FailedStep, Tables, Transaction, Txn, TxnFinish, TxnRecord, TxnTask,
+    Ask, Expect, FailedStep, Scan, Tables, Transaction, Txn, TxnFinish, TxnRecord, TxnTask,
 };
 
 use super::encoding::JsonKey;
@@ -19,6 +19,7 @@ pub(super) struct Body {
     table: Option<String>,
     request_id: Option<String>,
     retry_id: Option<String>,
+    once: Option<String>,
     when: Vec<Condition>,
     /// Each is a key or a `Read`.
     get: Vec<Value>,
@@ -32,9 +33,23 @@ pub(super) struct Body {
 #[serde(deny_unknown_fields)]
 struct Condition {
     table: Option<String>,
-    key: JsonKey,
+    key: Option<JsonKey>,
     exists: Option<bool>,
     value: Option<JsonValue>,
+    scan: Option<Selection>,
+    keys: Option<Vec<JsonKey>>,
+}
+
+/// The parameters of a scan.
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct Selection {
+    prefix: String,
+    from: String,
+    to: String,
+    bounds: String,
+    reverse: bool,
+    limit: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -142,21 +157,25 @@ impl Body {
             (None, Some(id)) => Transaction::default().retry_id(id),
             _ => return Err(ApiError::invalid("give either `request_id` or `retry_id`")),
         };
+        txn = self.once.into_iter().fold(txn, Transaction::once);
         if let Some(Finish { queue, id, attempt, due_ms, result }) = self.finish {
             let result = result.map(|own| own.0).unwrap_or_default();
             txn = txn.finish(TxnFinish::new(&queue, &id, attempt, due_ms).result(result));
         }
-        for Condition { table, key, exists, value } in self.when {
-            let expect = match (exists, value) {
-                (Some(true), None) => Expect::Present,
-                (Some(false), None) => Expect::Absent,
-                (None, Some(value)) => Expect::Value(value.0),
-                _ => {
-                    let why = "a condition must have either `exists` or `value`";
-                    return Err(ApiError::invalid(why));
+        for Condition { table, key, exists, value, scan, keys } in self.when {
+            let table = table_of(table)?;
+            txn = match ((key, exists, value), (scan, keys)) {
+                ((Some(key), Some(exists), None), (None, None)) => {
+                    txn.when(&table, key.0, if exists { Expect::Present } else { Expect::Absent })
                 }
+                ((Some(key), None, Some(value)), (None, None)) => {
+                    txn.when(&table, key.0, Expect::Value(value.0))
+                }
+                ((None, None, None), (Some(scan), Some(keys))) => {
+                    txn.when_scan_finds(&table, &scan.parse()?, keys.into_iter().map(|key| key.0))
+                }
+                _ => return Err(ApiError::invalid(CONDITION_FORMS)),
             };
-            txn = txn.when(&table_of(table)?, key.0, expect);
         }
         for read in self.get {
             let Read { table, key } = match read.is_object() {
@@ -238,6 +257,14 @@ impl Body {
     }
 }
 
+impl Selection {
+    fn parse(self) -> Result<Scan, ApiError> {
+        let scan = Scan::with_bounds(&self.bounds, &self.from, &self.to)?.prefix(&self.prefix);
+        let scan = self.limit.into_iter().fold(scan, Scan::limit);
+        Ok(if self.reverse { scan.reverse() } else { scan })
+    }
+}
+
 pub(super) fn keeps_ttl(field: Option<bool>, is_allowed: bool) -> Result<bool, ApiError> {
     match field.unwrap_or(false) {
         true if !is_allowed => {
@@ -247,5 +274,7 @@ pub(super) fn keeps_ttl(field: Option<bool>, is_allowed: bool) -> Result<bool, A
     }
 }
 
+const CONDITION_FORMS: &str =
+    "a condition must have either `exists` or `value` beside its `key`, or `scan` and `keys`";
 const WRITE_FORMS: &str = "a write must have either `put` and `value`, or `delete`, or `add` and \
     `amount` with optional `at_least` and `at_most`";
