@@ -2,6 +2,7 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 from support import PATIENCE, eventually
@@ -106,6 +107,29 @@ def test_functions_scan_without_phantoms_add_and_take_a_request_id(client: Clien
     with pytest.raises(synod.Invalid, match="after it has added"):
         client.transact(lambda scope: scope.add("seats", "free", 1).get("seats", "free"))
     assert seats.get("free") == 0
+
+
+def test_a_function_guards_the_rows_that_its_scan_has_read(client: Client) -> None:
+    table = client.table("bounds")
+    table.create()
+
+    def rows_per_run(phantom: str, *bounds: Any, **options: Any) -> list[int]:
+        counts = []
+
+        def count(scope: synod.Scope) -> None:
+            counts.append(len(scope.scan("bounds", *bounds, **options)))
+            table.put(phantom, 0)
+
+        client.transact(count)
+        table.delete(phantom)
+        return counts
+
+    assert rows_per_run("a b+/1", b"a b+/", b"a b+0") == [0, 1]
+    assert rows_per_run("7", 1, 9, limit=None) == [0, 1]
+    assert rows_per_run("42", prefix=4) == [0, 1]
+    assert rows_per_run("2026-03", "2026", "2027", bounds="text") == [0, 1]
+    with pytest.raises(synod.Invalid, match="needs the option `bounds`"):
+        rows_per_run("2026-03", "2026", "2027")
 
 
 def test_a_group_continues_at_its_offsets(client: Client) -> None:

@@ -56,6 +56,12 @@ impl CronTimes {
         while let Some(next_ms) = self.next_match(local_ms)? {
             local_ms = next_ms;
             let times = self.times_of(local_ms)?;
+            if times.is_empty()
+                && let Some(jump) = self.jump_over(local_ms)?
+            {
+                // A pattern may match every second of the gap, and nothing else.
+                local_ms = jump.local_ms - 1_000;
+            }
             let time = times.iter().find(|time| **time > now_ms);
             let found = time.map(|time| Occurrence { unix_ms: time.unsigned_abs(), local_ms });
             earliest = earliest.into_iter().chain(found).min_by_key(|own| own.unix_ms);
@@ -84,11 +90,24 @@ impl CronTimes {
             (AmbiguousOffset::Fold { before, after }, true) => vec![with(before), with(after)],
             (AmbiguousOffset::Fold { before, .. }, false) => vec![with(before)],
             (AmbiguousOffset::Gap { .. }, true) => Vec::new(),
-            (AmbiguousOffset::Gap { after, .. }, false) => {
-                let jump = self.zone.following(timestamp(with(after))?).next();
-                Vec::from_iter(jump.map(|jump| jump.timestamp().as_millisecond()))
+            (AmbiguousOffset::Gap { .. }, false) => {
+                Vec::from_iter(self.jump_over(local_ms)?.map(|jump| jump.unix_ms.cast_signed()))
             }
         })
+    }
+
+    /// If the clocks skip this local time, when they do so and where they land.
+    fn jump_over(&self, local_ms: i64) -> Result<Option<Occurrence>, String> {
+        let local = Offset::UTC.to_datetime(timestamp(local_ms)?);
+        let AmbiguousOffset::Gap { after, .. } = self.zone.to_ambiguous_timestamp(local).offset()
+        else {
+            return Ok(None);
+        };
+        let jump = self.zone.following(timestamp(local_ms - offset_ms(after))?).next();
+        Ok(jump.map(|jump| {
+            let at_ms = jump.timestamp().as_millisecond();
+            Occurrence { unix_ms: at_ms.unsigned_abs(), local_ms: at_ms + offset_ms(after) }
+        }))
     }
 }
 
@@ -151,6 +170,13 @@ mod tests {
         }
         assert_eq!(runs("*/30 2 * * *", "Europe/Berlin", SPRING_MS), [1_440]);
         assert_eq!(runs("*/30 2 * * *", "Europe/Berlin", AUTUMN_MS), [30, 60, 90, 1_500]);
+    }
+
+    #[test]
+    fn a_pattern_within_the_skipped_hour_is_never_due() {
+        let times = CronTimes::new("* * 2 * 3 0#2", Some("America/New_York")).unwrap();
+        assert_eq!(times.next(SPRING_MS, None), Ok(None));
+        assert_eq!(runs("* 2,3 * * *", "Europe/Berlin", SPRING_MS), [60, 61]);
     }
 
     /// The reference looks at the local clock once a minute, as cron does.

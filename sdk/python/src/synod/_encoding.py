@@ -22,7 +22,7 @@ def encode(value: object) -> str | Fields:
 
 
 def encode_key(key: Key | bytes) -> str | Fields:
-    return encode(key) if isinstance(key, bytes | bytearray) else str(key)
+    return encode(bytes(key)) if isinstance(key, bytes | bytearray | memoryview) else str(key)
 
 
 def to_bytes(value: str | Fields) -> bytes:
@@ -39,7 +39,7 @@ def decode(stored: bytes, raw: bool = False) -> Any:
 def path(*names: Key) -> str:
     if "" in names:
         raise ValueError("a name or key cannot be empty")
-    if any(isinstance(name, bytes | bytearray) for name in names):
+    if any(isinstance(name, bytes | bytearray | memoryview) for name in names):
         raise TypeError("a name or the key of a row must be text; decode the bytes first")
     return "".join(f"/{quote(str(name), safe='')}" for name in names)
 

@@ -2,7 +2,7 @@
 
 import sys
 from typing import Any, Literal, TypedDict
-from urllib.parse import quote, urlencode
+from urllib.parse import parse_qsl, quote, urlencode
 
 from .._encoding import Fields, Key, decode, given, to_bytes
 from .._errors import Invalid
@@ -26,18 +26,18 @@ class Scan:
         if unknown := options.keys() - ScanOptions.__annotations__.keys():
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
         self._transport, self._path = transport, path
-        self.rows_left = options.get("limit", sys.maxsize)
+        self.rows_left = given(**options).get("limit", sys.maxsize)
         reverse = "true" if options.get("reverse") else None
         newer = given(prefix=options.get("prefix"), bounds=options.get("bounds"), reverse=reverse)
         # A node of 0.3.0 has no cursor.
         self._cursor_name = "cursor" if newer else "from"
         self._query = given(**{"from": start}, to=end, **newer)
-        bounds = {name: str(key) for name, key in given(**{"from": start}, to=end).items()}
-        self._selection = bounds | given(**options)
+        self._selection = given(**{"from": start}, to=end, **options)
 
     def selection(self) -> Fields:
-        """The same scan in a transaction's condition."""
-        return self._selection | given(bounds=self._query.get("bounds"))
+        """The same scan in a transaction's condition, with its keys spelled as in the query."""
+        keys = {name: own for name, own in self._selection.items() if name in ("from", "to", "prefix")}
+        return self._selection | dict(parse_qsl(urlencode(keys), keep_blank_values=True))
 
     async def next_page(self, raw: bool) -> list[tuple[str, Any]]:
         try:

@@ -46,6 +46,8 @@ class Scope(_Effects):
         """
         if any(write["table"] == table for write in self._steps.get("write", [])):
             raise Invalid(f"a function must scan table {table} before it writes to it", "invalid")
+        if isinstance(end, int) and not isinstance(start, str):
+            options["bounds"] = options.get("bounds") or "id"
         scan = Scan(self._transport, path("tables", table), start, end, options)
         found: list[tuple[str, bytes]] = []
         while scan.rows_left:

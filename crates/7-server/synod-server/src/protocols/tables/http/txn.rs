@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_tables::{
-    Ask, Expect, FailedStep, Scan, Tables, Transaction, Txn, TxnFinish, TxnRecord, TxnTask,
+    Ask, Expect, FailedStep, Key, Scan, Tables, Transaction, Txn, TxnFinish, TxnRecord, TxnTask,
 };
 
 use super::encoding::JsonKey;
@@ -259,6 +259,14 @@ impl Body {
 
 impl Selection {
     fn parse(self) -> Result<Scan, ApiError> {
+        // A plain scan decides by the stored rows whether such a bound is ambiguous, and those may change.
+        let has_digits =
+            [&self.from, &self.to].iter().any(|own| Key::from(own.as_str()).id().is_some());
+        if has_digits && self.bounds.is_empty() {
+            return Err(ApiError::invalid(
+                "in a transaction, a scan with a bound of digits needs the option `bounds`: `id` or `text`",
+            ));
+        }
         let scan = Scan::with_bounds(&self.bounds, &self.from, &self.to)?.prefix(&self.prefix);
         let scan = self.limit.into_iter().fold(scan, Scan::limit);
         Ok(if self.reverse { scan.reverse() } else { scan })
