@@ -74,7 +74,7 @@ fn power_loss() {
         cluster.nodes[0].erase();
         let disk = Disk::of(&mut cluster.nodes[0]);
         disk.cut_before_sync(count, "*");
-        let (restored, cut) = (location.restore(&cluster, &location.path), disk.take_cut());
+        let (restored, cut) = (location.restore_erased(&cluster, &location.path), disk.take_cut());
         assert!(restored.is_ok() || cut.is_some(), "{restored:?}");
         let loss = if cut.is_some() { trial.random.choice(LOSSES).unwrap() } else { Loss::All };
         trial.announce(&format!("power loss ({loss:?}) in a restore, before the sync of {cut:?}"));
@@ -124,9 +124,14 @@ impl Location {
 
     /// Replaces the data directories of the stopped nodes. `source` is the location or one of its backups.
     pub fn restore(&self, cluster: &Cluster, source: &Path) -> Result<(), String> {
+        cluster.nodes.iter().for_each(|node| node.erase());
+        self.restore_erased(cluster, source)
+    }
+
+    /// Erasing creates a linked data directory without a sync, so it must precede the recording of changes.
+    fn restore_erased(&self, cluster: &Cluster, source: &Path) -> Result<(), String> {
         let time = format!("--restore-time={}", std::time::UNIX_EPOCH.elapsed().unwrap().as_secs());
         cluster.nodes.iter().try_for_each(|node| {
-            node.erase();
             let mut restore = node.command(&["backups", "restore", &cluster.members_flag(), &time]);
             run(restore.arg(source).args(&self.key_flag))
         })

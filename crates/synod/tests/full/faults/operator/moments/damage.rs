@@ -55,15 +55,23 @@ fn files() {
                 (Damage::Removal, "base") => &stem(file)[..33],
                 _ => stem(file),
             };
+            // The log alone cannot show that its newest file is gone, but a later backup can.
+            let is_newest_gone =
+                damage == Damage::Removal && extension == "log" && index == candidates.len() - 1;
+            let restored = match restored {
+                Err(error) if is_newest_gone && error.contains("is newer than the last cut") => {
+                    let cut_ms = time_after("the cut with --at ", &error);
+                    restore(&cluster, &location, cut_ms).inspect(|own| assert_eq!(*own, cut_ms))
+                }
+                other => other,
+            };
             match &verified {
                 Err(error) => assert!(error.contains(name), "{name} is not named: {error}"),
                 Ok(_) => assert!(damage == Damage::Removal && restored.is_ok(), "{restored:?}"),
             }
             let moment_ms = match restored {
                 Ok(moment_ms) => {
-                    // The location alone cannot show that its newest file is gone.
-                    let is_newest_gone = damage == Damage::Removal && index == candidates.len() - 1;
-                    assert!(moment_ms == last_ms || (is_newest_gone && extension == "log"));
+                    assert!(moment_ms == last_ms || is_newest_gone);
                     moment_ms
                 }
                 Err(error) => {
