@@ -33,7 +33,8 @@ pub struct TaskRecord {
     /// When the running attempt was claimed; 0 if there is none, or if the time is unknown.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub started_ms: u64,
-    /// Distinguishes the submissions of one explicit ID: the revision that the first claim has read.
+    /// Distinguishes the submissions of one explicit ID: the revision that the first claim has read. Any
+    /// other task has one only if it was restored.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub instance: u64,
 }

@@ -54,6 +54,8 @@ pub struct QueueRestore<K: Kv> {
     ids: BTreeSet<String>,
     /// The lease of all restored successes.
     lease: LeaseId,
+    /// The `instance` of the tasks without an explicit ID. A step may have finished their originals.
+    instance: u64,
 }
 
 impl QueueItem {
@@ -115,7 +117,9 @@ impl<K: Kv> QueueRestore<K> {
             ids.extend(queue.list_records(status, usize::MAX).await?.into_iter().map(|t| t.id));
         }
         let lease = names::grant(&queue.kv, 0).await?;
-        Ok(QueueRestore { queue, replace, ids, lease })
+        let instance =
+            queue.kv.get(queue.keys.single(COUNT_KEY)).await?.0.revision.0.unsigned_abs();
+        Ok(QueueRestore { queue, replace, ids, lease, instance })
     }
 
     /// Several calls may run at once.
@@ -152,7 +156,8 @@ impl<K: Kv> QueueRestore<K> {
         if self.ids.contains(&task.id) && !(self.replace && queue.cancel(&task.id).await?) {
             return Ok(false);
         }
-        let (task, now) = (TaskRecord { started_ms: 0, instance: 0, ..task }, queue.now());
+        let instance = if task.is_named { 0 } else { self.instance };
+        let (task, now) = (TaskRecord { started_ms: 0, instance, ..task }, queue.now());
         let is_queued = !is_dead && task.after.is_empty();
         let key = match is_queued {
             true => keys.waiting(&task, now),

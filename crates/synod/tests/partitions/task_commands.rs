@@ -53,6 +53,31 @@ fn a_false_condition_fails_its_step_and_an_exit_code_can_end_the_retries() {
 }
 
 #[test]
+fn a_restored_task_can_finish_in_a_step_although_its_original_has() {
+    let (cluster, folder) = (Cluster::start(1), TempDir::new().unwrap());
+    let backup = folder.path().join("backup").display().to_string();
+    let setup =
+        format!("synod tables create t && synod tasks submit q x && synod backups create {backup}");
+    assert_eq!(shell(&cluster, &setup).0, 0);
+    let step = "\"$SYNOD\" tables txn t <<END
+        add runs 1
+        finish $SYNOD_TASK_QUEUE $SYNOD_TASK_ID $SYNOD_TASK_ATTEMPT $SYNOD_TASK_DUE_MS\nEND";
+    let mut worker = synod(&["work", "q", "--", "sh", "-c", step]);
+    worker.env("SYNOD", binary()).env("SYNOD_ENDPOINTS", cluster.endpoints());
+    let _worker = Process::start("worker", &mut worker, folder.path());
+    for runs in 1..=3 {
+        if runs > 1 {
+            assert_eq!(shell(&cluster, &format!("synod backups restore {backup} --queue q")).0, 0);
+        }
+        wait_for("the step, and the end of its task", TIMEOUT, || {
+            let has_run = shell(&cluster, "synod tables get t runs").1 == format!("runs\n{runs}\n");
+            let counts = shell(&cluster, "synod tasks status q --json").1.parse::<Value>().unwrap();
+            (has_run && counts["running"] == 0).then_some(())
+        });
+    }
+}
+
+#[test]
 fn a_schedule_uses_the_rules_of_the_machine() {
     let (cluster, zones) = (Cluster::start(1), TempDir::new().unwrap());
     // A TZif file with one local time, five hours ahead of UTC.
@@ -103,4 +128,6 @@ fn a_row_keeps_its_deadline_in_an_update_an_export_and_an_import() {
         r#"echo '{"key":"session","value":"3","deadline_ms":1}' | synod tables import new 2>&1"#;
     assert!(run(past).contains("1 row expired at once"));
     assert_eq!(run("synod tables get new session"), "");
+    let (code, output) = shell(&cluster, &past.replace(":1}", ":253402300799000}"));
+    assert!(code == 1 && output.contains("more than 100 years away"), "{output}");
 }

@@ -174,6 +174,12 @@ impl Batch {
         while self.row_count < MAX_TXN_STEPS && bytes < BATCH_BYTES {
             let Some((key, value)) = input.read()? else { return Ok(false) };
             table.locate(&key).map_err(|error| error.to_string())?;
+            if input
+                .deadline_ms()
+                .is_some_and(|at_ms| at_ms > synod_client::system_time_ms() + MAX_TTL_MS)
+            {
+                return Err("`deadline_ms` is more than 100 years away; leave it out for a row that never expires".into());
+            }
             self.first_line.get_or_insert(input.line());
             bytes += key.stored().len() + value.len();
             let deadline = input.deadline_ms().map(|at_ms| (key.deadline_key(), at_ms.to_bytes()));
@@ -224,3 +230,5 @@ pub fn first_error<T>(results: Vec<Result<T, TableError>>) -> Result<(), TableEr
 const BATCH_BYTES: usize = 1024 * 1024;
 const BATCHES_AT_ONCE: usize = 4;
 const WRITES_AT_ONCE: usize = 32;
+/// The longest time to live that a transaction accepts. A restore could not write a longer one.
+const MAX_TTL_MS: u64 = 100 * 366 * 24 * 3_600_000;
