@@ -113,4 +113,7 @@ async fn a_function_adds_within_bounds_and_once_for_each_request_id() {
     assert_eq!(order("b", 0).await, Err(TableError::NoRoom));
     assert_eq!(order("b", 1).await, Ok(()));
     assert_eq!(tables.get_row("stock", "lamp").await, Ok(Some("0".into())));
+    tables.put_row("stock", "lamp", "sold out").await.unwrap();
+    assert_eq!(order("b", 1).await, Err(TableError::AlreadyCommitted));
+    assert!(matches!(order("c", 1).await, Err(TableError::Invalid(_))));
 }

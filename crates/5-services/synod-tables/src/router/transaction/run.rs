@@ -72,12 +72,25 @@ impl Router {
         let request_id = txn.request_id.as_deref().filter(|_| !txn.only_reads());
         let has_format_5 = self.has_format(FormatVersion::V5).await;
         let run = Run { router: self, txn, own_row, request_id, instance, has_format_5 };
-        match (run.commit().boxed().await, request_id) {
-            (Err(error @ (TableError::Unavailable(_) | TableError::Unknown(_))), _) => Err(error),
-            // A retry must get its first result even if, say, a quota has been reached since.
-            (Err(error), Some(id)) => run.first_result(id).boxed().await?.ok_or(error),
-            (result, _) => result,
+        let refusal = match run.commit().boxed().await {
+            Err(error) if !matches!(error, TableError::Unavailable(_) | TableError::Unknown(_)) => {
+                error
+            }
+            result => return result,
+        };
+        // A retry must get its first result even if, say, a quota has been reached since.
+        if let Some(id) = request_id
+            && let Some(first) = run.first_result(id).boxed().await?
+        {
+            return Ok(first);
         }
+        if let Some(id) = txn.once.as_deref().filter(|_| refusal != TableError::AlreadyCommitted) {
+            let txn = &Transaction::default().once(id);
+            let check =
+                Run { txn, own_row: function_marker(id), request_id: None, instance: None, ..run };
+            check.commit().boxed().await.map_err(TableError::into_retryable)?;
+        }
+        Err(refusal)
     }
 }
 
