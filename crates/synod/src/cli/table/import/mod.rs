@@ -178,7 +178,10 @@ impl Batch {
                 .deadline_ms()
                 .is_some_and(|at_ms| at_ms > synod_client::system_time_ms() + MAX_TTL_MS)
             {
-                return Err("`deadline_ms` is more than 100 years away; leave it out for a row that never expires".into());
+                return Err(
+                    "`deadline_ms` is more than 100 years away; leave it out for a permanent row"
+                        .into(),
+                );
             }
             self.first_line.get_or_insert(input.line());
             bytes += key.stored().len() + value.len();
