@@ -398,8 +398,9 @@ fn run(
     match (fault, trial.random.choice(nodes.iter_mut())) {
         (Fault::Interruption, _) => processes[0].kill(),
         (Fault::Restart, Some(node)) => {
-            if node.is_running() {
-                node.kill();
+            let was_running = node.is_running();
+            node.kill();
+            if was_running {
                 start(std::slice::from_mut(node));
             }
         }
