@@ -84,7 +84,8 @@ pub fn check_directory_refused(node: &mut Node) {
 fn read_tree(directory: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut entries = BTreeMap::new();
     for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
-        if path.is_dir() {
+        // A WAL directory has a link back to its data directory.
+        if path.is_dir() && !path.ends_with("wal/owner") {
             entries.extend(read_tree(&path));
         }
         let contents = path.is_file().then(|| fs::read(&path).unwrap());
