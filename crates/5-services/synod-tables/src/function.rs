@@ -66,7 +66,8 @@ impl TxnScope {
     /// Reads the rows that a scan selects, up to its limit. The function commits only if the scan would
     /// still find the same. It must come before the function's writes to this table.
     pub async fn scan(&self, table: &str, scan: &Scan) -> Result<Vec<(Key, Bytes)>, TableError> {
-        let has_written = lock(&self.buffer).effects.written_tables().any(|own| own == table);
+        let has_written =
+            lock(&self.buffer).effects.written_tables().any(|written| written == table);
         ensure(!has_written, || {
             format!("a function must scan table {table} before it writes to it")
         })?;

@@ -349,9 +349,9 @@ impl Transaction {
 
     fn check_expiry(&self) -> Result<(), TableError> {
         for (index, step) in self.steps.iter().enumerate() {
-            let is_its_put = |own: &RowStep| {
-                (&own.table, &own.key) == (&step.table, &step.key)
-                    && matches!(own.action, Action::Write(Some(_)))
+            let is_its_put = |earlier: &RowStep| {
+                (&earlier.table, &earlier.key) == (&step.table, &step.key)
+                    && matches!(earlier.action, Action::Write(Some(_)))
             };
             let follows_put = self.steps[..index].last().is_some_and(is_its_put);
             ensure(step.action != Action::KeepDeadline || follows_put, || {

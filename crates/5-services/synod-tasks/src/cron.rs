@@ -231,9 +231,9 @@ pub(crate) async fn enqueue_due<K: Kv>(queue: &Queue<K>, now: u64) -> Result<(),
     for found in read_all(kv, keys).await? {
         let change = match record_in::<Schedule>(&found) {
             Some(own) if own.entry.next_ms > now => continue,
-            Some(own) => {
-                let is_skipped = Box::pin(is_unfinished(queue, own.previous_id.as_deref())).await?;
-                fire(keys, &found, own, is_skipped, now)
+            Some(due) => {
+                let is_skipped = Box::pin(is_unfinished(queue, due.previous_id.as_deref())).await?;
+                fire(keys, &found, due, is_skipped, now)
             }
             None => None,
         };
@@ -250,7 +250,7 @@ pub(crate) async fn enqueue_due<K: Kv>(queue: &Queue<K>, now: u64) -> Result<(),
 async fn is_unfinished<K: Kv>(queue: &Queue<K>, id: Option<&str>) -> Result<bool, TaskError> {
     let Some(id) = id else { return Ok(false) };
     let found = queue.locate(id, Wanted::InKeys).await?;
-    Ok(found.is_some_and(|own| own.status != TaskStatus::Dead))
+    Ok(found.is_some_and(|task| task.status != TaskStatus::Dead))
 }
 
 /// The change that makes the task of an entry that is due; `None` if the entry is not valid.

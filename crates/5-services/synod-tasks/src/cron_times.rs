@@ -64,7 +64,7 @@ impl CronTimes {
             }
             let time = times.iter().find(|time| **time > now_ms);
             let found = time.map(|time| Occurrence { unix_ms: time.unsigned_abs(), local_ms });
-            earliest = earliest.into_iter().chain(found).min_by_key(|own| own.unix_ms);
+            earliest = earliest.into_iter().chain(found).min_by_key(|run| run.unix_ms);
             if times.first().is_some_and(|time| *time > now_ms) {
                 break;
             }
@@ -186,7 +186,8 @@ mod tests {
             ["Europe/Berlin", "America/Santiago", "Australia/Lord_Howe", "Antarctica/Troll"];
         let patterns =
             ["0 0 * * *", "15 2 * * *", "0,45 0-3,23 * * *", "*/20 1,2,23 * * *", "7 * * * *"];
-        for (name, pattern) in zones.iter().flat_map(|zone| patterns.map(|own| (zone, own))) {
+        for (name, pattern) in zones.iter().flat_map(|zone| patterns.map(|pattern| (zone, pattern)))
+        {
             let times = CronTimes::new(pattern, Some(name)).unwrap();
             let local = |ms: i64| ms + offset_ms(times.zone.to_offset(timestamp(ms).unwrap()));
             let matches = |ms| {

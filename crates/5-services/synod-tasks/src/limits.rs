@@ -42,7 +42,7 @@ impl<K: Kv> Queue<K> {
         loop {
             let found = self.kv.get(key.clone()).await?.1;
             let old = found.as_ref().and_then(record_in).unwrap_or_default();
-            let seen = found.map_or(Revision(0), |own| own.mod_revision);
+            let seen = found.map_or(Revision(0), |record| record.mod_revision);
             let change = self.limits_change(update(old)).if_unchanged(&key, seen);
             if change.commit_known(&self.kv).await? {
                 return Ok(old);

@@ -303,13 +303,13 @@ impl Tasks {
                 Action::Cron { queue, json: true, .. } => {
                     let all = Queue::new(&kv, &queue)?.schedules().await?;
                     print_objects(all.iter().map(
-                        |own @ Schedule { entry, time_zone, timeout_ms, .. }| {
+                        |schedule @ Schedule { entry, time_zone, timeout_ms, .. }| {
                             json!({
                                 "name": entry.task.id, "pattern": entry.pattern,
                                 "payload": entry.task.payload, "next_ms": entry.next_ms,
                                 "time_zone": time_zone.as_deref().unwrap_or("UTC"),
-                                "timeout_ms": timeout_ms, "skipped_runs": own.skipped_runs,
-                                "skip_overlapping": own.skips_overlapping,
+                                "timeout_ms": timeout_ms, "skipped_runs": schedule.skipped_runs,
+                                "skip_overlapping": schedule.skips_overlapping,
                             })
                         },
                     ))?;
@@ -341,8 +341,8 @@ impl Tasks {
                     let update = |old: Limits| match (running, per_second) {
                         (None, None) => Limits::default(),
                         _ => Limits {
-                            running: running.map_or(old.running, |own| own.0),
-                            per_second: per_second.map_or(old.per_second, |own| own.0),
+                            running: running.map_or(old.running, |limit| limit.0),
+                            per_second: per_second.map_or(old.per_second, |limit| limit.0),
                         },
                     };
                     let old = Queue::new(&kv, &queue)?.update_limits(update).await?;
@@ -366,7 +366,7 @@ fn limit(text: &str) -> Result<Limit, String> {
 
 fn as_flags(Limits { running, per_second }: Limits) -> String {
     let [running, per_second] =
-        [running, per_second].map(|own| own.map_or("none".into(), |count| count.to_string()));
+        [running, per_second].map(|limit| limit.map_or("none".into(), |count| count.to_string()));
     format!("--running {running} --per-second {per_second}")
 }
 

@@ -94,7 +94,8 @@ class _Effects:
     ) -> Self:
         """Publishes a record. The value `None` is a tombstone. A key is stored as text, unless it is bytes."""
         encoded = {
-            name: encode(own) if isinstance(own, bytes) else own for name, own in (headers or {}).items()
+            name: encode(header) if isinstance(header, bytes) else header
+            for name, header in (headers or {}).items()
         }
         optional = given(key=None if key is None else encode_key(key), headers=encoded)
         return self._step("publish", topic=topic, value=None if value is None else encode(value), **optional)

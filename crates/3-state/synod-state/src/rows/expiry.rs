@@ -99,14 +99,15 @@ impl Rows {
         {
             return Ok(Vec::new());
         }
-        let mut keeping = BTreeSet::from_iter(part.additions.iter().map(|own| own.write as usize));
+        let mut keeping =
+            BTreeSet::from_iter(part.additions.iter().map(|addition| addition.write as usize));
         keeping
             .extend((1..writes.len()).filter(|at| keeps_deadline(&writes[*at])).map(|at| at - 1));
         for (row, _) in keeping.iter().filter_map(|index| writes.get(*index)) {
             kept.insert(row.clone(), self.deadline(row)?.map(|at_ms| at_ms.to_bytes()));
         }
         for (index, (key, value)) in
-            writes.iter().enumerate().filter(|(_, own)| !keeps_deadline(own))
+            writes.iter().enumerate().filter(|(_, write)| !keeps_deadline(write))
         {
             let row = key.row_of_deadline().unwrap_or_else(|| key.clone());
             if let Some(deadline) = kept.get_mut(&row).filter(|_| !keeping.contains(&index)) {

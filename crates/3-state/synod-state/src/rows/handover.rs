@@ -168,7 +168,7 @@ impl Rows {
         let holder = match kept {
             Some(_) => {
                 let of_row = self.prepared.first_lock_in(&span).map(|(_, holder)| holder);
-                of_row.or_else(|| self.prepared.holder_of_span(|own| own.overlaps(&span)))
+                of_row.or_else(|| self.prepared.holder_of_span(|locked| locked.overlaps(&span)))
             }
             None => self.prepared.ids().next(),
         };

@@ -268,7 +268,9 @@ impl Rows {
         if let Some(holder) = txn.keys().find_map(|key| self.prepared.holder_of(key)) {
             return Ok(Answer::Locked(holder));
         }
-        if let Some(refusal) = txn.span_conditions().find_map(|own| self.refuse_span(&own)) {
+        if let Some(refusal) =
+            txn.span_conditions().find_map(|condition| self.refuse_span(&condition))
+        {
             return Ok(refusal);
         }
         if let Some(key) = txn.keys().next() {
@@ -278,7 +280,7 @@ impl Rows {
         let conditions = txn.conditions.iter().map(|(key, expect)| (key, Some(expect)));
         let mut bytes = 0;
         for (key, expect) in conditions.chain(txn.reads.iter().map(|key| (key, None))) {
-            if let Some(expected) = expect.and_then(|own| SpanRows::of_condition(key, own)) {
+            if let Some(expected) = expect.and_then(|expect| SpanRows::of_condition(key, expect)) {
                 result.succeeded &= self.has_exactly(&expected)?;
                 continue;
             }

@@ -100,8 +100,8 @@ impl Prepared {
         let keys = record.part.iter().flat_map(Txn::keys);
         self.locks.extend(keys.map(|key| (key.clone(), record.id)));
         let id = record.id;
-        for own in record.part.iter().flat_map(Txn::span_conditions) {
-            self.span_locks.entry(id).or_default().push(own.span);
+        for condition in record.part.iter().flat_map(Txn::span_conditions) {
+            self.span_locks.entry(id).or_default().push(condition.span);
         }
         if self.records.insert(id, record).is_none() {
             self.arrivals.push_back(id);
@@ -159,7 +159,7 @@ impl Rows {
     pub(super) fn refuse_new_record(&self, part: &Txn) -> Option<Answer> {
         if let Some(closing) = self.header.role.closing_span()
             && (part.keys().any(|key| closing.contains(key))
-                || part.span_conditions().any(|own| closing.overlaps(&own.span)))
+                || part.span_conditions().any(|condition| closing.overlaps(&condition.span)))
         {
             return Some(Answer::Moved);
         }

@@ -11,7 +11,7 @@ use super::Rows;
 impl Rows {
     /// The refusal, unless this partition serves all of the span and no row in it is locked.
     pub(super) fn refuse_span(&self, SpanRows { span, .. }: &SpanRows) -> Option<Answer> {
-        if self.header.span.as_ref().is_none_or(|own| own.intersect(span) != *span) {
+        if self.header.span.as_ref().is_none_or(|served| served.intersect(span) != *span) {
             return Some(Answer::Moved);
         }
         self.prepared.first_lock_in(span).map(|(_, holder)| Answer::Locked(holder))

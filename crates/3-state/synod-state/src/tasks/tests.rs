@@ -239,6 +239,6 @@ fn since_format_6_the_last_attempt_of_a_suspect_holds_back_no_other_task() {
         let id = ClaimId { worker: WORKER, number: 1 };
         let claim = Command::ClaimIsolated { id, limit: 1, now_ms: 0, suspects };
         let answer = queue.run(&claim.for_format(synod_base::FormatVersion::V6));
-        assert!(matches!(answer, Answer::Tasks(own) if names(&own) == expected));
+        assert!(matches!(answer, Answer::Tasks(tasks) if names(&tasks) == expected));
     }
 }

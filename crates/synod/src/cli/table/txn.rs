@@ -86,8 +86,10 @@ impl Transact {
             (false, true) => writeln!(out, "SUCCESS"),
             (false, false) => writeln!(out, "FAILURE"),
         };
-        let mut rows =
-            reads.iter().zip(&result.values).filter_map(|(key, own)| Some((key, own.as_ref()?)));
+        let mut rows = reads
+            .iter()
+            .zip(&result.values)
+            .filter_map(|(key, value)| Some((key, value.as_ref()?)));
         let printed = printed
             .and_then(|()| rows.try_for_each(|(key, value)| self.form.print(&mut out, key, value)));
         match reports_failure && !result.succeeded {

@@ -36,7 +36,7 @@ class Scan:
 
     def selection(self) -> Fields:
         """The same scan in a transaction's condition, with its keys spelled as in the query."""
-        keys = {name: own for name, own in self._selection.items() if name in ("from", "to", "prefix")}
+        keys = {name: key for name, key in self._selection.items() if name in ("from", "to", "prefix")}
         return self._selection | dict(parse_qsl(urlencode(keys), keep_blank_values=True))
 
     async def next_page(self, raw: bool) -> list[tuple[str, Any]]:

@@ -158,8 +158,9 @@ fn a_put_can_keep_the_deadline_and_a_view_shows_those_of_committed_parts() {
     let part = Box::new(Part { txn, ..Part::default() });
     run(&mut rows, 50, Command::PreparePart { id: ID, part });
     let deadlines = |page: Page| {
-        let values = page.rows.into_iter().map(|(_, own)| ExpiringValue::from_bytes(own).unwrap());
-        Vec::from_iter(values.map(|own| own.deadline_ms))
+        let values =
+            page.rows.into_iter().map(|(_, bytes)| ExpiringValue::from_bytes(bytes).unwrap());
+        Vec::from_iter(values.map(|value| value.deadline_ms))
     };
     let in_view = |committed| {
         let query =

@@ -171,8 +171,8 @@ fn divide_scan(
     let mut conditions = Vec::new();
     for whole in spans {
         for (index, span) in partitions_of(table, whole)? {
-            let own = located.iter().filter(|(at, key)| *at == index && span.contains(key));
-            let keys = own.map(|(_, key)| (*key).clone()).collect();
+            let in_share = located.iter().filter(|(at, key)| *at == index && span.contains(key));
+            let keys = in_share.map(|(_, key)| (*key).clone()).collect();
             conditions.push((table.partitions[index].group, SpanRows { span, keys }));
         }
     }

@@ -82,9 +82,9 @@ pub(super) async fn consume(
     fastrand::shuffle(&mut partitions);
     let ranges = stream::iter(partitions).map(|partition| body.unread(client, topic, partition));
     let ranges: Vec<_> = ranges.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
-    let offsets = ranges.iter().map(|own| (own.partition, own.range.start)).collect();
-    let skipped = ranges.iter().filter(|own| own.skipped > 0);
-    let skipped = Offsets::from_iter(skipped.map(|own| (own.partition, own.skipped)));
+    let offsets = ranges.iter().map(|read| (read.partition, read.range.start)).collect();
+    let skipped = ranges.iter().filter(|read| read.skipped > 0);
+    let skipped = Offsets::from_iter(skipped.map(|read| (read.partition, read.skipped)));
     let mut page = Page { records: Vec::new(), offsets, limit, size_bytes: 0 };
     for Unread { partition, range, .. } in ranges {
         page.read(client, topic, partition, range).await?;
@@ -133,7 +133,7 @@ impl Consume {
         let mut committed = None;
         if let (None, Some(group)) = (given, &self.group) {
             committed =
-                client.committed_offset(group, topic, partition).await?.map(|own| own.offset);
+                client.committed_offset(group, topic, partition).await?.map(|commit| commit.offset);
         }
         let stored = client.offset_range(topic, partition).await?;
         let skipped = committed.map_or(0, |offset| stored.start.saturating_sub(offset).max(0));

@@ -100,10 +100,12 @@ impl HeldSnapshot {
 
     /// Like [`HeldSnapshot::scan`], and each value is an encoded `ExpiringValue`.
     pub async fn scan_with_deadlines(&self, span: &Span) -> Result<Page, TableError> {
-        let own = &self.0.snapshot;
-        let call =
-            || SnapshotCall::ScanWithDeadlines { snapshot: own.views.clone(), span: span.clone() };
-        own.read_page(&call).await
+        let snapshot = &self.0.snapshot;
+        let call = || SnapshotCall::ScanWithDeadlines {
+            snapshot: snapshot.views.clone(),
+            span: span.clone(),
+        };
+        snapshot.read_page(&call).await
     }
 
     /// Frees the snapshot before it would expire.

@@ -261,7 +261,7 @@ impl Selection {
     fn parse(self) -> Result<Scan, ApiError> {
         // A plain scan decides by the stored rows whether such a bound is ambiguous, and those may change.
         let has_digits =
-            [&self.from, &self.to].iter().any(|own| Key::from(own.as_str()).id().is_some());
+            [&self.from, &self.to].iter().any(|bound| Key::from(bound.as_str()).id().is_some());
         if has_digits && self.bounds.is_empty() {
             return Err(ApiError::invalid(
                 "in a transaction, a scan with a bound of digits needs the option `bounds`: `id` or `text`",

@@ -61,7 +61,8 @@ fn files() {
             let restored = match restored {
                 Err(error) if is_newest_gone && error.contains("is newer than the last cut") => {
                     let cut_ms = time_after("the cut with --at ", &error);
-                    restore(&cluster, &location, cut_ms).inspect(|own| assert_eq!(*own, cut_ms))
+                    restore(&cluster, &location, cut_ms)
+                        .inspect(|moment_ms| assert_eq!(*moment_ms, cut_ms))
                 }
                 other => other,
             };
